@@ -1,5 +1,5 @@
-//! Puts two things into the crate: the scenarios, so that a name means the same everywhere, and a digest of the source,
-//! which is the code version that a replay line names.
+//! Embeds two things in the crate: the scenario files, so that a scenario name resolves identically on every host, and
+//! a digest of the source, which replay commands carry as the code version.
 
 #![allow(clippy::disallowed_methods, reason = "a build script runs on the builder's machine")]
 
@@ -39,7 +39,7 @@ fn main() {
     fs::write(target, format!("&[\n{entries}]")).expect("cargo's output folder is writable");
 }
 
-/// The files below a folder with this ending, in the order of their names.
+/// Recursively collects the files under `dir` that have the extension `extension`, sorted by name.
 fn files(dir: &Path, extension: &str, into: &mut Vec<PathBuf>) {
     let Ok(entries) = fs::read_dir(dir) else { return };
     let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();

@@ -1,23 +1,23 @@
-//! What a search must reach: every `sometimes!`, `reachable!` and `buggify!` that is linked into this program, and every
-//! kind of fault. A search that stays green because it never got there is worse than none.
+//! Coverage of a random search. The search must reach every `sometimes!`, `reachable!` and `buggify!` that is linked
+//! into this program, and inject every kind of fault. Otherwise it could pass only because it never exercised the code.
 
 use crate::{faults, run::RunOutcome};
 use runtime::observe::{Site, SiteKind, sites};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// From so many runs on a sweep that has not reached everything has failed.
+/// The number of runs from which a sweep fails if it misses a coverage point.
 pub const MIN_RUNS: usize = 2_000;
 
-/// A search has reached what at least one run in so many has: once in a whole sweep is an accident.
+/// A coverage point counts as reached if at least one run in this many reaches it. A single hit in a sweep may be luck.
 const ONE_IN: u64 = 500;
 
-/// The ledger knows one log of a partition on a broker.
+/// The ledger models only one log per partition on each broker.
 const NO_DIRECTORY_MOVES: &str = "no operator moves replicas between log directories";
 
-/// A guard for an order of events that the rules allow, in which two of them are microseconds apart.
+/// The reason for code that handles a legal interleaving in which two events are microseconds apart.
 const RARE_INTERLEAVING: &str = "a guard, and no search of thousands of runs has produced its order of events";
 
-/// Names that no run of the swarm can reach, and why.
+/// The coverage points that no swarm run can reach, each with the reason.
 const EXEMPT: &[(&str, &str)] = &[
     ("a log changed while it was copied to another directory", NO_DIRECTORY_MOVES),
     ("a log was found in two directories", NO_DIRECTORY_MOVES),
@@ -28,17 +28,17 @@ const EXEMPT: &[(&str, &str)] = &[
     ("a fetch names an epoch that its session has not", "gregor's own clients never do"),
 ];
 
-/// In how many runs each name was reached that must be, with those that were not at all.
+/// The number of runs that reached each required coverage point, including the points that no run reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
-    /// The names, with the number of runs.
+    /// The number of runs that reached each point, by name.
     pub names: BTreeMap<String, u64>,
-    /// Of how many runs.
+    /// The total number of runs.
     pub runs: u64,
 }
 
 impl Coverage {
-    /// Of these runs.
+    /// Computes the coverage of these runs.
     pub fn of<'a>(outcomes: impl IntoIterator<Item = &'a RunOutcome>) -> Self {
         Self::with_required(required(), outcomes)
     }
@@ -58,7 +58,7 @@ impl Coverage {
         Self { names, runs: all }
     }
 
-    /// What no run has reached, or too few of many.
+    /// Returns the coverage points that no run reached, or that too small a share of the runs reached.
     pub fn missing(&self) -> Vec<&str> {
         self.names
             .iter()
@@ -67,7 +67,7 @@ impl Coverage {
             .collect()
     }
 
-    /// What the fewest runs have reached, the rarest first, with how many they are.
+    /// Returns up to `count` reached points with their run counts, the rarest first.
     pub fn rarest(&self, count: usize) -> Vec<(&str, u64)> {
         let mut reached: Vec<(&str, u64)> =
             self.names.iter().filter(|(_, runs)| **runs > 0).map(|(name, runs)| (name.as_str(), *runs)).collect();
@@ -77,12 +77,12 @@ impl Coverage {
     }
 }
 
-/// How a kind of fault is named among what must be reached.
+/// Returns the name of the coverage point for a kind of fault.
 fn fault_point(kind: &str) -> String {
     format!("fault: {kind}")
 }
 
-/// Everything that a search must reach.
+/// Returns the names of all coverage points that a search must reach.
 fn required() -> BTreeSet<String> {
     let is_point = |site: &Site| matches!(site.kind, SiteKind::Sometimes | SiteKind::Reachable | SiteKind::Buggify);
     let is_required = |site: &Site| EXEMPT.iter().all(|(name, _)| *name != site.name);

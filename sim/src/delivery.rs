@@ -1,5 +1,5 @@
-//! Pure. How often the members of groups processed what was written: some records again, where somebody went on from the last
-//! commit of another (at least once), and some never, where somebody had committed them before (at most once).
+//! Pure. Delivery semantics of consumer groups, as counters. A record is reprocessed when a member resumes from another
+//! member's last commit (at-least-once), and skipped when a member commits it but never processes it (at-most-once).
 
 use crate::{
     event::{ClientEvent, GroupMember, MemberEvent, NamedPartition, RecordTag},
@@ -11,22 +11,22 @@ use std::{
     fmt,
 };
 
-/// Which records, by where they are.
+/// A set of records, identified by partition and offset.
 type Records = BTreeSet<(NamedPartition, Offset)>;
 
-/// See the module.
+/// Counts the records that consumer groups reprocessed or skipped in a run.
 #[derive(Clone, Debug, Default)]
 pub struct DeliveryStats {
     groups: BTreeMap<u32, String>,
     processed: BTreeMap<String, Records>,
-    /// Of the topics that groups read, when all was read from its beginning in the end.
+    /// The records that the final drain read, from the start of each partition.
     drained: Records,
-    /// How many records were processed again by members of the same group.
+    /// The number of times that a group processed a record that it had already processed.
     pub reprocessed: u64,
 }
 
 impl DeliveryStats {
-    /// Counts one event.
+    /// Updates the counters for one event.
     pub fn count(&mut self, fact: &AnyEvent<'_>) {
         match fact {
             AnyEvent::Member(MemberEvent { member: GroupMember { group, reader }, .. })
@@ -34,7 +34,7 @@ impl DeliveryStats {
             {
                 self.groups.insert(*reader, group.clone());
             }
-            // The last record of each partition is written when the groups have gone, and is none of theirs.
+            // The last record of each partition is written after the groups have stopped, so it does not count.
             AnyEvent::Client(ClientEvent::Polled { reader: ClientEvent::DRAIN, tag, .. })
                 if tag.writer == RecordTag::DRAIN_WRITER => {}
             AnyEvent::Client(ClientEvent::Polled { from, offset, reader: ClientEvent::DRAIN, .. }) => {
@@ -50,12 +50,13 @@ impl DeliveryStats {
         }
     }
 
-    /// Whether there were groups.
+    /// Returns whether the run had no consumer groups.
     pub fn is_empty(&self) -> bool {
         self.groups.is_empty()
     }
 
-    /// How many records no member of a group has processed, of the partitions of which somebody in it has processed any.
+    /// Returns the number of records that a group never processed, summed over all groups. Only partitions from which
+    /// the group processed at least one record count.
     pub fn skipped(&self) -> u64 {
         let skipped_by_group = |processed: &Records| {
             let partitions: BTreeSet<&NamedPartition> = processed.iter().map(|(partition, _)| partition).collect();

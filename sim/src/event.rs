@@ -1,5 +1,5 @@
-//! What the simulated world itself does: operations of its clients, and faults. Emitted like every other event, so that
-//! it stands in the trace, in the order in which it happened.
+//! Events that the simulator itself emits: client operations and faults. They use the same mechanism as broker events,
+//! so the trace contains all events in the order in which they occurred.
 
 mod disk;
 mod member;
@@ -15,34 +15,34 @@ use runtime::observe::{Digest, Event};
 use serde::{Deserialize, Serialize};
 use std::{fmt, sync::Arc};
 
-/// A partition as a client sees it: the name of its topic, and the id that tells apart the topics that have had this name.
+/// A partition as a client sees it: the topic name, plus the topic id that distinguishes recreated topics of that name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NamedPartition {
     /// The topic's name.
     pub topic: Arc<str>,
-    /// The topic's id; zero where the client does not know it yet.
+    /// The topic id, or zero if the client does not know it yet.
     pub topic_id: TopicId,
-    /// Which of the topic's partitions.
+    /// The partition index.
     pub partition: PartitionIndex,
 }
 
 impl NamedPartition {
-    /// The partition of the topic that has this id.
+    /// Combines a partition name with a topic id.
     pub fn new(name: PartitionName, topic_id: TopicId) -> Self {
         Self { topic: name.topic, topic_id, partition: name.partition }
     }
 
-    /// As brokers name it.
+    /// Returns the partition keyed by topic id, as brokers identify it.
     pub fn by_id(&self) -> TopicPartition {
         TopicPartition { topic_id: self.topic_id, partition: self.partition }
     }
 
-    /// As people name it.
+    /// Returns the partition keyed by topic name, as users identify it.
     pub fn name(&self) -> PartitionName {
         PartitionName { topic: self.topic.clone(), partition: self.partition }
     }
 
-    /// Whether both have one name, whichever topic had it.
+    /// Returns whether both have the same topic name and partition index, ignoring topic ids.
     pub fn has_same_name(&self, other: &Self) -> bool {
         (&self.topic, self.partition) == (&other.topic, other.partition)
     }
@@ -54,20 +54,20 @@ impl fmt::Display for NamedPartition {
     }
 }
 
-/// The identity of a record that a workload wrote: unique in a run, carried in the record's value.
+/// Identifies a record that a workload produced. The tag is unique within a run and is stored in the record's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RecordTag {
-    /// Which writer.
+    /// The id of the simulated producer.
     pub writer: u32,
-    /// The writer's operation, counted from zero.
+    /// The producer's operation number, counted from zero.
     pub operation: u64,
 }
 
 impl RecordTag {
-    /// Writers of the final check have ids from here on.
+    /// The first writer id that is reserved for the final drain.
     pub const DRAIN_WRITER: u32 = 1 << 24;
 
-    /// The value of the record: 12 bytes.
+    /// Encodes the tag as a 12-byte record value.
     pub fn to_value(self) -> [u8; 12] {
         let mut value = [0; 12];
         value[..4].copy_from_slice(&self.writer.to_be_bytes());
@@ -75,7 +75,7 @@ impl RecordTag {
         value
     }
 
-    /// Reads a record's value; `None` if no workload wrote it.
+    /// Decodes a record value. Returns `None` if no workload produced it.
     pub fn from_value(value: &[u8]) -> Option<Self> {
         let value: [u8; 12] = value.try_into().ok()?;
         let (writer, operation) = value.split_at(4);
@@ -92,17 +92,17 @@ impl std::fmt::Display for RecordTag {
     }
 }
 
-/// The key of a record that is one of few.
+/// The key of a record in a keyed workload, which draws from a small set of keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordKey {
-    /// Which.
+    /// The key number.
     pub key: u32,
-    /// The record has no value: it deletes its key.
+    /// Whether the record is a tombstone: a null value that deletes the key.
     pub is_tombstone: bool,
 }
 
 impl RecordKey {
-    /// What a writer's operation writes, where there are so many keys: the same in every run, and often what was written before.
+    /// Derives one of `keys` keys from a tag. The result is the same in every run, and keys repeat often.
     pub fn from_tag(tag: RecordTag, keys: u32) -> Self {
         const TOMBSTONE_EVERY: u64 = 6;
         let mixed = (tag.operation + (u64::from(tag.writer) << 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 24;
@@ -113,115 +113,115 @@ impl RecordKey {
     }
 }
 
-/// What a simulated client asked, and what it was told.
+/// An entry of the client history: the invocation or the result of a simulated client's operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientEvent {
-    /// A writer is about to send a record.
+    /// A producer is about to send a record.
     SendInvoked {
-        /// Where to.
+        /// The destination partition.
         to: NamedPartition,
-        /// Which record.
+        /// The record's tag.
         tag: RecordTag,
-        /// With acks=all by an idempotent producer: the strongest promise.
+        /// Whether an idempotent producer sends it with acks=all, which gives the strongest guarantee.
         safe: bool,
-        /// Its key, if it has one.
+        /// The record's key, if it has one.
         keyed: Option<RecordKey>,
     },
     /// The record was acknowledged.
     SendAcknowledged {
-        /// Where to.
+        /// The destination partition.
         to: NamedPartition,
-        /// Which record.
+        /// The record's tag.
         tag: RecordTag,
         /// The offset that the broker reported; `None` with acks=0.
         offset: Option<Offset>,
-        /// With acks=all, by an idempotent producer or not: the record is never lost.
+        /// Whether it was sent with acks=all, with or without idempotence. Such a record must never be lost.
         safe: bool,
     },
-    /// The record was refused: it must never become visible.
+    /// The record was definitively rejected and must never become visible.
     SendRejected {
-        /// Where to.
+        /// The destination partition.
         to: NamedPartition,
-        /// Which record.
+        /// The record's tag.
         tag: RecordTag,
         /// The broker's error.
         error: String,
     },
-    /// Nobody knows whether the record was written.
+    /// The send has an indeterminate result: the record may or may not have been written.
     SendUnknown {
-        /// Where to.
+        /// The destination partition.
         to: NamedPartition,
-        /// Which record.
+        /// The record's tag.
         tag: RecordTag,
     },
-    /// An operator is about to delete records.
+    /// An admin client is about to send DeleteRecords.
     DeletionInvoked {
-        /// Where.
+        /// The partition to delete from.
         tp: PartitionName,
-        /// Those before this offset; nothing stands for all that are committed.
+        /// Records below this offset are deleted; `None` means all committed records.
         before: Option<Offset>,
     },
-    /// Records were deleted on every live replica.
+    /// DeleteRecords succeeded: every live replica has deleted the records.
     DeletionAcknowledged {
-        /// Where.
+        /// The partition that the records were deleted from.
         tp: PartitionName,
-        /// No live replica keeps anything below.
+        /// The low watermark: no live replica has records below this offset.
         low_watermark: Offset,
     },
-    /// A reader received a record.
+    /// A consumer received a record.
     Polled {
-        /// Where from.
+        /// The source partition.
         from: NamedPartition,
-        /// At which offset.
+        /// The record's offset.
         offset: Offset,
-        /// Which record.
+        /// The record's tag.
         tag: RecordTag,
-        /// Which reader; the final drain is reader `u32::MAX`.
+        /// The consumer's reader id; the final drain uses `u32::MAX`.
         reader: u32,
     },
-    /// A reader received a record that no workload wrote: a program that is tested did.
+    /// A consumer received an untagged record, produced by an application under test and not by a workload.
     PolledForeign {
-        /// Where from.
+        /// The source partition.
         from: NamedPartition,
-        /// At which offset.
+        /// The record's offset.
         offset: Offset,
-        /// Which reader.
+        /// The consumer's reader id.
         reader: u32,
     },
-    /// A reader received a batch that is not what was written.
+    /// A consumer received a corrupt batch.
     PolledCorrupt {
-        /// Where from.
+        /// The source partition.
         from: NamedPartition,
-        /// Where it is in the partition.
+        /// The offset of the corrupt batch.
         offset: Offset,
     },
-    /// A client that speaks the protocol by hand is about to send a request.
+    /// The raw protocol client is about to send a request.
     RawSent {
-        /// The partition to whose leader it goes.
+        /// The partition whose leader receives the request.
         at: NamedPartition,
-        /// What is asked.
+        /// The request.
         request: RawRequest,
     },
-    /// The request has a reply, or will have none.
+    /// A raw request completed, with or without a response.
     RawReplied {
-        /// As when it was sent.
+        /// The partition whose leader the request was sent to.
         at: NamedPartition,
-        /// What was asked.
+        /// The request that was sent.
         request: RawRequest,
-        /// The reply.
+        /// The response, or the reason that there is none.
         reply: RawReply,
     },
 }
 
 impl ClientEvent {
-    /// The reader that reads everything after the cluster was healed.
+    /// The reader id of the final drain, which reads every partition after all faults are healed.
     pub const DRAIN: u32 = u32::MAX;
-    /// Readers with numbers from here on are members of groups: what they read begins where their group was.
+    /// The first reader id of consumer group members, which start from their group's committed offsets.
     pub const FIRST_MEMBER: u32 = 1 << 24;
-    /// Each member is another reader each time that it comes back.
+    /// The number of reader ids reserved per group member: each incarnation gets a new one.
     pub const IDS_PER_MEMBER: u32 = 1 << 10;
 
-    /// The topic, by name, and the partition that it is about.
+    /// Returns the topic name and partition index that the event refers to.
     pub fn topic_partition(&self) -> (&str, PartitionIndex) {
         match self {
             Self::SendInvoked { to: at, .. }
@@ -282,115 +282,117 @@ impl Event for ClientEvent {
     }
 }
 
-/// Who cannot be expected to do their part while a fault lasts.
+/// The nodes or the link that a fault impairs. Liveness checks take them as unavailable while the fault lasts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Impairment {
-    /// These nodes.
+    /// The listed nodes are impaired.
     Nodes(Vec<i32>),
-    /// What these two have to do with each other: the cluster can do without either of them.
+    /// The link between two nodes is impaired. Excluding either node is enough to work around it.
     Link(i32, i32),
 }
 
-/// Whether faults leave enough copies for every promise that the cluster makes.
+/// The fault budget: whether faults must leave enough replicas intact for the cluster's durability guarantees.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Budget {
-    /// They do: nothing that was acknowledged may be lost, and the cluster heals by itself.
+    /// Enough replicas stay intact: no acknowledged record may be lost, and the cluster recovers without an operator.
     #[default]
     Within,
-    /// They do, and in the end machines never come back, as many as the rest can do without: nothing that was acknowledged
-    /// may be lost, and the rest settles by itself.
+    /// As `Within`, but at the end as many nodes as the cluster can tolerate are permanently lost. No acknowledged
+    /// record may be lost, and the remaining nodes must recover without an operator.
     Edge,
-    /// They need not: acknowledged records may be lost and partitions wait for an operator, but nothing wrong is ever served.
+    /// Faults are unlimited: acknowledged records may be lost and partitions may need an operator, but the cluster must
+    /// never serve incorrect data.
     Beyond,
 }
 
-/// What the world did to the cluster.
+/// An event of the simulated cluster: a fault, an operator action, or a node lifecycle change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterEvent {
-    /// The world's machines stand ready, and none runs yet.
+    /// The simulated nodes have been created, but none has started yet.
     Built {
-        /// How many of them are controllers.
+        /// The number of controllers.
         controllers: i32,
-        /// How much may be lost.
+        /// The fault budget of the run.
         budget: Budget,
-        /// How long a leader counts on a follower that does not catch up, in milliseconds: `replica.lag.time.max.ms`.
+        /// `replica.lag.time.max.ms`: how long a lagging follower stays in the ISR.
         replica_lag_ms: u64,
     },
-    /// A fault begins. `id` pairs it with its end.
+    /// A fault began. The matching `FaultEnded` has the same `id`.
     FaultBegan {
-        /// Counted from one.
+        /// The fault's id, counted from one.
         id: u32,
-        /// The fault's kind, as scenarios name it.
+        /// The fault's kind, as named in scenario files.
         kind: &'static str,
-        /// What it does to whom, in words.
+        /// A human-readable description of the fault and its target.
         what: String,
-        /// Who cannot be expected to do their part while it lasts.
+        /// The nodes or the link that the fault impairs while it lasts.
         impairs: Impairment,
     },
     /// A fault ended.
     FaultEnded {
-        /// As when it began.
+        /// The id from the matching `FaultBegan`.
         id: u32,
         /// The fault's kind.
         kind: &'static str,
     },
-    /// An operator begins to do something.
+    /// An operator action started.
     Operation {
-        /// What, in a scenario's words.
+        /// The action, in scenario syntax.
         what: String,
     },
-    /// A bit of what a node has stored flipped, and nobody was told.
+    /// Data on a node's disk was silently corrupted.
     Corrupted {
         /// The node's id in the cluster.
         broker: i32,
-        /// In which partition.
+        /// The partition whose log is corrupt.
         partition: TopicPartition,
-        /// The first offset of the batch that it is in.
+        /// The base offset of the corrupt batch.
         offset: Offset,
     },
-    /// A node's process ended by a crash; `power` says whether its disks may have lost bytes.
+    /// A node's process crashed. If `power` is set, its disks may have lost unsynced data.
     Crashed {
         /// The node's id in the cluster.
         broker: i32,
-        /// Power loss, not only the process.
+        /// Whether the host lost power, as opposed to a process crash.
         power: bool,
     },
-    /// A node that is down lost a disk with partitions, and got an empty one.
+    /// A data disk of a stopped node was replaced with an empty one.
     DiskReplaced {
         /// The node's id in the cluster.
         broker: i32,
     },
-    /// Something else became of a node's disks.
+    /// A node's disks changed in another way, such as a backup, a restore or a swap.
     DiskChanged {
         /// The node's id in the cluster.
         broker: i32,
-        /// What.
+        /// The change that was made.
         change: DiskChange,
     },
-    /// All nodes are down, and get another `controller.quorum.voters`.
+    /// `controller.quorum.voters` was changed on all nodes while they were down.
     VotersChanged {
-        /// The ids in it.
+        /// The node ids of the new voters.
         voters: Vec<i32>,
     },
-    /// All controllers are down, and have the disks of a backup.
+    /// The disks of all controllers were restored from a backup while they were down.
     QuorumRestored {
-        /// The metadata from this offset on may be lost.
+        /// Metadata records at and after this offset may be lost.
         offset: protocol::ids::MetadataOffset,
     },
-    /// A node that is down never comes back.
+    /// A node that is down is permanently lost.
     NodeLost {
         /// The node's id in the cluster.
         broker: i32,
     },
-    /// A node's process found nothing more that it could do, and ended; how that counts is told by the event that follows.
+    /// A node's process exited without being stopped. The next event reports whether that counts as a crash or a clean
+    /// shutdown.
     Exited {
         /// The node's id in the cluster.
         broker: i32,
-        /// Something was wrong with its disks for which it may.
+        /// Whether a disk fault or a quorum restore justifies the exit.
         justified: bool,
     },
-    /// A node's process ended in good order.
+    /// A node's process shut down cleanly.
     Stopped {
         /// The node's id in the cluster.
         broker: i32,
@@ -400,9 +402,9 @@ pub enum ClusterEvent {
         /// The node's id in the cluster.
         broker: i32,
     },
-    /// Every fault is healed; from here on only liveness is judged.
+    /// All faults are healed. From here on only liveness is checked.
     Healed,
-    /// Everything is as it should be again.
+    /// The cluster has fully recovered.
     Settled,
 }
 

@@ -1,4 +1,5 @@
-//! Pure. The story of a recorded run as text: a column for each node, and one for clients, operators and faults.
+//! Pure. Formats the event log of a recorded run as text, with one column per node and one for clients, operators and
+//! faults.
 
 use crate::recording::{FIRST_CLIENT, ProcessState, RecordedEvent, RecordingEntry, RunPhase, SIMULATOR};
 use std::{
@@ -6,21 +7,23 @@ use std::{
     fmt::Write,
 };
 
-/// What of a run is told.
+/// Selects the entries that the event log shows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EventLogFilter {
-    /// Only what happened to this node, and what the world did.
+    /// Hides the columns of all other nodes. Clients, operators and faults are still shown.
     pub node: Option<i32>,
-    /// Only what is about this partition, and what is about none.
+    /// Hides entries about other partitions. Entries that concern no partition are still shown.
     pub partition: Option<String>,
 }
 
 const TIME_WIDTH: usize = 9;
-/// All columns together, where nodes are few; each column has at least [`COLUMN_WIDTH_MIN`].
+/// The total width of all columns, in characters. With many nodes the page is wider, because each column is at least
+/// [`COLUMN_WIDTH_MIN`] wide.
 const PAGE_WIDTH: usize = 150;
 const COLUMN_WIDTH_MIN: usize = 24;
 
-/// Tells the story from where the timeline began; of a run that never came so far, from its beginning.
+/// Formats the event log from the start of the timeline, or from the first entry if the run ended before the timeline
+/// started.
 pub fn format_event_log(entries: &[RecordingEntry], filter: &EventLogFilter) -> String {
     let is_start = |entry: &RecordingEntry| entry.what == RecordedEvent::Phase { phase: RunPhase::Timeline };
     let begin = entries.iter().position(is_start).unwrap_or(0);
@@ -58,7 +61,7 @@ pub fn format_event_log(entries: &[RecordingEntry], filter: &EventLogFilter) -> 
     text
 }
 
-/// What the controllers had committed of each partition when the timeline began.
+/// Returns the last committed state of each partition in `entries`, which precede the timeline.
 fn initial_states(entries: &[RecordingEntry]) -> Vec<&RecordingEntry> {
     let mut last: BTreeMap<&str, &RecordingEntry> = BTreeMap::new();
     for entry in entries {
@@ -74,7 +77,7 @@ fn row(time: &str, cells: &[String], width: usize) -> String {
     format!("{}\n", format!("{time}  {cells}").trim_end())
 }
 
-/// What a story says of an entry; nothing of most.
+/// Returns the text for an entry, or `None` if the event log omits it, as it does for most entries.
 fn description(entry: &RecordingEntry, filter: &EventLogFilter) -> Option<String> {
     let is_selected = |partition: &str| filter.partition.as_deref().is_none_or(|only| only == partition);
     match &entry.what {
@@ -108,7 +111,7 @@ fn description(entry: &RecordingEntry, filter: &EventLogFilter) -> Option<String
     }
 }
 
-/// Lines of at most so many characters, broken between words where that can be.
+/// Wraps `text` at spaces into lines of at most `width` characters. Longer words are not split.
 fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split(' ') {

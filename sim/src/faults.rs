@@ -1,7 +1,7 @@
-//! What the world can do to a cluster: one file a kind, one line in [`all`] each.
+//! Fault injection. Each kind of fault has one file and one entry in [`all`].
 //!
-//! A fault begins, lasts, and ends; both ends act on the [`World`] and on nothing else. Overlapping faults are the world's
-//! business: it counts cuts and remembers who is down.
+//! A fault begins, lasts for a while, and ends; both transitions act only on the [`SimCluster`]. The cluster handles
+//! overlapping faults: it reference-counts blocked links and tracks which nodes are down.
 
 use crate::{event::Impairment, world::SimCluster};
 use protocol::api::ApiKey;
@@ -45,69 +45,69 @@ mod slow_cpu;
 mod slow_link;
 mod sync_fails;
 
-/// Whom a fault hits, and how hard.
+/// The target and the parameters of a fault.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FaultTarget {
-    /// The node.
+    /// The id of the target node.
     pub node: i32,
-    /// The other node, for a fault between two; a fault that needs one and has none takes the next node.
+    /// The peer, for a fault between two nodes. If such a fault has none, it uses the next node.
     pub other: Option<i32>,
-    /// A strength in the fault's own unit.
+    /// The fault's strength, in a unit that depends on its kind.
     pub strength: Option<u64>,
-    /// The API that it is about, for faults of single messages.
+    /// The API, for faults that affect individual requests or responses.
     pub api: Option<ApiKey>,
 }
 
 impl FaultTarget {
-    /// The client that it names, if it names one.
+    /// Returns the target's node id if the target is a client.
     fn client(&self, cluster: &SimCluster) -> Option<i32> {
         Some(self.node).filter(|id| cluster.is_client(*id))
     }
 }
 
-/// What beginning a fault came to.
+/// The result of [`Fault::begin`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BeginResult {
-    /// It happened, as told.
+    /// The fault was injected. Holds its description for the trace.
     Injected(String),
-    /// It could not: the node was down already, say.
+    /// The fault was not injected, for this reason: for example, the node was already down.
     Skipped(&'static str),
 }
 
-/// What ending a fault came to.
+/// The result of [`Fault::end`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EndResult {
-    /// It is over.
+    /// The fault has ended.
     Done,
-    /// It cannot end now: it is asked again a little later.
+    /// The fault cannot end yet. The caller retries shortly.
     Pending,
 }
 
-/// A fault under way.
+/// One instance of a fault, with its state.
 pub trait Fault {
-    /// Makes it happen.
+    /// Injects the fault.
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult;
-    /// Makes it stop.
+    /// Heals the fault, or takes the next step towards healing it.
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult;
-    /// Who cannot be expected to do their part meanwhile.
+    /// Returns the nodes or the link that liveness checks take as unavailable while the fault lasts.
     fn impairs(&self, cluster: &SimCluster) -> Impairment;
 }
 
-/// A kind of fault.
+/// A kind of fault: its name, its constructor, and its limits in generated scenarios.
 pub struct FaultKind {
-    /// As scenarios name it.
+    /// The name used in scenario files.
     pub name: &'static str,
-    /// What it does, in one line.
+    /// A one-line description for users.
     pub description: &'static str,
-    /// Makes one.
+    /// Creates an instance for a target.
     pub create: fn(FaultTarget) -> Box<dyn Fault>,
-    /// The strengths that the swarm draws from, smallest and largest; `None` where it has none.
+    /// The minimum and maximum strength that the swarm draws, or `None` if the fault has no strength.
     pub strength: Option<(u64, u64)>,
-    /// The longest time for which the swarm lets it last, in milliseconds.
+    /// The maximum duration that the swarm draws, in milliseconds.
     pub max_duration_ms: u64,
 }
 
-/// Every kind of fault.
+/// Returns every kind of fault.
 pub fn all() -> &'static [FaultKind] {
     &[
         kill::KIND,
@@ -160,7 +160,7 @@ pub fn all() -> &'static [FaultKind] {
     ]
 }
 
-/// The kind with this name.
+/// Looks up a kind of fault by name.
 pub fn find(name: &str) -> Option<&'static FaultKind> {
     all().iter().find(|kind| kind.name == name)
 }

@@ -1,24 +1,24 @@
-//! Pure. Where a search goes next: schedules that reached what few others did are kept, and changed a little. What is
-//! changed is what happens, to whom, when and for how long; never bytes.
+//! Pure. Coverage-guided search. Scenarios that reach rare coverage points are kept in a corpus and mutated. Mutations
+//! change the steps of the timeline, their targets, start times and durations, never raw bytes.
 
 use crate::scenario::{Scenario, TimeSpan, TimelineStep};
 use std::{collections::BTreeMap, time::Duration};
 
-/// A name is rare while no more runs than these have reached it.
+/// A coverage point is rare until more than this many runs have reached it.
 const RARE_RUNS_MAX: u64 = 3;
-/// So many schedules are kept at most; the oldest go first.
+/// The maximum size of the corpus. The oldest scenario is evicted first.
 const CORPUS_MAX: usize = 200;
-/// No change moves a step before this time.
+/// The earliest time to which a mutation moves a step.
 const EARLIEST_STEP: Duration = Duration::from_secs(1);
 
-/// See the module.
+/// The state of a coverage-guided search: the corpus, and the number of runs that reached each coverage point.
 #[derive(Clone, Debug, Default)]
 pub struct SearchGuide {
     corpus: Vec<(Scenario, u64)>,
     runs: BTreeMap<String, u64>,
 }
 
-/// A generator of its own for each child.
+/// A random number generator. Each child scenario uses a separate one.
 struct SplitMix64(u64);
 
 impl SplitMix64 {
@@ -33,7 +33,7 @@ impl SplitMix64 {
 }
 
 impl SearchGuide {
-    /// Learns what a run has reached, and keeps its schedule if any of that is rare.
+    /// Records the coverage points that a run reached, and adds its scenario to the corpus if any of them is rare.
     pub fn record_run<'a>(&mut self, scenario: &Scenario, seed: u64, reached: impl IntoIterator<Item = &'a str>) {
         let mut is_rare = false;
         for name in reached {
@@ -41,7 +41,7 @@ impl SearchGuide {
             *runs += 1;
             is_rare |= *runs <= RARE_RUNS_MAX;
         }
-        // With arbitrary other steps these would ask for more than a restore or an older version promises.
+        // Combined with arbitrary other steps, these faults exceed the guarantees of a restore or of an older version.
         let is_excluded = |step: &TimelineStep| matches!(step.fault.as_deref(), Some("restore-quorum" | "upgrade"));
         if is_rare && !scenario.timeline.iter().any(is_excluded) {
             if self.corpus.len() == CORPUS_MAX {
@@ -51,13 +51,13 @@ impl SearchGuide {
         }
     }
 
-    /// How many schedules are kept.
+    /// Returns the number of scenarios in the corpus.
     pub fn corpus_len(&self) -> usize {
         self.corpus.len()
     }
 
-    /// A child of one of the schedules that are kept, with the seed that it is run with: a function of the number and of
-    /// what was learned. Nothing while nothing is kept.
+    /// Returns a mutated copy of a corpus scenario and the seed to run it with, or `None` if the corpus is empty. The
+    /// result depends only on `number` and the corpus.
     pub fn child(&self, number: u64) -> Option<(Scenario, u64)> {
         let mut rng = SplitMix64(number);
         let (parent, seed) = self.corpus.get(rng.below(self.corpus.len()))?;
@@ -67,7 +67,7 @@ impl SearchGuide {
             mutate(&mut child, other, &mut rng);
         }
         child.timeline.sort_by_key(|step| step.at);
-        // Half of them in the very world of the parent, the others in another.
+        // Half of the children reuse the parent's seed; the others get a new one.
         let seed = if rng.below(2) == 0 { *seed } else { number };
         child.title = format!("A child of: {}", parent.title.trim_start_matches("A child of: "));
         child.seeds = vec![seed];
@@ -75,7 +75,7 @@ impl SearchGuide {
     }
 }
 
-/// Changes one thing.
+/// Applies one random mutation to the timeline of `child`.
 fn mutate(child: &mut Scenario, other: &Scenario, rng: &mut SplitMix64) {
     let steps = child.timeline.len();
     let index = rng.below(steps);
@@ -98,7 +98,7 @@ fn mutate(child: &mut Scenario, other: &Scenario, rng: &mut SplitMix64) {
             let (per_cent, step) = (25 + rng.below(376) as u32, &mut child.timeline[index]);
             step.lasts = step.lasts.map(|lasts| TimeSpan(millis(lasts.0 * per_cent / 100)));
         }
-        // What happened elsewhere happens here, from a time on.
+        // Crossover: from a random time on, use the other scenario's steps.
         5 => {
             let from = TimeSpan(child.lasts.0 * rng.below(100) as u32 / 100);
             child.timeline.retain(|step| step.at.is_none_or(|at| at < from));
@@ -111,7 +111,7 @@ fn mutate(child: &mut Scenario, other: &Scenario, rng: &mut SplitMix64) {
     }
 }
 
-/// The same at another time.
+/// Returns a copy of the step with a random start time.
 fn rescheduled(step: &TimelineStep, lasts: TimeSpan, rng: &mut SplitMix64) -> TimelineStep {
     let range = lasts.0.saturating_sub(EARLIEST_STEP * 2).as_millis() as usize;
     let at = EARLIEST_STEP + Duration::from_millis(rng.below(range) as u64);

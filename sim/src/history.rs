@@ -1,27 +1,27 @@
-//! Pure. What clients asked and were told, counted: the figures at the end of a story.
+//! Pure. Counters over the client history, printed in the summary at the end of a run.
 
 use crate::event::ClientEvent;
 use std::fmt;
 
-/// See the module. `sent = acknowledged + refused + unknown` once every client has stopped.
+/// Record counts of a run. `sent = acknowledged + rejected + unknown` once every client has stopped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HistoryStats {
     /// Records handed to a producer.
     pub sent: u64,
     /// Records that were acknowledged.
     pub acknowledged: u64,
-    /// Records that were refused for certain.
+    /// Records that were definitively rejected.
     pub rejected: u64,
-    /// Records of which nobody knows.
+    /// Records whose send has an indeterminate result.
     pub unknown: u64,
-    /// Records that readers received while the faults ran.
+    /// Records that consumers received before the final drain.
     pub polled: u64,
     /// Records that the final drain read.
     pub drained: u64,
 }
 
 impl HistoryStats {
-    /// Counts one event.
+    /// Updates the counters for one event.
     pub fn count(&mut self, event: &ClientEvent) {
         match event {
             ClientEvent::SendInvoked { .. } => self.sent += 1,

@@ -1,6 +1,6 @@
-//! Pure. The claims that every run is judged by: one file each, one line in [`all`] each.
+//! Pure. The invariants that are checked in every run. Each has one file and one entry in [`all`].
 //!
-//! An invariant reads events and the [`Ledger`], never a broker.
+//! An invariant reads events and the [`Ledger`], never a broker's internal state.
 
 use crate::{
     event::{Budget, ClusterEvent},
@@ -74,81 +74,81 @@ mod unclean_is_recovered;
 mod unregistered_are_gone;
 mod waits_end;
 
-/// A claim about the cluster that holds in every run within the fault budget.
+/// A property of the cluster that holds in every run within the fault budget.
 pub trait Invariant {
-    /// The claim's file name: how reports and mutants name it.
+    /// Returns the invariant's file name, which identifies it in reports and mutants.
     fn name(&self) -> &'static str;
 
-    /// The claim in one line, with its number in `docs/invariants.md`.
+    /// Returns a one-line statement of the invariant, prefixed with its number in `docs/invariants.md`.
     fn description(&self) -> &'static str;
 
-    /// What it is about: [`Invariant::check`] is asked of facts of these kinds, and of no others.
+    /// Returns the kinds of events for which [`Invariant::check`] is called.
     fn check_kinds(&self) -> EventKinds {
         EventKinds::NONE
     }
 
-    /// The same for [`Invariant::before`], which most do not have.
+    /// Returns the kinds of events for which [`Invariant::precheck`] is called. Most invariants need none.
     fn precheck_kinds(&self) -> EventKinds {
         EventKinds::NONE
     }
 
-    /// Judges an event against what the ledger held before it, where the event itself destroys the evidence.
+    /// Checks an event before the ledger applies it, for events that overwrite the state that the check needs.
     ///
     /// # Errors
-    /// As [`Invariant::check`].
+    /// Same as [`Invariant::check`].
     fn precheck(&mut self, _ledger: &Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
         Ok(())
     }
 
-    /// Judges one event, after the ledger has accounted for it.
+    /// Checks an event after the ledger has applied it.
     ///
     /// # Errors
-    /// The two facts that contradict each other.
+    /// Returns a violation message that names the two conflicting facts.
     fn check(&mut self, _ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
         Ok(())
     }
 
-    /// Judges the whole run, after everything was healed and drained.
+    /// Checks the whole run, after all faults are healed and the final drain has finished.
     ///
     /// # Errors
-    /// As [`Invariant::check`].
+    /// Same as [`Invariant::check`].
     fn at_end(&mut self, _ledger: &mut Ledger, _end: &RunEnd) -> Result<(), String> {
         Ok(())
     }
 }
 
-/// What may be taken out of a log without any client's knowledge.
+/// The records that brokers may remove from a log without that showing in the client history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RecordRemoval {
-    /// Nothing.
+    /// No records are removed.
     None,
-    /// Records with an earlier value of their key.
+    /// Log compaction removes records that have a later record with the same key.
     Compaction,
-    /// Any record: by retention, or on demand.
+    /// Retention or DeleteRecords may remove any record.
     Deletion,
 }
 
-/// How a run ended.
+/// The final state of a run, as passed to [`Invariant::at_end`].
 #[derive(Clone, Debug, Default)]
 pub struct RunEnd {
-    /// Why the cluster did not settle in time, if it did not.
+    /// The reason that the cluster did not recover before the deadline, or `None` if it did.
     pub unsettled: Option<String>,
-    /// The final drain read every partition to its end.
+    /// Whether the final drain read every partition to its end.
     pub drained: bool,
 }
 
-/// A broken claim.
+/// An invariant violation.
 #[derive(Clone, Debug)]
 pub struct Violation {
-    /// Which one.
+    /// The name of the violated invariant.
     pub invariant: &'static str,
-    /// What it claims.
+    /// The one-line statement of the invariant.
     pub description: &'static str,
-    /// The contradiction.
+    /// The violation message, which names the conflicting facts.
     pub message: String,
-    /// Virtual nanoseconds since the start.
+    /// Virtual nanoseconds since the start of the run.
     pub at: u64,
-    /// The event's number.
+    /// The ordinal of the event that caused the violation.
     pub ordinal: u64,
 }
 
@@ -159,7 +159,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Every invariant, fresh.
+/// Returns a new instance of every invariant.
 pub fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::new(metadata_prefixes_agree::MetadataPrefixesAgree::default()),
@@ -227,17 +227,17 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
     ]
 }
 
-/// Which claims are asked of a kind of facts, by their places: most of what happens concerns few of them.
+/// For each kind of event, the indexes of the invariants that check it. Most events concern only a few invariants.
 type DispatchTable = [Vec<usize>; EventKinds::COUNT];
 
-/// All invariants together with the ledger that they read.
+/// Applies each event to the ledger and checks the invariants against it.
 pub struct InvariantChecker {
-    /// The ledger, for reports and for the fault budget.
+    /// The ledger, which reports and the fault budget also read.
     pub ledger: Ledger,
     invariants: Vec<Box<dyn Invariant>>,
     checks: DispatchTable,
     prechecks: DispatchTable,
-    /// The first broken claim.
+    /// The first violation, if any.
     pub violation: Option<Violation>,
 }
 
@@ -247,7 +247,7 @@ impl Default for InvariantChecker {
     }
 }
 
-/// The claims that are judged by what clients asked and were told, whatever cluster they spoke to.
+/// The invariants that need only the client history, and so apply to any cluster.
 const HISTORY_ONLY: [&str; 10] = [
     "acked_is_kept",
     "one_value_per_offset",
@@ -261,10 +261,11 @@ const HISTORY_ONLY: [&str; 10] = [
     "settles",
 ];
 
-/// Those of them that hold only where nothing is taken out of a log that no client is told of.
+/// The subset of `HISTORY_ONLY` that holds only if brokers remove no records without the clients' knowledge.
 const NEEDS_FULL_LOG: [&str; 2] = ["acked_is_kept", "polls_in_order"];
 
-/// The claims that hold even where faults destroy more than the cluster can bear: what is said is true, however little it is.
+/// The invariants that hold even beyond the fault budget: data may be lost, but the data that is served must be
+/// correct.
 const BEYOND_BUDGET: [&str; 34] = [
     "unregistered_are_gone",
     "deletion_is_allowed",
@@ -302,8 +303,9 @@ const BEYOND_BUDGET: [&str; 34] = [
     "settles",
 ];
 
-/// The claims that a restore of the quorum breaks by itself: offsets and broker epochs are used again, and the restored ISRs are
-/// stale until a broker reports the restore. Every claim about logs, leaders and clients still holds.
+/// The invariants that a quorum restore inherently violates: metadata offsets and broker epochs are reused, and the
+/// restored ISRs are stale until a broker reports the restore. Every invariant about logs, leaders and clients still
+/// holds.
 const VIOLATED_BY_RESTORE: [&str; 5] = [
     "nothing_is_uncommitted",
     "one_broker_epoch",
@@ -313,7 +315,7 @@ const VIOLATED_BY_RESTORE: [&str; 5] = [
 ];
 
 impl InvariantChecker {
-    /// One that judges by the requests of clients and their responses alone, where so much may have been removed.
+    /// Creates a checker that uses only the client history, without the invariants that `removal` would violate.
     pub fn for_history(removal: RecordRemoval) -> Self {
         let holds = |name| match removal {
             RecordRemoval::None => HISTORY_ONLY.contains(&name),
@@ -337,19 +339,20 @@ impl InvariantChecker {
         Self { ledger: Ledger::default(), invariants, checks, prechecks, violation: None }
     }
 
-    /// Asks only claims that are chosen, from now on.
+    /// Disables the invariants for which the predicate returns false.
     fn retain(&mut self, is_kept: impl Fn(&dyn Invariant) -> bool) {
         let invariants = std::mem::take(&mut self.invariants).into_iter().filter(|invariant| is_kept(&**invariant));
         let Self { invariants, checks, prechecks, .. } = Self::of(invariants);
         (self.invariants, self.checks, self.prechecks) = (invariants, checks, prechecks);
     }
 
-    /// Only accounts for events from now on.
+    /// Disables all invariants. Events still update the ledger.
     pub fn disable_checks(&mut self) {
         self.retain(|_| false);
     }
 
-    /// Accounts for an event and asks every invariant that it concerns. After the first violation nothing more is asked.
+    /// Applies an event to the ledger and runs the invariants that check its kind. Does nothing after the first
+    /// violation.
     pub fn observe(&mut self, observed: &ObservedEvent<'_>) {
         if self.violation.is_some() {
             return;
@@ -373,7 +376,7 @@ impl InvariantChecker {
         });
     }
 
-    /// Asks every invariant about the whole run.
+    /// Runs the end-of-run check of every invariant.
     pub fn end(&mut self, end: &RunEnd) {
         for invariant in &mut self.invariants {
             if self.violation.is_none()
@@ -387,7 +390,7 @@ impl InvariantChecker {
 }
 
 fn violation(invariant: &dyn Invariant, message: &str, ledger: &Ledger, (at, ordinal): (u64, u64)) -> Violation {
-    // Brokers know topics by their ids; whoever reads this knows names.
+    // Replace topic ids with topic names, which are easier to read.
     let topics = ledger.image.topics();
     let message = topics.fold(message.to_owned(), |message, topic| message.replace(&topic.id.to_string(), &topic.name));
     Violation { invariant: invariant.name(), description: invariant.description(), message, at, ordinal }

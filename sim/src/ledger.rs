@@ -1,7 +1,7 @@
-//! Pure. What is true of the cluster, learned from events alone: every replica's log, what was ever committed, who runs
-//! under which epoch, what the controllers decided. Invariants read it; nothing here asks a broker.
+//! Pure. The simulator's model of the cluster, built from events alone: every replica's log, the committed records, the
+//! broker epochs, and the cluster metadata. Invariants read it; it never queries a broker.
 //!
-//! One ledger serves all invariants, so that each event is accounted for once.
+//! All invariants share one ledger, so that each event is applied once.
 
 use crate::event::{Budget, ClusterEvent, DiskChange, NamedPartition, PartitionName};
 use crate::observed::{AnyEvent, ObservedEvent};
@@ -37,61 +37,61 @@ pub use groups::GroupLogs;
 pub use reads::GroupReads;
 pub use sent::{SentRecord, SentRecords};
 
-/// One batch in a replica's log, by its outside.
+/// The header fields of one record batch in a replica's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Batch {
-    /// First offset.
+    /// The offset of the first record.
     pub base_offset: Offset,
-    /// Last offset.
+    /// The offset of the last record.
     pub last_offset: Offset,
-    /// The leader epoch stamped into it.
+    /// The partition leader epoch in the header.
     pub leader_epoch: LeaderEpoch,
-    /// Its CRC-32C: stands for its bytes.
+    /// The CRC-32C, which identifies the contents of the batch.
     pub crc: u32,
-    /// Who produced it.
+    /// The id of the producer that wrote the batch.
     pub producer_id: ProducerId,
-    /// In which epoch of the producer.
+    /// The epoch of that producer.
     pub producer_epoch: ProducerEpoch,
-    /// Sequence of its first record.
+    /// The sequence number of the first record.
     pub base_sequence: Sequence,
 }
 
 impl Batch {
-    /// One past the last offset.
+    /// Returns the offset after the last record.
     pub fn end(&self) -> Offset {
         self.last_offset.plus(1)
     }
 }
 
-/// Batches in a row.
+/// A sequence of batches in offset order.
 #[derive(Clone, Debug, Default)]
 pub struct Batches {
     batches: Vec<Batch>,
 }
 
 impl Batches {
-    /// The batches, by offset.
+    /// Returns all batches in offset order.
     pub fn all(&self) -> &[Batch] {
         &self.batches
     }
 
-    /// One past the last offset; zero when empty.
+    /// Returns the offset after the last batch, or zero if there are no batches.
     pub fn end(&self) -> Offset {
         self.batches.last().map_or(Offset::ZERO, Batch::end)
     }
 
-    /// The batch that begins at this offset.
+    /// Returns the batch with this base offset.
     pub fn at(&self, base_offset: Offset) -> Option<&Batch> {
         self.batches.get(self.count_below(base_offset)).filter(|batch| batch.base_offset == base_offset)
     }
 
-    /// The batch that holds this offset.
+    /// Returns the batch that contains this offset.
     pub fn containing(&self, offset: Offset) -> Option<&Batch> {
         let batch = self.batches.get(count_below(&self.batches, |batch| batch.last_offset < offset))?;
         (batch.base_offset <= offset).then_some(batch)
     }
 
-    /// The batches that begin in `[from, to)`.
+    /// Returns the batches whose base offset is in `[from, to)`.
     pub fn between(&self, from: Offset, to: Offset) -> &[Batch] {
         let (first, end) = (self.count_below(from), self.count_below(to));
         &self.batches[first.min(end)..end]
@@ -116,150 +116,150 @@ impl Batches {
     }
 }
 
-/// One replica of one partition, as its own events describe it.
+/// The state of one replica, reconstructed from its events.
 #[derive(Clone, Debug, Default)]
 pub struct Replica {
-    /// Its log.
+    /// The batches in the log.
     pub log: Batches,
-    /// Where its log begins.
+    /// The offset at which the log starts.
     pub log_start_offset: Offset,
-    /// Where its log ends, for a log that was restarted at an offset and is empty.
+    /// The log end offset. It differs from the end of `log` if the log was reset to an offset and is still empty.
     pub log_end_offset: Offset,
-    /// Everything below this was on the device when last told.
+    /// The offset below which the log is durable, according to its latest events.
     pub synced: Offset,
-    /// Its high watermark, by its last event.
+    /// The high watermark in the replica's latest event.
     pub high_watermark: Offset,
-    /// The leader epoch it leads in, while it leads.
+    /// The leader epoch, while this replica is the leader.
     pub leading: Option<LeaderEpoch>,
-    /// The committed in-sync replicas as it knows them, while it leads.
+    /// The leader's view of the committed ISR, while this replica is the leader.
     pub isr: BTreeSet<BrokerId>,
-    /// The maximal in-sync replicas by its last high watermark event.
+    /// The maximal ISR in the replica's latest high watermark event.
     pub maximal_isr: BTreeSet<BrokerId>,
-    /// While it leads: the broker epochs under which its followers last fetched from it.
+    /// The broker epoch in each follower's latest fetch, while this replica is the leader.
     pub follower_epochs: BTreeMap<BrokerId, BrokerEpoch>,
-    /// A truncation that may not be on the device: to where, and from where.
+    /// A truncation that may not be durable: its target offset, and the previous log end offset.
     pub unsynced_truncation: Option<(Offset, Offset)>,
-    /// What that took away: segments whose removal is not on the device come back.
+    /// The batches that this truncation removed. They reappear if the removal of their segments is not durable.
     truncated_batches: Vec<Batch>,
-    /// Up to where it was on the device before.
+    /// The offset below which the log was durable before this truncation.
     previously_synced: Offset,
-    /// It was to begin anew, and has not yet: what it had is nothing that anybody counts on.
+    /// Whether a full truncation has started and not finished. The old contents need not survive.
     pub emptying: bool,
-    /// One past what a write that failed may have left a part of, since the log was opened.
+    /// The offset after the records that a failed write may have left partly written, since the log was opened.
     pub failed_write_end: Offset,
-    /// The gaps in its log, each with its first offset and the one after, as of when it was last opened.
+    /// The gaps in the log when it was last opened, as half-open offset ranges.
     pub missing: Vec<(Offset, Offset)>,
-    /// The same, of a log that is about to be opened.
+    /// The gaps reported for a log that is about to be opened.
     pub found_missing: Vec<(Offset, Offset)>,
-    /// The CRCs of the batches that were in a missing range. The log keeps the sound ones between two corrupt ones of a segment.
+    /// The CRCs of the batches in a missing range. The log keeps valid batches between two corrupt ones of a segment.
     pub missing_crcs: BTreeMap<Offset, u32>,
-    /// What a recovery under way has gone through.
+    /// The batches that the log recovery in progress has scanned.
     recovered: Vec<Batch>,
-    /// Its log equals what is committed up to here.
+    /// The offset up to which the log is known to match the committed log.
     verified_end: Offset,
-    /// It ended without a clean stop, and the controllers have not taken its new life into the in-sync replicas since.
+    /// Whether the broker shut down uncleanly and its new incarnation has not rejoined the ISR.
     pub unclean: bool,
-    /// And it lost bytes that were not on the device.
+    /// Whether the replica also lost data, such as unsynced bytes in a power loss.
     pub lost_data: bool,
-    /// What it lost was below this offset.
+    /// The upper bound (exclusive) of the offsets that it lost.
     pub lost_below: Offset,
 }
 
-/// One node of the cluster.
+/// The state of one node, reconstructed from events.
 #[derive(Clone, Debug, Default)]
 pub struct Node {
-    /// Its process runs.
+    /// Whether the node's process is running.
     pub running: bool,
-    /// The epoch of its current registration, once it has one.
+    /// The broker epoch of the current registration, if the node has registered.
     pub broker_epoch: Option<BrokerEpoch>,
-    /// The offset of the next metadata record that it has to apply.
+    /// The offset of the next metadata record to apply.
     applied: MetadataOffset,
-    /// Its replicas.
+    /// The replicas that the node hosts.
     pub replicas: BTreeMap<TopicPartition, Replica>,
-    /// Those that it had, and deleted.
+    /// The replicas that the node has deleted.
     deleted: BTreeMap<TopicPartition, Replica>,
-    /// Those in the last backup of its disks.
+    /// The replicas in the latest backup of the node's disks.
     backup: BTreeMap<TopicPartition, Replica>,
 }
 
 impl Node {
-    /// The partitions of which it may find a log when it starts: a power loss undoes a deletion that was not on the device.
+    /// Returns the partitions whose logs may exist at startup: a power loss undoes a deletion that was not durable.
     pub fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
         self.replicas.keys().chain(self.deleted.keys())
     }
 }
 
-/// See the module.
+/// The model of the cluster that invariants and the fault budget consult.
 #[derive(Default)]
 pub struct Ledger {
-    /// How many nodes are controllers.
+    /// The number of controllers.
     pub controllers: usize,
-    /// How much may be lost in this run.
+    /// The fault budget of this run.
     pub budget: Budget,
     /// The server properties that the scenario sets on any node.
     pub server_properties: BTreeSet<String>,
-    /// Virtual time of the last event, in nanoseconds.
+    /// The virtual time of the latest event, in nanoseconds.
     pub now: u64,
-    /// The smallest `min.insync.replicas` that each topic has asked for since it was created, where it was created with one.
+    /// The lowest `min.insync.replicas` ever configured for each topic that was created with that config.
     pub lowest_configured_min_isr: BTreeMap<TopicId, usize>,
-    /// The smallest number of replicas that each partition has had.
+    /// The lowest replication factor that each partition has had.
     lowest_replica_count: BTreeMap<TopicPartition, usize>,
-    /// The partitions for which an operator asked for an unclean election that has not been held.
+    /// The partitions for which an unclean election was requested by an operator and has not happened yet.
     unclean_requests: BTreeSet<TopicPartition>,
-    /// The topics to which others write than those who tag their records; nothing where a tested program may write to any.
+    /// The topics that also receive untagged records, or `None` if a program under test may write to any topic.
     pub untagged_topics: Option<BTreeSet<String>>,
     /// The nodes, by id.
     pub nodes: BTreeMap<BrokerId, Node>,
-    /// What was committed, by partition.
+    /// The committed log of each partition.
     pub committed: BTreeMap<TopicPartition, CommittedLog>,
-    /// The cluster's metadata, as far as any node has applied it.
+    /// The cluster metadata, up to the latest record that any node has applied.
     pub image: Image,
-    /// The image before each of the last records, by next offset, to compare snapshots with.
+    /// Recent metadata images by next offset, for comparison with snapshots.
     images: BTreeMap<MetadataOffset, Image>,
-    /// The images that a restore of the quorum has undone; `None` where there was none.
+    /// The images that a restore of the quorum rolled back, or `None` if there was no restore.
     lost_images: Option<Vec<Image>>,
-    /// The controllers that have not caught up since they lost their disks, or since the voters changed.
+    /// The controllers that have not caught up since they lost their disks or the voters changed.
     pub catching_up: BTreeSet<BrokerId>,
-    /// Faults begun, by kind.
+    /// The number of faults started, by kind.
     pub faults: BTreeMap<&'static str, u64>,
-    /// Leader changes: to another broker than led last.
+    /// The number of times that a partition's leadership moved to a different broker.
     pub leader_changes: u64,
     last_leader: BTreeMap<TopicPartition, BrokerId>,
-    /// `min(min.insync.replicas, replicas)` by partition, as its leaders last said.
+    /// `min(min.insync.replicas, replicas)` of each partition, as last reported by its leader.
     pub min_isr: BTreeMap<TopicPartition, usize>,
-    /// The smallest of those: what was acknowledged under it is promised no more than it.
+    /// The lowest value that `min_isr` has had. It bounds the durability guarantee of acknowledged records.
     lowest_min_isr: BTreeMap<TopicPartition, usize>,
-    /// Up to where any replica has deleted from the beginning of its log.
+    /// The highest log start offset that any replica of each partition has advanced to.
     pub deleted: BTreeMap<TopicPartition, Offset>,
-    /// The batches that the last event committed, with their partition.
+    /// The batches that the latest event committed, each with its partition.
     pub newly_committed: Vec<(TopicPartition, Batch)>,
-    /// What clients were told of the records that they sent.
+    /// The client history of every produced record.
     pub sent: SentRecords,
-    /// The CRC with which the first batch of a leader epoch at an offset was written to a partition, wherever.
+    /// The CRC of the first batch that any replica appended, by partition, leader epoch and base offset.
     written_crcs: BTreeMap<TopicPartition, SortedMap<(LeaderEpoch, Offset), u32>>,
-    /// What coordinators wrote of groups.
+    /// The records that group coordinators wrote.
     pub groups: GroupLogs,
-    /// What the members of groups have read.
+    /// The records that group members have read.
     reads: GroupReads,
-    /// The ids of the topics that have had a name.
+    /// The ids of all topics that have had each name.
     names: BTreeMap<String, Vec<TopicId>>,
-    /// What cleaners took out of logs.
+    /// The changes that log compaction made to each partition.
     cleaned: BTreeMap<TopicPartition, CompactionHistory>,
-    /// What rotted, until it was copied anew.
+    /// The replicas with injected corruption, until they are re-replicated.
     corruption: BTreeMap<(BrokerId, TopicPartition), budget::ReplicaCorruption>,
-    /// How much of the metadata each node has, as a controller and as a broker.
+    /// The next metadata offset of each node, as a controller (`true`) and as a broker (`false`).
     metadata: BTreeMap<(BrokerId, bool), MetadataOffset>,
-    /// The metadata record that the last event brought for the first time, with the image before it.
+    /// The metadata record that the latest event was the first to apply, with the image before it.
     pub new_record: Option<(MetadataOffset, Record, Image)>,
 }
 
-/// No broker has this epoch.
+/// A broker epoch that matches no registration.
 const NO_BROKER_EPOCH: BrokerEpoch = BrokerEpoch(-1);
-/// How many images are kept to compare late snapshots with.
+/// The number of images kept for comparison with late snapshots.
 const IMAGES_KEPT: usize = 4096;
 
 impl Ledger {
-    /// Accounts for one event.
+    /// Updates the ledger with one event.
     pub fn apply(&mut self, observed: &ObservedEvent<'_>) {
         self.now = observed.at;
         self.newly_committed.clear();
@@ -278,12 +278,12 @@ impl Ledger {
         }
     }
 
-    /// One replica, if its node ever had it.
+    /// Returns the broker's replica of a partition, if it hosts one.
     pub fn replica(&self, broker: BrokerId, partition: TopicPartition) -> Option<&Replica> {
         self.nodes.get(&broker)?.replicas.get(&partition)
     }
 
-    /// Whether the broker's process runs under the epoch that the controllers hold: only then is it what they speak of.
+    /// Returns whether the broker is running under the broker epoch that is registered in the metadata.
     pub fn is_current(&self, broker: BrokerId) -> bool {
         let held = self.image.broker(broker).map(|registration| registration.epoch);
         self.nodes
@@ -291,55 +291,55 @@ impl Ledger {
             .is_some_and(|node| node.running && node.broker_epoch.is_some() && node.broker_epoch == held)
     }
 
-    /// Whether the leader last heard of the follower from another life of it than the one that runs: what it counts on may
-    /// be lost, and the controllers do not count on it.
+    /// Returns whether the follower's latest fetch at this leader came from an earlier incarnation. The data that the
+    /// leader credits it with may be lost, and the controller does not rely on it.
     pub fn has_stale_follower_epoch(&self, leader: BrokerId, partition: TopicPartition, follower: BrokerId) -> bool {
         let fetched = self.replica(leader, partition).and_then(|replica| replica.follower_epochs.get(&follower));
         let running = self.nodes.get(&follower).and_then(|node| node.broker_epoch);
         fetched.is_some_and(|fetched| Some(*fetched) != running)
     }
 
-    /// A partition by the names that clients know, as long as there is such a topic.
+    /// Resolves a topic name and partition index, if the topic exists.
     pub fn resolve_name(&self, name: &PartitionName) -> Option<TopicPartition> {
         let topic = self.image.topic_by_name(&name.topic)?;
         Some(TopicPartition { topic_id: topic.id, partition: name.partition })
     }
 
-    /// Whether clients alone said what happened: nothing is known of the cluster's metadata.
+    /// Returns whether the ledger has seen only client events and no cluster metadata.
     pub fn has_only_client_history(&self) -> bool {
         self.image.offset() == MetadataOffset(0)
     }
 
-    /// The metadata as far as a broker has applied it.
+    /// Returns the metadata image that a broker has applied.
     pub fn image_of(&self, broker: BrokerId) -> &Image {
         let applied = self.nodes.get(&broker).and_then(|node| self.images.get(&node.applied));
         applied.unwrap_or(&self.image)
     }
 
-    /// The partition that has this name now, as clients see it.
+    /// Returns the partition that currently has this topic name and index, with its topic id.
     pub fn current_partition(&self, topic: &str, partition: PartitionIndex) -> Option<NamedPartition> {
         let topic_id = self.image.topic_by_name(topic)?.id;
         Some(NamedPartition::new(PartitionName::new(topic, partition), topic_id))
     }
 
-    /// The partition that a client means which does not know yet which topic has this name.
+    /// Fills in the current topic id if the client does not know it yet.
     pub fn resolve_topic_id(&self, by_name: &NamedPartition) -> NamedPartition {
         let current_partition = || self.current_partition(&by_name.topic, by_name.partition);
         (by_name.topic_id == TopicId::ZERO).then(current_partition).flatten().unwrap_or_else(|| by_name.clone())
     }
 
-    /// Up to where records were deleted from a partition as clients see it.
+    /// Returns the offset below which records were deleted from a partition.
     pub fn deleted_below(&self, tp: &NamedPartition) -> Offset {
         self.deleted.get(&tp.by_id()).copied().unwrap_or(Offset::ZERO)
     }
 
-    /// The image whose next offset is this, while it is remembered.
+    /// Returns the image with this next offset, if it is still kept.
     pub fn image_at(&self, next: MetadataOffset) -> Option<&Image> {
         self.images.get(&next)
     }
 
-    /// A broker to which a partition no longer belongs, or whose replica the controllers know to be lost, has dropped its log: a
-    /// leader that has not heard of it yet does not speak of the one that it begins next.
+    /// Handles a log deletion on a broker whose replica was unassigned or marked as lost. A leader with stale metadata
+    /// must not credit the broker's next log with the progress of the deleted one.
     fn replica_removed(&mut self, broker: BrokerId, tp: TopicPartition) {
         let is_hosted = |state: &PartitionImage| {
             state.replicas.contains(&broker) && state.directory_of(broker) != DirectoryId::LOST
@@ -386,7 +386,7 @@ impl Ledger {
                 self.record_leader_min_isr(*partition, *effective_min_isr);
                 let replica = self.replica_mut(broker, *partition);
                 replica.high_watermark = *high_watermark;
-                // It moves far more often than they do.
+                // The high watermark changes far more often than these sets.
                 if replica.isr != *isr {
                     replica.isr.clone_from(isr);
                 }
@@ -422,7 +422,7 @@ impl Ledger {
     }
 
     fn record_leader_min_isr(&mut self, tp: TopicPartition, min_isr: usize) {
-        // It may not have heard yet that there are fewer.
+        // The leader may not have seen a lower replication factor yet.
         let replicas = self.image.partition(tp).map_or(min_isr, |state| state.replicas.len());
         let min_isr = min_isr.min(replicas);
         if self.min_isr.insert(tp, min_isr) != Some(min_isr) {
@@ -446,7 +446,7 @@ impl Ledger {
                 (node.running, node.broker_epoch) = (false, None);
                 for replica in node.replicas.values_mut() {
                     replica.leading = None;
-                    // A recovery that did not come to its end begins anew.
+                    // An interrupted log recovery starts over.
                     replica.recovered.clear();
                     replica.unclean = true;
                     if *power && replica.log_end_offset > replica.synced {
@@ -519,13 +519,13 @@ impl Ledger {
 }
 
 impl Ledger {
-    /// While a topic asks for so few in sync, a leader alone may be all that is in sync, and nobody else is eligible
-    /// (KIP-966): whether or not it acknowledges anything meanwhile, no more is promised.
+    /// Records a topic's `min.insync.replicas`. While it is low, the ISR may shrink to the leader with an empty ELR
+    /// (KIP-966), so the guarantee is weakened even if no record is acknowledged meanwhile.
     fn record_topic_min_isr(&mut self, topic: &str, min_isr: usize) {
         let Some(topic) = self.image.topic_by_name(topic) else { return };
         match self.lowest_configured_min_isr.get_mut(&topic.id) {
             Some(lowest) => *lowest = (*lowest).min(min_isr),
-            // A topic that had none has the default of its brokers.
+            // A topic that was created without the config used the broker default until now.
             None if topic.partitions().next().is_none() => {
                 drop(self.lowest_configured_min_isr.insert(topic.id, min_isr))
             }
@@ -539,7 +539,7 @@ impl Ledger {
         }
     }
 
-    /// On so many replicas a partition must have had every record that it commits, whatever its leader says.
+    /// Returns a lower bound on the replicas that must have each committed record, independent of the leader.
     pub fn min_isr_lower_bound(&self, tp: TopicPartition) -> usize {
         let min_isr = self.lowest_configured_min_isr.get(&tp.topic_id).copied().unwrap_or(1);
         min_isr.min(self.lowest_replica_count.get(&tp).copied().unwrap_or(1))
@@ -550,7 +550,7 @@ impl Ledger {
         let (leader, isr, replicas) = (state.leader, state.isr.clone(), state.replicas.len());
         let lowest = self.lowest_replica_count.entry(tp).or_insert(replicas);
         *lowest = (*lowest).min(replicas);
-        // Of fewer replicas no more are asked for, whether or not their leader has said so yet.
+        // The effective minimum ISR is capped by the replication factor, even before the leader reports it.
         for min_isr in [self.min_isr.get_mut(&tp), self.lowest_min_isr.get_mut(&tp)].into_iter().flatten() {
             *min_isr = (*min_isr).min(replicas);
         }

@@ -1,7 +1,9 @@
-//! The seeded world: whole clusters in one process from one seed, with faults, judged by invariants, told as a story.
+//! Deterministic simulation testing: runs a whole cluster in one process from one seed, injects faults, checks
+//! invariants, and prints an event log.
 //!
-//! The words of scenarios are Rust, one file each: [`faults`], [`workloads`], [`invariants`]. Everything but [`world`],
-//! [`run`] and the workloads is plain code, tested without a world. It is there in builds with the simulator only.
+//! The building blocks of scenarios are written in Rust, one per file: [`faults`], [`workloads`], [`invariants`].
+//! Everything except [`world`], [`run`] and the workloads is plain code that is tested without a simulated cluster. The
+//! simulator itself is compiled only with `--cfg madsim`.
 
 #![cfg_attr(not(madsim), allow(unused))]
 

@@ -1,5 +1,6 @@
-//! Pure. Who goes on once the faults are over: which producers had a new record acknowledged in which partition, which groups
-//! processed one, and which other consumers read one. Nothing is restarted for a client that is stuck, so that it is found.
+//! Pure. Tracks client liveness after the faults have ended: which producers had a new record acknowledged in which
+//! partition, which groups processed one, and which standalone consumers read one. Nothing is restarted for a stuck
+//! client, so that the check detects it.
 
 use crate::{
     event::{ClientEvent, MemberEvent, RecordTag},
@@ -11,32 +12,32 @@ use std::{
     sync::Arc,
 };
 
-/// See the module.
+/// The progress that clients have made in the current liveness check.
 #[derive(Clone, Debug, Default)]
 pub struct ClientLiveness {
-    /// Whose reader each member of a group is.
+    /// The group of each group member, by reader id.
     groups: BTreeMap<u32, String>,
-    /// The first record that each producer has sent since the count began.
+    /// The first operation number that each producer has sent since the check started.
     first: BTreeMap<u32, u64>,
-    /// Records of which their producers do not know yet what became of them, each with its topic.
+    /// The records whose outcome the producer does not know yet, with their topics.
     pending: BTreeMap<RecordTag, Arc<str>>,
-    /// Those of them that were sent before the count began.
+    /// The pending records that were sent before the check started.
     old_pending: BTreeMap<RecordTag, Arc<str>>,
     acknowledged: BTreeSet<(u32, TopicPartition)>,
     processed: BTreeSet<(String, TopicPartition)>,
     read: BTreeSet<(u32, TopicPartition)>,
-    /// How far each reader has come in each partition, ever.
+    /// Each reader's position in each partition. It is kept across checks.
     positions: BTreeMap<(u32, TopicPartition), Offset>,
 }
 
 impl ClientLiveness {
-    /// Counts anew: only what is sent from now on shows that somebody goes on.
+    /// Starts a new check: only records sent from now on count as progress.
     pub fn begin(&mut self) {
         let Self { groups, pending, positions, .. } = std::mem::take(self);
         *self = Self { groups, old_pending: pending.clone(), pending, positions, ..Self::default() };
     }
 
-    /// Takes an event in.
+    /// Updates the tracked progress from a client or group member event.
     pub fn observe(&mut self, fact: &AnyEvent<'_>) {
         match fact {
             AnyEvent::Client(ClientEvent::SendInvoked { to, tag, .. }) => {
@@ -79,28 +80,28 @@ impl ClientLiveness {
         self.first.get(&tag.writer).is_some_and(|first| tag.operation >= *first)
     }
 
-    /// A record that was sent before the count began to one of these topics, and whose producer still waits for its
-    /// acknowledgement.
+    /// Returns a record that was sent before the check started, to a topic that `is_checked` selects, and whose
+    /// producer is still waiting for the acknowledgement.
     pub fn stuck_record(&self, is_checked: impl Fn(&str) -> bool) -> Option<RecordTag> {
         self.old_pending.iter().find(|(_, topic)| is_checked(topic)).map(|(tag, _)| *tag)
     }
 
-    /// Whether a new record of this producer was acknowledged in a partition.
+    /// Returns whether this producer had a new record acknowledged in the partition.
     pub fn has_written(&self, writer: u32, to: TopicPartition) -> bool {
         self.acknowledged.contains(&(writer, to))
     }
 
-    /// Whether this consumer without a group read a new record of a partition.
+    /// Returns whether this standalone consumer has read a new record from the partition.
     pub fn has_read(&self, reader: u32, tp: TopicPartition) -> bool {
         self.read.contains(&(reader, tp))
     }
 
-    /// One past the record of a partition that this reader has read last.
+    /// Returns the offset after the last record that this reader read from the partition, or zero if it read none.
     pub fn position(&self, reader: u32, tp: TopicPartition) -> Offset {
         self.positions.get(&(reader, tp)).copied().unwrap_or(Offset::ZERO)
     }
 
-    /// Whether a member of this group processed a new record of a partition.
+    /// Returns whether a member of this group has processed a new record from the partition.
     pub fn has_processed(&self, group: &str, tp: TopicPartition) -> bool {
         self.processed.contains(&(group.to_owned(), tp))
     }

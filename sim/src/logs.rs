@@ -1,6 +1,6 @@
-//! The lines that the program logs while it is simulated, with the virtual time and the node that logged them.
+//! Captures the `tracing` output of a simulated run, with the virtual time and the node of each line.
 //!
-//! Our own crates are heard from `debug` on, everybody else from `warn`.
+//! The level is `debug` for gregor's own crates and `warn` for all others.
 
 use crate::recording::{RecordedEvent, Recorder};
 use runtime::simulation::{current_process, now_ns};
@@ -12,11 +12,11 @@ use tracing::{
     span,
 };
 
-/// A line is cut after so many characters.
+/// The number of characters after which a line is truncated.
 const LINE_LENGTH_MAX: usize = 400;
 const OWN_CRATES: [&str; 6] = ["broker", "client", "controller", "metadata", "sim", "storage"];
 
-/// Adds what this thread logs to a recording, until the guard is dropped.
+/// Adds this thread's log lines to a recording until the guard is dropped.
 pub fn capture(into: Recorder) -> tracing::subscriber::DefaultGuard {
     tracing::subscriber::set_default(LogCapture(into))
 }
@@ -57,7 +57,7 @@ impl Subscriber for LogCapture {
     fn exit(&self, _: &span::Id) {}
 }
 
-/// The message, then the fields.
+/// A log line: the message, followed by its fields.
 #[derive(Default)]
 struct Line {
     message: String,

@@ -1,34 +1,35 @@
-//! Pure. The bug zoo: historic bugs that the code can be told to have again, at the one place where each lived.
+//! Pure. Mutation testing: the catalogue of bugs that can be injected, each at the place in the code where it would
+//! occur.
 //!
-//! Each is read through `runtime::mutant!` and is absent from the build that users deploy. A search that does not find
-//! them is worth nothing, so `gregor sim selftest` looks for each.
+//! The code tests for each mutant with `runtime::mutant!`, and release builds contain none of them. `gregor sim
+//! selftest` verifies that the random search catches every mutant.
 
 mod historic;
 mod likely;
 
-/// A mutant.
+/// A bug that can be injected to test the simulator.
 #[derive(Clone, Copy, Debug)]
 pub struct Mutant {
-    /// Its id, as `mutant!` names it.
+    /// The id that `mutant!` takes.
     pub id: &'static str,
-    /// Its short name.
+    /// A short descriptive name.
     pub name: &'static str,
-    /// Where the bug lived.
+    /// The origin of the bug, such as a KIP, a Jira issue or a Kafka class.
     pub source: &'static str,
-    /// What it does.
+    /// A description of the faulty behaviour.
     pub about: &'static str,
-    /// The invariants that are expected to catch it.
+    /// The invariants that are expected to catch the mutant.
     pub expected: &'static [&'static str],
-    /// Seeds within which it must be caught.
+    /// The number of seeds within which the mutant must be caught.
     pub seeds_max: u64,
 }
 
-/// Every mutant that what is built allows.
+/// Returns all mutants.
 pub fn all() -> impl Iterator<Item = &'static Mutant> {
     historic::ALL.iter().chain(likely::ALL)
 }
 
-/// The mutant with this id or name.
+/// Returns the mutant with this id or name.
 pub fn find(id_or_name: &str) -> Option<&'static Mutant> {
     all().find(|mutant| mutant.id.eq_ignore_ascii_case(id_or_name) || mutant.name == id_or_name)
 }

@@ -1,4 +1,4 @@
-//! Pure. One event with its circumstances, as invariants and the timeline see it.
+//! Pure. An event with its time and node, in the form that invariants and the timeline receive.
 
 use crate::event::{ClientEvent, ClusterEvent, MemberEvent};
 use broker::event::ReplicaEvent;
@@ -6,71 +6,71 @@ use controller::event::ControllerEvent;
 use protocol::ids::BrokerId;
 use storage::event::LogEvent;
 
-/// An event of one of the kinds that are judged.
+/// A reference to an event of any type that invariants check.
 #[derive(Clone, Copy, Debug)]
 pub enum AnyEvent<'a> {
-    /// A log said something.
+    /// An event from a log.
     Log(&'a LogEvent),
-    /// A broker said something.
+    /// An event from a broker.
     Replica(&'a ReplicaEvent),
-    /// A controller said something.
+    /// An event from a controller.
     Controller(&'a ControllerEvent),
-    /// A client asked or was told something.
+    /// A client's request or its result.
     Client(&'a ClientEvent),
-    /// A member of a group did something, or was told.
+    /// An action of a group member, or a response that it received.
     Member(&'a MemberEvent),
-    /// The world did something.
+    /// An action of the simulator, such as a fault.
     Simulator(&'a ClusterEvent),
 }
 
-/// See the module.
+/// An event together with when and where it happened.
 #[derive(Clone, Copy, Debug)]
 pub struct ObservedEvent<'a> {
-    /// Virtual nanoseconds since the start of the run.
+    /// The virtual time since the start of the run, in nanoseconds.
     pub at: u64,
-    /// The event's number in the run.
+    /// The event's sequence number in the run.
     pub ordinal: u64,
-    /// The node that emitted it, or the machine of the client; meaningless for the world.
+    /// The node or client host that emitted the event. It has no meaning for simulator events.
     pub broker: BrokerId,
-    /// What happened.
+    /// The event itself.
     pub event: AnyEvent<'a>,
 }
 
-/// Kinds of facts, a bit each: nearly all claims are about few of them, and most of what happens is of few.
+/// A bit set of event kinds. Most invariants check only a few kinds, and a few kinds account for most events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EventKinds(u8);
 
 impl EventKinds {
-    /// None.
+    /// The empty set.
     pub const NONE: Self = Self(0);
-    /// What logs say.
+    /// Log events.
     pub const LOG: Self = Self(1);
-    /// What brokers say, but [`Self::FETCHES`].
+    /// Broker events other than [`Self::FETCHES`].
     pub const REPLICA: Self = Self(1 << 1);
-    /// That a follower has fetched: more than all else that brokers say.
+    /// Follower fetches, which outnumber all other broker events.
     pub const FETCHES: Self = Self(1 << 2);
-    /// What controllers say.
+    /// Controller events.
     pub const CONTROLLER: Self = Self(1 << 3);
-    /// What clients ask and are told.
+    /// Client requests and their results.
     pub const CLIENT: Self = Self(1 << 4);
-    /// What members of groups do and are told.
+    /// Group member events.
     pub const MEMBER: Self = Self(1 << 5);
-    /// What the world does.
+    /// Simulator events.
     pub const SIMULATOR: Self = Self(1 << 6);
-    /// How many there are.
+    /// The number of kinds.
     pub const COUNT: usize = 7;
-    /// One after the other.
+    /// Each single kind, in bit order.
     pub const EACH: [Self; Self::COUNT] =
         [Self::LOG, Self::REPLICA, Self::FETCHES, Self::CONTROLLER, Self::CLIENT, Self::MEMBER, Self::SIMULATOR];
-    /// All of them.
+    /// The set of all kinds.
     pub const ALL: Self = Self(u8::MAX);
 
-    /// Whether a fact of this kind is one of them.
+    /// Returns whether the set contains `kind`.
     pub fn contains(self, kind: Self) -> bool {
         self.0 & kind.0 != 0
     }
 
-    /// The place of one kind in [`Self::EACH`].
+    /// Returns the index of a single kind in [`Self::EACH`].
     pub fn index(self) -> usize {
         self.0.trailing_zeros() as usize
     }
@@ -85,7 +85,7 @@ impl std::ops::BitOr for EventKinds {
 }
 
 impl AnyEvent<'_> {
-    /// Of which kind it is.
+    /// Returns the kind of this event.
     pub fn kind(&self) -> EventKinds {
         match self {
             Self::Log(_) => EventKinds::LOG,

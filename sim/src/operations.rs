@@ -1,9 +1,9 @@
-//! What an operator does to a cluster that runs, in a scenario's words: `elect orders-0`, `elect orders-0 uncleanly`, `reassign orders-0 to 1,2,4`,
-//! `cancel orders-0`, `grow orders to 5`, `throttle orders to 2000`, `unthrottle orders`,
-//! `set orders min.insync.replicas=2`, `delete orders-0 to 40`, `delete orders-0`, `unregister 3`, `finalize 28`.
+//! Admin operations on a running cluster, in scenario syntax: `elect orders-0`, `elect orders-0 uncleanly`, `reassign
+//! orders-0 to 1,2,4`, `cancel orders-0`, `grow orders to 5`, `throttle orders to 2000`, `unthrottle orders`, `set
+//! orders min.insync.replicas=2`, `delete orders-0 to 40`, `delete orders-0`, `unregister 3`, `finalize 28`.
 //!
-//! An operation is one call of gregor's own admin client. Whether the cluster did it is not judged here: the invariants see
-//! what came of it.
+//! Each operation is one call of gregor's admin client. This module does not check the result; the invariants check its
+//! effects.
 
 use crate::event::ClientEvent;
 use client::{
@@ -15,39 +15,39 @@ use protocol::ids::{BrokerId, Offset, PartitionIndex};
 use runtime::observe;
 use std::{collections::BTreeMap, fmt, time::Duration};
 
-/// How long an operator waits for an answer.
+/// How long an operation waits for its response.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// An admin request that a scenario or a workload sends to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminOperation {
-    /// The preferred leader of a partition is to lead it.
+    /// Elects the preferred leader of a partition.
     Elect(PartitionName),
-    /// Any replica of a partition that nobody leads is to lead it, whatever it lacks.
+    /// Elects any replica of a leaderless partition, even if it is missing committed records.
     ElectUncleanly(PartitionName),
-    /// A partition moves to these brokers.
+    /// Reassigns a partition to these brokers.
     Reassign(PartitionName, Vec<BrokerId>),
-    /// The move of a partition is taken back.
+    /// Cancels the reassignment of a partition.
     Cancel(PartitionName),
-    /// A topic gets more partitions: so many in all.
+    /// Increases a topic's partition count to this total.
     Grow(String, i32),
-    /// Replication of a topic is limited to so many bytes a second, or no longer.
+    /// Sets a topic's replication throttle in bytes per second, or removes it.
     Throttle(String, Option<u64>),
-    /// A topic's settings change.
+    /// Sets topic configs.
     Set(String, Vec<(String, String)>),
-    /// The records of a partition before this offset, or all that are committed, are deleted.
+    /// Deletes a partition's records below this offset, or all committed records.
     Delete(PartitionName, Option<Offset>),
-    /// The registration of a broker is removed, unless it runs.
+    /// Unregisters a broker, unless it is running.
     Unregister(BrokerId),
-    /// This level of `metadata.version` is finalized, if all nodes support it.
+    /// Finalizes this `metadata.version` level, if all nodes support it.
     Finalize(i16),
 }
 
 impl AdminOperation {
-    /// Reads a scenario's words.
+    /// Parses an operation in scenario syntax.
     ///
     /// # Errors
-    /// Says what an operation looks like.
+    /// Returns a message that lists the valid forms.
     pub fn parse(text: &str) -> Result<Self, String> {
         let invalid = || {
             format!(
@@ -90,8 +90,8 @@ impl AdminOperation {
         parsed.ok_or_else(invalid)
     }
 
-    /// Does it, once, and tells whether the cluster says that it did. That nobody answers, or that the cluster refuses, is
-    /// what may happen.
+    /// Executes the operation once and returns whether the cluster reported success. Timeouts and rejections are
+    /// expected under faults.
     pub async fn execute(&self, cluster: &Cluster) -> bool {
         let admin = &Admin::new(cluster.clone(), ADMIN_TIMEOUT);
         match self {
@@ -128,7 +128,7 @@ async fn alter(admin: &Admin, changes: impl IntoIterator<Item = (ConfigResource,
     altered.is_ok_and(|outcomes| outcomes.values().all(Result::is_ok))
 }
 
-/// Which replicas are limited, and how much they may send and fetch (KIP-73).
+/// Sets or removes the throttled replicas and the leader and follower rates (KIP-73).
 async fn throttle(admin: &Admin, topic: &str, bytes_per_s: Option<u64>) -> bool {
     let change = |value: Option<String>| value.map_or(AlterConfigOp::Delete, AlterConfigOp::Set);
     let both = |suffix: &str, value: Option<String>| -> AlterConfigOps {

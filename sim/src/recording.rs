@@ -1,7 +1,7 @@
-//! Everything that happened in one run, in its order: what `timeline.jsonl` holds, and what the story and the report
-//! are made from.
+//! The recording of one run: all its events in order. It is stored as `timeline.jsonl`, and the event log and the HTML
+//! report are generated from it.
 //!
-//! A run that is recorded is the same run: nothing here draws, waits or emits.
+//! Recording does not change a run: this module draws no random numbers, never waits and emits no events.
 
 pub mod event_text;
 pub mod messages;
@@ -20,179 +20,179 @@ use runtime::{observe::NodeId, sync::Lock};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// The id of whoever is no node of the cluster and no client: faults, operators, the verdict.
+/// The node id of entries that belong to neither a node nor a client: faults, operations and the verdict.
 pub const SIMULATOR: i32 = 0;
-/// Clients have ids from here.
+/// The lowest client id.
 pub const FIRST_CLIENT: i32 = 1001;
 
-/// One thing that happened.
+/// One recorded event, with its time and node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RecordingEntry {
-    /// Virtual nanoseconds since the run began.
+    /// The virtual time since the start of the run, in nanoseconds.
     pub at: u64,
-    /// To whom: a node by its id in the cluster, a client from [`FIRST_CLIENT`], or [`WORLD`].
+    /// The subject: a node id, a client id from [`FIRST_CLIENT`], or [`SIMULATOR`].
     pub node: i32,
-    /// What.
+    /// The event.
     #[serde(flatten)]
     pub what: RecordedEvent,
 }
 
-/// What happened.
+/// The kinds of events in a recording.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub enum RecordedEvent {
-    /// A request or a response left.
+    /// A request or a response was sent.
     Message {
-        /// For whom.
+        /// The id of the recipient.
         to: i32,
-        /// The name of its API.
+        /// The name of the API.
         api: String,
-        /// The API's version.
+        /// The API version.
         version: i16,
-        /// A request; else the response to one.
+        /// Whether the message is a request rather than a response.
         request: bool,
-        /// How long it is.
+        /// The size of the message in bytes.
         bytes: u64,
-        /// When the last byte of it arrived; absent if it never did.
+        /// The time at which the last byte arrived, or `None` if it never did.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         arrives: Option<u64>,
     },
-    /// A fault began.
+    /// A fault started.
     Fault {
-        /// Pairs it with its end.
+        /// The id that pairs this entry with the end of the fault.
         id: u32,
-        /// Its kind.
+        /// The kind of fault.
         fault: String,
-        /// What it does to whom.
+        /// A description of the fault and its target.
         what: String,
-        /// Whom it hits.
+        /// The affected nodes.
         nodes: Vec<i32>,
     },
     /// A fault ended.
     FaultEnd {
-        /// As when it began.
+        /// The id from the entry that started the fault.
         id: u32,
-        /// Its kind.
+        /// The kind of fault.
         fault: String,
     },
-    /// A process began or ended.
+    /// A process started or stopped.
     Process {
-        /// How.
+        /// The new state of the process.
         state: ProcessState,
     },
-    /// The controllers committed who leads a partition and who is in sync.
+    /// The controller committed a partition's leader and ISR.
     Committed {
-        /// Topic and partition.
+        /// The partition, as `topic-index`.
         partition: String,
-        /// Who leads; nobody if absent.
+        /// The leader, or `None` if the partition has no leader.
         leader: Option<i32>,
-        /// In which epoch.
+        /// The leader epoch.
         leader_epoch: i32,
-        /// Who is in sync.
+        /// The in-sync replicas.
         isr: Vec<i32>,
     },
-    /// A replica's high watermark, and where its log ended then.
+    /// A replica reported its high watermark and log end offset.
     HighWatermark {
-        /// Topic and partition.
+        /// The partition, as `topic-index`.
         partition: String,
-        /// In which epoch.
+        /// The leader epoch.
         leader_epoch: i32,
-        /// By the leader; else by a follower.
+        /// Whether the replica is the leader rather than a follower.
         leading: bool,
-        /// The high watermark.
+        /// The replica's high watermark.
         high_watermark: i64,
-        /// One past the last offset of the log.
+        /// The offset after the last record in the log.
         log_end_offset: i64,
     },
-    /// Anything else that somebody said.
+    /// Any other event, described in text.
     Observed {
-        /// In one word.
+        /// The name of the event type.
         event: String,
-        /// Of which partition, if of one.
+        /// The partition that the event concerns, if any.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         partition: Option<String>,
-        /// In a sentence whose subject is the node.
+        /// A description whose implied subject is the node.
         what: String,
-        /// Whether it belongs into a story of a page.
+        /// Whether the event is important enough for the event log.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         notable: bool,
     },
-    /// A line that the program logged.
+    /// A node wrote a log line.
     Log {
         /// `error`, `warn`, `info` or `debug`.
         level: String,
-        /// The module.
+        /// The `tracing` target, which is the module path.
         target: String,
-        /// The message with its fields.
+        /// The message, followed by its fields.
         message: String,
     },
-    /// A part of the run begins.
+    /// A phase of the run started.
     Phase {
-        /// Which.
+        /// The new phase.
         phase: RunPhase,
     },
-    /// A claim broke.
+    /// An invariant was violated.
     Violation {
-        /// Which.
+        /// The name of the invariant.
         invariant: String,
-        /// The two facts that contradict each other.
+        /// A description of the violation.
         what: String,
     },
 }
 
-/// How a process began or ended.
+/// How a process started or stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ProcessState {
-    /// It began.
+    /// The process started.
     Started,
-    /// It was killed; the machine lives.
+    /// The process was killed; its host stayed up.
     Killed,
-    /// Its machine lost power.
+    /// The host lost power.
     LostPower,
-    /// It found nothing more that it could do.
+    /// The process exited on its own, because it could not continue.
     EndedItself,
-    /// It stopped when asked.
+    /// The process shut down on request.
     Stopped,
 }
 
-/// The parts of a run.
+/// The phases of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RunPhase {
-    /// The cluster is up, and the timeline begins.
+    /// The cluster is up, and the scenario's timeline starts.
     Timeline,
-    /// All faults are healed.
+    /// All faults have ended.
     Healed,
-    /// Every partition is whole.
+    /// Every partition has recovered.
     Settled,
 }
 
-/// A recording under way, which outlives a run that ends in a panic.
+/// A shared handle to a recording in progress. It outlives a run that panics.
 pub type Recorder = Arc<Lock<Recording>>;
 
-/// Whoever logs may hold any lock: nothing is locked after it.
+/// The highest lock rank, because code may log while it holds any other lock.
 const RANK: u8 = u8::MAX;
 
-/// A run's entries, as they come in.
+/// Collects the entries of a run as they happen.
 #[derive(Clone, Debug, Default)]
 pub struct Recording {
-    /// What happened, in order.
+    /// The entries, in order.
     pub entries: Vec<RecordingEntry>,
     messages: messages::MessageTracker,
-    /// The ids that the cluster and its clients have, of the nodes of the runtime.
+    /// The node or client id of each runtime node.
     ids: BTreeMap<NodeId, i32>,
-    /// The names that topics have or had.
+    /// The names of all topics, including deleted ones.
     names: BTreeMap<TopicId, String>,
 }
 
 impl Recording {
-    /// An empty one, to be shared.
+    /// Returns a shared handle to an empty recording.
     pub fn recorder() -> Recorder {
         Arc::new(Lock::new(RANK, Self::default()))
     }
 
-    /// Tells which id a node of the runtime has.
+    /// Registers the node or client id of a runtime node.
     pub fn register_node(&mut self, node: NodeId, id: i32) {
         self.ids.insert(node, id);
     }
@@ -201,7 +201,7 @@ impl Recording {
         self.ids.get(&node).copied().unwrap_or(SIMULATOR)
     }
 
-    /// A partition by its topic's name; a topic that was deleted is known by the name that it had.
+    /// Formats a partition as `topic-index`. A deleted topic keeps its last name.
     fn name(&mut self, partition: TopicPartition, ledger: &Ledger) -> String {
         if let Some(topic) = ledger.image.topic(partition.topic_id) {
             self.names.entry(partition.topic_id).or_insert_with(|| topic.name.to_string());
@@ -212,13 +212,13 @@ impl Recording {
         }
     }
 
-    /// Notes a line that a node logged.
+    /// Records a log line of a node.
     pub fn log(&mut self, at: u64, node: NodeId, line: RecordedEvent) {
         let node = self.id_of(node);
         self.add(at, node, line);
     }
 
-    /// Notes how the run failed, unless that is known.
+    /// Records the failure of the run, unless a violation is already recorded.
     pub fn record_failure(&mut self, at: u64, invariant: &str, what: &str) {
         if !self.entries.iter().any(|entry| matches!(entry.what, RecordedEvent::Violation { .. })) {
             self.record_violation(at, invariant, what);
@@ -229,17 +229,17 @@ impl Recording {
         self.entries.push(RecordingEntry { at, node, what });
     }
 
-    /// A part of the run begins.
+    /// Records the start of a phase.
     pub fn phase(&mut self, at: u64, phase: RunPhase) {
         self.add(at, SIMULATOR, RecordedEvent::Phase { phase });
     }
 
-    /// A claim broke.
+    /// Records an invariant violation.
     pub fn record_violation(&mut self, at: u64, invariant: &str, what: &str) {
         self.add(at, SIMULATOR, RecordedEvent::Violation { invariant: invariant.into(), what: what.into() });
     }
 
-    /// Notes an event of a node. `accounted` says whether it is in the ledger.
+    /// Records an event of a node. `applied` is whether the ledger has applied it.
     pub fn observe(&mut self, node: NodeId, observed: &ObservedEvent<'_>, ledger: &Ledger, applied: bool) {
         let (at, node) = (observed.at, self.id_of(node));
         match observed.event {
@@ -341,14 +341,14 @@ impl Recording {
             ClusterEvent::Started { broker } => {
                 self.add(at, *broker, RecordedEvent::Process { state: ProcessState::Started })
             }
-            // The fault and the disks that changed are recorded already.
+            // The fault and the disk changes are already recorded.
             ClusterEvent::VotersChanged { .. } | ClusterEvent::QuorumRestored { .. } => {}
             ClusterEvent::Healed => self.phase(at, RunPhase::Healed),
             ClusterEvent::Settled => self.phase(at, RunPhase::Settled),
         }
     }
 
-    /// What the controllers have just committed.
+    /// Records a newly committed metadata record, if it changes a partition or the fencing of a broker.
     fn record(&mut self, at: u64, record: &Record, ledger: &Ledger) {
         let mut fenced = |broker_id: &BrokerId, event: &str, what: &str| {
             let what =
@@ -373,7 +373,7 @@ impl Recording {
         }
     }
 
-    /// Notes what happened on the network.
+    /// Records a network event.
     #[cfg(madsim)]
     pub fn network(&mut self, at: u64, event: &net::NetworkEvent) {
         let direction =

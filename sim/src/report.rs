@@ -1,4 +1,5 @@
-//! Pure. A recorded run as one file that a browser shows without a network: lanes, messages, faults, tracks of partitions.
+//! Pure. The HTML report of a recorded run: one self-contained file that shows a lane per node, messages, faults, and a
+//! track per partition.
 
 use crate::{
     recording::{FIRST_CLIENT, ProcessState, RecordedEvent, RecordingEntry, RunPhase},
@@ -8,22 +9,22 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 const PAGE: &str = include_str!("report/report.html");
-/// Where the data goes, in the page.
+/// The placeholder in the page that the data replaces.
 const DATA: &str = "\"DATA\"";
 
-/// Times are whole microseconds in the page.
+/// Converts nanoseconds to the whole microseconds that the page uses.
 fn micros(at: u64) -> u64 {
     at / 1_000
 }
 
-/// The page.
+/// Renders the report.
 pub fn html(summary: &RunSummary, entries: &[RecordingEntry]) -> String {
-    // A `<` inside of a string could end the script element that holds it.
+    // A `<` in a string could close the script element that contains the data.
     let data = data(summary, entries).to_string().replace('<', "\\u003c");
     PAGE.replacen(DATA, &data, 1)
 }
 
-/// The run as the page reads it: what there is much of in arrays, to be short.
+/// Returns the run as the JSON that the page reads. Frequent entries are arrays, to keep the file small.
 fn data(summary: &RunSummary, entries: &[RecordingEntry]) -> Value {
     let mut apis: Vec<&str> = Vec::new();
     let (mut messages, mut events, mut logs, mut committed, mut processes, mut phases) =

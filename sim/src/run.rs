@@ -1,7 +1,7 @@
-//! One run: prepare, faults' phase, heal, settle, drain, verdict.
+//! One simulated run: set up the cluster, inject faults, heal, settle, drain, and report the verdict.
 //!
-//! Safety first: anything that the scenario says may happen, and every event is judged. Then liveness: everything is healed
-//! and must be whole again within the deadline.
+//! The run checks safety first: it plays the scenario's timeline and checks every event against the invariants. Then it
+//! checks liveness: it ends all faults, and the cluster must recover within a deadline.
 
 use crate::{
     delivery::DeliveryStats,
@@ -38,93 +38,93 @@ mod history_edits;
 #[cfg(test)]
 mod keyed_draws;
 
-/// How long the cluster may take to come up, and to become whole after healing.
+/// How long the cluster may take to start. `SETTLES_WITHIN` is the default time to recover after the faults end.
 const START_NS: u64 = 60_000_000_000;
 const SETTLES_WITHIN: TimeSpan = TimeSpan(Duration::from_secs(15));
-/// How long faults may take to end, some of which wait for several stops.
+/// How long the faults may take to end. Some of them wait for several shutdowns.
 const FAULTS_END_WITHIN_NS: u64 = 180_000_000_000;
-/// How often conditions are looked at.
+/// The interval at which conditions are polled.
 const TICK_NS: u64 = 50_000_000;
-/// A run whose thread polls nothing for so long in real time is stuck.
+/// A run is stuck if its thread polls no task for this long in real time.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What else a run is asked.
+/// The options of a run other than its scenario and seed.
 #[derive(Clone, Debug, Default)]
 pub struct RunOptions {
-    /// The mutant that is switched on.
+    /// The mutant to enable.
     pub mutant: Option<String>,
-    /// The events to keep as text.
+    /// The range of event numbers to keep as text.
     pub keep: Option<Range<u64>>,
-    /// Whether everything is recorded that the story and the report are made from.
+    /// Whether to make the recording from which the event log and the report are generated.
     pub record: bool,
-    /// The leak that is let into the run: see [`simulation::canaries`].
+    /// The determinism leak to inject: see [`simulation::canaries`].
     pub canary: Option<String>,
-    /// No invariant is asked: what the run costs without them.
+    /// Whether to skip all invariants, to measure the cost of a run without them.
     pub unchecked: bool,
 }
 
-/// A program that is tested in a world: given the cluster's addresses, it says in the end what is wrong, if anything is.
+/// A program under test. It receives the bootstrap addresses and returns an error message if it fails.
 pub type ProgramUnderTest =
     Box<dyn FnOnce(Vec<String>) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send>;
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct RunOutcome {
     /// The hash of all events.
     pub hash: String,
-    /// The hash at each 1,024th event.
+    /// The hash after every 1,024th event.
     pub checkpoints: Vec<String>,
     /// The number of events.
     pub events: u64,
-    /// Virtual seconds from start to end.
+    /// The duration of the run in virtual seconds.
     pub virtual_seconds: f64,
-    /// The broken claim and how, if one broke.
+    /// The failure, if the run failed.
     pub failure: Option<RunFailure>,
-    /// The story, a line each.
+    /// The lines of the event log.
     pub event_log: Vec<String>,
-    /// Faults begun, by kind.
+    /// The number of faults started, by kind.
     pub faults: BTreeMap<String, u64>,
-    /// Leader changes.
+    /// The number of leader changes.
     pub leader_changes: u64,
-    /// `sometimes!` and `reachable!` names that were true, with counts.
+    /// The hit count of each `sometimes!` and `reachable!` that was reached.
     pub reached: BTreeMap<String, u64>,
-    /// How often a mutated branch gave another result.
+    /// The number of times that a mutated branch changed a result.
     pub diverged: u64,
-    /// What clients were told.
+    /// A summary of the client history.
     pub history: String,
-    /// Records acknowledged.
+    /// The number of acknowledged records.
     pub acknowledged: u64,
-    /// CPU seconds that its process took.
+    /// The CPU time of the run's process, in seconds.
     pub cpu_seconds: f64,
-    /// For each step of the timeline that happened, by its number: the conditions for which it could have waited.
+    /// For each executed timeline step, by index: the conditions that it could have waited for instead of a time.
     pub just_true: BTreeMap<usize, Vec<String>>,
-    /// The events that were to be kept.
+    /// The events in the range `RunOptions::keep`, as text.
     pub kept: Vec<String>,
-    /// What happened, where it was to be recorded.
+    /// The recording, if one was requested.
     #[serde(skip)]
     pub recorded: Vec<RecordingEntry>,
 }
 
-/// Why a run failed.
+/// The reason why a run failed.
 #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct RunFailure {
-    /// The invariant, or `service`, `expectation`, `panic`, `stuck`.
+    /// The name of the violated invariant, or `service`, `expectation`, `panic`, `deadlock`, `time-limit` or `stuck`.
     pub invariant: String,
-    /// What happened.
+    /// A description of the failure.
     pub what: String,
-    /// Virtual seconds since the start of the process.
+    /// The virtual time of the failure, in seconds since the start of the run.
     pub at_seconds: f64,
-    /// How many faults had begun.
+    /// The number of faults that had started.
     pub after_faults: u64,
 }
 
-/// Runs a scenario from a seed, on a thread of its own.
+/// Runs a scenario with a seed, on a dedicated thread.
 pub fn run(scenario: &Scenario, seed: u64, options: RunOptions) -> RunOutcome {
     run_with(scenario, seed, options, None)
 }
 
-/// As [`run`], with a program that is tested: it starts with the story, and must have come to a good end once everything is
-/// healed.
+/// Like [`run`], with a program under test. The program starts with the timeline and must finish successfully after the
+/// faults have ended.
 pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Option<ProgramUnderTest>) -> RunOutcome {
     let unchecked = options.unchecked;
     let scenario = scenario.clone();
@@ -196,12 +196,12 @@ impl RunFailure {
     }
 }
 
-/// A fault that lasts, with when it ends.
+/// A fault in progress, with its end time.
 struct ActiveFault {
     id: u32,
     kind: &'static str,
     ends_at: Option<u64>,
-    /// It ends before, if this comes true.
+    /// A condition that ends the fault early.
     until: Option<StepCondition>,
     fault: Box<dyn Fault>,
 }
@@ -213,9 +213,9 @@ struct Runner {
     active: Vec<ActiveFault>,
     just_true: BTreeMap<usize, Vec<String>>,
     service: Option<ProgramUnderTest>,
-    /// What a program that was tested said is wrong.
+    /// The error that the program under test returned.
     program_error: Option<String>,
-    /// How many leader changes there were before every node was stopped.
+    /// The number of leader changes before the final shutdown of all nodes.
     leader_changes: Option<u64>,
 }
 
@@ -281,7 +281,7 @@ impl Runner {
         end
     }
 
-    /// Walks the timeline until its end, or until a claim breaks.
+    /// Executes the timeline until it ends or an invariant is violated.
     async fn run_timeline(&mut self) {
         let (violated, ended, changed) =
             (self.cluster.violated(), self.cluster.exited(), self.cluster.metadata_changed());
@@ -322,7 +322,7 @@ impl Runner {
         }
     }
 
-    /// Remembers for what a step could wait instead of for its time.
+    /// Records the conditions that a step could wait for instead of its time.
     fn record_true_conditions(&mut self, number: usize) {
         let shared = self.cluster.shared();
         let ledger = &shared.borrow().checker.ledger;
@@ -358,7 +358,8 @@ impl Runner {
                 let ends_at = step.lasts.map(|lasts| now_ns() + lasts.nanos());
                 let mut until = step.until.as_deref().and_then(|text| StepCondition::parse(text).ok());
                 if let Some(condition) = &mut until {
-                    // A change counts from now on, not from the next time that the condition is looked at.
+                    // Evaluate the condition now, so that a change counts from the start of the fault and not from the
+                    // next poll.
                     condition.holds(&self.cluster.shared().borrow().checker.ledger);
                 }
                 self.active.push(ActiveFault { id, kind: kind.name, ends_at, until, fault });
@@ -380,7 +381,7 @@ impl Runner {
         self.end_all(ended);
     }
 
-    /// Ends faults; those that cannot end yet are asked again.
+    /// Ends these faults. A fault that cannot end yet is retried on the next tick.
     fn end_all(&mut self, ended: Vec<ActiveFault>) {
         for mut active in ended {
             match active.fault.end(&mut self.cluster) {
@@ -393,7 +394,7 @@ impl Runner {
     /// Ends all faults and starts every node that is down.
     ///
     /// # Errors
-    /// The fault that does not end, as where a node does not stop.
+    /// Names a fault that does not end in time, for example because a node does not shut down.
     async fn heal(&mut self) -> Result<(), String> {
         let deadline = now_ns() + FAULTS_END_WITHIN_NS;
         if self.scenario.cluster.budget == Budget::Edge && !self.scenario.changes_replicas() {
@@ -489,7 +490,7 @@ fn unmet_expectation(
     None
 }
 
-/// A step of the timeline that may still happen.
+/// A timeline step that may still be executed.
 struct PendingStep {
     step: TimelineStep,
     next_at: Option<u64>,
@@ -503,17 +504,18 @@ impl PendingStep {
         Self { step: step.clone(), next_at, condition }
     }
 
-    /// When its condition is looked at first, in nanoseconds into the run, if it waits for a condition and for a time.
+    /// Returns when polling of the condition starts, in nanoseconds into the timeline, if the step has both a condition
+    /// and a time.
     fn armed_at(&self) -> Option<u64> {
         self.step.at.filter(|_| self.condition.is_some()).map(TimeSpan::nanos)
     }
 
-    /// Whether its condition is looked at, `since` nanoseconds into the run.
+    /// Returns whether the condition is being polled, `since` nanoseconds into the timeline.
     fn is_armed(&self, since: u64) -> bool {
         self.step.at.is_none_or(|at| at.nanos() <= since)
     }
 
-    /// Whether it happens now, `since` nanoseconds into the story. A repeated step arms itself again.
+    /// Returns whether the step is due, `since` nanoseconds into the timeline. A repeating step reschedules itself.
     fn is_due(&mut self, since: u64, cluster: &SimCluster) -> bool {
         let is_armed = self.is_armed(since);
         let condition = self.condition.as_mut().filter(|_| is_armed);

@@ -1,6 +1,8 @@
-//! Pure. A scenario: the story of a cluster as data, read from TOML. Unknown keys are errors; there is no `if`.
+//! Pure. Scenarios: a cluster, its workloads and a timeline of faults, as data read from TOML. Unknown keys are errors,
+//! and there is no branching.
 //!
-//! A swarm's seed draws one of these too, so that whatever a seed found can be printed, kept and changed by hand.
+//! The swarm also generates a scenario from each seed, so that any failure it finds can be printed, saved and edited by
+//! hand.
 
 use crate::{event::Budget, faults::hold, operations::AdminOperation, when::StepCondition};
 use serde::{Deserialize, Serialize};
@@ -14,65 +16,66 @@ mod removal;
 
 pub use removal::RecordRemoval;
 
-/// A whole scenario.
+/// The contents of a scenario file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
-    /// The claim in one sentence.
+    /// The property that the scenario tests, in one sentence.
     pub title: String,
-    /// Seeds that CI runs; the first one's story is kept as a snapshot.
+    /// The seeds that CI runs. The event log of the first one is kept as a snapshot.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub seeds: Vec<u64>,
-    /// Mutants that this scenario must catch, or it is stale.
+    /// The mutants that this scenario must catch. If it misses one, the scenario is stale.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pins: Vec<String>,
-    /// How long the faults' phase lasts, in virtual time.
+    /// The duration of the fault phase, in virtual time.
     pub lasts: TimeSpan,
-    /// The cluster.
+    /// The nodes and their configuration.
     #[serde(default, skip_serializing_if = "is_default")]
     pub cluster: ClusterSpec,
-    /// Its topics.
+    /// The topics to create.
     #[serde(rename = "topic")]
     pub topics: Vec<TopicSpec>,
-    /// Its clients.
+    /// The clients to run.
     #[serde(rename = "workload", default, skip_serializing_if = "Vec::is_empty")]
     pub workloads: Vec<Workload>,
-    /// What happens to it, in order.
+    /// The faults, restarts and admin operations, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub timeline: Vec<TimelineStep>,
-    /// What is expected beyond the invariants.
+    /// Expectations in addition to the invariants.
     #[serde(default, skip_serializing_if = "Expect::is_empty")]
     pub expect: Expect,
 }
 
-/// The nodes and their configuration.
+/// The nodes of a scenario and their configuration.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClusterSpec {
-    /// Brokers, with ids from 1.
+    /// The number of brokers. Their ids start at 1.
     pub brokers: i32,
-    /// Controllers: on the first brokers when combined, else on nodes of their own with ids from 101.
+    /// The number of controllers. They run on the first brokers in combined mode, and otherwise on dedicated nodes with
+    /// ids from 101.
     pub controllers: i32,
-    /// Whether controllers share the brokers' nodes.
+    /// Whether the controllers run on the brokers' nodes.
     pub combined: bool,
-    /// Log directories of each broker, each on a disk of its own.
+    /// The number of log directories per broker, each on a separate disk.
     #[serde(skip_serializing_if = "is_one")]
     pub log_directories: i32,
-    /// How much of what was acknowledged the faults may destroy.
+    /// The fault budget: whether faults may destroy acknowledged records.
     #[serde(skip_serializing_if = "is_default")]
     pub budget: Budget,
-    /// One-way delay between nodes, at least and at most, in microseconds.
+    /// The minimum and maximum one-way delay between nodes, in microseconds.
     pub delay_us: (u64, u64),
-    /// Server properties beyond the world's own.
+    /// Server properties in addition to the simulator's defaults.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub properties: BTreeMap<String, String>,
-    /// Server properties of single nodes, by node id, which override those above: a configuration that is rolled out node by node.
+    /// Per-node overrides of `properties`, by node id, as during a rolling configuration change.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub node_properties: BTreeMap<String, BTreeMap<String, String>>,
 }
 
-/// The group settings of every scenario's nodes: short delays and timeouts. Like the scenarios' small segments, they are below
-/// Kafka's limits.
+/// The group configs of the nodes in every scenario: short delays and timeouts. Like the small segments of scenarios,
+/// they are below Kafka's limits.
 pub const GROUP_PROPERTIES: [(&str, &str); 5] = [
     ("gregor.config.limits", "relaxed"),
     ("group.initial.rebalance.delay.ms", "500"),
@@ -82,7 +85,7 @@ pub const GROUP_PROPERTIES: [(&str, &str); 5] = [
 ];
 
 impl Scenario {
-    /// Whether an operator may change which replicas a partition has, or how many of them must be in sync.
+    /// Returns whether an admin operation may change the replicas of a partition or its `min.insync.replicas`.
     pub fn changes_replicas(&self) -> bool {
         use WorkloadKind::{Grow, Reassign, Reconfigure, Recreate};
         let changes = |load: &Workload| matches!(load.kind, Grow | Reassign | Reconfigure | Recreate);
@@ -91,7 +94,7 @@ impl Scenario {
 }
 
 impl ClusterSpec {
-    /// The server properties that are set on any node.
+    /// Returns the names of the server properties that are set on any node.
     pub fn property_names(&self) -> BTreeSet<String> {
         let per_node = self.node_properties.values().flat_map(BTreeMap::keys);
         self.properties.keys().chain(per_node).cloned().collect()
@@ -113,19 +116,19 @@ impl Default for ClusterSpec {
     }
 }
 
-/// A topic that exists before the clients start.
+/// A topic that is created before the clients start.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TopicSpec {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Its number of partitions.
+    /// The number of partitions.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub partitions: i32,
-    /// Its replication factor.
+    /// The replication factor.
     #[serde(default = "three", skip_serializing_if = "is_three")]
     pub replicas: i16,
-    /// `min.insync.replicas`; 0 leaves it to the server properties.
+    /// `min.insync.replicas`, or 0 to use the server properties.
     #[serde(default = "two", skip_serializing_if = "is_two")]
     pub min_insync_replicas: i32,
     /// Other topic configs.
@@ -133,7 +136,7 @@ pub struct TopicSpec {
     pub configs: BTreeMap<String, String>,
 }
 
-/// What a file need not say, for it is so without it.
+/// Returns whether a value is the default, and can be omitted from the file.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -162,61 +165,62 @@ fn is_three(number: &i16) -> bool {
     *number == three()
 }
 
-/// Some clients that do the same thing.
+/// A set of clients with the same behaviour.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Workload {
-    /// What its clients do.
+    /// The behaviour of the clients.
     pub kind: WorkloadKind,
-    /// Which topic.
+    /// The topic that the clients use.
     pub topic: String,
-    /// How many clients.
+    /// The number of clients.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub clients: i32,
-    /// Records a second by each producer.
+    /// The records per second that each producer sends.
     #[serde(default = "twenty", skip_serializing_if = "is_twenty")]
     pub rate_per_s: u32,
-    /// Acknowledgements that a producer waits for.
+    /// The `acks` config of the producers.
     #[serde(default, skip_serializing_if = "is_default")]
     pub acks: Acks,
-    /// Whether a producer waits for the fate of each record before it sends the next one.
+    /// Whether a producer waits for the result of each record before it sends the next.
     #[serde(default, skip_serializing_if = "is_default")]
     pub waits: bool,
-    /// Whether a producer is idempotent.
+    /// Whether the producers are idempotent.
     #[serde(default = "yes", skip_serializing_if = "is_yes")]
     pub idempotent: bool,
-    /// After how long a producer gives a record up; a minute without it.
+    /// The delivery timeout of a producer. The default is one minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gives_up: Option<TimeSpan>,
-    /// After how many records a producer has written everything that it wanted to; without it, it never has.
+    /// The number of records after which a producer stops. The default is no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<u64>,
-    /// Of how many keys each record has one, and some delete theirs; without it records have no keys.
+    /// The number of distinct record keys. With keys, some records are tombstones. By default records have no keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<u32>,
-    /// How the members of a group share its partitions.
+    /// The rebalance protocol of the group.
     #[serde(default, skip_serializing_if = "is_default")]
     pub assigning: RebalanceMode,
-    /// When the members of a group commit: after they have processed what they read, or before.
+    /// Whether group members commit offsets after or before they process the records.
     #[serde(default, skip_serializing_if = "is_default")]
     pub delivers: DeliverySemantics,
-    /// After how long a client asks for metadata again though nothing failed (`metadata.max.age.ms`); 5 s without it.
+    /// The interval at which a client refreshes its metadata without an error (`metadata.max.age.ms`). The default is 5
+    /// s.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata_age: Option<TimeSpan>,
-    /// How many bytes a leader waits for before it answers a fetch of these consumers (`fetch.min.bytes`); 1 without it.
+    /// The `fetch.min.bytes` of the consumers. The default is 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fetch_min_bytes: Option<i32>,
-    /// The regular expression by which the members of a group subscribe; without it, to the topic by its name. The coordinator
-    /// evaluates it for members by KIP-848, each member for itself by the classic protocol.
+    /// The regular expression with which group members subscribe. By default they subscribe to the topic by name. The
+    /// coordinator evaluates it under KIP-848; each member evaluates it under the classic protocol.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pattern: Option<String>,
 }
 
 impl Workload {
-    /// See [`Workload::metadata_age`].
+    /// The default of [`Workload::metadata_age`].
     pub const METADATA_AGE: TimeSpan = TimeSpan(Duration::from_secs(5));
 
-    /// The group whose members its clients are.
+    /// Returns the id of the group that the clients join.
     pub fn group(&self) -> String {
         format!("readers-of-{}", self.topic)
     }
@@ -238,23 +242,23 @@ fn is_yes(value: &bool) -> bool {
     *value
 }
 
-/// The kinds of clients.
+/// The behaviours that a workload's clients can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum WorkloadKind {
-    /// Writes tagged records at a rate.
+    /// Produces tagged records at a fixed rate.
     Produce,
-    /// Reads from the beginning, and goes on reading.
+    /// Consumes from the beginning and keeps polling.
     Consume,
-    /// Reads everything from the beginning, again and again.
+    /// Repeatedly consumes the whole topic from the beginning.
     Reread,
-    /// Reads as a member of a group, commits, leaves and comes back.
+    /// Consumes as a group member, commits offsets, leaves and rejoins.
     Group,
-    /// Speaks the protocol by hand: sends what is malformed, leaves requests unfinished and responses unread.
+    /// Uses raw connections: sends malformed or incomplete requests and leaves responses unread.
     Raw,
-    /// Deletes the topic and creates it again, over and over, and writes to it while it is there.
+    /// Repeatedly deletes and recreates the topic, and produces to it while it exists.
     Recreate,
-    /// Moves the topic's partitions between brokers, takes moves back, has preferred leaders elected.
+    /// Reassigns the topic's partitions, cancels reassignments, and requests preferred leader elections.
     Reassign,
     /// Changes the topic's `min.insync.replicas`.
     Reconfigure,
@@ -262,12 +266,12 @@ pub enum WorkloadKind {
     DeleteRecords,
     /// Adds partitions to the topic, one at a time.
     Grow,
-    /// Limits what replication of the topic may send and fetch, now and then.
+    /// Throttles the topic's replication from time to time.
     Throttle,
 }
 
 impl WorkloadKind {
-    /// Whether it is an operator, who leaves the cluster alone once the faults are over.
+    /// Returns whether this is an admin workload, which stops when the faults end.
     pub fn is_operator(self) -> bool {
         match self {
             Self::Produce | Self::Consume | Self::Reread | Self::Group | Self::Raw => false,
@@ -278,115 +282,117 @@ impl WorkloadKind {
     }
 }
 
-/// How the members of a group share its partitions.
+/// The rebalance protocol that the members of a group use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RebalanceMode {
-    /// All give up everything in each rebalance.
+    /// Eager rebalancing: members revoke all their partitions in every rebalance.
     #[default]
     Eager,
-    /// Whoever keeps a partition reads on (KIP-429).
+    /// Cooperative rebalancing: members keep consuming the partitions that they retain (KIP-429).
     Cooperative,
-    /// The coordinator shares them (KIP-848).
+    /// The consumer protocol: the coordinator assigns the partitions (KIP-848).
     Coordinator,
-    /// Some members come by KIP-848 and some by the classic protocol: the group goes over, and back.
+    /// Some members use KIP-848 and some the classic protocol, so the group migrates online in both directions.
     Mixed,
 }
 
 impl RebalanceMode {
-    /// Every way.
+    /// All variants.
     pub const ALL: [Self; 4] = [Self::Eager, Self::Cooperative, Self::Coordinator, Self::Mixed];
 }
 
-/// How often the members of a group process a record.
+/// The delivery semantics of a group's members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DeliverySemantics {
-    /// They commit what they have processed: whoever dies in between has it processed again.
+    /// Members commit after processing, so a crash in between causes reprocessing.
     #[default]
     AtLeastOnce,
-    /// They commit what they are about to process, and leave out whatever was not accepted.
+    /// Members commit before processing, and skip the records whose commit was not acknowledged.
     AtMostOnce,
 }
 
 /// A producer's `acks`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Acks {
-    /// Every in-sync replica.
+    /// Waits for every in-sync replica.
     #[default]
     #[serde(rename = "all")]
     All,
-    /// The leader.
+    /// Waits for the leader only.
     #[serde(rename = "1")]
     One,
-    /// Nobody.
+    /// Does not wait for an acknowledgement.
     #[serde(rename = "0")]
     Zero,
 }
 
-/// One line of the timeline: a fault, a restart or an operation, at a time or when something is true.
+/// One step of the timeline: a fault, a restart or an admin operation, triggered by a time or a condition.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TimelineStep {
-    /// At this virtual time since the start of the story.
+    /// The virtual time of the step, from the start of the timeline.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at: Option<TimeSpan>,
-    /// When this is first true, or true after `at`: `high_watermark(orders-0) >= 400`, `leader_epoch(orders-0) changes`.
+    /// The condition that triggers the step when it first holds, not before `at`: `high_watermark(orders-0) >= 400`,
+    /// `leader_epoch(orders-0) changes`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub when: Option<String>,
-    /// This long after `when` was first true.
+    /// The delay between `when` first holding and the step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<TimeSpan>,
-    /// The fault ends once this is true, if not before: `leader_epoch(orders-0) changes`.
+    /// A condition that ends the fault early: `leader_epoch(orders-0) changes`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
-    /// The fault's kind.
+    /// The kind of fault to inject.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
-    /// The node that it hits: `1`, `leader of orders-0`, `replica 2 of orders-0`, `active controller`, `all`, `majority of
-    /// controllers`; `client 1` for faults of clients and of single messages.
+    /// The target: `1`, `leader of orders-0`, `replica 2 of orders-0`, `active controller`, `all`, `majority of
+    /// controllers`, or `client 1` for client faults and single-message faults.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// The other node, for a fault between two.
+    /// The second node, for a fault between two nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub other: Option<String>,
-    /// How long the fault lasts; without it, until the end of the story or a restart.
+    /// The duration of the fault. By default it lasts until the end of the timeline or a restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lasts: Option<TimeSpan>,
-    /// How strong it is, for faults with a strength: a loss in percent, a delay in milliseconds.
+    /// The strength, for faults that have one: a loss rate in percent, or a delay in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub strength: Option<u64>,
-    /// The API that the fault is about, as `AlterPartition`, for faults of single messages.
+    /// The API that a single-message fault affects, such as `AlterPartition`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub api: Option<String>,
-    /// What an operator does: `elect orders-0`, `reassign orders-0 to 1,2,4`, `set orders min.insync.replicas=2` and so on.
+    /// An admin operation, such as `elect orders-0`, `reassign orders-0 to 1,2,4` or `set orders
+    /// min.insync.replicas=2`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<String>,
-    /// Starts a crashed node again: its id or `all`.
+    /// The crashed node to restart: its id, or `all`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restart: Option<String>,
-    /// Repeats the step this often after `at`, as long as the story lasts.
+    /// The interval at which the step repeats after `at`, until the timeline ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub every: Option<TimeSpan>,
 }
 
-/// What is expected of a run beyond the invariants.
+/// The expectations of a run in addition to the invariants.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Expect {
-    /// The cluster is whole again within this time after healing.
+    /// The time within which the cluster must recover after the faults end.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settles_within: Option<TimeSpan>,
-    /// At least so many records are acknowledged.
+    /// The minimum number of acknowledged records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub acked_at_least: Option<u64>,
-    /// At least so many records are processed again by members of a group.
+    /// The minimum number of records that group members process more than once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub processed_again_at_least: Option<u64>,
-    /// At least so many records are processed by no member of a group that reads them.
+    /// The minimum number of records that a consuming group skips.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub left_out_at_least: Option<u64>,
-    /// So many leader changes.
+    /// The allowed number of leader changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader_changes: Option<Bounds>,
 }
@@ -397,37 +403,37 @@ impl Expect {
     }
 }
 
-/// A range, both ends included and optional.
+/// An inclusive range with optional ends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Bounds {
-    /// At least.
+    /// The lower bound.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min: Option<u64>,
-    /// At most.
+    /// The upper bound.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max: Option<u64>,
 }
 
-/// A duration as people write one: `10s`, `300ms`, `2m`.
+/// A duration in scenario syntax: `10s`, `300ms`, `2m`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TimeSpan(pub Duration);
 
 impl TimeSpan {
-    /// So many milliseconds.
+    /// Creates a duration from milliseconds.
     pub fn millis(millis: u64) -> Self {
         Self(Duration::from_millis(millis))
     }
 
-    /// In nanoseconds.
+    /// Returns the duration in nanoseconds.
     pub fn nanos(self) -> u64 {
         u64::try_from(self.0.as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// Reads `10s`, `300ms`, `2m`.
+    /// Parses a duration such as `10s`, `300ms` or `2m`.
     ///
     /// # Errors
-    /// Says what a duration looks like.
+    /// Returns a message that shows the valid forms.
     pub fn parse(text: &str) -> Result<Self, String> {
         let digits = text.len() - text.trim_start_matches(|symbol: char| symbol.is_ascii_digit()).len();
         let (number, unit) = text.split_at(digits);
@@ -463,17 +469,17 @@ impl<'de> Deserialize<'de> for TimeSpan {
 }
 
 impl Scenario {
-    /// Reads a scenario file.
+    /// Parses and validates a scenario file.
     ///
     /// # Errors
-    /// The line and what is wrong with it.
+    /// Describes the problem, with its line if the TOML is invalid.
     pub fn parse(text: &str) -> Result<Self, String> {
         let scenario: Self = toml::from_str(text).map_err(|error| error.to_string())?;
         scenario.check()?;
         Ok(scenario)
     }
 
-    /// As a file.
+    /// Serializes the scenario as a TOML file.
     pub fn to_toml(&self) -> String {
         toml::to_string(self).expect("a scenario is plain data")
     }
@@ -530,7 +536,7 @@ impl Scenario {
 }
 
 impl TimelineStep {
-    /// A client can be hit by what is made for clients, and by what holds messages back.
+    /// Checks that only client faults and message holds target a client.
     fn check_client(&self) -> Result<(), String> {
         let names_client = self.node.as_deref().is_some_and(|node| node.starts_with("client "));
         match &self.fault {
@@ -541,7 +547,7 @@ impl TimelineStep {
         }
     }
 
-    /// A fault of single messages says of which API, by a name that there is; no other does.
+    /// Checks that a single-message fault names a known API, and that no other step names one.
     fn check_api(&self) -> Result<(), String> {
         let held = self.fault.as_deref().is_some_and(|fault| fault.starts_with("hold-"));
         match &self.api {

@@ -1,14 +1,14 @@
-//! For programs that use a cluster: their own tests, run inside the seeded world against the real broker code.
+//! Simulation tests for applications: runs a client program inside the simulator, against the real broker code.
 //!
-//! The program is written on gregor's `client` and takes its time, its tasks and its locks from `runtime`; it is compiled
-//! with `--cfg madsim`, as gregor's own `.cargo/config.toml` does it.
+//! The program must use gregor's `client`, and take its time, tasks and locks from `runtime`. Compile it with `--cfg
+//! madsim`, as gregor's own `.cargo/config.toml` does.
 //!
 //! ```no_run
 //! # use client::{cluster::{Cluster, ClusterOptions}, producer::{Producer, ProducerOptions, ProducerRecord}};
 //! sim::service::check(sim::service::THREE_BROKERS, 1..=10, |bootstrap| async move {
 //!     let producer = Producer::new(Cluster::new(ClusterOptions::new(bootstrap)), ProducerOptions::default());
-//!     let told = producer.send("orders", None, ProducerRecord::value("paid")).await;
-//!     told.map(drop).map_err(|error| format!("an order was lost: {error}"))
+//!     let result = producer.send("orders", None, ProducerRecord::value("paid")).await;
+//!     result.map(drop).map_err(|error| format!("an order was lost: {error}"))
 //! });
 //! ```
 
@@ -17,7 +17,7 @@ use crate::{
     scenario::Scenario,
 };
 
-/// Three brokers, the topic `orders`, and a leader that dies twice: a scenario to begin with.
+/// A starter scenario: three brokers, the topic `orders`, and two leader failures.
 pub const THREE_BROKERS: &str = r#"
 title = "A leader dies, and its successor too"
 lasts = "20s"
@@ -30,11 +30,11 @@ name = "orders"
 partitions = 3
 "#;
 
-/// Runs a program once in the world of a scenario: it starts with the story, gets the addresses of the brokers, and is to
-/// come to a good end by the time when everything is healed again.
+/// Runs a program once in a simulated scenario. The program starts with the timeline, receives the bootstrap addresses,
+/// and must finish successfully after the faults have ended.
 ///
 /// # Errors
-/// What is wrong with the scenario's file.
+/// Returns the error if the scenario file is invalid.
 pub fn run<F>(
     scenario: &str,
     seed: u64,
@@ -48,11 +48,11 @@ where
     Ok(run::run_with(&scenario, seed, RunOptions::default(), Some(service)))
 }
 
-/// A test: runs a program from each seed, and panics with the story of the first in which the program complains, panics or
-/// does not end, or in which the cluster breaks a promise.
+/// Tests a program by running it with each seed.
 ///
 /// # Panics
-/// As said, and where the scenario's file is wrong.
+/// Panics with the event log of the first run in which the program returns an error, panics or does not finish, or in
+/// which an invariant is violated. Also panics if the scenario file is invalid.
 pub fn check<F>(
     scenario: &str,
     seeds: impl IntoIterator<Item = u64>,

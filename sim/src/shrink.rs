@@ -1,7 +1,9 @@
-//! Pure. From a scenario that fails to a small one that fails the same way: delta debugging (Zeller and Hildebrandt, 2002)
-//! over its story, then over the strength of what happens, then over clients and cluster; in the end, over when.
+//! Pure. Minimizes a failing scenario to a small one that fails in the same way. Applies delta debugging (Zeller and
+//! Hildebrandt, 2002) to the timeline, then reduces the clients, the cluster, the strength of faults, and finally the
+//! gaps between steps.
 //!
-//! The seed stays: every draw is keyed by what it is for, so what is taken away moves nothing else.
+//! The seed never changes. Every random draw is keyed by its purpose, so removing one element does not change the other
+//! draws.
 
 use crate::{
     faults,
@@ -9,35 +11,37 @@ use crate::{
 };
 use std::time::Duration;
 
-/// Nothing lasts shorter than this.
+/// The lower bound for shortening a fault's duration.
 const DURATION_MIN: Duration = Duration::from_millis(100);
 
-/// What may be tried of a kind, boldest first. Each candidate is smaller than what it is made of, so that the search ends.
+/// One minimization pass: returns its candidates, largest reduction first. Every candidate is smaller than the input,
+/// which guarantees termination.
 type Pass = fn(&Scenario) -> Vec<Scenario>;
 
 const PASSES: &[Pass] = &[shorter, fewer_steps, fewer_clients, smaller_cluster, weaker, shorter_gaps];
 
-/// A search under way: candidates come out, verdicts go in.
+/// The state of a minimization. The caller takes candidates, runs them, and reports which of them failed.
 #[derive(Clone, Debug)]
 pub struct Shrinker {
-    /// The smallest scenario that fails so far.
+    /// The smallest failing scenario found so far.
     pub best: Scenario,
-    /// How many candidates were judged.
+    /// The number of candidates that have been run.
     pub evaluated: u32,
     pass: usize,
-    /// Whether this round of passes has found anything.
+    /// Whether the current round of passes has found a smaller failing scenario.
     found: bool,
     pending: Vec<Scenario>,
 }
 
 impl Shrinker {
-    /// Begins with a scenario that fails.
+    /// Starts minimizing a scenario that is known to fail.
     pub fn new(scenario: Scenario) -> Self {
         let pending = PASSES[0](&scenario);
         Self { best: scenario, evaluated: 0, pass: 0, found: false, pending }
     }
 
-    /// The next candidates, at most so many, boldest first; none when there is nothing left to try.
+    /// Returns up to `count` candidates, largest reduction first. An empty result means that the minimization is
+    /// complete.
     pub fn candidates(&mut self, count: usize) -> Vec<Scenario> {
         while self.pending.is_empty() {
             self.pass += 1;
@@ -52,8 +56,8 @@ impl Shrinker {
         self.pending.drain(..count.min(self.pending.len())).collect()
     }
 
-    /// Takes the verdicts on candidates, in their order: whether each fails as the first one did. The boldest that does is
-    /// gone on with.
+    /// Records, in the order of `candidates`, whether each one failed in the same way as the original scenario.
+    /// Minimization continues from the first one that did.
     pub fn record_results(&mut self, candidates: Vec<Scenario>, fails: &[bool]) {
         self.evaluated += candidates.len() as u32;
         if let Some(smaller) = candidates.into_iter().zip(fails).find_map(|(one, fails)| fails.then_some(one)) {
@@ -64,7 +68,7 @@ impl Shrinker {
     }
 }
 
-/// The story ends earlier, and what was to come later does not happen.
+/// Shortens the run, and drops the steps that would start after its new end.
 fn shorter(base: &Scenario) -> Vec<Scenario> {
     let shortened = |per_cent: u32| {
         let lasts = TimeSpan((base.lasts.0 * per_cent / 100).max(Duration::from_secs(1)));
@@ -74,7 +78,7 @@ fn shorter(base: &Scenario) -> Vec<Scenario> {
     [25, 50, 75, 90].map(shortened).into_iter().filter(|one| one.lasts < base.lasts).collect()
 }
 
-/// Pieces of the timeline are left out: halves, quarters, single steps.
+/// Removes chunks of the timeline: halves, then quarters, down to single steps.
 fn fewer_steps(base: &Scenario) -> Vec<Scenario> {
     let all = base.timeline.len();
     let mut candidates = Vec::new();
@@ -89,10 +93,10 @@ fn fewer_steps(base: &Scenario) -> Vec<Scenario> {
     candidates
 }
 
-/// How many records a producer may be left with, where it has no number yet.
+/// The record limits to try for a producer that has no limit yet.
 const RECORDS: [u64; 6] = [4, 8, 16, 32, 64, 256];
 
-/// Fewer clients, that write less.
+/// Removes workloads and clients, and lowers the record count and rate of producers.
 fn fewer_clients(base: &Scenario) -> Vec<Scenario> {
     let mut candidates = Vec::new();
     for at in (0..base.workloads.len()).rev() {
@@ -124,7 +128,7 @@ fn fewer_clients(base: &Scenario) -> Vec<Scenario> {
     candidates
 }
 
-/// Fewer topics, partitions and brokers, and settings as they are by themselves.
+/// Reduces the number of topics, partitions and brokers, and resets configuration to its defaults.
 fn smaller_cluster(base: &Scenario) -> Vec<Scenario> {
     let mut candidates = Vec::new();
     let mut with = |change: &dyn Fn(&mut Scenario)| {
@@ -157,7 +161,7 @@ fn smaller_cluster(base: &Scenario) -> Vec<Scenario> {
     candidates
 }
 
-/// What happens in the place of something worse.
+/// Pairs of a fault and a milder fault to try in its place.
 const MILDER: &[(&str, &str)] = &[
     ("power-loss", "kill"),
     ("crash-loop", "kill"),
@@ -171,7 +175,7 @@ const MILDER: &[(&str, &str)] = &[
     ("disk-stall", "disk-slow"),
 ];
 
-/// Milder faults, shorter and less strong ones.
+/// Replaces faults with milder ones, and reduces their duration and strength.
 fn weaker(base: &Scenario) -> Vec<Scenario> {
     let mut candidates = Vec::new();
     for (at, step) in base.timeline.iter().enumerate() {
@@ -202,8 +206,8 @@ fn weaker(base: &Scenario) -> Vec<Scenario> {
     candidates
 }
 
-/// Steps that wait for a fact instead of for a time, one candidate after another: what holds then holds on other machines
-/// and after small changes of the code too. `just_true` tells, by a step's number, the facts for which it could wait.
+/// Returns candidates in which the step at index `step` waits for a condition instead of a fixed time, one for each
+/// condition in `conditions`. Such a scenario still reproduces on other hosts and after small code changes.
 pub fn conditional_candidates(base: &Scenario, step: usize, conditions: &[String]) -> Vec<Scenario> {
     let instead = |condition: &String| {
         let mut one = base.clone();
@@ -215,13 +219,13 @@ pub fn conditional_candidates(base: &Scenario, step: usize, conditions: &[String
     if is_timed { conditions.iter().map(instead).collect() } else { Vec::new() }
 }
 
-/// Whole tenths of a second, where that is not longer.
+/// Rounds a duration of more than one second down to a multiple of 100 ms.
 fn rounded(lasts: Duration) -> Duration {
     let millis = lasts.as_millis() as u64;
     Duration::from_millis(if millis > 1_000 { millis / 100 * 100 } else { millis })
 }
 
-/// Pauses of the timeline are cut: everything from a step on happens sooner.
+/// Halves a gap in the timeline by moving a step and all later steps earlier.
 fn shorter_gaps(base: &Scenario) -> Vec<Scenario> {
     let mut candidates = Vec::new();
     for (at, step) in base.timeline.iter().enumerate() {
@@ -245,7 +249,7 @@ mod tests {
     use super::*;
     use crate::swarm;
 
-    /// Shrinks by an oracle, and answers with the result.
+    /// Minimizes `scenario` to completion, with `fails` as the oracle.
     fn shrunk(scenario: Scenario, fails: impl Fn(&Scenario) -> bool) -> Shrinker {
         assert!(fails(&scenario));
         let mut search = Shrinker::new(scenario);

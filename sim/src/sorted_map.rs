@@ -1,7 +1,8 @@
-//! Pure. Lists in the order of keys that come nearly in order, as offsets do, and the operations of a writer. Whatever is asked
-//! for lies close to the end, so that searches begin there. Every record of a run is in several such lists.
+//! Pure. Sorted vectors for keys that arrive almost in order, such as offsets and a writer's operation numbers. Most
+//! lookups are near the end, so searches gallop backwards from there. Every record of a run is in several such vectors.
 
-/// How many of a sorted list come before the first that is not below what is searched.
+/// Returns the length of the prefix of `sorted` that satisfies `is_below`, like `partition_point`, but searches from
+/// the end.
 pub fn count_below<T>(sorted: &[T], is_below: impl Fn(&T) -> bool) -> usize {
     let (mut end, mut step) = (sorted.len(), 1);
     loop {
@@ -13,7 +14,7 @@ pub fn count_below<T>(sorted: &[T], is_below: impl Fn(&T) -> bool) -> usize {
     }
 }
 
-/// A map, as such a list.
+/// A map stored as a sorted vector, optimized for inserts and lookups near the largest key.
 #[derive(Clone, Debug)]
 pub struct SortedMap<K, V> {
     entries: Vec<(K, V)>,
@@ -26,17 +27,17 @@ impl<K, V> Default for SortedMap<K, V> {
 }
 
 impl<K: Ord + Copy, V> SortedMap<K, V> {
-    /// What a key has.
+    /// Returns the value for `key`.
     pub fn get(&self, key: K) -> Option<&V> {
         self.find(key).ok().map(|at| &self.entries[at].1)
     }
 
-    /// The same, to be changed.
+    /// Returns a mutable reference to the value for `key`.
     pub fn get_mut(&mut self, key: K) -> Option<&mut V> {
         self.find(key).ok().map(|at| &mut self.entries[at].1)
     }
 
-    /// What a key has; this, from now on, if it has nothing.
+    /// Returns the value for `key`, and first inserts `value()` if the key is absent.
     pub fn or_insert_with(&mut self, key: K, value: impl FnOnce() -> V) -> &mut V {
         let at = self.find(key).unwrap_or_else(|at| {
             self.entries.insert(at, (key, value()));
@@ -45,7 +46,7 @@ impl<K: Ord + Copy, V> SortedMap<K, V> {
         &mut self.entries[at].1
     }
 
-    /// All, in the order of their keys.
+    /// Iterates over the entries in key order.
     pub fn iter(&self) -> impl Iterator<Item = (K, &V)> {
         self.entries.iter().map(|(key, value)| (*key, value))
     }

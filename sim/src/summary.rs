@@ -1,50 +1,50 @@
-//! Pure. What a run came to, for whoever reads its folder: `run.json`.
+//! Pure. The summary of a run, written to `run.json` in the run's folder.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// See the module.
+/// The contents of `run.json`: how to replay the run, how it failed if it did, and its statistics.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RunSummary {
-    /// What `gregor sim replay` takes.
+    /// The argument to pass to `gregor sim replay`.
     pub token: String,
-    /// Where the scenario comes from.
+    /// The source of the scenario: `swarm`, the name of a built-in scenario, or a file path.
     pub source: String,
-    /// Its claim.
+    /// The scenario's title, which states the property that it tests.
     pub title: String,
     /// The seed, in hexadecimal.
     pub seed: String,
-    /// The planted bug, if one was on.
+    /// The mutant that was enabled, if any.
     pub mutant: Option<String>,
-    /// The code that ran.
+    /// The digest of the source code that ran.
     pub code_version: String,
-    /// What broke: an invariant's name, `expectation`, `panic`, `deadlock`, `stuck`.
+    /// The cause of the failure: the name of the violated invariant, or `expectation`, `panic`, `deadlock` or `stuck`.
     pub invariant: Option<String>,
-    /// What the broken claim says, in one line.
+    /// The one-line description of the violated invariant.
     pub invariant_description: Option<String>,
-    /// The two facts that contradict each other.
+    /// The failure message; for a violation, the two observations that contradict each other.
     pub what: Option<String>,
-    /// When it broke, in virtual seconds since the run began.
+    /// The time of the failure, in virtual seconds since the start of the run.
     pub at_seconds: Option<f64>,
-    /// The hash of all events.
+    /// The trace hash over all events.
     pub hash: String,
-    /// How many events there were.
+    /// The number of events in the trace.
     pub events: u64,
-    /// How long the run was, in virtual seconds.
+    /// The duration of the run, in virtual seconds.
     pub virtual_seconds: f64,
-    /// How often a leader changed.
+    /// The number of partition leader changes.
     pub leader_changes: u64,
-    /// What clients were told, counted.
+    /// The client history, summarized as counts of operation outcomes.
     pub history: String,
-    /// Faults begun, by kind.
+    /// The number of injected faults, by kind.
     pub faults: BTreeMap<String, u64>,
-    /// Which names of the search were reached, and how often.
+    /// The hit count of each coverage point that was reached.
     pub reached: BTreeMap<String, u64>,
 }
 
 #[cfg(madsim)]
 impl RunSummary {
-    /// Of a job of this binary, whose scenario has this title.
+    /// Summarizes a job that this binary ran. `title` is the title of its scenario.
     pub fn of(job: &crate::token::SimJob, title: &str, outcome: &crate::run::RunOutcome) -> Self {
         let failure = outcome.failure.as_ref();
         let name = failure.map(|failure| failure.invariant.clone());

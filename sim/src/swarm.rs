@@ -1,6 +1,7 @@
-//! Pure. From a seed to a scenario: which faults may happen at all, how often, how long, how strong, and to whom.
+//! Pure. Generates a scenario from a seed: which kinds of faults are enabled, and their frequency, duration, strength
+//! and targets.
 //!
-//! Swarm testing (Groce and others, 2012): each seed switches most kinds off, so that the ones that are on meet each other.
+//! Swarm testing (Groce and others, 2012): each seed disables many kinds, so that the enabled ones interact more often.
 
 use crate::{
     event::Budget,
@@ -20,32 +21,33 @@ mod draws;
 mod sparse;
 mod variation;
 
-/// How long the faults' phase lasts, in milliseconds.
+/// The duration of the fault injection phase, in milliseconds.
 const DURATION_MS: u64 = 45_000;
-/// No fault begins before, so that there is something to break, nor later than this before the end.
+/// The margin at both ends of the phase in which no fault starts, in milliseconds. The first margin lets clients write
+/// some data.
 const QUIET_MS: u64 = 2_000;
 
-/// The kinds of faults that cost a leader its lead.
+/// The kinds of faults that cause a leader failover.
 const FAILOVER_FAULTS: [&str; 5] = ["kill", "power-loss", "pause", "restart", "isolate"];
-/// The kinds that may hit all nodes at once; the fault budget says how many it may be.
+/// The kinds of faults that may target all nodes at once. The fault budget limits how many nodes they actually hit.
 const ALL_NODE_FAULTS: [&str; 4] = ["kill", "power-loss", "pause", "restart"];
-/// Ordinals of the draws under a kind's name: whether it is on, and its bid for each step.
+/// Ordinals of the draws keyed by a fault kind's name: whether the kind is enabled, and its score for each step.
 const ON: u64 = 0;
 const FIRST_SCORE: u64 = 1;
-/// Who coordinates the only group.
+/// The node selector for the coordinator of the scenario's only group.
 const COORDINATOR: &str = "leader of __consumer_offsets-0";
-/// The kinds that leave something rotten.
+/// The kinds of faults that corrupt data at rest.
 const CORRUPTION_FAULTS: [&str; 3] = ["bit-flip", "header-flip", "misdirected-write"];
-/// How soon after one of these whoever leads next may fall too, in milliseconds.
+/// The longest delay between a fault that causes a failover and the kill of the next leader, in milliseconds.
 const NEXT_KILL_MS_MAX: u64 = 2_000;
 
-/// So many seeds of a hundred have a consumer group.
+/// The percentage of seeds that have a consumer group.
 const GROUP_PERCENT: u64 = 30;
-/// One seed in so many varies a kept story.
+/// One in this many seeds generates a variation of a built-in scenario.
 const VARIED_EVERY: u64 = 8;
 
-/// The scenario of a seed: mostly whatever the dice say, now and then a variation of a story that is kept because it is
-/// dangerous.
+/// Returns the scenario for a seed. Most are fully random; some are variations of a built-in scenario that is known to
+/// be dangerous.
 pub fn scenario(seed: u64) -> Scenario {
     let draws = KeyedRng { seed };
     let mut scenario = match draws.draw("varied", 0).is_multiple_of(VARIED_EVERY) {
@@ -65,7 +67,8 @@ pub fn scenario(seed: u64) -> Scenario {
 fn drawn(draws: &KeyedRng) -> Scenario {
     let seed = draws.seed;
     let partitions = partitions(draws);
-    // Mostly what people run. A leader that may be alone in sync is a world of its own, and so is one that waits for all.
+    // Mostly the usual production setup. The other cases behave differently: the leader may be the only in-sync
+    // replica, or every replica is required.
     let (replicas, min_insync_replicas) = match draws.draw("replicas", 0) % 10 {
         0 | 1 => (2, 1),
         2 => (3, 1),
@@ -124,9 +127,9 @@ fn drawn(draws: &KeyedRng) -> Scenario {
     }
 }
 
-/// A producer that does not ask for every guarantee.
+/// Returns, for some seeds, a non-idempotent producer with acks=0, acks=1, or acks=all and a short delivery timeout.
 fn weak_producer(draws: &KeyedRng, template: &Workload) -> Option<Workload> {
-    // Whoever waits for all and soon gives up is told of refusals.
+    // With acks=all and a short delivery timeout, the producer also sees rejected records.
     let gives_up = Some(TimeSpan::millis(draws.log_between("gives-up", 0, 500, 5_000)));
     let (acks, gives_up) = match draws.draw("acks", 0) % 4 {
         0 => (Acks::Zero, None),
@@ -137,14 +140,15 @@ fn weak_producer(draws: &KeyedRng, template: &Workload) -> Option<Workload> {
     draws.chance("mixed-acks", 0, 30).then_some(workload)
 }
 
-/// Who shares out one or two partitions hardly ever takes back what was to go: with more of them more is found.
+/// Draws the partition count. Groups often get more partitions, which finds more bugs: with only one or two, an
+/// assignor rarely reverses a pending revocation.
 fn partitions(draws: &KeyedRng) -> i32 {
     let has_many = draws.chance("group", 0, GROUP_PERCENT) && draws.chance("many-partitions", 0, 60);
     let (least, most) = if has_many { (4, 8) } else { (1, 3) };
     draws.between("partitions", 0, least, most) as i32
 }
 
-/// The members of a group, if there is one.
+/// Returns the consumer group workload, if the seed has one.
 fn group(draws: &KeyedRng, template: &Workload) -> Option<Workload> {
     let assigning = RebalanceMode::ALL[draws.draw("assigning", 0) as usize % RebalanceMode::ALL.len()];
     let clients = draws.between("members", 0, 1, 4) as i32;
@@ -154,7 +158,7 @@ fn group(draws: &KeyedRng, template: &Workload) -> Option<Workload> {
     draws.chance("group", 0, GROUP_PERCENT).then_some(members)
 }
 
-/// The operators of the topic, each on a machine of its own.
+/// Returns the admin workloads for the topic, each of which runs on a separate host.
 fn operators(draws: &KeyedRng, template: &Workload) -> Vec<Workload> {
     let operators = [
         (WorkloadKind::Reassign, draws.chance("reassign", 0, 20)),
@@ -167,8 +171,8 @@ fn operators(draws: &KeyedRng, template: &Workload) -> Vec<Workload> {
     on.map(|(kind, _)| Workload { kind, clients: 1, ..template.clone() }).collect()
 }
 
-/// The load by which the simulator's speed is measured: five brokers, three controllers apart, six clients that write 500
-/// records a second between them with three replicas each, and the faults that the seed draws.
+/// Returns the scenario that benchmarks the simulator: five brokers, three dedicated controllers, six producers that
+/// write a total of 500 records per second with replication factor 3, and the faults that the seed draws.
 pub fn benchmark(seed: u64) -> Scenario {
     const BROKERS: i32 = 5;
     let produce = Workload {
@@ -208,8 +212,8 @@ pub fn benchmark(seed: u64) -> Scenario {
     }
 }
 
-/// How the topic keeps the last record of each key, if it does, and of how few keys the records are. Nobody deletes its records
-/// by hand then: that is not allowed.
+/// Returns the topic configs for log compaction if the seed enables it, and limits the workloads to a small set of
+/// keys. Compaction is never combined with a DeleteRecords workload, because a compacted topic rejects that request.
 fn compaction(draws: &KeyedRng, workloads: &mut [Workload]) -> Option<BTreeMap<String, String>> {
     let is_on = draws.chance("compaction", 0, 20);
     if !is_on || workloads.iter().any(|workload| workload.kind == WorkloadKind::DeleteRecords) {
@@ -227,7 +231,8 @@ fn compaction(draws: &KeyedRng, workloads: &mut [Workload]) -> Option<BTreeMap<S
     Some(configs.map(|(key, value)| (key.to_string(), value)).into())
 }
 
-/// How the topic lets go of its records, if it does: some seconds' worth, or some segments.
+/// Returns the topic's retention configs, if the seed enables retention: a time limit of a few seconds, or a size limit
+/// of a few segments.
 fn retention(draws: &KeyedRng) -> BTreeMap<String, String> {
     let mut configs = BTreeMap::new();
     let mut set = |key: &str, value: u64| configs.insert(key.to_string(), value.to_string());
@@ -241,7 +246,7 @@ fn retention(draws: &KeyedRng) -> BTreeMap<String, String> {
     configs
 }
 
-/// The nodes of a cluster.
+/// The number of brokers and controllers, and whether they run in combined mode.
 #[derive(Clone, Copy)]
 struct Topology {
     brokers: i32,
@@ -250,7 +255,8 @@ struct Topology {
 }
 
 impl Topology {
-    /// Mostly as many as most clusters have; now and then one alone, or many, and more where partitions move.
+    /// Draws the cluster size: usually three brokers and three controllers, sometimes fewer or more. A reassignment
+    /// workload gets four or five brokers.
     fn draw(draws: &KeyedRng, workloads: &[Workload]) -> Self {
         let reassigns = workloads.iter().any(|workload| workload.kind == WorkloadKind::Reassign);
         let brokers = match draws.draw("brokers", 0) % 20 {
@@ -265,7 +271,7 @@ impl Topology {
             1 => 5,
             _ => 3,
         };
-        // An even number of controllers spares no more of them than one less.
+        // An even number of controllers tolerates no more failures than the next lower odd number.
         let odd = |count: i32| count - (count + 1) % 2;
         match draws.chance("combined", 0, 60) {
             true => Self { brokers, controllers: odd(controllers.min(brokers)), combined: true },
@@ -274,13 +280,14 @@ impl Topology {
     }
 }
 
-/// What a record of a workload takes in a log when it is alone in its batch.
+/// The size of a workload's record on disk when it is the only record in its batch, in bytes.
 const RECORD_BYTES: u64 = 90;
 
 fn cluster(draws: &KeyedRng, nodes: Topology, workloads: &[Workload]) -> ClusterSpec {
     let producing = workloads.iter().filter(|workload| workload.kind == WorkloadKind::Produce);
     let longest = draws.log_between("delay", 0, 200, 20_000);
-    // A follower that may fetch less than is written while a fetch is on its way never catches up: four times as much.
+    // A follower never catches up if it may fetch less than is produced during one round trip, so allow at least four
+    // times that.
     let records_per_s: u64 = producing.map(|workload| workload.clients as u64 * u64::from(workload.rate_per_s)).sum();
     let round_trip_us = 2 * longest + 5_000;
     let fetch_least = (4 * records_per_s * RECORD_BYTES * round_trip_us / 1_000_000).max(512);
@@ -291,13 +298,14 @@ fn cluster(draws: &KeyedRng, nodes: Topology, workloads: &[Workload]) -> Cluster
     set("replica.fetch.max.bytes", draws.log_between("fetch", 0, fetch_least, 65_536));
     set("broker.session.timeout.ms", draws.between("session", 0, 2_000, 4_000));
     set("log.retention.check.interval.ms", draws.log_between("retention-check", 0, 300, 3_000));
-    // What groups remember grows old within a run where a clock jumps, and is read back in many pieces.
+    // Let committed offsets expire within a run if a clock jumps, and make the coordinator load them in many small
+    // reads.
     set("offsets.retention.check.interval.ms", draws.log_between("offsets-check", 0, 300, 5_000));
     set("offsets.load.buffer.size", draws.log_between("offsets-load", 0, 1_024, 1 << 20));
     if draws.chance("offsets-retention", 0, 50) {
         set("offsets.retention.minutes", 1);
     }
-    // Where more is destroyed than a cluster can bear, less can be said of it.
+    // Fewer invariants apply when the faults exceed what the cluster can tolerate.
     let budget = match (draws.chance("beyond", 0, 25), draws.chance("edge", 0, 15)) {
         (true, _) => Budget::Beyond,
         (false, true) => Budget::Edge,
@@ -314,16 +322,16 @@ fn has_group(workloads: &[Workload]) -> bool {
 
 fn timeline(draws: &KeyedRng, brokers: i32, has_group: bool) -> Vec<TimelineStep> {
     let any_broker = |what, step| draws.between(what, step, 1, brokers as u64).to_string();
-    // Clients crash by draws of their own.
+    // Client crashes are drawn separately.
     let kinds = faults::all().iter().filter(|kind| kind.name != faults::client_kill::KIND.name);
     let kinds = kinds.filter(|kind| !changes::draws(kind.name));
     let mut on: Vec<_> = kinds.filter(|kind| draws.chance(kind.name, ON, 50)).collect();
-    // A run in which nobody has to give up a lead shows little.
+    // A run without a leader failover tests little.
     if !on.iter().any(|kind| FAILOVER_FAULTS.contains(&kind.name)) {
         let any = FAILOVER_FAULTS[draws.draw("deposing", 0) as usize % FAILOVER_FAULTS.len()];
         on.extend(faults::find(any));
     }
-    // Short pauses between faults, or long ones: fixed for a seed.
+    // The mean gap between faults is fixed per seed.
     let pause_ms = draws.log_between("pause", 0, 500, 8_000);
     let mut steps = Vec::new();
     let mut at = QUIET_MS;
@@ -332,14 +340,14 @@ fn timeline(draws: &KeyedRng, brokers: i32, has_group: bool) -> Vec<TimelineStep
         if at + QUIET_MS > DURATION_MS {
             break;
         }
-        // The story begins with somebody's fall.
+        // The first step always causes a leader failover.
         let failover = on.iter().find(|kind| step == 0 && FAILOVER_FAULTS.contains(&kind.name));
-        // Each kind bids for each step, so that one kind more moves only the steps that it gets.
+        // The kind with the highest score gets the step, so adding a kind changes only the steps that it wins.
         let most = on.iter().max_by_key(|kind| draws.draw(kind.name, FIRST_SCORE + step));
         let kind = failover.or(most).expect("one of the deposing kinds is on");
         let least = if failover.is_some() { 4_500 } else { 200 };
         let lasts = draws.log_between("lasts", step, least, kind.max_duration_ms);
-        // Half of the faults aim at whoever leads, or coordinates the group; the other half at anybody.
+        // Half of the faults target the partition leader or the group coordinator; the rest target other nodes.
         let node = match draws.draw("whom", step) % 8 {
             _ if failover.is_some() => "leader of orders-0".to_string(),
             0 | 1 if has_group => COORDINATOR.to_string(),
@@ -362,14 +370,14 @@ fn timeline(draws: &KeyedRng, brokers: i32, has_group: bool) -> Vec<TimelineStep
             ..TimelineStep::default()
         });
         steps.extend(follow_ups(draws, step, (kind.name, &node), (at, lasts), brokers));
-        // Half of the time the next fault comes while this one lasts.
+        // Half of the time, the next fault may overlap this one.
         at += if draws.chance("overlap", step, 50) { 0 } else { lasts };
     }
     steps
 }
 
-/// What comes with a fault now and then: an operator who restarts one node restarts the others too, one after another; and
-/// whoever leads next falls soon after, while it has hardly been heard of.
+/// Returns the steps that sometimes follow a fault: a rolling restart of all brokers after a restart, a restart of a
+/// node with corrupt data, or a kill of the next leader before its election is widely known.
 fn follow_ups(
     draws: &KeyedRng,
     step: u64,
@@ -389,7 +397,8 @@ fn follow_ups(
         let pause = draws.log_between("roll-pause", step, 300, 5_000);
         steps.extend((1..=brokers).map(|id| fault(at + lasts + id as u64 * pause, kind, id.to_string(), lasts)));
     }
-    // What rotted shows when it is read: whoever has it starts again, perhaps without what it knew of its log.
+    // Corruption is detected only when the data is read, so restart the node, possibly without its indexes and
+    // checkpoints.
     if CORRUPTION_FAULTS.contains(&kind) && draws.chance("corrupt-read", step, 60) {
         for reader in 0..draws.between("corrupt-readers", step, 1, 2) {
             let nth = step * 2 + reader;

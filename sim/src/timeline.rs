@@ -1,6 +1,7 @@
-//! Pure. The story of a run: one line a fault, a leader, an in-sync set, a fencing, and the end.
+//! Pure. The condensed event log of a run: one line for each fault, leader change, ISR change and broker fencing, and
+//! for the end of the run.
 //!
-//! Times are whole seconds, so that the story moves when behaviour moves and not otherwise.
+//! Times are in whole seconds, so that the output changes only when behaviour does.
 
 use crate::{
     event::ClusterEvent,
@@ -13,7 +14,7 @@ use metadata::record::Record;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What the story last said of a partition.
+/// The state of a partition as of its last line in the timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct LoggedState {
     leader: Option<BrokerId>,
@@ -21,7 +22,7 @@ struct LoggedState {
     isr: BTreeSet<BrokerId>,
 }
 
-/// See the module.
+/// Collects the lines of the timeline from the events of a run.
 #[derive(Default)]
 pub struct Timeline {
     lines: Vec<String>,
@@ -32,7 +33,8 @@ pub struct Timeline {
 }
 
 impl Timeline {
-    /// The story begins now: what was before is preparation.
+    /// Starts the timeline at `now`. Discards the lines from cluster setup, and logs the current state of each
+    /// partition.
     pub fn begin(&mut self, now: u64, ledger: &Ledger) {
         self.lines.clear();
         self.began_at = Some(now);
@@ -41,28 +43,28 @@ impl Timeline {
         partitions.into_iter().for_each(|partition| self.partition(now, partition, ledger));
     }
 
-    /// The story ends now, but for lines of the run's own: what comes is that every node stops.
+    /// Stops logging events, because only the shutdown of all nodes follows. The harness can still add lines.
     pub fn end(&mut self) {
         self.has_ended = true;
     }
 
-    /// The lines so far.
+    /// Returns the lines logged so far.
     pub fn lines(&self) -> &[String] {
         &self.lines
     }
 
-    /// The controller that was activated last, by the largest Raft term.
+    /// Returns the controller that became active in the highest Raft term.
     pub fn active_controller(&self) -> Option<i32> {
         self.active.map(|(id, _)| id)
     }
 
-    /// Adds a line of the run's own.
+    /// Appends a line. `at` is the virtual time in nanoseconds.
     pub fn log(&mut self, at: u64, what: &str, detail: &str) {
         let seconds = at.saturating_sub(self.began_at.unwrap_or(at)) / 1_000_000_000;
         self.lines.push(format!("{seconds:>4}s  {what:<11} {detail}").trim_end().to_string());
     }
 
-    /// Tells what is worth telling of an event, after the ledger has accounted for it.
+    /// Logs an event if it belongs in the timeline. The ledger must have applied the event already.
     pub fn observe(&mut self, observed: &ObservedEvent<'_>, ledger: &Ledger) {
         let at = observed.at;
         if self.has_ended {

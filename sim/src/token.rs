@@ -1,47 +1,47 @@
-//! Pure. What names a run: where its scenario comes from, the seed, the mutant if there is one, and the code version.
-//! Printed with every failure, as `swarm:5bd1e9@3f2a9c1b` or `isr/leader-power-loss:1+Z04@3f2a9c1b`.
+//! Pure. Replay tokens. A token identifies a run by its scenario source, seed, mutant (if any) and code version. Every
+//! failure prints one, such as `swarm:5bd1e9@3f2a9c1b` or `isr/leader-power-loss:1+Z04@3f2a9c1b`.
 
 use std::fmt;
 
 /// The digest of the source that this binary was built from.
 pub const CODE_VERSION: &str = env!("GREGOR_CODE_VERSION");
 
-/// The scenarios that were there when this binary was built: name and text.
+/// The name and TOML text of each scenario that is built into this binary.
 pub const SCENARIOS: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/scenarios.rs"));
 
-/// One run, but for the code.
+/// The inputs of one run, excluding the code version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SimJob {
-    /// `swarm`, the name of a kept scenario, or the path of a file that ends in `.toml`.
+    /// `swarm`, the name of a built-in scenario, or the path of a `.toml` file.
     pub source: String,
-    /// The seed.
+    /// The seed of all random draws in the run.
     pub seed: u64,
-    /// The mutant that is switched on.
+    /// The mutant to enable, if any.
     pub mutant: Option<String>,
 }
 
-/// The source of scenarios that are drawn from their seed.
+/// The source name of scenarios that are generated from their seed.
 pub const SWARM: &str = "swarm";
 
-/// A run and the code that it was seen with.
+/// Identifies a run exactly: its inputs and the code version that produced it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplayToken {
-    /// The run.
+    /// The inputs of the run.
     pub job: SimJob,
-    /// The code version.
+    /// The digest of the source code that produced the run.
     pub code_version: String,
 }
 
 impl ReplayToken {
-    /// The token of a run of this binary.
+    /// Returns the token for `job` with this binary's code version.
     pub fn of(job: &SimJob) -> Self {
         Self { job: job.clone(), code_version: CODE_VERSION.into() }
     }
 
-    /// Reads a token.
+    /// Parses a token of the form `source:seed[+mutant]@code_version`.
     ///
     /// # Errors
-    /// Says what a token looks like.
+    /// Returns a message with an example of the format if `text` is malformed.
     pub fn parse(text: &str) -> Result<Self, String> {
         let invalid = || format!("'{text}' is not a run: write it as swarm:5bd1e9@{CODE_VERSION}");
         let (run, code_version) = text.rsplit_once('@').ok_or_else(invalid)?;
@@ -64,10 +64,11 @@ impl fmt::Display for ReplayToken {
     }
 }
 
-/// The text of a kept scenario, by its whole name or, where only one ends so, by its last part.
+/// Returns the full name and the text of a built-in scenario. `name` is the full name or, if unambiguous, its last path
+/// component.
 ///
 /// # Errors
-/// Says which names there are.
+/// Fails if no scenario matches, or if several do, in which case the message lists them.
 pub fn builtin_scenario(name: &str) -> Result<(&'static str, &'static str), String> {
     let matching = |(full, _): &&(&'static str, &'static str)| *full == name || full.rsplit('/').next() == Some(name);
     let found: Vec<_> = SCENARIOS.iter().filter(matching).collect();

@@ -1,10 +1,10 @@
-//! Pure. Facts of the cluster that a step of a timeline may wait for: `high_watermark(orders-0) >= 400`,
+//! Pure. Conditions on the cluster state that a timeline step can wait for: `high_watermark(orders-0) >= 400`,
 //! `leader_epoch(orders-0) >= 3`, `isr(orders-0) <= 2`.
 
 use crate::ledger::Ledger;
 use protocol::ids::{PartitionIndex, TopicPartition};
 
-/// What is compared.
+/// The partition property that a condition tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Measure {
     HighWatermark,
@@ -13,17 +13,17 @@ enum Measure {
     PartitionEpoch,
 }
 
-/// How it is compared.
+/// The test that a condition applies to the property's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Comparison {
     AtLeast(i64),
     AtMost(i64),
-    /// With what it was when it was looked at first.
+    /// The value differs from the one at the first evaluation.
     Changes,
 }
 
 impl Measure {
-    /// Its value for a partition now; nothing where there is no such partition.
+    /// Returns the current value for a partition, or `None` if the partition does not exist.
     fn of(self, ledger: &Ledger, topic: &str, partition: PartitionIndex) -> Option<i64> {
         let topic = ledger.image.topic_by_name(topic)?;
         let state = topic.partition(partition)?;
@@ -37,22 +37,22 @@ impl Measure {
     }
 }
 
-/// See the module.
+/// A parsed `when` or `until` condition of a timeline step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StepCondition {
     measure: Measure,
     topic: String,
     partition: PartitionIndex,
     comparison: Comparison,
-    /// What it was when it was looked at first.
+    /// The value at the first evaluation.
     first: Option<i64>,
 }
 
 impl StepCondition {
-    /// Reads a condition.
+    /// Parses a condition such as `isr(orders-0) <= 2` or `leader_epoch(orders-0) changes`.
     ///
     /// # Errors
-    /// Says what a condition looks like.
+    /// Returns a message with examples of the syntax if `text` is malformed.
     pub fn parse(text: &str) -> Result<Self, String> {
         let invalid = || {
             format!(
@@ -84,23 +84,23 @@ impl StepCondition {
         })
     }
 
-    /// The partition that it is about.
+    /// Returns the topic name and partition index that the condition refers to.
     pub fn partition(&self) -> (&str, PartitionIndex) {
         (&self.topic, self.partition)
     }
 
-    /// Whether it is the high watermark that is compared.
+    /// Returns whether the condition tests the high watermark.
     pub fn wants_high_watermark(&self) -> bool {
         self.measure == Measure::HighWatermark
     }
 
-    /// Whether it waits for a change, whose very moment counts.
+    /// Returns whether this is a `changes` condition, for which the exact time of the change matters.
     pub fn waits_for_change(&self) -> bool {
         self.comparison == Comparison::Changes
     }
 
-    /// Whether it is true of a partition with this high watermark, leader epoch and number of replicas in sync. A change, of which
-    /// these do not tell, is taken to have happened.
+    /// Evaluates the condition against the given high watermark, leader epoch and ISR size. A single sample cannot show
+    /// a change, so a `changes` condition is treated as met.
     pub fn holds_for(&self, high_watermark: i64, leader_epoch: i32, in_sync: usize) -> bool {
         self.is_met_by(match self.measure {
             Measure::HighWatermark => high_watermark,
@@ -118,7 +118,7 @@ impl StepCondition {
         }
     }
 
-    /// Whether it is true now.
+    /// Evaluates the condition against the ledger's current state.
     pub fn holds(&mut self, ledger: &Ledger) -> bool {
         let Some(value) = self.measure.of(ledger, &self.topic, self.partition) else { return false };
         self.first.get_or_insert(value);
@@ -126,8 +126,8 @@ impl StepCondition {
     }
 }
 
-/// The conditions of a partition that are true now and, since these measures only grow, were not before they became so:
-/// what a step that happens now could wait for, the most telling first.
+/// Returns the tightest leader epoch and high watermark conditions that a partition meets now, the more significant
+/// first. Both values only grow, so a step that starts now could wait for one of these conditions instead.
 pub fn current_conditions(ledger: &Ledger, topic: &str, partition: PartitionIndex) -> Vec<String> {
     let growing = [("leader_epoch", Measure::LeaderEpoch), ("high_watermark", Measure::HighWatermark)];
     let measured =

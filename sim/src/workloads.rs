@@ -1,5 +1,5 @@
-//! The clients of a story: one file a kind. They are the programs that people write, on gregor's own client, each on a
-//! machine of its own; what they asked and were told goes into the history.
+//! The client workloads of a scenario, one file per kind. Each is a typical application built on gregor's client and
+//! runs on a separate host. Its operations and their outcomes are recorded in the client history.
 
 use crate::{
     event::{ClientEvent, NamedPartition, RecordTag},
@@ -48,20 +48,20 @@ pub use process::WorkloadClient;
 
 const TICK_NS: u64 = 100_000_000;
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a request may take to a node, once every link is sound.
+/// The maximum time for a request to reach a node once all links are healthy.
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(1);
-/// The rank of the lock around the report that a client has come to its end: a leaf.
+/// The rank of the lock around a client's completion channel. It is a leaf lock.
 const DONE_RANK: u8 = 95;
 
-/// Where clients run: simulated machines, or this process.
+/// The environment in which clients run: simulated hosts, or this process.
 pub trait ClientHosts {
-    /// Where clients find the cluster.
+    /// Returns the cluster's bootstrap addresses.
     fn bootstrap(&self) -> Vec<String>;
-    /// Runs a client, on a machine of its own where there is one.
+    /// Starts a client, on a separate host if the environment has hosts.
     fn run(&mut self, client: WorkloadClient);
 }
 
-/// What a client does.
+/// The future that a client process runs.
 pub type ClientProgram = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 impl ClientHosts for SimCluster {
@@ -75,72 +75,72 @@ impl ClientHosts for SimCluster {
     }
 }
 
-/// The clients that run.
+/// The handle to a scenario's running clients.
 pub struct RunningClients {
     stop: ShutdownTrigger,
     operators: ShutdownTrigger,
     groups: ShutdownTrigger,
     done: Vec<oneshot::Receiver<()>>,
-    /// Those who operate the cluster.
+    /// The completion channels of the admin clients.
     operators_done: Vec<oneshot::Receiver<()>>,
-    /// The members of groups.
+    /// The completion channels of the consumer group members.
     members: Vec<oneshot::Receiver<()>>,
     application: Option<oneshot::Receiver<Result<(), String>>>,
-    /// The producers that write without end, each with the number of its process that runs and its topic.
+    /// The producers without a record limit: the number of each one's current process, and its topic.
     writers: Vec<(Arc<AtomicU32>, String)>,
-    /// The consumers without a group that read on, in the same way.
+    /// The standalone consumers that tail a topic: the number of each one's current process, and its topic.
     readers: Vec<(Arc<AtomicU32>, String)>,
 }
 
 impl RunningClients {
-    /// Asks operators to leave the cluster alone, and members of groups to stay: the faults are over.
+    /// Signals that the faults have ended: admin clients stop, and group members no longer leave their group.
     pub fn stop_operators(&self) {
         self.operators.request();
     }
 
-    /// The producers that write without end, by their numbers, each with its topic.
+    /// Returns the writer id and topic of each producer without a record limit.
     pub fn writers(&self) -> Vec<(u32, &str)> {
         numbered(&self.writers)
     }
 
-    /// The consumers without a group that read on, by their numbers, each with its topic.
+    /// Returns the reader id and topic of each standalone consumer that tails a topic.
     pub fn readers(&self) -> Vec<(u32, &str)> {
         numbered(&self.readers)
     }
 
-    /// Waits until operators have left: their last request may have taken a while.
+    /// Waits until all admin clients have stopped. Their last request may still be in flight.
     pub async fn operators_stopped(&mut self) {
         for done in std::mem::take(&mut self.operators_done) {
-            // One that has panicked has failed the run.
+            // A client that panicked has already failed the run.
             let _ = done.await;
         }
     }
 
-    /// Adds a program that is tested, on a machine of its own.
+    /// Starts an application under test on a separate host.
     pub fn start_service(&mut self, world: &mut SimCluster, service: ProgramUnderTest) {
         let (id, bootstrap) = (world.add_client(), world.bootstrap());
         let (done, result) = oneshot::channel();
         world.start_client(id, async move {
             let outcome = service(bootstrap).await;
-            // Nobody waits any more once a claim is broken.
+            // The receiver is dropped if an invariant was violated.
             done.send(outcome).ok();
         });
         self.application = Some(result);
     }
 
-    /// Asks all of them to stop, and waits until they have: producers finish what they sent, and then members of groups read
-    /// what there is. A program that is tested is not asked; it ends by itself. Answers how long the members took.
+    /// Stops all clients and waits for them: producers complete their pending sends, then group members read to the end
+    /// of the log. An application under test is not signalled, and must exit on its own.
     ///
     /// # Errors
-    /// What the tested program says is wrong.
+    /// Returns the error of the application under test.
     pub async fn stop(self) -> Result<(), String> {
         self.stop.request();
         self.operators.request();
         for done in self.done.into_iter().chain(self.operators_done) {
-            // A client that has panicked has failed the run.
+            // A client that panicked has already failed the run.
             let _ = done.await;
         }
-        // What was sent without asking for an acknowledgement is on its way still.
+        // Records sent with acks=0 may still be in flight.
         time::sleep(IN_FLIGHT_MAX).await;
         self.groups.request();
         for done in self.members {
@@ -157,10 +157,10 @@ fn numbered(clients: &[(Arc<AtomicU32>, String)]) -> Vec<(u32, &str)> {
     clients.iter().map(|(number, topic)| (number.load(Ordering::Relaxed), topic.as_str())).collect()
 }
 
-/// Makes the topics and waits until each partition has all of its replicas in sync.
+/// Creates the topics, and waits until every partition has a leader and all replicas in the ISR.
 ///
 /// # Errors
-/// What is missing at the deadline.
+/// Fails if the topics do not exist or are not healthy by `deadline`.
 pub async fn prepare(world: &mut SimCluster, scenario: &Scenario, deadline: u64) -> Result<(), String> {
     let wanted = scenario.clone();
     let done = run_client(world, |cluster| async move {
@@ -191,7 +191,7 @@ pub async fn prepare(world: &mut SimCluster, scenario: &Scenario, deadline: u64)
     }
 }
 
-/// Creates a topic, however long the cluster takes to come up.
+/// Creates a topic, retrying until the cluster is up.
 async fn create(admin: &Admin, topic: &TopicSpec) {
     let mut configs = topic.configs.clone();
     if topic.min_insync_replicas > 0 {
@@ -200,7 +200,7 @@ async fn create(admin: &Admin, topic: &TopicSpec) {
     let wanted = NewTopic { configs, ..NewTopic::new(&topic.name, topic.partitions, topic.replicas) };
     loop {
         let outcomes = admin.create_topics(std::slice::from_ref(&wanted), false).await.unwrap_or_default();
-        // An answer that was lost leaves the topic created.
+        // An earlier attempt may have created the topic although its response was lost.
         let created = |outcome: &Result<_, ClientError>| match outcome {
             Ok(_) => true,
             Err(error) => error.code() == Some(ErrorCode::TopicAlreadyExists),
@@ -212,7 +212,7 @@ async fn create(admin: &Admin, topic: &TopicSpec) {
     }
 }
 
-/// Makes the scenario's topics, however long the cluster takes to come up.
+/// Creates the scenario's topics, retrying until the cluster is up.
 pub async fn create_topics(cluster: Cluster, scenario: &Scenario) {
     let admin = Admin::new(cluster, ADMIN_TIMEOUT);
     for topic in &scenario.topics {
@@ -220,7 +220,7 @@ pub async fn create_topics(cluster: Cluster, scenario: &Scenario) {
     }
 }
 
-/// Starts the scenario's clients.
+/// Starts the clients of all of the scenario's workloads.
 pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClients {
     let (stop, stopping) = sync::shutdown();
     let (operators, healed) = sync::shutdown();
@@ -263,7 +263,7 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
                 _ => {}
             }
             let (numbers, bootstrap) = (numbers.clone(), hosts.bootstrap());
-            // The process that comes to its end reports it; one that is killed does not.
+            // Shared by all of the client's processes: the one that finishes reports completion, a killed one does not.
             let done = Arc::new(Lock::new(DONE_RANK, Some(done)));
             let may_be_killed = !workload.kind.is_operator();
             hosts.run(WorkloadClient::new(may_be_killed, spec.pending.clone(), move || {
@@ -273,7 +273,7 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
                 Box::pin(async move {
                     let age = spec.workload.metadata_age.unwrap_or(Workload::METADATA_AGE);
                     spec.run(Cluster::new(options(bootstrap, age)), number).await;
-                    // Nobody waits any more once a claim is broken.
+                    // The receiver is dropped if an invariant was violated.
                     done.lock().take().map(|done| done.send(()).ok());
                 })
             }));
@@ -292,7 +292,7 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
     }
 }
 
-/// What each process of a client does.
+/// The workload and shared state with which each process of a client starts.
 #[derive(Clone)]
 struct ClientSpec {
     workload: Workload,
@@ -301,13 +301,13 @@ struct ClientSpec {
     brokers: i32,
     pending: PendingOperations,
     instance: member::SharedInstanceId,
-    /// The faults are over.
+    /// Signalled when the faults have ended.
     healed: Shutdown,
     stopping: Shutdown,
 }
 
 impl ClientSpec {
-    /// `number` tells writers and readers apart.
+    /// Runs the workload. `number` is the process's unique writer or reader id.
     async fn run(self, cluster: Cluster, number: u32) {
         let Self { workload, topic, progress, brokers, pending, instance, healed, stopping } = self;
         let partitions = topic.partitions;
@@ -332,7 +332,7 @@ impl ClientSpec {
     }
 }
 
-/// Lets an operator do one thing.
+/// Runs a single admin operation on a new client host.
 pub fn operate(world: &mut SimCluster, operation: AdminOperation) {
     let id = world.add_client();
     let cluster = options(world.bootstrap(), Workload::METADATA_AGE);
@@ -341,14 +341,15 @@ pub fn operate(world: &mut SimCluster, operation: AdminOperation) {
     });
 }
 
-/// Begins to write a new record to every partition, and then to read everything from the beginning. Partitions that are `lost`
-/// take no record, and are read as far as they can be. Answers once all is read.
+/// Starts the final read: produces a new record to every partition, then reads all partitions from the beginning.
+/// Partitions in `lost` get no new record, and are read as far as possible. The returned channel completes when
+/// everything has been read.
 pub fn drain(
     world: &mut SimCluster,
     scenario: &Scenario,
     lost: &[PartitionName],
 ) -> oneshot::Receiver<Result<(), String>> {
-    // An operator may have added some.
+    // An operator may have added partitions.
     let shared = world.shared();
     let partitions_of = |topic: &TopicSpec| {
         let image = &shared.borrow().checker.ledger.image;
@@ -359,10 +360,10 @@ pub fn drain(
     run_client(world, |cluster| drain::run(cluster, names, partitions, lost))
 }
 
-/// Asks each broker that runs for metadata, as a new client does that knows no other.
+/// Sends a Metadata request to each running broker, from a new client whose only bootstrap address is that broker.
 ///
 /// # Errors
-/// The first that does not answer.
+/// Names the first broker that does not respond.
 pub fn probe_brokers(world: &mut SimCluster) -> impl Future<Output = Result<(), String>> + use<> {
     let probes: Vec<_> = (world.serving().into_iter())
         .map(|(id, address)| {
@@ -371,7 +372,7 @@ pub fn probe_brokers(world: &mut SimCluster) -> impl Future<Output = Result<(), 
             world.start_client(client, async move {
                 let cluster = Cluster::new(ClusterOptions::new([address]));
                 let responded = matches!(time::timeout(ADMIN_TIMEOUT, cluster.refresh()).await, Ok(Ok(())));
-                // The run may have ended meanwhile.
+                // The receiver is dropped if the run has ended.
                 done.send(responded).ok();
             });
             (id, result)
@@ -387,16 +388,16 @@ pub fn probe_brokers(world: &mut SimCluster) -> impl Future<Output = Result<(), 
     }
 }
 
-/// As [`drain`], by a client that is given, in whatever world it lives.
+/// Like [`drain`], but uses the given client, in either the simulated or the real runtime.
 ///
 /// # Errors
-/// What could not be written or read; it goes on trying to read without end.
+/// Fails if retention cannot be disabled or a record cannot be produced. Reads are retried indefinitely.
 pub async fn drain_with(cluster: Cluster, scenario: &Scenario) -> Result<(), String> {
     let (names, partitions) = to_drain(scenario, |topic| topic.partitions);
     drain::run(cluster, names, partitions, Vec::new()).await
 }
 
-/// The topics that keep their records for a while only, and all partitions that must be there in the end.
+/// Returns the topics that have retention configured, and all partitions that must exist at the end of the run.
 fn to_drain(scenario: &Scenario, partitions_of: impl Fn(&TopicSpec) -> i32) -> (Vec<String>, Vec<PartitionName>) {
     let topics = &scenario.topics;
     let has_retention = |topic: &&TopicSpec| topic.configs.keys().any(|key| key.starts_with("retention."));
@@ -408,7 +409,7 @@ fn to_drain(scenario: &Scenario, partitions_of: impl Fn(&TopicSpec) -> i32) -> (
     (names, topics.iter().flat_map(of_topic).collect())
 }
 
-/// Runs a program on a client's machine of its own.
+/// Runs `program` on a new client host, and returns a channel for its result.
 fn run_client<F>(
     world: &mut SimCluster,
     program: impl FnOnce(Cluster) -> F + Send + 'static,
@@ -421,7 +422,7 @@ where
     let (done, result) = oneshot::channel();
     world.start_client(id, async move {
         let outcome = program(Cluster::new(cluster)).await;
-        // Nobody waits any more once a claim is broken.
+        // The receiver is dropped if an invariant was violated.
         done.send(outcome).ok();
     });
     result
@@ -438,14 +439,14 @@ fn options(bootstrap: Vec<String>, metadata_age: TimeSpan) -> ClusterOptions {
     ClusterOptions { metadata_age_max: metadata_age.0, ..ClusterOptions::new(bootstrap) }
 }
 
-/// A partition as a client sees it now.
+/// Adds the topic id from the client's current metadata to a partition name. The id is zero if the topic is unknown.
 fn with_topic_id(cluster: &Cluster, name: PartitionName) -> NamedPartition {
     let topic_id = cluster.cached_topic(&name.topic).map_or(TopicId::ZERO, |topic| topic.topic_id);
     NamedPartition::new(name, topic_id)
 }
 
-/// A poll failed. Whatever it is, the next one tries again; where a log was truncated, the reader goes on from there, as an
-/// application does that is told so.
+/// Handles a failed poll, and backs off before the next one. After a log truncation the consumer seeks to the
+/// divergence point, as an application would. A corrupt batch is recorded in the history.
 async fn on_poll_error(cluster: &Cluster, consumer: &Consumer, error: &ConsumerError) {
     if let ConsumerError::Position { partition, cause: PositionError::Truncated { diverges_at, .. } } = error {
         match diverges_at {
@@ -460,7 +461,7 @@ async fn on_poll_error(cluster: &Cluster, consumer: &Consumer, error: &ConsumerE
     time::sleep(Duration::from_millis(200)).await;
 }
 
-/// Where a record without a value says whose it is.
+/// The record header that carries the tag of a tombstone, which has no value.
 const TAG_HEADER: &str = "tag";
 
 fn emit_polled(record: &ConsumerRecord, reader: u32) {

@@ -1,8 +1,7 @@
-//! The cluster as simulated machines: what starts, stops, crashes, cuts and heals them.
+//! The simulated cluster: starts, stops, crashes, partitions and heals its nodes.
 //!
-//! With `run`, the one place that drives `runtime::simulation`. Everything here runs on the harness node, which never
-//! fails. Nodes have the ids that the cluster knows them by: brokers from 1, controllers of their own from 101, clients
-//! from 1001.
+//! Only this module and `run` drive `runtime::simulation`. All code here runs on the harness node, which never fails.
+//! Nodes are identified by their cluster ids: brokers from 1, dedicated controllers from 101, and clients from 1001.
 
 use crate::{
     event::ClusterEvent,
@@ -47,44 +46,44 @@ pub use disks::DiskSelector;
 pub use quorum::{QuorumBackup, VERSION_LIMIT};
 pub use shared::RunObservers;
 
-/// The name of the listener for brokers.
+/// The name of the inter-broker listener.
 const INTER_BROKER: &str = "REPLICATION";
 const CLIENT_PORT: u16 = 9092;
 const INTER_BROKER_PORT: u16 = 9091;
 const CONTROLLER_PORT: u16 = 9093;
-/// The id of the first controller that is no broker.
+/// The node id of the first dedicated controller.
 pub const FIRST_CONTROLLER: i32 = 101;
-/// Over how many partitions groups are spread.
+/// The number of partitions of `__consumer_offsets`.
 pub const OFFSETS_PARTITIONS: &str = "2";
 
-/// One machine of the cluster.
+/// The simulated host of a broker, a controller, or both.
 struct Host {
     node: NodeId,
     ip: IpAddr,
     metadata_disk: disk::SimDisk,
-    /// One for each log directory.
+    /// One disk per log directory.
     log_disks: Vec<disk::SimDisk>,
-    /// How often any disk was replaced.
+    /// The number of disk replacements on this host.
     replacements: u64,
-    /// What the disks that it has no more had refused.
+    /// The number of failed operations on disks that have since been replaced or removed.
     io_errors: u64,
-    /// The last backup of those.
+    /// The latest backup of the log disks.
     backups: Vec<disk::SimDisk>,
     is_broker: bool,
     is_controller: bool,
     running: bool,
     paused: bool,
     stop: Option<sync::ShutdownTrigger>,
-    /// Whether its process has shut down in order to start again, as `gregor server` does by itself.
+    /// Whether the process shut down in order to restart, which `gregor server` does automatically.
     restarts: Arc<AtomicBool>,
 }
 
-/// See the module.
+/// The hosts, clients, network links and disks of one simulated run, and the faults that currently affect them.
 pub struct SimCluster {
     cluster: ClusterSpec,
     hosts: BTreeMap<i32, Host>,
     clients: BTreeMap<i32, NodeId>,
-    /// The clients whose processes may be killed and started again.
+    /// The clients whose processes may be killed and restarted.
     restartable: BTreeMap<i32, crate::workloads::WorkloadClient>,
     blocks: BTreeMap<(i32, i32), u32>,
     link_delays: BTreeMap<(i32, i32), Vec<u64>>,
@@ -103,13 +102,13 @@ pub struct SimCluster {
     exited: Arc<sync::Notify>,
     metadata_changed: Arc<sync::Notify>,
     faults_started: u32,
-    /// The controllers that `controller.quorum.voters` does not name any more.
+    /// The controllers that have been removed from `controller.quorum.voters`.
     removed_voters: BTreeSet<i32>,
     lost: BTreeSet<BrokerId>,
 }
 
 impl SimCluster {
-    /// Makes the machines; none of them runs yet. What happens to them is told to the recorder, if there is one.
+    /// Creates the scenario's hosts without starting them. Events are passed to `recorder`, if there is one.
     pub fn new(scenario: &Scenario, recorder: Option<Recorder>) -> Self {
         let cluster = scenario.cluster.clone();
         let mut world = Self {
@@ -192,22 +191,22 @@ impl SimCluster {
         }
     }
 
-    /// What the subscribers know.
+    /// Returns the state that the event subscribers maintain.
     pub fn shared(&self) -> Rc<RefCell<RunObservers>> {
         Rc::clone(&self.shared)
     }
 
-    /// Told when the first invariant breaks.
+    /// Returns the signal for the first invariant violation.
     pub fn violated(&self) -> Arc<sync::Notify> {
         Arc::clone(&self.violated)
     }
 
-    /// Told when a process has ended by itself: see [`World::notice_ends`].
+    /// Returns the signal that a process has exited on its own. See [`SimCluster::reap_exited`].
     pub fn exited(&self) -> Arc<sync::Notify> {
         Arc::clone(&self.exited)
     }
 
-    /// Told when the controllers' metadata changes.
+    /// Returns the signal that the controllers have committed a metadata change.
     pub fn metadata_changed(&self) -> Arc<sync::Notify> {
         Arc::clone(&self.metadata_changed)
     }
@@ -229,7 +228,7 @@ impl SimCluster {
 
     // ------------------------------------------------------------------------------------------------ processes
 
-    /// Starts the process of a machine that is down and was not taken away.
+    /// Starts a node's process, unless it is already running or the node is permanently lost.
     pub fn start(&mut self, id: i32) {
         if self.is_lost(id) || !self.replace_failed_directories(id) {
             return;
@@ -264,9 +263,9 @@ impl SimCluster {
         });
     }
 
-    /// Ends a process without warning. False if it was down already.
+    /// Kills a node's process. With `power`, the node also loses power. Returns `false` if it was already down.
     pub fn crash(&mut self, id: i32, power: bool) -> bool {
-        // What a failing disk has dropped is gone, however the process ends.
+        // Data that a failing disk has dropped is lost regardless of how the process ends.
         let disk_failure = self.disk_failure(id);
         let Some(host) = self.hosts.get_mut(&id).filter(|host| host.running) else { return false };
         let stop_requested = host.stop.take().is_none();
@@ -276,7 +275,7 @@ impl SimCluster {
         if !has_stopped || power {
             simulation::crash(host.node, if power { CrashKind::Power } else { CrashKind::Process });
         }
-        // After a clean stop everything is on the device: a power loss then changes nothing.
+        // After a clean shutdown all data is synced, so a power loss changes nothing.
         if has_stopped && !(power && self.shared.borrow().checker.ledger.has_unsynced(BrokerId(id))) {
             observe::emit(|| ClusterEvent::Stopped { broker: id });
         } else {
@@ -289,24 +288,24 @@ impl SimCluster {
         true
     }
 
-    /// Asks a process to stop in good order. False if it was down already.
+    /// Requests a graceful shutdown. Returns `false` if the process was already down or stopping.
     pub fn stop(&mut self, id: i32) -> bool {
         let Some(host) = self.hosts.get_mut(&id).filter(|host| host.running) else { return false };
         host.stop.take().map(|trigger| trigger.request()).is_some()
     }
 
-    /// Whether a process runs, as far as is known, and nobody has asked it to stop.
+    /// Returns whether the process was running when last checked, and no shutdown has been requested.
     pub fn is_up(&self, id: i32) -> bool {
         self.hosts.get(&id).is_some_and(|host| host.running && host.stop.is_some())
     }
 
-    /// Whether a process was asked to stop and has not.
+    /// Returns whether a graceful shutdown was requested and has not completed.
     pub fn is_stopping(&self, id: i32) -> bool {
         let host = self.hosts.get(&id).filter(|host| host.running && host.stop.is_none());
         host.is_some_and(|host| simulation::is_running(host.node))
     }
 
-    /// Freezes a process. False if it does not run.
+    /// Pauses a process. Returns `false` if it is down or already paused.
     pub fn pause(&mut self, id: i32) -> bool {
         let Some(host) = self.hosts.get_mut(&id).filter(|host| host.running && !host.paused) else {
             return false;
@@ -316,7 +315,7 @@ impl SimCluster {
         true
     }
 
-    /// Lets a frozen process go on.
+    /// Resumes a paused process.
     pub fn resume(&mut self, id: i32) {
         if let Some(host) = self.hosts.get_mut(&id).filter(|host| host.running && host.paused) {
             host.paused = false;
@@ -324,14 +323,15 @@ impl SimCluster {
         }
     }
 
-    /// Whether this node may crash so within the fault budget: see [`crate::ledger::Ledger::may_crash`].
+    /// Returns whether the fault budget allows this node to crash or, with `power`, to lose power. See
+    /// [`crate::ledger::Ledger::may_crash`].
     pub fn may_crash(&self, id: i32, power: bool) -> bool {
         self.shared.borrow().checker.ledger.may_crash(BrokerId(id), power, &self.disks.at_risk())
     }
 
-    // ------------------------------------------------------------------------------------------------ who is who
+    // ------------------------------------------------------------------------------------------------ node lookup
 
-    /// The runtime's node of a machine or a client.
+    /// Returns the runtime's node id for a cluster node or a client.
     fn node(&self, id: i32) -> NodeId {
         match self.hosts.get(&id) {
             Some(host) => host.node,
@@ -339,37 +339,38 @@ impl SimCluster {
         }
     }
 
-    /// All machines and clients.
+    /// Returns the ids of all cluster nodes and clients.
     pub fn all_ids(&self) -> Vec<i32> {
         self.hosts.keys().chain(self.clients.keys()).copied().collect()
     }
 
-    /// The clients.
+    /// Returns the ids of all clients.
     pub fn clients(&self) -> impl Iterator<Item = i32> + '_ {
         self.clients.keys().copied()
     }
 
-    /// The nodes that hold partitions.
+    /// Returns the ids of the nodes with the broker role.
     pub fn brokers(&self) -> Vec<i32> {
         self.hosts.iter().filter(|(_, host)| host.is_broker).map(|(id, _)| *id).collect()
     }
 
-    /// The controllers, where they have machines of their own; else none.
+    /// Returns the ids of the dedicated controllers. The result is empty in combined mode.
     pub fn dedicated_controllers(&self) -> Vec<i32> {
         self.hosts.iter().filter(|(_, host)| !host.is_broker).map(|(id, _)| *id).collect()
     }
 
-    /// The nodes that hold partitions or metadata.
+    /// Returns the ids of all brokers and controllers.
     pub fn nodes(&self) -> Vec<i32> {
         self.hosts.keys().copied().collect()
     }
 
-    /// Whether the id is a client's.
+    /// Returns whether `id` is in the range of client ids.
     pub fn is_client(&self, id: i32) -> bool {
         id >= FIRST_CLIENT
     }
 
-    /// The second node of a fault between two: as asked, or the next one.
+    /// Returns the second node of a fault between two nodes: the one that `target` specifies, or else the node with the
+    /// next id.
     pub fn peer(&self, target: crate::faults::FaultTarget) -> i32 {
         let next = || {
             let nodes = self.nodes();
@@ -378,12 +379,12 @@ impl SimCluster {
         target.other.filter(|peer| *peer != target.node).unwrap_or_else(next)
     }
 
-    /// The nodes that a scenario's words name: an id, `all`, `leader of TOPIC-PARTITION`, `active controller`,
-    /// `majority of controllers`, `replica N of TOPIC-PARTITION` by the assignment, the preferred leader being 1, `client N`
-    /// by the order of the workloads, the first being 1.
+    /// Resolves a scenario's node selector to node ids. A selector is an id, `all`, `leader of TOPIC-PARTITION`,
+    /// `active controller`, `majority of controllers`, `replica N of TOPIC-PARTITION` (in assignment order; 1 is the
+    /// preferred leader), or `client N` (in workload order, from 1).
     ///
     /// # Errors
-    /// The words that name nothing.
+    /// Fails if the selector currently matches no node.
     pub fn resolve(&self, selector: &str) -> Result<Vec<i32>, String> {
         if let Ok(id) = selector.parse() {
             return if self.hosts.contains_key(&id) { Ok(vec![id]) } else { Err(format!("there is no node {id}")) };
@@ -420,19 +421,19 @@ impl SimCluster {
         }
     }
 
-    /// The next fault's number.
+    /// Allocates the id of the next fault.
     pub fn next_fault_id(&mut self) -> u32 {
         self.faults_started += 1;
         self.faults_started
     }
 
-    /// The brokers that run, each with its address for clients.
+    /// Returns the id and client listener address of each running broker.
     pub fn serving(&self) -> Vec<(i32, String)> {
         let brokers = self.hosts.iter().filter(|(id, host)| host.is_broker && self.is_up(**id));
         brokers.map(|(id, host)| (*id, format!("{}:{CLIENT_PORT}", host.ip))).collect()
     }
 
-    /// Which machines are down.
+    /// Returns the ids of the nodes that are down.
     pub fn down(&self) -> BTreeSet<i32> {
         self.hosts.iter().filter(|(_, host)| !host.running).map(|(id, _)| *id).collect()
     }
@@ -463,8 +464,8 @@ impl SimCluster {
     }
 }
 
-/// The program of a node: runs until it is asked to stop, and ends by itself where nothing useful can be done any more, as
-/// `gregor server` does.
+/// The main function of a node. Like `gregor server`, it runs until shutdown is requested, or until the broker or
+/// controller has a fatal error.
 async fn serve(
     controller: Option<(ControllerConfig, Disk)>,
     broker: Option<(BrokerConfig, Vec<Disk>)>,
@@ -522,14 +523,15 @@ fn cluster_id() -> String {
     ClusterUuid(uuid::Uuid::from_u128(0x6772_6567_6f72)).to_string()
 }
 
-/// The server properties of a node: the world's own, over them the scenario's, and over those the node's.
+/// Returns a node's server properties. The scenario's properties override the simulator's defaults, and per-node
+/// properties override both.
 fn properties(cluster: &ClusterSpec, id: i32) -> Properties {
     let replicas = cluster.brokers.min(3).to_string();
     let defaults = [
-        // Groups live on as many brokers as topics do.
+        // Replicate `__consumer_offsets` like the other topics.
         ("offsets.topic.num.partitions", OFFSETS_PARTITIONS),
         ("offsets.topic.replication.factor", replicas.as_str()),
-        // What may be cleaned is there soon, in small segments.
+        // Use small segments, so that log compaction starts early in a run.
         ("offsets.topic.segment.bytes", "4096"),
         ("log.cleaner.backoff.ms", "700"),
         ("log.cleaner.min.cleanable.ratio", "0.1"),

@@ -1,23 +1,23 @@
-//! What happens to the disks of a node while its process is down, or is copied from them.
+//! Disk events: changes to the disks of a stopped node, and backups of a node's disks.
 
 use protocol::ids::TopicPartition;
 use runtime::observe::Digest;
 use std::fmt;
 
-/// What became of a node's disks.
+/// A change to a node's disks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DiskChange {
-    /// One of several log directories is gone, with the logs of these partitions.
+    /// One of several log directories was lost, with the logs of these partitions.
     DirectoryLost(Vec<TopicPartition>),
-    /// A backup was made of the disks with partitions.
+    /// The data disks were backed up.
     PartitionsBackedUp,
-    /// The disks with partitions hold what the last backup does.
+    /// The data disks were restored from the last backup.
     PartitionsRestored,
-    /// The disks with partitions are those of this node: of another one, or its own again.
+    /// The data disks were swapped with those of this node, or swapped back.
     SwappedWith(i32),
-    /// A controller's disk is gone, and it has an empty one.
+    /// A controller's metadata disk was replaced with an empty one.
     MetadataLost,
-    /// A controller's disk holds what it did at an earlier time.
+    /// A controller's metadata disk was restored from a backup.
     MetadataRestored,
 }
 

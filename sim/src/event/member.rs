@@ -1,29 +1,29 @@
-//! What members of consumer groups asked and were told.
+//! Client history of consumer group members: assignments, revocations, offset commits and offset fetches.
 
 use super::PartitionName;
 use protocol::ids::Offset;
 use runtime::observe::{Digest, Event};
 use std::collections::BTreeMap;
 
-/// What a group remembers of a partition: how far it is, and the text beside it.
+/// A committed offset and its metadata string.
 pub type CommitValue = (Offset, String);
 
-/// A member of a group, for as long as it is one: whoever comes back is another.
+/// One incarnation of a consumer group member. A member that restarts gets a new identity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupMember {
-    /// The group.
+    /// The group id.
     pub group: String,
-    /// As which reader its polls are told.
+    /// The reader id under which the member's polls are reported.
     pub reader: u32,
 }
 
 impl GroupMember {
-    /// The text beside what this member commits.
+    /// Returns the offset metadata that this member attaches to a commit attempt.
     pub fn commit_metadata(&self, attempt: u64) -> String {
         format!("{}.{attempt}", self.reader)
     }
 
-    /// Which of its commits a text stands beside; nothing where it is another's.
+    /// Returns the commit attempt encoded in offset metadata, or `None` if another member wrote it.
     pub fn attempt_of(&self, metadata: &str) -> Option<u64> {
         let (reader, attempt) = metadata.split_once('.')?;
         (reader.parse() == Ok(self.reader)).then(|| attempt.parse().ok())?
@@ -36,81 +36,82 @@ impl std::fmt::Display for GroupMember {
     }
 }
 
-/// One thing that a member asked, did, or was told.
+/// An operation or state change of one group member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberEvent {
-    /// Who.
+    /// The member that emitted the event.
     pub member: GroupMember,
-    /// What.
+    /// The operation or state change.
     pub action: MemberAction,
 }
 
-/// See [`MemberEvent`].
+/// The payload of a [`MemberEvent`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberAction {
-    /// Whatever it reads it commits first, and processes it only if that was accepted: at most once.
+    /// The member uses at-most-once delivery: it commits polled records first, and processes them only if the commit
+    /// succeeds.
     CommitsFirst,
-    /// It reads these from now on, besides those that it has.
+    /// The member was assigned partitions, in addition to those that it already owns.
     Assigned {
-        /// The id by which its group knows it.
+        /// The member id.
         id: String,
-        /// The generation of a classic group, or the member's epoch.
+        /// The generation of a classic group, or the member epoch.
         generation: i32,
-        /// Which.
+        /// The newly assigned partitions.
         partitions: Vec<PartitionName>,
     },
-    /// It reads these no more.
+    /// The member stopped consuming partitions, which were revoked or lost.
     Revoked {
-        /// Which.
+        /// The partitions that it no longer owns.
         partitions: Vec<PartitionName>,
-        /// They are others' already, as far as it knows.
+        /// Whether the partitions were lost, not revoked: other members may already own them.
         lost: bool,
     },
-    /// It is about to commit.
+    /// The member is about to commit offsets.
     CommitInvoked {
-        /// Counted by the member.
+        /// The attempt number, counted per member.
         attempt: u64,
-        /// The id by which its group knows it.
+        /// The member id.
         id: String,
-        /// In which generation or epoch it is.
+        /// The member's current generation or member epoch.
         generation: i32,
-        /// What.
+        /// The offsets to commit.
         offsets: BTreeMap<PartitionName, CommitValue>,
     },
-    /// The commit was accepted.
+    /// The offset commit succeeded.
     CommitAcknowledged {
-        /// As it was invoked.
+        /// The attempt number from `CommitInvoked`.
         attempt: u64,
-        /// The latest generation or epoch in which it may have been sent.
+        /// The latest generation or member epoch in which the request may have been sent.
         generation: i32,
     },
-    /// It is about to ask what the group has committed.
+    /// The member is about to fetch the group's committed offsets.
     FetchInvoked {
-        /// Counted by the member.
+        /// The attempt number, counted per member.
         attempt: u64,
-        /// For which partitions.
+        /// The partitions whose offsets are requested.
         partitions: Vec<PartitionName>,
     },
-    /// It was told.
+    /// The offset fetch succeeded.
     FetchCompleted {
-        /// As it was invoked.
+        /// The attempt number from `FetchInvoked`.
         attempt: u64,
-        /// What; what is left out was never committed.
+        /// The committed offsets. A partition without a committed offset is absent.
         offsets: BTreeMap<PartitionName, CommitValue>,
     },
-    /// Its coordinator refuses it, though no other member has its `group.instance.id`.
+    /// The coordinator rejected the member, although no other member uses its `group.instance.id`.
     Rejected {
         /// The coordinator's error.
         error: String,
     },
-    /// It polls no more, because the run ends. Closing its consumer may take seconds.
+    /// The member stopped polling because the run is ending. Closing its consumer may take seconds.
     StoppedPolling,
-    /// It is over: it left, or was never heard of again.
+    /// The member terminated: it left the group or crashed.
     Ended,
 }
 
 impl MemberAction {
-    /// The partitions that it is about.
+    /// Returns the partitions that the action refers to.
     pub fn partitions(&self) -> Vec<&PartitionName> {
         match self {
             Self::Assigned { partitions, .. }

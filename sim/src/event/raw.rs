@@ -1,57 +1,57 @@
-//! What a client asks that speaks the protocol by hand, and what it is answered.
+//! Requests and responses of the raw protocol client, which bypasses the client library to test request validation.
 
 use protocol::{error_code::ErrorCode, ids::Offset};
 use std::fmt;
 
-/// A request that no client library sends.
+/// A malformed or unusual request that is encoded by hand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RawRequest {
-    /// Produce, with a batch that breaks a rule of the format.
+    /// Produce with a batch that violates the record batch format.
     Batch(BadBatch),
-    /// Produce, with a sound batch for a topic that only brokers write to.
+    /// Produce with a valid batch to an internal topic.
     ToInternalTopic {
-        /// By a client whose `client.id` is that of Kafka's own admin client.
+        /// Whether the request uses the `client.id` of Kafka's own admin client.
         as_admin: bool,
     },
-    /// Produce, with a sound batch by a new producer whose first sequence is not 0.
+    /// Produce with a valid batch from a new producer whose first sequence number is not 0.
     FirstSequence,
-    /// FindCoordinator for so many groups, as an admin client asks that describes all groups.
+    /// FindCoordinator for this many groups, as sent by an admin client that describes all groups.
     ManyGroups(usize),
-    /// Metadata whose count of topics is larger than the request.
+    /// Metadata with a topic count that exceeds the size of the request.
     OversizedCount,
 }
 
-/// What is wrong with a batch. Unless it is the CRC, that is right.
+/// The defect in a malformed batch. The CRC is valid in every case except `Crc`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BadBatch {
-    /// The CRC.
+    /// The CRC does not match.
     Crc,
-    /// The header counts more records than it has offsets.
+    /// The record count in the header exceeds the batch's offset range.
     RecordCount,
-    /// It is a control batch: only brokers write those.
+    /// The batch is a control batch, which only brokers may write.
     Control,
-    /// Its codec does not exist.
+    /// The compression codec is unknown.
     Codec,
-    /// Bytes follow it.
+    /// Trailing bytes follow the batch.
     Trailing,
     /// A key is longer than the batch.
     KeyLength,
-    /// A value has a negative length other than that of null.
+    /// A value has a negative length other than -1 (null).
     NegativeLength,
     /// Two records have the same offset.
     RepeatedOffset,
-    /// Two records have offsets with a gap between them.
+    /// There is a gap between the offsets of two records.
     SkippedOffset,
-    /// A record has more headers than bytes.
+    /// A record's header count exceeds its size in bytes.
     HeaderCount,
-    /// Its compressed records are random bytes.
+    /// The compressed payload is random bytes.
     Compressed,
 }
 
 impl BadBatch {
-    /// What the header or the CRC shows.
+    /// The defects that header and CRC validation detects.
     pub const HEADER_DEFECTS: [Self; 5] = [Self::Crc, Self::RecordCount, Self::Control, Self::Codec, Self::Trailing];
-    /// What only the records show.
+    /// The defects that only parsing the records detects.
     pub const RECORD_DEFECTS: [Self; 6] = [
         Self::KeyLength,
         Self::NegativeLength,
@@ -62,18 +62,18 @@ impl BadBatch {
     ];
 }
 
-/// The reply to a [`RawRequest`].
+/// The result of a [`RawRequest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RawReply {
-    /// It was done; a batch stands at this offset.
+    /// The request succeeded. For Produce, this is the base offset of the batch.
     Accepted(Offset),
-    /// It was refused.
+    /// The broker rejected the request with this error code.
     Rejected(ErrorCode),
-    /// The broker closed the connection, and answered others before and after.
+    /// The broker closed this connection, while it served other requests before and after.
     Closed,
-    /// No reply came in time on a connection that was open all the while.
+    /// The request timed out on a connection that stayed open.
     TimedOut,
-    /// Nothing can be said: the connection broke.
+    /// The result is indeterminate because the connection failed.
     Unknown,
 }
 

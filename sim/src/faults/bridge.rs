@@ -1,9 +1,9 @@
-//! The nodes fall into two halves that only one of them can see both of.
+//! Bridge network partition: the nodes are split into two halves, and only one node can reach both.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `bridge` fault. The target node is the one that reaches both halves.
 pub const KIND: FaultKind = FaultKind {
     name: "bridge",
     description: "two halves of the nodes cannot reach each other; one node reaches both",
@@ -23,7 +23,7 @@ impl Fault for Bridge {
         if others.len() < 2 {
             return BeginResult::Skipped("there are not enough nodes");
         }
-        // Every other one, so that brokers and controllers apart are on both sides.
+        // Alternate the nodes, so that both halves get brokers and dedicated controllers.
         let odd = others.iter().step_by(2);
         let even = || others.iter().skip(1).step_by(2);
         self.cuts = odd.flat_map(|a| even().flat_map(|b| [(*a, *b), (*b, *a)])).collect();

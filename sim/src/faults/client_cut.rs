@@ -1,9 +1,9 @@
-//! Clients cannot reach one node, while all nodes reach each other.
+//! Network partition between all clients and one node. Traffic between nodes is unaffected.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `client-cut` fault, which blocks both directions.
 pub const KIND: FaultKind = FaultKind {
     name: "client-cut",
     description: "clients cannot reach one node; the nodes reach each other",

@@ -1,10 +1,10 @@
-//! A client's machine crashes. It says nothing to the brokers, which find its connections dead only by their own timeouts; a new
-//! process, with another producer id or member id, begins the same workload later.
+//! Client host crash. Brokers get no notification and detect the dead connections only by their own timeouts. Later a
+//! new process, with a new producer id or member id, restarts the same workload.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, recording::FIRST_CLIENT, world::SimCluster};
 
-/// See the module.
+/// The `client-kill` fault. The strength selects the client unless the target is a client.
 pub const KIND: FaultKind = FaultKind {
     name: "client-kill",
     description: "a client's machine crashes, and a new process starts later; the strength picks which client",

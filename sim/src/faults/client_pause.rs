@@ -1,9 +1,10 @@
-//! A client stands still for a while and then goes on as if nothing had been: a zombie, if others took over meanwhile.
+//! Client process pause. The client later resumes with stale state, and is a zombie if other clients took over its
+//! work.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `client-pause` fault. The strength selects the client unless the target is a client.
 pub const KIND: FaultKind = FaultKind {
     name: "client-pause",
     description: "a client stands still and then goes on; the strength picks which",

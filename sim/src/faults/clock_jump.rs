@@ -1,9 +1,9 @@
-//! One machine's wall clock is set to another time, as by an operator or a time server; the monotonic clock never jumps.
+//! Wall clock jump on one node, as caused by an operator or a time server. The monotonic clock never jumps.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `clock-jump` fault. The clock is set back to the correct time when the fault ends.
 pub const KIND: FaultKind = FaultKind {
     name: "clock-jump",
     description: "a machine's wall clock is set wrong; the strength is by how many milliseconds, odd ones into the past",

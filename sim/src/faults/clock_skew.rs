@@ -1,14 +1,14 @@
-//! One machine's clocks are off: the wall clock jumps, and both run too fast or too slowly.
+//! Clock skew and drift on one node: the wall clock jumps, and both clocks run too fast or too slowly.
 //!
-//! The strength is the rate's error in parts per million; odd ones are slow. The wall clock is off by 12 ms for each.
+//! The strength is the drift in parts per million; odd values slow the clocks. The wall clock jumps by 12 ms per ppm.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 
-/// How far the wall clock is off for each part per million, in milliseconds: ten minutes at five percent.
+/// The wall clock offset per ppm of drift, in milliseconds: ten minutes at 5 % drift.
 const WALL_MS: i64 = 12;
 
-/// See the module.
+/// The `clock-skew` fault, with a default drift of 2 %.
 pub const KIND: FaultKind = FaultKind {
     name: "clock-skew",
     description: "a machine's clocks are wrong and run wrong; the strength is the error in parts per million, odd ones too slow",
@@ -24,7 +24,7 @@ struct ClockSkew {
 
 impl ClockSkew {
     fn rate(&self) -> i64 {
-        // A clock that stands still or runs twice as fast is another fault.
+        // Cap the drift at 50 %: a clock that stops or runs at double speed would be a different fault.
         let ppm = self.ppm.min(500_000) as i64;
         if ppm % 2 == 0 { ppm } else { -ppm }
     }

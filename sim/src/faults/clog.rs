@@ -1,9 +1,9 @@
-//! A link holds back all that one node sends to another, and then delivers it in one burst.
+//! Clogged link: all traffic from one node to another is buffered, and then delivered in one burst.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `clog` fault, which affects one direction of a link.
 pub const KIND: FaultKind = FaultKind {
     name: "clog",
     description: "what one node sends to another is held back, and then arrives in one burst",

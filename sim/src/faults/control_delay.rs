@@ -1,12 +1,12 @@
-//! What a broker and the controllers say to each other takes long: its metadata is old, its proposals and their answers are
-//! under way for seconds.
+//! High latency between a broker and the controllers. The broker's metadata is stale, and its AlterPartition requests
+//! and their responses are in flight for seconds.
 //!
-//! Only where controllers have machines of their own: elsewhere the same links carry records.
+//! Requires dedicated controllers: in combined mode the same links carry replication traffic.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `control-delay` fault, which delays both directions.
 pub const KIND: FaultKind = FaultKind {
     name: "control-delay",
     description: "what a broker and the controllers send each other takes long; the strength is the delay in milliseconds",

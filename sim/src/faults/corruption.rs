@@ -1,12 +1,12 @@
-//! What lies in a closed segment changes, as by a cosmic ray or by a disk that wrote somewhere else than it was told. Nobody is
-//! told: whoever reads there next must notice.
+//! Data corruption in a closed segment, caused by a flipped bit or a misdirected write. The corruption is silent: the
+//! next read must detect it.
 //!
-//! Within the fault budget only: the replica counts as lost until it was copied anew.
+//! Injected only within the fault budget: the replica counts as lost until it has been re-replicated.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 
-/// One bit.
+/// Flips one bit of a closed segment.
 pub const BIT_FLIP: FaultKind = FaultKind {
     name: "bit-flip",
     description: "one bit of a closed segment flips on the disk; the strength picks which",
@@ -15,7 +15,7 @@ pub const BIT_FLIP: FaultKind = FaultKind {
     max_duration_ms: 1_000,
 };
 
-/// One bit that no checksum covers.
+/// Flips one bit of a batch header field that the CRC does not cover.
 pub const HEADER_FLIP: FaultKind = FaultKind {
     name: "header-flip",
     description: "one bit of a batch's offset, length, leader epoch or version flips in a closed segment; the strength picks which",
@@ -24,7 +24,7 @@ pub const HEADER_FLIP: FaultKind = FaultKind {
     max_duration_ms: 1_000,
 };
 
-/// A sector.
+/// Overwrites one sector with the contents of another.
 pub const MISDIRECTED_WRITE: FaultKind = FaultKind {
     name: "misdirected-write",
     description: "a sector of a closed segment is overwritten with another one's bytes; the strength picks which",
@@ -35,7 +35,7 @@ pub const MISDIRECTED_WRITE: FaultKind = FaultKind {
 
 struct Corruption {
     target: FaultTarget,
-    /// Damages something on a node, chosen by a number, and tells what.
+    /// Corrupts data on a node, at a location that the number selects, and returns a description.
     corrupt: fn(&mut SimCluster, i32, u64) -> Result<String, &'static str>,
 }
 

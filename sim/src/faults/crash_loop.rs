@@ -1,12 +1,12 @@
-//! A process is killed, and each time it starts it is killed again, three times, while it recovers.
+//! Crash loop: a process is killed, and is killed again during recovery on each of its next three starts.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 
-/// How often it is killed again.
+/// The number of kills after the first one.
 const EXTRA_KILLS: u32 = 3;
 
-/// See the module.
+/// The `crash-loop` fault. It ends early if another kill would exceed the fault budget.
 pub const KIND: FaultKind = FaultKind {
     name: "crash-loop",
     description: "the process is killed, and three times again just after it has started",

@@ -1,11 +1,12 @@
-//! A broker and the other brokers cannot reach each other, and the controllers notice nothing: heartbeats go on.
+//! Network partition between one broker and the other brokers. Heartbeats still arrive, so the controllers do not
+//! detect it.
 //!
-//! Only where controllers have machines of their own: elsewhere the same links carry heartbeats.
+//! Requires dedicated controllers: in combined mode the same links carry heartbeats.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `data-cut` fault, which blocks replication in both directions.
 pub const KIND: FaultKind = FaultKind {
     name: "data-cut",
     description: "a broker and the other brokers cannot reach each other; the controllers reach all",

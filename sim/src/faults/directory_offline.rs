@@ -1,5 +1,5 @@
-//! One of a broker's log directories answers nothing but errors, and the others work (KIP-112); everything is on it when it is
-//! back, unless the broker was started without it.
+//! Log directory failure (KIP-112): all I/O on one of a broker's log directories fails, while the others work. Its data
+//! is intact when it returns, unless the broker was started without it.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 use runtime::simulation::disk::DiskFaults;
 
-/// See above.
+/// The `directory-offline` fault, which fails the broker's last log directory.
 pub const KIND: FaultKind = FaultKind {
     name: "directory-offline",
     description: "every operation on one of several log directories fails with EIO, until the fault ends",

@@ -1,4 +1,5 @@
-//! Some reads and writes of a machine's disks fail, and some writes do so half-way. Nothing that is stored is lost.
+//! Intermittent I/O errors: some reads and writes on a node's disks fail, and some writes are partial. No stored data
+//! is lost.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{
@@ -7,7 +8,7 @@ use crate::{
 };
 use runtime::simulation::disk::DiskFaults;
 
-/// See the module.
+/// The `disk-error` fault, which affects the data disks.
 pub const KIND: FaultKind = FaultKind {
     name: "disk-error",
     description: "reads and writes fail with EIO, some writes half-way; the strength is how many of a thousand",

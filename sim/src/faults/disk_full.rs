@@ -1,4 +1,4 @@
-//! A machine's disks are full: writes and new files are refused, until somebody makes room. Nothing that is stored is lost.
+//! Full disks: writes and file creation fail with ENOSPC until the fault ends. No stored data is lost.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
 };
 use runtime::simulation::disk::DiskFaults;
 
-/// See the module.
+/// The `disk-full` fault, which affects all disks of a node.
 pub const KIND: FaultKind = FaultKind {
     name: "disk-full",
     description: "writes fail with ENOSPC until the fault ends",

@@ -1,4 +1,5 @@
-//! A broker's disk answers nothing but errors, as one that was pulled out; everything is on it when it is back.
+//! Disk failure: all I/O on a broker's data disk fails, as if it had been unplugged. Its data is intact when it
+//! returns.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{
@@ -7,7 +8,7 @@ use crate::{
 };
 use runtime::simulation::disk::DiskFaults;
 
-/// See the module.
+/// The `disk-offline` fault, which affects the data disks.
 pub const KIND: FaultKind = FaultKind {
     name: "disk-offline",
     description: "every operation on a machine's data disk fails with EIO, until the fault ends",

@@ -1,11 +1,11 @@
-//! The disk with a broker's partitions dies with everything on it, and the broker starts again on an empty one.
+//! Disk loss: a broker's data disk is destroyed, and the broker restarts with an empty one.
 //!
-//! Within the fault budget only: it is a power loss in which nothing at all survives (KIP-966, KIP-858).
+//! Injected only within the fault budget, where it counts as a power loss that no data survives (KIP-966, KIP-858).
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `disk-replaced` fault. The node stays down until the fault ends.
 pub const KIND: FaultKind = FaultKind {
     name: "disk-replaced",
     description: "the machine loses power and its data disk; it starts again on an empty one",

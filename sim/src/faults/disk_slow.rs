@@ -1,10 +1,10 @@
-//! A machine's disks are slow: some syncs take up to three seconds, some reads hold the whole machine.
+//! Slow disks: some fsyncs take up to three seconds, and some reads block the whole node.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 use runtime::simulation::disk::DiskFaults;
 
-/// See the module.
+/// The `disk-slow` fault. Slow reads are a tenth as frequent as slow fsyncs.
 pub const KIND: FaultKind = FaultKind {
     name: "disk-slow",
     description: "the disks are slow; the strength is how many syncs and reads of a thousand",

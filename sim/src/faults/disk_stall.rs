@@ -1,10 +1,10 @@
-//! No sync of a machine ends for seconds, and then all of them do.
+//! Disk stall: every fsync on a node blocks for seconds, and then all of them complete.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 use runtime::simulation::disk::DiskFaults;
 
-/// See the module.
+/// The `disk-stall` fault. Reads and writes are unaffected.
 pub const KIND: FaultKind = FaultKind {
     name: "disk-stall",
     description: "no sync of the machine ends until the fault does",

@@ -1,10 +1,10 @@
-//! Two brokers are stopped cleanly, and each is started with the other's data disks. Both must refuse them; then each gets its
-//! own again.
+//! Swapped disks: two brokers are shut down cleanly and started with each other's data disks. Both must reject the
+//! disks. Each is then restarted with its own.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See above.
+/// The `disks-swapped` fault. The swap happens in `end`, after both brokers have stopped.
 pub const KIND: FaultKind = FaultKind {
     name: "disks-swapped",
     description: "two brokers are stopped cleanly and started with each other's data disks, and then with their own",
@@ -13,12 +13,12 @@ pub const KIND: FaultKind = FaultKind {
     max_duration_ms: 4_000,
 };
 
-/// For how long they try to start with the wrong disks: 50 ms each.
+/// How long the brokers have the wrong disks, in ticks of 50 ms.
 const TICKS: u32 = 20;
 
 struct DisksSwapped {
     target: FaultTarget,
-    /// How often the end was asked for since the disks were swapped; zero before.
+    /// The number of calls to `end` since the disks were swapped; zero before the swap.
     ticks: u32,
 }
 
@@ -29,7 +29,7 @@ impl Fault for DisksSwapped {
         if node == other || ![node, other].iter().all(|id| cluster.log_directories(*id) > 0 && cluster.is_up(*id)) {
             return BeginResult::Skipped("two brokers must run");
         }
-        // Who ends itself for the wrong disks has ended uncleanly, as far as can be told from outside.
+        // The simulator counts an exit caused by the wrong disks as an unclean shutdown.
         if !cluster.may_crash(node, false) || !cluster.may_crash(other, false) {
             return BeginResult::Skipped("it would exceed the fault budget");
         }
@@ -45,7 +45,8 @@ impl Fault for DisksSwapped {
                 return EndResult::Pending;
             }
             if both.iter().any(|id| cluster.is_up(*id) || cluster.has_unformatted_disk(*id)) {
-                // Another fault has started one of them again already, or left it a disk that any broker would accept.
+                // Another fault has already restarted one of them, or left it an unformatted disk that any broker would
+                // accept.
                 for id in both {
                     if !cluster.is_up(id) {
                         cluster.crash(id, false);

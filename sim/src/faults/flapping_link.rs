@@ -1,12 +1,12 @@
-//! A link between two nodes is cut and healed, over and over.
+//! Flapping link: the link between two nodes repeatedly goes down and comes back up.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 
-/// How often it changes after it was cut first.
+/// The number of state changes after the link first goes down.
 const TOGGLES: u32 = 15;
 
-/// See the module.
+/// The `flapping-link` fault. Each call to `end` toggles the link until no changes are left.
 pub const KIND: FaultKind = FaultKind {
     name: "flapping-link",
     description: "two nodes lose each other and find each other again, over and over",

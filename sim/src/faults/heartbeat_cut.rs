@@ -1,12 +1,12 @@
-//! What a broker sends to the controllers does not arrive: no heartbeat, no proposal. What the controllers send to it does,
-//! and brokers and clients notice nothing.
+//! One-way network partition from a broker to the controllers: its heartbeats and AlterPartition requests are lost. The
+//! opposite direction, and traffic with other brokers and clients, is unaffected.
 //!
-//! Only where controllers have machines of their own: elsewhere the same links carry records.
+//! Requires dedicated controllers: in combined mode the same links carry replication traffic.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `heartbeat-cut` fault. The target must be a broker.
 pub const KIND: FaultKind = FaultKind {
     name: "heartbeat-cut",
     description: "what a broker sends to the controllers does not arrive; all else is fine",

@@ -1,18 +1,18 @@
-//! Requests of one API, or their answers, take long on one node, and all else goes on: the races that Kafka knows need one
-//! answer that is late, not a link that is.
+//! Delays the requests or the responses of one API on one node, while all other traffic flows. Kafka's known race
+//! conditions need one late response, not a slow link.
 //!
-//! Requests are held where they leave, answers where they arrive. Either may come after what was asked later on the same
-//! connection; whoever asked may have given up.
+//! Requests are delayed at the sender and responses at the receiver. Either may be overtaken by later messages on the
+//! same connection, and the requester may have timed out by then.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, recording::FIRST_CLIENT, world::SimCluster};
 use protocol::api::{self, ApiKey};
 use runtime::hold::HoldPoint;
 
-/// The APIs by which brokers speak to controllers and to each other: what the swarm holds back.
+/// The broker-to-controller and inter-broker APIs that the swarm delays.
 pub const APIS: [&str; 4] = ["AlterPartition", "Fetch", "BrokerHeartbeat", "MetadataFetch"];
 
-/// The other APIs by which brokers and controllers speak to each other.
+/// The remaining APIs between brokers and controllers.
 pub const OTHER_APIS: [&str; 8] = [
     "AllocateProducerIds",
     "AssignReplicasToDirs",
@@ -24,7 +24,7 @@ pub const OTHER_APIS: [&str; 8] = [
     "Raft",
 ];
 
-/// Requests are held back.
+/// The `hold-requests` fault, which delays outgoing requests.
 pub const REQUESTS: FaultKind = FaultKind {
     name: "hold-requests",
     description: "requests of one API leave a node or client late; the strength is the delay in milliseconds",
@@ -33,7 +33,7 @@ pub const REQUESTS: FaultKind = FaultKind {
     max_duration_ms: 10_000,
 };
 
-/// Answers are held back.
+/// The `hold-answers` fault, which delays incoming responses.
 pub const RESPONSES: FaultKind = FaultKind {
     name: "hold-answers",
     description: "responses of one API reach a node or client late; the strength is the delay in milliseconds",
@@ -42,7 +42,7 @@ pub const RESPONSES: FaultKind = FaultKind {
     max_duration_ms: 10_000,
 };
 
-/// The key of the API with this name.
+/// Looks up an API key by the API's name.
 pub fn key(name: &str) -> Option<ApiKey> {
     api::API_TABLE.iter().find(|api| api.name == name).map(|api| api.key)
 }

@@ -1,10 +1,10 @@
-//! One node cannot reach any other node, nor be reached; every second client is cut off with it, and so goes on talking to
-//! it alone.
+//! Network partition that isolates one node from all other nodes. Every second client is on the node's side of the
+//! partition and can reach only that node.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `isolate` fault. Clients with even ids are isolated with the node.
 pub const KIND: FaultKind = FaultKind {
     name: "isolate",
     description: "one node and every second client are cut off from everybody else",
@@ -37,7 +37,7 @@ impl Fault for Isolate {
     }
 
     fn impairs(&self, cluster: &SimCluster) -> Impairment {
-        // The clients that went with it can do nothing, whatever the others do.
+        // The isolated clients cannot make progress, regardless of the rest of the cluster.
         Impairment::Nodes(cluster.clients().filter(|id| id % 2 == 0).chain([self.node]).collect())
     }
 }

@@ -1,9 +1,9 @@
-//! The process dies at once; the machine lives on, closes its sockets and keeps its page cache.
+//! Process crash, as with SIGKILL. The host stays up, closes the process's sockets and keeps its page cache.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `kill` fault. The node restarts when the fault ends.
 pub const KIND: FaultKind = FaultKind {
     name: "kill",
     description: "the process dies without warning; the page cache survives",

@@ -1,9 +1,10 @@
-//! Packets between two nodes get lost: retransmission delays them, and a connection that loses too many is reset.
+//! Packet loss between two nodes. Retransmission delays the data, and a connection that loses too many packets is
+//! reset.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `loss` fault, which affects both directions.
 pub const KIND: FaultKind = FaultKind {
     name: "loss",
     description: "packets between two nodes get lost and are sent again; the strength is the loss in percent",

@@ -1,10 +1,10 @@
-//! A process dies, and finds some of the files gone, cut or scrambled that can be made anew from its logs: indexes, producer
-//! snapshots, checkpoints. Nothing that was acknowledged is in them.
+//! Process crash after which some auxiliary files are missing, truncated or corrupt: indexes, producer snapshots and
+//! checkpoints. They can be rebuilt from the logs and hold no acknowledged data.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `lost-files` fault. The strength selects the affected files.
 pub const KIND: FaultKind = FaultKind {
     name: "lost-files",
     description: "the process dies, and indexes, producer snapshots and checkpoints are gone, cut or scrambled when it starts again",

@@ -1,12 +1,13 @@
-//! An operator stops a node cleanly, does something to its disks, and starts it again.
+//! Planned maintenance: an operator shuts a node down cleanly, changes its disks, and restarts it.
 //!
-//! Within the fault budget only: what is lost with a disk counts as lost (KIP-966), however cleanly the node was stopped.
+//! Applied only within the fault budget: data that is removed with a disk counts as lost (KIP-966), even after a clean
+//! shutdown.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 use runtime::simulation::disk::SimDisk;
 
-/// The data disks are replaced by empty ones.
+/// Replaces the data disks with empty ones.
 pub const REPLACE_DISK: FaultKind = FaultKind {
     name: "stop-and-replace-disk",
     description: "the node is stopped cleanly, and starts again with empty data disks",
@@ -15,7 +16,7 @@ pub const REPLACE_DISK: FaultKind = FaultKind {
     max_duration_ms: 6_000,
 };
 
-/// One log directory is taken out of the configuration.
+/// Removes one log directory from the configuration.
 pub const REMOVE_DIRECTORY: FaultKind = FaultKind {
     name: "stop-and-remove-directory",
     description: "the node is stopped cleanly, and starts again without one of its several log directories",
@@ -24,7 +25,7 @@ pub const REMOVE_DIRECTORY: FaultKind = FaultKind {
     max_duration_ms: 6_000,
 };
 
-/// A backup is restored.
+/// Backs up the data disks when the fault begins, and restores them when it ends.
 pub const RESTORE_DISK: FaultKind = FaultKind {
     name: "restore-disk",
     description: "the node goes on for a while, is stopped cleanly, and starts again with its data disks as they were before",
@@ -35,7 +36,7 @@ pub const RESTORE_DISK: FaultKind = FaultKind {
     max_duration_ms: 10_000,
 };
 
-/// A controller's disk is replaced by an empty one.
+/// Replaces a controller's metadata disk with an empty one.
 pub const REPLACE_METADATA_DISK: FaultKind = FaultKind {
     name: "replace-metadata-disk",
     description: "a controller is stopped cleanly, and starts again with an empty metadata disk",
@@ -44,7 +45,7 @@ pub const REPLACE_METADATA_DISK: FaultKind = FaultKind {
     max_duration_ms: 6_000,
 };
 
-/// A controller's disk is restored from a backup.
+/// Backs up a controller's metadata disk when the fault begins, and restores it when it ends.
 pub const RESTORE_METADATA_DISK: FaultKind = FaultKind {
     name: "restore-metadata-disk",
     description: "a controller goes on for a while, is stopped cleanly, and starts again with its metadata as it was before",
@@ -55,7 +56,7 @@ pub const RESTORE_METADATA_DISK: FaultKind = FaultKind {
     max_duration_ms: 10_000,
 };
 
-/// A node gets the newest build.
+/// Upgrades a node to the newest build.
 pub const UPGRADE: FaultKind = FaultKind {
     name: "upgrade",
     description: "the node is stopped cleanly, and starts again without its gregor.metadata.version.max, as a newer build",
@@ -69,10 +70,10 @@ pub const UPGRADE: FaultKind = FaultKind {
     max_duration_ms: 2_000,
 };
 
-/// How often a stop is waited for, where the node may be killed: 50 ms each time.
+/// How long to wait for a clean shutdown before killing the node (if the fault budget allows), in ticks of 50 ms.
 const SHUTDOWN_TICKS: u32 = 100;
 
-/// What is copied when the fault begins, and restored when it ends.
+/// The data that is backed up when the fault begins and restored when it ends.
 enum Backup {
     None,
     Partitions,
@@ -81,7 +82,7 @@ enum Backup {
 
 struct Maintenance {
     node: i32,
-    /// Done while the node is down.
+    /// The maintenance step, which runs while the node is down.
     work: fn(&mut SimCluster, i32) -> Result<(), &'static str>,
     backup: Backup,
     is_stopped: bool,
@@ -123,7 +124,7 @@ impl Fault for Maintenance {
             return if cluster.stop(self.node) { EndResult::Pending } else { EndResult::Done };
         }
         if cluster.is_up(self.node) {
-            return EndResult::Done; // another fault has started it again already
+            return EndResult::Done; // another fault has already restarted the node
         }
         if cluster.is_stopping(self.node) {
             self.ticks_left = self.ticks_left.saturating_sub(1);
@@ -132,7 +133,7 @@ impl Fault for Maintenance {
             }
         }
         cluster.crash(self.node, false);
-        // Where the fault budget forbids it, the node has only been restarted.
+        // If the fault budget forbids the step, the fault is only a restart.
         let _ = match std::mem::replace(&mut self.backup, Backup::None) {
             Backup::Metadata(copy) => cluster.lose_metadata(self.node, copy),
             Backup::None | Backup::Partitions => (self.work)(cluster, self.node),

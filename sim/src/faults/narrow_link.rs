@@ -1,9 +1,9 @@
-//! What one node sends to another has little room, and queues.
+//! Limited bandwidth from one node to another, so that traffic queues up.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `narrow-link` fault, which affects one direction of a link.
 pub const KIND: FaultKind = FaultKind {
     name: "narrow-link",
     description: "what one node sends to another has little room; the strength is how much, in KB a second",

@@ -1,9 +1,9 @@
-//! What one node sends to another does not arrive; the other way is fine.
+//! Asymmetric network partition: traffic from one node to another is dropped, and the opposite direction works.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `one-way-cut` fault, which blocks traffic from the target to its peer.
 pub const KIND: FaultKind = FaultKind {
     name: "one-way-cut",
     description: "what one node sends to another does not arrive; the other way is fine",

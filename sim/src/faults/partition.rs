@@ -1,9 +1,9 @@
-//! Two nodes cannot reach each other, in either direction; everybody else reaches both.
+//! Network partition between two nodes, in both directions. All other nodes and clients can reach both.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `partition` fault, between the target and its peer.
 pub const KIND: FaultKind = FaultKind {
     name: "partition",
     description: "two nodes cannot reach each other",

@@ -1,9 +1,9 @@
-//! The process stands still, as in a long garbage collection or under SIGSTOP: its sockets stay open, its clock runs on.
+//! Process pause, as in a long GC pause or under SIGSTOP. Sockets stay open and the clock keeps running.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `pause` fault. The process resumes when the fault ends.
 pub const KIND: FaultKind = FaultKind {
     name: "pause",
     description: "the process stands still, longer than a session if it lasts; then it goes on as if nothing had been",

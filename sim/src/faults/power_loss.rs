@@ -1,12 +1,12 @@
-//! The machine loses power: sockets vanish without a word, and of what was not synced only a drawn part survives.
+//! Power loss: sockets disappear without a FIN or RST, and only a random part of the unsynced data survives.
 //!
-//! Within the fault budget only: where one more lossy replica would break the promise of `min.insync.replicas` for some
-//! partition (KIP-966), the fault does not begin.
+//! Injected only within the fault budget: the fault is skipped if one more lossy replica would violate the
+//! `min.insync.replicas` guarantee of any partition (KIP-966).
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `power-loss` fault. The node restarts when the fault ends.
 pub const KIND: FaultKind = FaultKind {
     name: "power-loss",
     description: "the machine loses power; un-synced bytes and directory entries may be lost or torn",

@@ -1,4 +1,5 @@
-//! An operator stops all controllers, and starts them with other voters or from a backup.
+//! Controller quorum maintenance: an operator stops all controllers, and restarts them with a different voter set or
+//! from a backup.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{
@@ -6,7 +7,7 @@ use crate::{
     world::{QuorumBackup, SimCluster},
 };
 
-/// All nodes get another `controller.quorum.voters`.
+/// Changes `controller.quorum.voters` on all nodes.
 pub const VOTERS_CHANGED: FaultKind = FaultKind {
     name: "voters-changed",
     description: "all nodes are stopped cleanly and started again with one controller less, or with it again",
@@ -15,7 +16,7 @@ pub const VOTERS_CHANGED: FaultKind = FaultKind {
     max_duration_ms: 4_000,
 };
 
-/// All controllers lose what was committed while the fault lasted.
+/// Restores all controllers from a backup, which loses the metadata that was committed while the fault lasted.
 pub const RESTORE: FaultKind = FaultKind {
     name: "restore-quorum",
     description: "all controllers go on for a while, are stopped, and start again from a backup; other brokers keep running",
@@ -24,15 +25,16 @@ pub const RESTORE: FaultKind = FaultKind {
     max_duration_ms: 12_000,
 };
 
-/// How often a stop is waited for, where the nodes may be killed: 50 ms each time.
+/// How long to wait for a clean shutdown before killing the nodes (if the fault budget allows), in ticks of 50 ms.
 const SHUTDOWN_TICKS: u32 = 200;
 
-/// Stops these nodes, and returns whether all are down. Another fault may start one meanwhile: it is stopped again.
+/// Stops the nodes and returns whether all of them are down. A node that another fault restarts in the meantime is
+/// stopped again.
 fn bring_down(cluster: &mut SimCluster, nodes: &[i32], ticks_left: &mut u32) -> bool {
     let signalled = nodes.iter().filter(|id| cluster.stop(**id)).count();
     let stopping: Vec<i32> = nodes.iter().copied().filter(|id| cluster.is_stopping(*id)).collect();
     *ticks_left = ticks_left.saturating_sub(1);
-    // One kill at a time: each uses up some of the fault budget.
+    // Kill one node at a time, because each kill consumes fault budget.
     if let Some(id) = stopping.iter().find(|id| *ticks_left == 0 && signalled == 0 && cluster.may_crash(**id, false)) {
         cluster.crash(*id, false);
     }

@@ -1,9 +1,10 @@
-//! Every connection between two nodes is broken off, as by a middlebox that forgot them: both ends see a reset.
+//! Connection reset: all connections between two nodes are aborted, as by a middlebox that lost its state. Both ends
+//! see a reset.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `reset` fault. It is instantaneous, so there is nothing to heal.
 pub const KIND: FaultKind = FaultKind {
     name: "reset",
     description: "all connections between two nodes are reset; new ones work",

@@ -1,9 +1,9 @@
-//! An operator stops the node in good order; it starts again when the fault ends.
+//! Graceful restart: an operator shuts the node down cleanly, and starts it again when the fault ends.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `restart` fault. A node that is still shutting down when the fault ends may be killed.
 pub const KIND: FaultKind = FaultKind {
     name: "restart",
     description: "the node is stopped in good order and started again",
@@ -27,9 +27,9 @@ impl Fault for Restart {
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
         if cluster.is_up(self.node) {
-            return EndResult::Done; // another fault has started it again already
+            return EndResult::Done; // another fault has already restarted the node
         }
-        // Whoever has not stopped by now is not waited for any longer, if the fault budget allows for it.
+        // Kill a node that is still shutting down, if the fault budget allows it.
         if cluster.is_stopping(self.node) && !cluster.may_crash(self.node, false) {
             return EndResult::Pending;
         }

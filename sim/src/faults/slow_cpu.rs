@@ -1,9 +1,9 @@
-//! A machine is busy with something else: whatever its programs want to do waits longer for a processor.
+//! CPU contention on one node: every task waits longer to be scheduled.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `slow-cpu` fault, with a default slowdown factor of 50.
 pub const KIND: FaultKind = FaultKind {
     name: "slow-cpu",
     description: "a machine is slow; the strength is how many times as long each task waits for a processor",

@@ -1,9 +1,9 @@
-//! What one node sends to another takes long.
+//! High network latency from one node to another.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 
-/// See the module.
+/// The `slow-link` fault, which affects one direction of a link.
 pub const KIND: FaultKind = FaultKind {
     name: "slow-link",
     description: "what one node sends to another takes long; the strength is the delay in milliseconds",

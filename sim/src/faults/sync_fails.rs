@@ -1,7 +1,9 @@
-//! Syncs of a machine's disks fail, and what they covered never reaches the device, though it can still be read.
+//! Fsync failure: the data that a failed fsync covered never reaches the device, although it stays readable from the
+//! page cache.
 //!
-//! The error is told once and the pages count as clean, as in Linux since 4.13: whoever tries again is told of success and
-//! has nothing. So a failed sync must be final, and the machine loses what was not on the device.
+//! As in Linux since 4.13, the error is reported once and the pages are marked clean, so a retry succeeds without
+//! writing them. A broker must therefore never retry a failed fsync, and the node loses the data that was not on the
+//! device.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{
@@ -10,7 +12,7 @@ use crate::{
 };
 use runtime::simulation::disk::DiskFaults;
 
-/// See the module.
+/// The `sync-fails` fault. By default every fsync of the data disks fails.
 pub const KIND: FaultKind = FaultKind {
     name: "sync-fails",
     description: "syncs fail with EIO and drop what they covered; the strength is how many of a thousand",

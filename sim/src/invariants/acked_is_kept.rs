@@ -1,11 +1,11 @@
-//! Pure. No. 25, lost write: a record that was acknowledged with acks=all is read by the final drain, where it was said to
-//! be, within the fault budget (Jepsen, `kafka.clj`; KIP-966 for the budget). No. 35, unseen, falls out of the same reading.
+//! Pure. Invariant 25, lost write: within the fault budget, the final drain reads every record that was acknowledged
+//! with acks=all (Jepsen, `kafka.clj`; KIP-966 for the budget). The same check covers invariant 35, unseen records.
 
 use super::{Invariant, RunEnd};
 use crate::{event::NamedPartition, ledger::Ledger};
 use protocol::ids::Offset;
 
-/// See the module.
+/// Detects acknowledged records that the final drain did not read.
 pub struct AckedIsKept;
 
 impl Invariant for AckedIsKept {
@@ -22,12 +22,12 @@ impl Invariant for AckedIsKept {
             return Ok(());
         }
         let missing = ledger.sent.all().filter(|(_, sent)| sent.acked && !sent.drained);
-        // What a topic had goes with it.
+        // Records of deleted topics are exempt.
         let exists =
             |at: &NamedPartition| ledger.has_only_client_history() || ledger.image.partition(at.by_id()).is_some();
         let missing = missing.map(|(tag, sent)| (tag, &sent.to, sent.offset));
         let missing = missing.filter(|(_, partition, _)| exists(partition));
-        // What was deleted, which No. 62 judges, is not lost, nor what a cleaner took out, which No. 63 does.
+        // Records removed by deletion (invariant 62) or by compaction (invariant 63) do not count as lost.
         let mut lost = missing.filter(|(_, partition, offset)| match offset {
             Some(offset) => *offset >= ledger.deleted_below(partition) && !ledger.is_removed(partition, *offset),
             None => ledger.deleted_below(partition) == Offset::ZERO && !ledger.is_any_removed(partition),

@@ -1,5 +1,6 @@
-//! Pure. No. 20, ack truth: when acks=all is answered, the batch is in the answering leader's log, below its high watermark
-//! in the epoch in which it was appended, and on at least `min.insync.replicas` replicas (Redpanda #3003).
+//! Pure. Invariant 20, acknowledgement durability: when a leader acknowledges an acks=all produce request, the batch is
+//! in its log, below its high watermark in the epoch of the append, and on at least `min.insync.replicas` replicas
+//! (Redpanda #3003).
 
 use super::Invariant;
 use crate::{
@@ -9,7 +10,7 @@ use crate::{
 use broker::event::ReplicaEvent;
 use protocol::ids::BrokerId;
 
-/// See the module.
+/// Detects produce acknowledgements that are sent before the batch is replicated.
 pub struct AcknowledgedIsReplicated;
 
 impl Invariant for AcknowledgedIsReplicated {
@@ -42,9 +43,10 @@ impl Invariant for AcknowledgedIsReplicated {
         let violation =
             |reason: String| Err(format!("{partition}: leader {leader} acknowledged offset {base_offset}, {reason}"));
         let Some(replica) = ledger.replica(leader, *partition) else { return violation("and has no log".into()) };
-        // A coordinator waits for its last record, which may be anywhere in a batch.
+        // A group coordinator waits for its last record, which may be anywhere in a batch.
         let batch = replica.log.containing(*base_offset);
-        // Producer state outlives retention: a leader recognizes the retry of a batch that was deleted before it copied the log.
+        // Producer state outlives retention: a leader detects the retry of a batch that was deleted before it
+        // replicated the log.
         let is_deleted = ledger.deleted.get(partition).is_some_and(|deleted| deleted > last_offset);
         if batch.is_none() && !(*duplicate && is_deleted && replica.log_start_offset > *last_offset) {
             return violation("which is not in its log".into());
@@ -61,14 +63,15 @@ impl Invariant for AcknowledgedIsReplicated {
                 replica.leading
             ));
         }
-        // Whoever has heard that the topic is deleted has no copy any more.
+        // Brokers that have applied the topic's deletion no longer have a copy.
         if ledger.is_topic_deleted(*partition) {
             return Ok(());
         }
-        // A retry may be answered long after: what was deleted meanwhile, whoever has come since does not have.
+        // A retry may be acknowledged much later. Replicas added since then do not have a batch that was deleted in the
+        // meantime.
         let Some(batch) = batch.filter(|_| !is_deleted) else { return Ok(()) };
-        // A replica that lost what it held after the leader had counted it is within the fault budget, and counts: by a power
-        // loss, or because recovery cut its log at a corrupt batch.
+        // A replica still counts if it lost the batch after the leader counted it, which is within the fault budget: in
+        // a power loss, or because recovery truncated its log at a corrupt batch.
         let holds = |(id, other): &(&BrokerId, &Replica)| {
             (other.lost_data && *last_offset < other.lost_below)
                 || ledger.lost_to_corruption(**id, *partition, *last_offset)
@@ -138,7 +141,7 @@ mod tests {
             adding_replicas: None,
             removing_replicas: None,
         });
-        // The leader has not heard of it.
+        // The leader has not seen the reassignment yet.
         let reassigned = reassigned.high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
         assert!(reassigned.replica(1, acknowledge(0, 1)).verdict.is_ok());
     }

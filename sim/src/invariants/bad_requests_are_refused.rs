@@ -1,5 +1,6 @@
-//! Pure. Whatever bytes a client sends, the broker refuses what is malformed with an error that names the fault, takes no batch
-//! that readers cannot read, lets no client write to its internal topics, and answers large requests that real tools send.
+//! Pure. Request validation: for any bytes that a client sends, the broker rejects malformed input with a specific
+//! error code, accepts no batch that consumers cannot read, rejects client writes to internal topics, and serves the
+//! large requests that real tools send.
 //!
 //! Source: `LogValidator`, `ProduceRequest.validateRecords`, `KafkaApis.handleProduceRequest` (`Topic.isInternal`).
 
@@ -11,7 +12,7 @@ use crate::{
 };
 use protocol::error_code::ErrorCode;
 
-/// See the module.
+/// Checks the broker's responses to the raw protocol client.
 pub struct BadRequestsAreRefused;
 
 impl Invariant for BadRequestsAreRefused {
@@ -38,7 +39,7 @@ impl Invariant for BadRequestsAreRefused {
                     RawReply::Closed
                 )
         );
-        // Faults delay replies.
+        // Faults can delay responses, so a timeout is a violation only if no fault has been injected.
         let is_wrong = is_wrong || (*reply == RawReply::TimedOut && ledger.faults.is_empty());
         if is_wrong { Err(format!("{at}: the leader was sent {request}: {reply}")) } else { Ok(()) }
     }

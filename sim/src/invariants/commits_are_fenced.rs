@@ -1,5 +1,6 @@
-//! Pure. No. 55: no commit of an older generation, or of an older epoch of the member, is accepted once a newer one is committed
-//! (`ClassicGroup.validateOffsetCommit`, `ConsumerGroup.validateOffsetCommit`).
+//! Pure. Invariant 55, offset commit fencing: once a newer generation or member epoch is committed, the coordinator
+//! accepts no offset commit from an older one (`ClassicGroup.validateOffsetCommit`,
+//! `ConsumerGroup.validateOffsetCommit`).
 
 use super::Invariant;
 use crate::{
@@ -10,16 +11,17 @@ use crate::{
 use groups::record::Record;
 use std::collections::BTreeMap;
 
-/// The epoch of whoever is no member any more: later than any that it commits in.
+/// The epoch of a member that is no longer in the group. It is greater than any epoch that a commit can carry.
 const REMOVED: i32 = i32::MAX;
 
-/// See the module.
+/// Detects accepted offset commits that carry a stale generation or member epoch.
 #[derive(Default)]
 pub struct CommitsAreFenced {
-    /// The group's generation or the member's epoch when the commit was invoked, what the member thought that it is, and by which
-    /// id its group knew it.
+    /// For each pending commit, as of its invocation: the committed generation or member epoch, the one that the member
+    /// had, and the member id.
     pending: BTreeMap<(GroupMember, u64), (i32, i32, String)>,
-    /// The latest generation or epoch in which each member took partitions or invoked a commit: a commit may have waited until then.
+    /// The latest generation or epoch in which each member was assigned partitions or invoked a commit. A queued commit
+    /// may be sent that late.
     reached: BTreeMap<GroupMember, i32>,
 }
 
@@ -52,7 +54,8 @@ impl Invariant for CommitsAreFenced {
                     return Ok(());
                 };
                 let current = current.max(written_in(ledger, member, &id, *attempt).unwrap_or(current));
-                // Who has learned meanwhile that it is no member was one in the generation in which it asked, or later.
+                // A member that has since been fenced sent the commit in the generation of the invocation, or in a
+                // later one.
                 let reached = self.reached.get(member).copied().unwrap_or(-1);
                 let sent_in = invoked_in.max(*generation).max(reached);
                 if current == REMOVED {
@@ -71,7 +74,7 @@ impl Invariant for CommitsAreFenced {
     }
 }
 
-/// The generation of the group, or the epoch of the member, that stands before its commit in the group's log.
+/// Returns the group's generation or the member's epoch at the position of the commit in the group's log.
 fn written_in(ledger: &Ledger, committer: &GroupMember, id: &str, attempt: u64) -> Option<i32> {
     let (metadata, mut epoch_at_record, mut found) = (committer.commit_metadata(attempt), None, None);
     for (_, record) in ledger.groups.records_of(&committer.group) {
@@ -79,7 +82,7 @@ fn written_in(ledger: &Ledger, committer: &GroupMember, id: &str, attempt: u64) 
             Record::ClassicGroup { value, .. } => epoch_at_record = value.as_ref().map(|value| value.generation.0),
             Record::CurrentAssignment { member, value, .. } if **member == *id => {
                 let epoch = value.as_ref().map(|value| value.member_epoch.0);
-                // A static member that goes for a while keeps its record.
+                // A static member that leaves temporarily keeps its record, with a negative epoch.
                 epoch_at_record = Some(epoch.filter(|epoch| *epoch >= 0).unwrap_or(REMOVED));
             }
             Record::Offset { value: Some(value), .. } if *value.metadata == *metadata => found = epoch_at_record,

@@ -1,9 +1,10 @@
-//! Pure. No. 57: what a coordinator has accepted is committed in its log, and whoever asks later is told it or something newer
-//! (`GroupCoordinatorService.commitOffsets`, A20: an answer leaves once its records are below the high watermark). What a member
-//! is told was committed itself: one that goes on from an offset that is lost later skips records.
+//! Pure. Invariant 57, offset commit durability: an acknowledged offset commit is committed in the coordinator's log,
+//! and a later offset fetch returns it or a newer one (`GroupCoordinatorService.commitOffsets`, A20: the response is
+//! sent once its records are below the high watermark). A fetched offset must itself be committed: a member that
+//! resumes from an offset that is later lost skips records.
 //!
-//! What excuses an accepted commit that is not in the log, and why it must: the same member has committed something newer, and
-//! its client leaves out what it had still to send.
+//! Exemption: an acknowledged commit may be absent from the log if the same member has committed a newer offset,
+//! because the client then drops the older commits that it has not sent yet.
 
 use super::Invariant;
 use crate::{
@@ -15,11 +16,12 @@ use groups::record::CommittedOffset;
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
 
-/// See the module.
+/// Detects lost offset commits, and offset fetches that return stale or uncommitted offsets.
 #[derive(Default)]
 pub struct CommitsAreKept {
     invoked: BTreeMap<(GroupMember, u64), BTreeMap<PartitionName, CommitValue>>,
-    /// Where the batch with the last commit ended that was committed when somebody asked.
+    /// For each pending offset fetch, the end offset of the batch with the last commit that was committed at its
+    /// invocation.
     floors: BTreeMap<(GroupMember, u64), BTreeMap<PartitionName, Option<Offset>>>,
 }
 
@@ -82,7 +84,7 @@ fn is_committed(
     expected: &CommitValue,
 ) -> Result<(), String> {
     let committed = ledger.group_high_watermark(&member.group);
-    // A client that has committed something newer leaves out what it had still to send.
+    // A client that has committed a newer offset drops its unsent older commits.
     let is_newer = |written: &CommittedOffset| member.attempt_of(&written.metadata) > Some(attempt);
     let holds = |written: &CommittedOffset| is_same(written, expected) || is_newer(written);
     let mut commits = ledger.groups.commits(&member.group, tp);

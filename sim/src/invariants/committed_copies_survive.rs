@@ -1,9 +1,9 @@
-//! Pure. No. 78: no replica gives up a committed record that its leader lacks, whatever was lost elsewhere, and no recovery gives
-//! up a sound record that no other replica has. It holds beyond the fault budget too: a record that was lost on some replicas is
-//! not to be deleted on the others (KIP-966, "Unclean recovery").
+//! Pure. Invariant 78: regardless of data loss elsewhere, no replica discards a committed record that its leader is
+//! missing, and log recovery never discards an intact record that no other replica has. This also holds beyond the
+//! fault budget: a record that some replicas lost must not be deleted on the others (KIP-966, "Unclean recovery").
 //!
-//! Excused is what users asked for: retention, deletion, compaction, and an unclean election on demand, which gives up what the
-//! elected replica lacks.
+//! Removals that users requested are exempt: retention, deletion, compaction, and a manual unclean leader election,
+//! which discards the records that the elected replica is missing.
 
 use super::Invariant;
 use crate::{
@@ -18,7 +18,7 @@ use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
-/// By what a replica lost records.
+/// The cause of a replica's data loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Loss {
     /// Its disk was replaced.
@@ -27,48 +27,49 @@ enum Loss {
     Directory,
     /// Its disk was restored from a backup.
     Restore,
-    /// It lost power with records that were not on the device.
+    /// It lost power while it had unsynced records.
     Power,
-    /// Something rotted on its disk: a recovery ends its log there.
+    /// Its log was corrupted on disk, and recovery truncates the log there.
     Corruption,
 }
 
-/// See the module.
+/// Detects truncations, recoveries and log deletions that destroy a surviving copy of a committed record.
 #[derive(Default)]
 pub struct CommittedCopiesSurvive {
-    /// Whom each replica follows.
+    /// The leader that each follower replicates from.
     leaders: BTreeMap<(BrokerId, TopicPartition), BrokerId>,
     losses: BTreeMap<(BrokerId, TopicPartition), Loss>,
-    /// Partitions for which an operator asked for an unclean election.
+    /// Partitions for which an operator requested an unclean leader election.
     unclean_requested: BTreeSet<TopicPartition>,
-    /// Where the log of the last leader ended that was elected uncleanly: offsets from there on are written anew, though others
-    /// have deleted up to further on.
+    /// The log end offset of the last uncleanly elected leader. Offsets from there on are reused, even if other
+    /// replicas have already deleted past them.
     reused_from: BTreeMap<TopicPartition, Offset>,
-    /// From where on replicas have set their logs aside.
+    /// The offset from which each replica has quarantined its log.
     quarantined: BTreeMap<(BrokerId, TopicPartition), Offset>,
-    /// Replicas whose disk answers nothing but errors.
+    /// Replicas whose disk has failed.
     failed: BTreeSet<(BrokerId, TopicPartition)>,
-    /// Replicas that an unclean election did not wait for, because their disk had failed or an operator had unregistered their
-    /// broker, and that have not been in sync since.
+    /// Replicas that an unclean election did not wait for, because their disk had failed or an operator had
+    /// unregistered their broker, and that have not rejoined the ISR since.
     passed_over: BTreeSet<(BrokerId, TopicPartition)>,
 }
 
-/// Whether a replica has a batch as it was committed.
+/// Returns whether a replica has an intact copy of a committed batch.
 fn has_batch(ledger: &Ledger, broker: BrokerId, tp: TopicPartition, batch: &Batch) -> bool {
     let held = ledger.replica(broker, tp).and_then(|replica| replica.log.at(batch.base_offset));
     let is_corrupt = ledger.corrupt_offsets(broker, tp).any(|corrupt| corrupt == batch.base_offset);
     held.is_some_and(|held| held.crc == batch.crc && held.leader_epoch == batch.leader_epoch) && !is_corrupt
 }
 
-/// Whether a replica has recovered a batch with its records intact and another leader epoch, which is not under the CRC. A follower
-/// that truncates there copies the same records again.
+/// Returns whether a replica recovered a batch with intact records but a corrupt leader epoch, which the CRC does not
+/// cover. A follower that truncates there fetches the same records again.
 fn has_under_corrupt_epoch(ledger: &Ledger, broker: BrokerId, tp: TopicPartition, batch: &Batch) -> bool {
     let held = ledger.replica(broker, tp).and_then(|replica| replica.log.at(batch.base_offset));
     held.is_some_and(|held| held.crc == batch.crc && held.leader_epoch != batch.leader_epoch)
         && ledger.corrupt_offsets(broker, tp).any(|corrupt| corrupt == batch.base_offset)
 }
 
-/// Of what a replica is about to give up from an offset on, the first batch that was committed and that nobody asked to delete.
+/// Returns the committed batches that a replica has at or after `from`, excluding those removed by deletion or
+/// compaction.
 fn committed_batches(
     ledger: &Ledger,
     (broker, tp): (BrokerId, TopicPartition),
@@ -84,13 +85,13 @@ fn committed_batches(
 }
 
 impl CommittedCopiesSurvive {
-    /// Up to where the records that there are now were deleted.
+    /// Returns the offset below which the current records have been deleted, taking reused offsets into account.
     fn deleted(&self, ledger: &Ledger, tp: TopicPartition) -> Offset {
         let deleted = ledger.deleted.get(&tp).copied().unwrap_or(Offset::ZERO);
         self.reused_from.get(&tp).map_or(deleted, |reused| deleted.min(*reused))
     }
 
-    /// A replica gives up what it has from an offset on, since its leader does not have it.
+    /// Checks a follower that truncates its log at `from` to match its leader.
     fn check_truncation(
         &self,
         ledger: &Ledger,
@@ -102,7 +103,7 @@ impl CommittedCopiesSurvive {
         else {
             return Ok(());
         };
-        // A replica that follows a leader of the past gives up what the present one has.
+        // A follower of a stale leader may truncate records that the current leader has.
         let is_missing = |batch: &Batch| {
             !current_leader
                 .into_iter()
@@ -112,7 +113,7 @@ impl CommittedCopiesSurvive {
         let deleted = self.deleted(ledger, tp);
         let lost = committed_batches(ledger, (broker, tp), deleted, from).find(is_missing);
         let Some(lost) = lost else { return Ok(()) };
-        // What follows a gap cannot be joined to the leader's log: it is set aside.
+        // Records after a gap cannot be joined to the leader's log, so they are quarantined.
         let is_quarantined = self.quarantined.get(&(broker, tp)).is_some_and(|from| *from <= lost.base_offset);
         let has_gap = ledger.replica(broker, tp).is_some_and(|replica| !replica.missing.is_empty());
         if is_quarantined && (has_gap || self.passed_over.contains(&(broker, tp))) {
@@ -132,7 +133,7 @@ impl CommittedCopiesSurvive {
         ))
     }
 
-    /// A recovery ends a log before records that were on the device.
+    /// Checks a log recovery, which may have ended the log before synced records.
     fn check_recovery(
         &self,
         ledger: &Ledger,
@@ -154,10 +155,10 @@ impl CommittedCopiesSurvive {
         }
     }
 
-    /// A broker deletes its whole replica: a damaged one, one that no topic wants, or one that could not be opened.
+    /// Checks the deletion of a whole replica: one that is corrupt, belongs to no topic, or could not be opened.
     fn check_deletion(&self, ledger: &Ledger, (broker, tp): (BrokerId, TopicPartition)) -> Result<(), String> {
         let state = ledger.image.partition(tp).filter(|state| state.replicas.contains(&broker));
-        // What is sound in a damaged log can be had again from where that was set aside.
+        // The intact records of a corrupt log can be recovered from its quarantined copy.
         let is_kept = self.quarantined.get(&(broker, tp)) == Some(&Offset::ZERO) && ledger.is_corrupt(broker, tp);
         if state.is_none() || self.unclean_requested.contains(&tp) || is_kept {
             return Ok(());
@@ -173,7 +174,7 @@ impl CommittedCopiesSurvive {
         }
     }
 
-    /// Once all are in sync, none has what the others lack.
+    /// Clears the exemptions of replicas in the ISR, and the partition's loss state once all replicas are in sync.
     fn isr_changed(&mut self, ledger: &Ledger, tp: TopicPartition, isr: &BTreeSet<BrokerId>) {
         self.passed_over.retain(|(broker, passed_over)| *passed_over != tp || !isr.contains(broker));
         if ledger.image.partition(tp).is_some_and(|state| state.replicas.iter().all(|id| isr.contains(id))) {
@@ -257,7 +258,7 @@ impl Invariant for CommittedCopiesSurvive {
                     let unregistered = ledger.nodes.keys().filter(|id| ledger.image.broker(**id).is_none());
                     self.passed_over.extend(unregistered.map(|id| (*id, *partition)));
                 }
-                // What it deleted while it followed is deleted too.
+                // Records that the new leader deleted as a follower also count as deleted.
                 if let (Some(reused), Some(replica)) =
                     (self.reused_from.get_mut(partition), ledger.replica(observed.broker, *partition))
                 {
@@ -277,7 +278,7 @@ impl Invariant for CommittedCopiesSurvive {
             AnyEvent::Replica(ReplicaEvent::Stopped { partition }) => {
                 self.leaders.remove(&(observed.broker, *partition));
             }
-            // What its leader deletes is deleted, wherever the others begin.
+            // Records that the leader deletes count as deleted, regardless of the other replicas' log start offsets.
             AnyEvent::Log(LogEvent::StartAdvanced { partition, to, .. }) => {
                 let leads =
                     ledger.replica(observed.broker, *partition).is_some_and(|replica| replica.leading.is_some());

@@ -1,9 +1,9 @@
-//! Pure. No. 59: what a coordinator begins with is what was written of its groups, all of it and in the order in which it was
-//! written, whatever cleaners have taken out of the log since (`CoordinatorLoaderImpl`, KAFKA-17306).
+//! Pure. Invariant 59, coordinator loading: the state that a group coordinator loads equals a replay of all group
+//! records in the order in which they were written, regardless of log compaction (`CoordinatorLoaderImpl`,
+//! KAFKA-17306).
 //!
-//! A batch that no coordinator has written says nothing of groups, whoever has sent it. What excuses a coordinator, and why it must:
-//! a write to its partition has failed. A part of it may be in the log although its writer reported nothing, and what it says is
-//! unknown.
+//! A batch that no coordinator wrote has no effect on group state. Exemption: after a failed write to the partition,
+//! part of the write may be in the log although the coordinator never reported it, so its contents are unknown.
 
 use super::Invariant;
 use crate::{
@@ -16,10 +16,10 @@ use protocol::ids::{BrokerId, Offset, ProducerId, TopicPartition};
 use std::collections::BTreeSet;
 use storage::event::LogEvent;
 
-/// See the module.
+/// Compares the state that a coordinator loads with a replay of the uncompacted log.
 #[derive(Default)]
 pub struct CoordinatorIsItsLog {
-    /// The partitions to which a write has failed.
+    /// The partitions that have had a failed write.
     failed: BTreeSet<TopicPartition>,
 }
 
@@ -55,8 +55,8 @@ impl Invariant for CoordinatorIsItsLog {
 }
 
 impl CoordinatorIsItsLog {
-    /// What a reading of this replica's log would come to had no cleaner been there. Nothing where it has a batch that may be of a
-    /// coordinator and was not reported.
+    /// Replays a replica's log as if it had never been compacted. Returns `None` if the log has an unreported batch
+    /// that a coordinator may have written.
     fn replay(
         &self,
         ledger: &Ledger,
@@ -88,7 +88,7 @@ mod tests {
     use std::sync::Arc;
     use storage::event::AppendOrigin;
 
-    /// Two batches, of which broker 2 has copied some.
+    /// Two batches are written, and broker 2 has replicated the first `batches` of them.
     fn replicated(batches: i64) -> Fixture<CoordinatorIsItsLog> {
         let fixture = Fixture::new(CoordinatorIsItsLog::default()).cluster();
         let fixture = fixture.groups(0, 1, vec![commit(5, "a")]).groups(1, 1, vec![epoch(3)]);
@@ -117,14 +117,14 @@ mod tests {
 
     #[test]
     fn check_compares_loaded_state_with_coordinators_own_log() {
-        // The next leader wrote something else there, and another wrote over it again.
+        // The next leader wrote a different batch at offset 1, and the replica may hold either version.
         let fixture = || replicated(1).groups(1, 2, vec![epoch(9)]);
         assert!(loads(fixture().append(2, 1, 2, 7, AppendOrigin::Follower), 2, vec![commit(5, "a"), epoch(9)]).is_ok());
         assert!(loads(fixture().append(2, 1, 1, 1, AppendOrigin::Follower), 2, vec![commit(5, "a"), epoch(3)]).is_ok());
         assert!(
             loads(fixture().append(2, 1, 2, 7, AppendOrigin::Follower), 2, vec![commit(5, "a"), epoch(3)]).is_err()
         );
-        // A batch that no coordinator has written says nothing, and one whose write has failed may say anything.
+        // A batch that no coordinator wrote has no effect, but after a failed write its contents are unknown.
         let unknown = || fixture().append(2, 1, 3, 7, AppendOrigin::Follower);
         assert!(loads(unknown(), 2, vec![commit(5, "a")]).is_ok());
         assert!(loads(unknown(), 2, vec![commit(5, "a"), epoch(3)]).is_err());

@@ -1,5 +1,5 @@
-//! Pure. No. 68, the other way round: a replica that is found damaged has rotted. Whoever takes a sound replica for a damaged one
-//! hides another mistake by copying it anew, such as an end of an epoch that was told wrongly (KIP-279).
+//! Pure. The converse of invariant 68: a broker reports a replica as corrupt only if corruption was injected into it.
+//! Re-replicating an intact replica would mask another bug, such as an incorrect epoch end offset (KIP-279).
 
 use super::Invariant;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 use broker::event::ReplicaEvent;
 
-/// See the module.
+/// Detects false reports of log corruption.
 pub struct DamageIsNeverInvented;
 
 impl Invariant for DamageIsNeverInvented {

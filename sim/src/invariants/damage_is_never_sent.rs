@@ -1,11 +1,12 @@
-//! Pure. No. 68: what rots on a disk is noticed by whoever reads it there, and goes neither to a client nor to a follower.
+//! Pure. Invariant 68: a broker detects on-disk corruption when it reads the data, and never sends it to a client or a
+//! follower.
 //!
-//! Kafka leaves it to whoever gets it (`check.crcs`, `UnifiedLog.append`). TigerBeetle's storage faults model the same:
-//! a replica never hands on what it could have found broken.
+//! Kafka leaves this check to the receiver (`check.crcs`, `UnifiedLog.append`). TigerBeetle's storage fault model has
+//! the same rule as gregor: a replica never forwards corruption that it could have detected.
 //!
-//! What excuses a broken batch, and why it must: a replica that has led the partition has truncated its log a short time ago. It may
-//! have been sending what it then wrote over, half of it one batch and half another. Where the disk of one that has led rotted this
-//! excuses nothing.
+//! Exemption: a current or former leader of the partition recently truncated its log. It may have been sending bytes
+//! that it then overwrote, which yields a mix of two batches. The exemption does not apply if the log of any such
+//! leader was corrupted.
 
 use super::Invariant;
 use crate::{
@@ -18,15 +19,15 @@ use protocol::ids::{BrokerId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
-/// For so long a response may be under way, in nanoseconds.
+/// The maximum time that a response may be in flight, in nanoseconds.
 const IN_FLIGHT_MAX: u64 = 30_000_000_000;
 
-/// See the module.
+/// Detects corrupt batches that reach a consumer or a follower.
 #[derive(Default)]
 pub struct DamageIsNeverSent {
-    /// Who has led a partition.
+    /// The replicas that have ever been the leader of their partition.
     led: BTreeSet<(BrokerId, TopicPartition)>,
-    /// When one of them last truncated its log.
+    /// The time at which any of those replicas last truncated its log, in nanoseconds.
     truncated_at: BTreeMap<TopicPartition, u64>,
 }
 

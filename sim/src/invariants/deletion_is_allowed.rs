@@ -1,7 +1,10 @@
-//! Pure. No. 62: what is deleted from the beginning of a log is committed, and its topic does not retain it, or somebody asked
-//! for its deletion; a log's beginning never goes back while its broker runs; once a deletion is acknowledged, every replica
-//! that was in sync all the while has carried it out, and none that lived through it leads with the records that were deleted
-//! (KAFKA-5634, KIP-107).
+//! Pure. Invariant 62, retention and DeleteRecords (KAFKA-5634, KIP-107):
+//!
+//! - A record that is deleted from the start of a log is committed, and is either past retention or covered by a
+//!   request.
+//! - The log start offset never decreases while the broker runs.
+//! - When DeleteRecords is acknowledged, every replica that stayed in the ISR has applied it, and no replica that was
+//!   live at the time later becomes leader with the deleted records.
 
 use super::Invariant;
 use crate::{
@@ -15,50 +18,53 @@ use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicId, TopicPa
 use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
-/// A request to delete records may be carried out for so long after it was sent, in nanoseconds: the client repeats it for 10
-/// seconds, networks and paused brokers delay it.
+/// How long after it was sent a DeleteRecords request may take effect, in nanoseconds. The client retries for 10
+/// seconds, and the network and paused brokers add delay.
 const IN_FLIGHT_MAX: u64 = 40_000_000_000;
 
-/// See the module.
+/// Checks every change of a log start offset against retention and DeleteRecords requests.
 #[derive(Default)]
 pub struct DeletionIsAllowed {
-    /// How far deletion was ever asked for.
+    /// The highest offset that DeleteRecords has requested for each partition.
     requested: BTreeMap<TopicPartition, Offset>,
-    /// An operator asked to delete all committed records: until when that may be carried out.
+    /// The time until which a request to delete all committed records may still take effect, in nanoseconds.
     delete_all_until: BTreeMap<TopicPartition, u64>,
-    /// Topics that ever had a retention, with the shortest: brokers learn late that it changed.
+    /// The smallest retention limits that each topic has ever had, because brokers see config changes late.
     retention: BTreeMap<TopicId, Retention>,
-    /// Who must carry out the deletion that was asked for last before it is acknowledged.
+    /// The replicas that must apply the latest DeleteRecords request before it is acknowledged.
     pending: BTreeMap<TopicPartition, Option<PendingDeletion>>,
-    /// When each record was sent of which no acknowledgement is known, in nanoseconds.
+    /// The send time of each unacknowledged record, in nanoseconds.
     sent_at: BTreeMap<RecordTag, u64>,
-    /// When each record was sent that was acknowledged with acks=all and not deleted since.
+    /// The send time of each record that was acknowledged with acks=all and has not been deleted.
     kept: BTreeMap<TopicPartition, BTreeMap<Offset, u64>>,
-    /// Up to where a broker with an unknown clock has deleted. An acknowledgement from below may still arrive.
+    /// The offset up to which a broker with an unreliable clock has deleted. Acknowledgements for lower offsets may
+    /// still arrive.
     deleted_by_unknown_clock: BTreeMap<TopicPartition, Offset>,
-    /// Where each log begins, in this life of its broker.
+    /// The log start offset of each replica, in the current incarnation of its broker.
     starts: BTreeMap<(BrokerId, TopicPartition), Offset>,
-    /// Where each replica that lived through acknowledged deletions must begin if it leads.
+    /// The minimum log start offset with which a replica may become leader, given the deletions acknowledged while it
+    /// was live.
     min_start: BTreeMap<(BrokerId, TopicPartition), Offset>,
-    /// Up to where any replica has deleted by now.
+    /// The highest offset up to which any replica has deleted.
     max_deleted: BTreeMap<TopicPartition, Offset>,
-    /// The faults that set clocks to another time and are not over.
+    /// The ids of the active `clock-jump` faults.
     clock_jumps: BTreeSet<u32>,
-    /// The brokers that started while a clock was wrong: nothing tells them which.
+    /// The brokers that started during a clock jump, and therefore cannot detect it.
     wrong_clock: BTreeSet<i32>,
 }
 
-/// What a topic keeps at least.
+/// A topic's retention limits.
 #[derive(Clone, Copy, Default)]
 struct Retention {
-    /// `retention.ms`, if it has one.
+    /// `retention.ms`, if set.
     ms: Option<u64>,
-    /// `retention.bytes`, if it has one.
+    /// `retention.bytes`, if set.
     bytes: Option<u64>,
 }
 
 impl Retention {
-    /// Why a deletion that leaves so many bytes, and takes nothing younger than this, is not its doing.
+    /// Returns why retention does not permit a deletion that leaves `kept_bytes` and whose newest record is
+    /// `youngest_ms` old, or `None` if it does.
     fn forbids(self, kept_bytes: Option<u64>, youngest_ms: Option<u64>) -> Option<String> {
         let is_old = self.ms.is_some_and(|ms| youngest_ms.is_none_or(|age_ms| age_ms >= ms));
         let is_too_much = self.bytes.is_some_and(|bytes| kept_bytes.is_none_or(|kept_bytes| kept_bytes >= bytes));
@@ -82,11 +88,11 @@ impl Retention {
     }
 }
 
-/// A deletion that was asked for when every replica's broker knew all metadata.
+/// A DeleteRecords request that was sent while the brokers of all replicas had current metadata.
 struct PendingDeletion {
-    /// The epoch of the leader that was asked.
+    /// The leader epoch at the time of the request.
     leader_epoch: LeaderEpoch,
-    /// The replicas that have been in sync since, with the epochs of their brokers.
+    /// The replicas that have stayed in the ISR since the request, with their broker epochs.
     in_sync: BTreeMap<BrokerId, BrokerEpoch>,
 }
 
@@ -112,12 +118,13 @@ impl DeletionIsAllowed {
             self.note_request(tp, to);
         }
         let requested = self.requested.get(&tp).is_some_and(|requested| *requested >= to);
-        // Topics without a retention of their own have that of their brokers.
+        // Topics without a retention config use the broker default.
         let has_broker_retention = ledger
             .server_properties
             .iter()
             .any(|name| name.starts_with("log.retention.") && name != "log.retention.check.interval.ms");
-        // A follower deletes what its leader has deleted, and may keep less: its segments begin elsewhere.
+        // A follower deletes up to its leader's log start offset, and may keep fewer bytes because its segment
+        // boundaries differ.
         let is_first = self.max_deleted.get(&tp).is_none_or(|max_deleted| *max_deleted < to);
         if is_first {
             self.max_deleted.insert(tp, to);
@@ -159,9 +166,9 @@ impl DeletionIsAllowed {
         Ok(())
     }
 
-    /// The age in milliseconds of the youngest record that the first deletion up to an offset takes. Unknown where clocks have run at
-    /// different rates, where the clock of a broker stamped the records that may have been wrong, and for who started with a wrong
-    /// one. Whoever's clock is set to another time while it runs has to notice.
+    /// Returns the age in milliseconds of the newest record that the first deletion up to `to` removes. The age is
+    /// unknown if clocks have drifted, if a possibly wrong broker clock set the timestamps, or if the broker started
+    /// during a clock jump. A broker whose clock jumps while it runs must detect the jump.
     fn youngest_deleted(&mut self, ledger: &Ledger, broker: BrokerId, tp: TopicPartition, to: Offset) -> Option<u64> {
         let kept = self.kept.entry(tp).or_default();
         let rest = kept.split_off(&to);
@@ -178,13 +185,13 @@ impl DeletionIsAllowed {
         Some(ledger.now.saturating_sub(sent_at) / 1_000_000)
     }
 
-    /// Records before an offset may be deleted from now on.
+    /// Notes that a client requested the deletion of all records below an offset.
     fn note_request(&mut self, tp: TopicPartition, before: Offset) {
         let requested = self.requested.entry(tp).or_default();
         *requested = (*requested).max(before);
     }
 
-    /// Notes a topic that lets go of records by itself.
+    /// Tracks the smallest retention limits of each topic.
     fn config_changed(&mut self, ledger: &Ledger) {
         if let Some((_, Record::Config { resource: ConfigResource::Topic(topic), name, value: Some(value) }, _)) =
             &ledger.new_record
@@ -199,7 +206,7 @@ impl DeletionIsAllowed {
         }
     }
 
-    /// Who has left the in-sync replicas may come back before it has deleted anything.
+    /// Stops waiting for replicas that leave the ISR, because they may rejoin before they apply the deletion.
     fn isr_changed(&mut self, ledger: &Ledger) {
         let Some((_, Record::PartitionChange { topic_id, partition, isr: Some(isr), .. }, _)) = &ledger.new_record
         else {
@@ -211,7 +218,7 @@ impl DeletionIsAllowed {
         }
     }
 
-    /// Whoever was in sync all the while has deleted what the leader says that it has.
+    /// Checks that every replica that stayed in the ISR has deleted up to the acknowledged low watermark.
     fn acknowledged(&mut self, ledger: &Ledger, tp: TopicPartition, low_watermark: Offset) -> Result<(), String> {
         let Some(awaited) = self.pending.get_mut(&tp).and_then(Option::take) else { return Ok(()) };
         if ledger.image.partition(tp).is_none_or(|state| state.leader_epoch != awaited.leader_epoch) {
@@ -236,11 +243,11 @@ impl DeletionIsAllowed {
         let start_of = |leader| ledger.replica(leader, tp).map(|replica| replica.log_start_offset);
         let is_applied = ledger.deleted.get(&tp).is_some_and(|deleted| *deleted >= low_watermark);
         if is_applied && state.leader.and_then(start_of).is_some_and(|start| start < low_watermark) {
-            // A leader that does not know of its successor carried it out, for itself alone.
+            // A stale leader applied the deletion to its own log only.
             return;
         }
         for replica in state.replicas.iter().filter(|replica| ledger.is_current(**replica)) {
-            // Only who is live for the controllers is waited for.
+            // The leader waits only for replicas that the controller considers live.
             if ledger.image.is_active(*replica) && state.isr.contains(replica) {
                 let min_start = self.min_start.entry((*replica, tp)).or_default();
                 *min_start = (*min_start).max(low_watermark);
@@ -249,15 +256,15 @@ impl DeletionIsAllowed {
     }
 }
 
-/// Whether the records of a topic have the time of whoever appended them.
+/// Returns whether the topic's records may have LogAppendTime timestamps.
 fn uses_log_append_time(ledger: &Ledger, tp: TopicPartition) -> bool {
     let topic = ledger.image.topic(tp.topic_id).map(|topic| ConfigResource::Topic(topic.name.to_string()));
     let own = topic.and_then(|topic| ledger.image.configs.get(&topic, "message.timestamp.type"));
     own == Some("LogAppendTime") || ledger.server_properties.contains("log.message.timestamp.type")
 }
 
-/// Who must carry out a deletion that is being asked for. Not known while a broker lags behind: it may be the one that is asked, and
-/// count on others than those who are in sync.
+/// Returns the replicas that must apply a new DeleteRecords request. Returns `None` if a broker has stale metadata: it
+/// may receive the request and wait for a different set of replicas.
 fn awaited(ledger: &Ledger, tp: TopicPartition) -> Option<PendingDeletion> {
     let state = ledger.image.partition(tp)?;
     let is_up_to_date = state.replicas.iter().all(|replica| ledger.has_all_metadata(*replica));
@@ -301,7 +308,7 @@ impl Invariant for DeletionIsAllowed {
                 self.clock_jumps.remove(id);
                 Ok(())
             }
-            // A clean stop writes down where the logs begin.
+            // Only a clean shutdown is sure to checkpoint the log start offsets.
             AnyEvent::Simulator(
                 ClusterEvent::Crashed { broker, .. }
                 | ClusterEvent::DiskReplaced { broker }
@@ -311,7 +318,7 @@ impl Invariant for DeletionIsAllowed {
                 self.min_start.retain(|(id, _), _| id.0 != *broker);
                 Ok(())
             }
-            // The log of a follower may end before it began: it follows a leader that lacks what was deleted.
+            // A follower may truncate below its log start offset if its leader never had the deleted records.
             AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => {
                 self.starts.remove(&(broker, *partition));
                 if let Some(min_start) = self.min_start.get_mut(&(broker, *partition)) {
@@ -333,7 +340,7 @@ impl Invariant for DeletionIsAllowed {
                 Ok(())
             }
             AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch_start_offset, .. }) => {
-                // After an unclean election, new records take the offsets of deleted ones.
+                // After an unclean election, new records reuse the offsets of deleted ones.
                 if let Some(exempt) = self.deleted_by_unknown_clock.get_mut(partition) {
                     *exempt = (*exempt).min(*leader_epoch_start_offset);
                 }
@@ -364,7 +371,7 @@ mod tests {
         leaves(offset, 0)
     }
 
-    /// So many bytes are left.
+    /// Advances the log start offset and leaves `kept_bytes` in the log.
     fn leaves(offset: i64, kept_bytes: u64) -> LogEvent {
         LogEvent::StartAdvanced { partition: orders(), to: Offset(offset), kept_bytes }
     }
@@ -399,12 +406,12 @@ mod tests {
             |kept_bytes| three_records().record(retention("retention.bytes", "1000")).log(1, leaves(1, kept_bytes));
         assert!(deletes(1000).verdict.is_ok());
         assert!(deletes(999).verdict.is_err());
-        // The segments of a follower begin elsewhere.
+        // A follower has different segment boundaries.
         assert!(deletes(1000).log(2, leaves(1, 0)).verdict.is_ok());
         assert!(deletes(1000).log(2, leaves(2, 0)).verdict.is_err());
     }
 
-    /// Everyone knows who is in sync when a deletion is asked for, which broker 1 carries out.
+    /// Deletion is requested while all brokers have current metadata, and broker 1 applies it.
     fn awaited() -> Fixture<DeletionIsAllowed> {
         let fixture = three_records();
         let next = fixture.ledger.image.offset();
@@ -429,7 +436,7 @@ mod tests {
             |fixture: Fixture<_>, id| fixture.replica(id, ReplicaEvent::MetadataSnapshot { next, digest: 0 });
         let again = (1..=3).fold(again, catch_up).client(out_of_range).client(retry);
         assert!(acknowledge(again).is_err());
-        // One that was out of sync in between begins where it began when it comes back.
+        // A replica that left the ISR in between may rejoin with its old log start offset.
         assert!(acknowledge(awaited().log(2, to(2)).record(in_sync(&[1, 2])).record(in_sync(&[1, 2, 3]))).is_ok());
         assert!(acknowledge(awaited().log(2, to(2)).inject(ClusterEvent::Crashed { broker: 3, power: false })).is_ok());
     }

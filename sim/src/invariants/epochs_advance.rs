@@ -1,6 +1,6 @@
-//! Pure. No. 6: a partition's epochs never go back, in the metadata nor on a replica in one of its lives; the partition epoch
-//! rises by one with each change, the leader epoch with each leader, and one leader epoch has one leader (Kafka's
-//! `PartitionChangeBuilder`).
+//! Pure. Invariant 6, epoch monotonicity: a partition's epochs never decrease, in the metadata or on a replica within
+//! one broker incarnation. The partition epoch increases by one with each change, the leader epoch increases with each
+//! new leader, and a leader epoch has one leader (Kafka's `PartitionChangeBuilder`).
 
 use super::Invariant;
 use crate::{
@@ -13,7 +13,7 @@ use metadata::record::Record;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
 use std::collections::BTreeMap;
 
-/// See the module.
+/// Checks leader epochs and partition epochs in metadata records and in replica state changes.
 #[derive(Default)]
 pub struct EpochsAdvance {
     on_replica: BTreeMap<(BrokerId, TopicPartition), LeaderEpoch>,

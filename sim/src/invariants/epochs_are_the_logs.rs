@@ -1,6 +1,6 @@
-//! Pure. No. 19: the leader epochs that a log knows are those of its batches, each from the first offset that it has of it; at
-//! most one more begins at the log's end, for a leader that has written nothing yet, and none once the log was cut there
-//! (`LeaderEpochFileCache`).
+//! Pure. Invariant 19, leader epoch cache: the cache lists exactly the epochs of the log's batches, each with its first
+//! offset in the log. At most one more entry may start at the log end offset, for a leader that has not appended yet,
+//! and not if the log was just truncated there (`LeaderEpochFileCache`).
 
 use super::Invariant;
 use crate::{
@@ -11,14 +11,14 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
 use storage::event::LogEvent;
 
-/// See the module.
+/// Compares each log's leader epoch cache with its batches.
 #[derive(Default)]
 pub struct EpochsAreTheLogs {
-    /// Where a log was cut whose epochs have not been told since.
+    /// The truncation offset of each log that has not reported its epochs since the truncation.
     truncated: BTreeMap<(BrokerId, TopicPartition), Offset>,
 }
 
-/// The epochs of a replica's batches from an offset on.
+/// Computes the leader epoch entries from a replica's batches at and after `start`.
 fn recomputed(replica: &Replica, start: Offset) -> Vec<(LeaderEpoch, Offset)> {
     let mut epochs: Vec<(LeaderEpoch, Offset)> = Vec::new();
     for batch in replica.log.all().iter().filter(|batch| batch.end() > start) {
@@ -29,8 +29,8 @@ fn recomputed(replica: &Replica, start: Offset) -> Vec<(LeaderEpoch, Offset)> {
     epochs
 }
 
-/// What a log that was copied after a cleaning knows: nothing of epochs of which all batches are gone, and others from the first
-/// batch that is not.
+/// Adjusts the expected entries for a log that was replicated after compaction. An epoch whose batches were all removed
+/// may be absent, and other epochs may start at their first remaining batch.
 fn adjust_for_compaction(
     expected: &mut Vec<(LeaderEpoch, Offset)>,
     cached: &[(LeaderEpoch, Offset)],
@@ -51,7 +51,7 @@ fn adjust_for_compaction(
         }
         None => !are_removed(*start, replica.log_end_offset, *epoch),
     });
-    // What lay between two parts of one epoch is gone.
+    // Merge two ranges of one epoch if everything between them was removed.
     expected.dedup_by_key(|(epoch, _)| *epoch);
 }
 
@@ -80,7 +80,8 @@ impl Invariant for EpochsAreTheLogs {
         let truncated = self.truncated.remove(&(observed.broker, *partition));
         let Some(replica) = ledger.replica(observed.broker, *partition) else { return Ok(()) };
         let cached: Vec<_> = entries.iter().map(|entry| (entry.leader_epoch, entry.start_offset)).collect();
-        // A log that was just opened begins with its first segment, until its log start is read; the epochs know better.
+        // A newly opened log starts at its first segment until its log start offset is loaded; the epoch cache is
+        // already trimmed.
         let deleted = ledger.deleted.get(partition).copied().unwrap_or(Offset::ZERO);
         let first_start = cached.first().map_or(replica.log_end_offset, |(_, start)| *start);
         let first = Some(first_start).filter(|start| *start <= deleted);
@@ -89,7 +90,8 @@ impl Invariant for EpochsAreTheLogs {
         if let Some(cleaned) = ledger.cleaned(*partition) {
             adjust_for_compaction(&mut expected, &cached, replica, cleaned);
         }
-        // An epoch may begin with batches that a cleaner took out, and of which only those of another leader are known any more.
+        // An epoch may start with batches that compaction removed, at offsets where the ledger has only another
+        // leader's batches.
         let is_removed = |batch: &Batch| {
             ledger.cleaned(*partition).is_some_and(|cleaned| cleaned.is_batch_removed(batch.base_offset))
         };
@@ -101,7 +103,7 @@ impl Invariant for EpochsAreTheLogs {
                 *start = *earlier;
             }
         }
-        // Of what a log lacks it may know the epochs, or where they began.
+        // Ignore entries that start in a gap of the log: the cache may or may not have them.
         let is_missing = |offset: Offset| replica.missing.iter().any(|(from, to)| (*from..=*to).contains(&offset));
         let cached: Vec<_> = cached.into_iter().filter(|(_, start)| !is_missing(*start)).collect();
         expected.retain(|(_, start)| !is_missing(*start));

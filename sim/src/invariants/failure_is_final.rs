@@ -1,6 +1,6 @@
-//! Pure. No. 69: once a write or a sync of a log has failed, nothing is appended to it and nothing of it is called durable
-//! before it is opened again. What the device holds is not known any more, and a later success says nothing of it
-//! (KIP-112; Rebello and others, 2020: "Can applications recover from fsync failures?").
+//! Pure. Invariant 69: after a write or an fsync of a log fails, nothing is appended to the log or reported as durable
+//! until it is reopened. The contents of the device are unknown, and a later successful fsync does not cover the
+//! dropped pages (KIP-112; Rebello and others, 2020: "Can applications recover from fsync failures?").
 
 use super::Invariant;
 use crate::{
@@ -12,7 +12,7 @@ use runtime::observe::Event;
 use std::collections::BTreeSet;
 use storage::event::LogEvent;
 
-/// See the module.
+/// Detects appends and fsyncs on a log that has had an I/O error.
 #[derive(Default)]
 pub struct FailureIsFinal {
     failed: BTreeSet<(BrokerId, TopicPartition)>,

@@ -1,5 +1,6 @@
-//! Pure. No. 8: for the controllers, a broker that is fenced or shutting down is in no in-sync set and leads nothing
-//! (KIP-841). Records of one decision are applied together, so it is asked at the next event of another instant.
+//! Pure. Invariant 8, broker fencing: in the controller's metadata, a broker that is fenced or in controlled shutdown
+//! is neither in an ISR nor a leader (KIP-841). The records of one controller operation are applied together, so the
+//! check runs at the first event with a later timestamp.
 
 use super::Invariant;
 use crate::{
@@ -10,7 +11,7 @@ use metadata::record::Record;
 use protocol::ids::BrokerId;
 use std::collections::BTreeSet;
 
-/// See the module.
+/// Detects fenced or shutting-down brokers that are still leaders or ISR members.
 #[derive(Default)]
 pub struct FencedLeadsNothing {
     changed_at: Option<u64>,

@@ -1,4 +1,4 @@
-//! Hand-made stories for the tests of invariants: events in a row, and the first claim that they break.
+//! Test fixture for invariants: feeds a hand-written sequence of events to one invariant and keeps the first violation.
 
 use super::{Invariant, RunEnd};
 use crate::{
@@ -24,17 +24,17 @@ use std::{
 use storage::event::{AppendOrigin, LogEvent};
 use uuid::Uuid;
 
-/// A story under one invariant.
+/// Runs one invariant and a ledger over the events that a test supplies.
 pub struct Fixture<I> {
     invariant: I,
-    /// What is true so far.
+    /// The cluster state that results from the events so far.
     pub ledger: Ledger,
     at: u64,
-    /// What the invariant said first.
+    /// The first violation, or `Ok` if there has been none.
     pub verdict: Result<(), String>,
 }
 
-/// Claims nothing: for stories of the ledger alone.
+/// An invariant that checks nothing, for tests of the ledger alone.
 pub struct NoInvariant;
 
 impl Invariant for NoInvariant {
@@ -47,22 +47,22 @@ impl Invariant for NoInvariant {
     }
 }
 
-/// The one partition of most stories.
+/// Returns `orders-0`, the partition that most tests use.
 pub fn orders() -> TopicPartition {
     TopicPartition { topic_id: TopicId(Uuid::from_u128(7)), partition: PartitionIndex(0) }
 }
 
-/// The same, as clients name it.
+/// Returns `orders-0` by topic name.
 pub fn orders_name() -> PartitionName {
     PartitionName { topic: "orders".into(), partition: PartitionIndex(0) }
 }
 
-/// The same, as clients see it: with the id of its topic.
+/// Returns `orders-0` with both topic name and topic id.
 pub fn named_partition() -> NamedPartition {
     NamedPartition::new(orders_name(), orders().topic_id)
 }
 
-/// A set of brokers.
+/// Builds a set of broker ids.
 pub fn set(ids: &[i32]) -> BTreeSet<BrokerId> {
     ids.iter().copied().map(BrokerId).collect()
 }
@@ -72,7 +72,7 @@ impl<I: Invariant> Fixture<I> {
         Self { invariant, ledger: Ledger::default(), at: 0, verdict: Ok(()) }
     }
 
-    /// One event of one node.
+    /// Advances time by 1 ms, and applies and checks one event from a node.
     pub fn observe(mut self, broker: i32, event: AnyEvent<'_>) -> Self {
         self.at += 1_000_000;
         let observed = ObservedEvent { at: self.at, ordinal: self.at, broker: BrokerId(broker), event };
@@ -89,13 +89,13 @@ impl<I: Invariant> Fixture<I> {
         self
     }
 
-    /// Lets virtual time pass.
+    /// Advances virtual time.
     pub fn wait(mut self, seconds: u64) -> Self {
         self.at += seconds * 1_000_000_000;
         self
     }
 
-    /// The end of the run.
+    /// Returns the first violation, or else the result of the end-of-run check.
     pub fn end(mut self, end: &RunEnd) -> Result<(), String> {
         self.verdict.clone()?;
         self.invariant.at_end(&mut self.ledger, end)
@@ -121,7 +121,7 @@ impl<I: Invariant> Fixture<I> {
         self.observe(-1, AnyEvent::Member(&event))
     }
 
-    /// What the coordinator on 1 writes, in one batch at this offset.
+    /// The coordinator on broker 1 writes these records as one batch at `offset`.
     pub fn groups(self, offset: i64, leader_epoch: i32, records: Vec<GroupRecord>) -> Self {
         let (base_offset, end) = (Offset(offset), Offset(offset + records.len() as i64));
         let (partition, leader_epoch) = (orders(), LeaderEpoch(leader_epoch));
@@ -129,13 +129,13 @@ impl<I: Invariant> Fixture<I> {
         self.replica(1, ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records })
     }
 
-    /// A metadata record, applied by a controller.
+    /// A controller applies a metadata record.
     pub fn record(self, record: Record) -> Self {
         let offset = self.ledger.image.offset();
         self.observe(1, AnyEvent::Controller(&ControllerEvent::Applied { offset, record: Arc::new(record) }))
     }
 
-    /// One record per batch: offset, epoch, and a number that stands for its bytes.
+    /// A broker appends a single-record batch. `crc` stands for the batch's contents.
     pub fn append(self, broker: i32, offset: i64, leader_epoch: i32, crc: u32, origin: AppendOrigin) -> Self {
         self.log(
             broker,
@@ -157,7 +157,7 @@ impl<I: Invariant> Fixture<I> {
         self.log(broker, LogEvent::Truncated { partition: orders(), to: Offset(to), from: Offset(from) })
     }
 
-    /// The leader's high watermark, with all of 1, 2, 3 in sync unless said otherwise.
+    /// A leader reports its high watermark, ISR and maximal ISR, with an effective min ISR of 2.
     pub fn high_watermark(self, broker: i32, leader_epoch: i32, to: i64, isr: &[i32], maximal: &[i32]) -> Self {
         self.replica(
             broker,
@@ -204,7 +204,7 @@ impl<I: Invariant> Fixture<I> {
         )
     }
 
-    /// Three registered, running brokers and the topic `orders` with one partition on them, led by 1.
+    /// Sets up three registered, running brokers and the topic `orders`, with one partition on all three and leader 1.
     pub fn cluster(mut self) -> Self {
         self = self.inject(ClusterEvent::Built { controllers: 3, budget: Budget::Within, replica_lag_ms: 2_000 });
         for id in 1..=3 {
@@ -241,12 +241,12 @@ impl<I: Invariant> Fixture<I> {
     }
 }
 
-/// A member of the one group of most stories.
+/// Returns a member of `readers`, the group that most tests use.
 pub fn member(reader: u32) -> GroupMember {
     GroupMember { group: "readers".into(), reader: ClientEvent::FIRST_MEMBER + reader }
 }
 
-/// What it has committed of the one partition.
+/// Returns the group's offset commit record for `orders-0`.
 pub fn commit(offset: i64, metadata: &str) -> GroupRecord {
     let value = CommittedOffset {
         offset: Offset(offset),
@@ -260,7 +260,7 @@ pub fn commit(offset: i64, metadata: &str) -> GroupRecord {
     GroupRecord::Offset { group: "readers".into(), topic: topic.as_ref().into(), partition, value: Some(value) }
 }
 
-/// It is in this generation.
+/// Returns a classic group record with this generation.
 pub fn generation(generation: i32) -> GroupRecord {
     let value = ClassicGroupValue {
         protocol_type: "consumer".into(),
@@ -273,7 +273,8 @@ pub fn generation(generation: i32) -> GroupRecord {
     GroupRecord::ClassicGroup { group: "readers".into(), value: Some(value) }
 }
 
-/// What a member of the group, a consumer group, has of the topic and is to give back.
+/// Returns a consumer group member's current assignment record, with its assigned partitions and those pending
+/// revocation.
 pub fn assignment(member: &str, epoch: i32, assigned: &[i32], pending_revocation: &[i32]) -> GroupRecord {
     let partitions = |indexes: &[i32]| {
         let indexes: BTreeSet<_> = indexes.iter().copied().map(PartitionIndex).collect();
@@ -289,7 +290,7 @@ pub fn assignment(member: &str, epoch: i32, assigned: &[i32], pending_revocation
     GroupRecord::CurrentAssignment { group: "readers".into(), member: member.into(), value: Some(value) }
 }
 
-/// The group, a consumer group, is in this epoch.
+/// Returns a consumer group record with this group epoch.
 pub fn epoch(epoch: i32) -> GroupRecord {
     let value = ConsumerGroupValue { epoch: GroupEpoch(epoch), metadata_hash: 0, empty_since: None };
     GroupRecord::ConsumerGroup { group: "readers".into(), value: Some(value) }
@@ -299,7 +300,7 @@ pub fn tag(operation: u64) -> RecordTag {
     RecordTag { writer: 1, operation }
 }
 
-/// A registration of a broker that is not fenced.
+/// Returns the registration record of an unfenced broker.
 pub fn register(id: i32) -> Record {
     Record::RegisterBroker {
         broker_id: BrokerId(id),
@@ -313,12 +314,12 @@ pub fn register(id: i32) -> Record {
     }
 }
 
-/// The one partition has these replicas in sync now.
+/// Returns a record that sets the ISR of `orders-0`.
 pub fn in_sync(members: &[i32]) -> Record {
     change(members, None, None)
 }
 
-/// The one partition has this leader now, and nobody else in sync.
+/// Returns a record that makes `leader` the leader and the only ISR member of `orders-0`.
 pub fn elected(leader: i32, leader_recovery_state: Option<LeaderRecoveryState>) -> Record {
     change(&[leader], Some(Some(BrokerId(leader))), leader_recovery_state)
 }
@@ -342,12 +343,12 @@ fn change(
     }
 }
 
-/// The one partition, with these replicas, all in sync, led by the first.
+/// Returns a record that creates `orders-0` with these replicas, all in sync and led by the first.
 pub fn partition_record(replicas: &[i32]) -> Record {
     partition_of(orders(), replicas)
 }
 
-/// The same for another partition.
+/// Like [`partition_record`], for any partition.
 pub fn partition_of(TopicPartition { topic_id, partition }: TopicPartition, replicas: &[i32]) -> Record {
     Record::Partition {
         topic_id,

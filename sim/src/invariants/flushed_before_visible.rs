@@ -1,5 +1,5 @@
-//! Pure. No. 79: where a topic flushes every record (`flush.messages=1`), a record is on its leader's device before any consumer
-//! reads it (`UnifiedLog.append` flushes before it returns, and the high watermark passes the record after that).
+//! Pure. Invariant 79: with `flush.messages=1`, a record is synced to the leader's disk before any consumer reads it
+//! (`UnifiedLog.append` flushes before it returns, and the high watermark advances past the record after that).
 
 use super::Invariant;
 use crate::{
@@ -12,12 +12,12 @@ use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// See the module.
+/// Detects reads of unsynced records from topics with `flush.messages=1`.
 #[derive(Default)]
 pub struct FlushedBeforeVisible {
-    /// The topics that have flushed every record from the first one on.
+    /// The topics that have had `flush.messages=1` since before their first committed record.
     flushing_topics: BTreeSet<TopicId>,
-    /// The broker that last began to lead each partition. Restored metadata may name one that led long before.
+    /// The broker that most recently became leader of each partition. Restored metadata may name a much older leader.
     last_leaders: BTreeMap<TopicPartition, BrokerId>,
 }
 
@@ -59,7 +59,7 @@ impl Invariant for FlushedBeforeVisible {
         }
         let AnyEvent::Client(ClientEvent::Polled { from, offset, .. }) = observed.event else { return Ok(()) };
         let tp = from.by_id();
-        // Where faults may destroy what was flushed, its next leader does not have it.
+        // Beyond the fault budget, faults may destroy flushed records, so the next leader may not have them.
         if !self.flushing_topics.contains(&tp.topic_id) || ledger.budget == Budget::Beyond {
             return Ok(());
         }

@@ -1,8 +1,8 @@
-//! Pure. No. 18: once a follower has cut its log where it differs, and copies again, its whole log is the beginning of its
-//! leader's (KIP-101, KIP-279).
+//! Pure. Invariant 18: after a follower has truncated to the divergence point and resumed fetching, its whole log is a
+//! prefix of the leader's log (KIP-101, KIP-279).
 //!
-//! The whole is compared at the first batch that a follower takes in a leader epoch, and from then on each batch as it
-//! comes.
+//! The whole log is compared at the follower's first append in a leader epoch. After that, only each new batch is
+//! compared.
 
 use super::Invariant;
 use crate::{
@@ -14,14 +14,14 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
 use storage::event::{AppendOrigin, LogEvent};
 
-/// What a follower follows, and from where on its log is not known to be its leader's yet.
+/// A follower's leader and leader epoch, and the offset up to which their logs have been compared.
 struct FollowerState {
     leader: BrokerId,
     leader_epoch: LeaderEpoch,
     compared_to: Offset,
 }
 
-/// See the module.
+/// Compares a follower's log with its leader's on every follower append.
 #[derive(Default)]
 pub struct FollowerCopiesItsLeader {
     following: BTreeMap<(BrokerId, TopicPartition), FollowerState>,
@@ -69,7 +69,7 @@ impl Invariant for FollowerCopiesItsLeader {
             AnyEvent::Log(LogEvent::Appended { partition, last_offset, origin: AppendOrigin::Follower, .. }) => {
                 let Some(following) = self.following.get_mut(&(follower, *partition)) else { return Ok(()) };
                 let (from, to) = (following.compared_to, last_offset.plus(1));
-                // A leader that is none any more may have cut its log since it answered.
+                // A former leader may have truncated its log since it sent the fetch response.
                 let leader = ledger.replica(following.leader, *partition);
                 let Some(leader) = leader.filter(|leader| leader.leading == Some(following.leader_epoch)) else {
                     return Ok(());
@@ -78,7 +78,7 @@ impl Invariant for FollowerCopiesItsLeader {
                 let from = from.max(leader.log_start_offset).max(local.log_start_offset);
                 for batch in local.log.between(from, to) {
                     let same = |held: &Batch| held.crc == batch.crc && held.leader_epoch == batch.leader_epoch;
-                    // Who lacks a batch of which a cleaner has left nothing lacks nothing.
+                    // The leader may be missing a batch that compaction removed completely.
                     let is_removed = || {
                         ledger.cleaned(*partition).is_some_and(|cleaned| cleaned.is_batch_removed(batch.base_offset))
                     };
@@ -105,7 +105,7 @@ mod tests {
         *,
     };
 
-    /// Follower 2 has a batch of its own at offset 1, cuts to `cut` perhaps, and copies offset 2 of leader 1.
+    /// Follower 2 has a divergent batch at offset 1, optionally truncates its log, and appends offset 2 from leader 1.
     fn run(truncate_to: Option<i64>) -> Result<(), String> {
         let follows = ReplicaEvent::BecameFollower {
             partition: orders(),

@@ -1,5 +1,5 @@
-//! Pure. No. 23: a follower's high watermark is within what some leader committed, and within what the follower shares with
-//! it: it learns of commitment, and never decides it.
+//! Pure. Invariant 23: a follower's high watermark never exceeds the committed offset, and below it the follower's log
+//! matches the committed log. Only a leader commits records; a follower just learns the high watermark.
 
 use super::Invariant;
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
 use broker::event::ReplicaEvent;
 use protocol::ids::Offset;
 
-/// See the module.
+/// Detects follower high watermarks that cover uncommitted or divergent records.
 pub struct FollowerHighWatermarkIsCommitted;
 
 impl Invariant for FollowerHighWatermarkIsCommitted {
@@ -33,7 +33,8 @@ impl Invariant for FollowerHighWatermarkIsCommitted {
         };
         let broker = observed.broker;
         let committed = ledger.committed.get(partition).map_or(Offset::ZERO, |committed| committed.true_high_watermark);
-        // A log that begins anew begins at its leader's start, which is committed without a high watermark to say so.
+        // A log that was reset starts at its leader's log start offset, which is committed even if no high watermark
+        // event showed it.
         let start = ledger.replica(broker, *partition).map_or(Offset::ZERO, |replica| replica.log_start_offset);
         if *high_watermark > committed.max(start) {
             return Err(format!(

@@ -1,6 +1,6 @@
-//! Pure. No. 56: the generation of a classic group, and the epochs of a consumer group and of its members, never go back, whoever
-//! coordinates it, and no member is given partitions in one that is not committed (A18: the assignment is persisted before
-//! SyncGroup is answered; KIP-848: so is what a member has before its heartbeat is).
+//! Pure. Invariant 56: the generation of a classic group, and the group and member epochs of a consumer group, never
+//! decrease, even across coordinator failovers. No member is assigned partitions in an uncommitted generation or epoch
+//! (A18: the assignment is persisted before the SyncGroup response; KIP-848: and before the heartbeat response).
 
 use super::Invariant;
 use crate::{
@@ -12,7 +12,7 @@ use broker::event::ReplicaEvent;
 use groups::{ids::MemberEpoch, record::Record};
 use protocol::ids::Offset;
 
-/// See the module.
+/// Detects generations and epochs that decrease, or that reach a member before they are committed.
 pub struct GenerationsAdvance;
 
 impl Invariant for GenerationsAdvance {
@@ -35,7 +35,7 @@ impl Invariant for GenerationsAdvance {
             }) if ledger.groups.is_latest(*partition, *leader_epoch) => {
                 records.iter().try_for_each(|record| check_monotonic(ledger, *base_offset, record))
             }
-            // One that has learned meanwhile that it is no member is in none.
+            // A member that has been fenced in the meantime reports a negative generation.
             AnyEvent::Member(MemberEvent { member, action: MemberAction::Assigned { id, generation, .. } })
                 if *generation >= 0 =>
             {
@@ -70,7 +70,7 @@ fn check_monotonic(ledger: &Ledger, base_offset: Offset, record: &Record) -> Res
             let before = groups.epochs(group).rev().find(|(end, _)| *end <= base_offset);
             (format!("the epoch of {group}"), before.and_then(|(_, epoch)| Some(epoch?.0)), value.epoch.0)
         }
-        // One that leaves for a while, by the name that it keeps, has no epoch until it is back.
+        // A static member that leaves temporarily has no epoch until it rejoins.
         Record::CurrentAssignment { group, member, value: Some(value) } if value.member_epoch >= MemberEpoch::JOIN => {
             let before = groups.assignments(group).rev().find(|(end, id, _)| *end <= base_offset && *id == member);
             let before = before.and_then(|(_, _, value)| Some(value?.member_epoch.0));
@@ -103,7 +103,7 @@ mod tests {
         let fixture = || Fixture::new(GenerationsAdvance).cluster().groups(0, 1, vec![generation(4)]);
         assert!(fixture().groups(1, 1, vec![generation(4)]).groups(2, 1, vec![generation(5)]).verdict.is_ok());
         assert!(fixture().groups(1, 1, vec![generation(3)]).verdict.is_err());
-        // The next coordinator never had it, and nobody was told.
+        // The new coordinator never had generation 4, and no member received it.
         assert!(fixture().groups(0, 2, vec![generation(3)]).verdict.is_ok());
         let replaced = fixture().groups(0, 2, vec![generation(5)]).groups(1, 2, vec![generation(6)]);
         assert!(replaced.groups(2, 1, vec![generation(5)]).verdict.is_ok(), "it is never committed");

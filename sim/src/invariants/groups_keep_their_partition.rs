@@ -1,8 +1,8 @@
-//! Pure. No. 60: all that is written of a group is in one partition of `__consumer_offsets`, for as long as the cluster lives. A
-//! group whose partition changes has another coordinator, and that one knows nothing of its members and of its offsets
-//! (`GroupCoordinatorService.partitionFor`: the hash of its name modulo the number of partitions).
+//! Pure. Invariant 60: all records of a group are in one partition of `__consumer_offsets` for the lifetime of the
+//! cluster. A group that mapped to another partition would get a coordinator without its members and offsets
+//! (`GroupCoordinatorService.partitionFor`: the hash of the group id modulo the number of partitions).
 //!
-//! It excuses nothing: the controller refuses to add partitions to `__consumer_offsets`.
+//! There are no exemptions: the controller rejects adding partitions to `__consumer_offsets`.
 
 use super::Invariant;
 use crate::{
@@ -14,10 +14,10 @@ use groups::ids::GroupId;
 use protocol::ids::TopicPartition;
 use std::collections::BTreeMap;
 
-/// See the module.
+/// Detects groups whose records are written to more than one partition.
 #[derive(Default)]
 pub struct GroupsKeepTheirPartition {
-    /// Where something was first written of each group.
+    /// The partition that received each group's first record.
     partitions: BTreeMap<GroupId, TopicPartition>,
 }
 

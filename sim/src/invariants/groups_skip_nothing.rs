@@ -1,12 +1,15 @@
-//! Pure. At least once: a group has committed no offset before its members had read everything below it, and in the end it has
-//! read all that there is, but for what was deleted (Jepsen's `kafka` calls it a lost write; no. 71 as clients see it).
+//! Pure. At-least-once delivery: a group commits an offset only after its members have read all records below it, and
+//! by the end of the run it has read every record that was not deleted (a lost write in Jepsen's `kafka`; invariant 71
+//! as clients see it).
 //!
-//! Partitions that an operator has added count like those that were there from the beginning. What excuses a group, and why it
-//! must: its members commit first what they process then, and so may leave records out by design. The group has read an
-//! earlier topic of the same name: OffsetCommit and OffsetFetch name topics without their ids before version 10, so a member can
-//! carry an old position into the new topic. It may skip what is below that position, or wait for its leader epoch, as Kafka's
-//! consumer does; `offsets_belong_to_topic` judges the coordinator's part. And a request of a
-//! producer that was killed may arrive after the last owner has stopped polling: such a record was never acknowledged, and need not be read.
+//! Partitions that an operator adds are checked like the original ones. Exemptions:
+//!
+//! - The members commit before they process (at-most-once), and so may skip records by design.
+//! - The group has read an earlier topic of the same name. OffsetCommit and OffsetFetch have no topic ids before
+//!   version 10, so a member can carry an old position into the new topic. It may skip the records below that position,
+//!   or wait for its leader epoch, as Kafka's consumer does; `offsets_belong_to_topic` checks the coordinator's part.
+//! - A request from a killed producer may arrive after the last owner has stopped polling. Such a record was never
+//!   acknowledged and need not be read.
 
 use super::{Invariant, RunEnd};
 use crate::{
@@ -23,18 +26,18 @@ use std::{
 };
 use storage::event::{AppendOrigin, LogEvent};
 
-/// See the module.
+/// Detects records that a consumer group commits past, or never reads.
 #[derive(Default)]
 pub struct GroupsSkipNothing {
-    /// The topics of which members of a group took partitions, by group.
+    /// For each group, the topics from which its members were assigned partitions.
     topics: BTreeMap<String, BTreeSet<Arc<str>>>,
-    /// The last record of each partition: it was written after the groups had ended.
+    /// The offset of each partition's last record, which is written after the groups have stopped.
     last: BTreeMap<NamedPartition, Offset>,
-    /// One past the last record before that which was acknowledged.
+    /// One past the last acknowledged record, not counting that final record.
     acknowledged_end: BTreeMap<TopicPartition, Offset>,
-    /// The member that took each partition last, until it gives the partition up.
+    /// The member that was last assigned each partition, until the partition is revoked.
     owners: BTreeMap<TopicPartition, GroupMember>,
-    /// The first record that was appended to a partition since it has no owner.
+    /// The first offset that was appended to a partition after it lost its owner.
     first_late: BTreeMap<TopicPartition, Offset>,
 }
 

@@ -1,5 +1,6 @@
-//! Pure. No. 15: a leader's high watermark is at or below the true log end of everyone it waits for, does not move while
-//! too few are in sync, never goes back within one leader epoch, and lies within the log (KIP-966, KAFKA-15583).
+//! Pure. Invariant 15: a leader's high watermark is at most the actual log end offset of every replica in the maximal
+//! ISR, does not advance while the ISR is below `min.insync.replicas`, never decreases within a leader epoch, and lies
+//! within the log (KIP-966, KAFKA-15583).
 
 use super::Invariant;
 use crate::{
@@ -10,7 +11,7 @@ use broker::event::ReplicaEvent;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
 
-/// See the module.
+/// Checks every high watermark update against the replicas' logs and the ISR size.
 #[derive(Default)]
 pub struct HighWatermarkIsCovered {
     last: BTreeMap<(BrokerId, TopicPartition), (LeaderEpoch, Offset)>,

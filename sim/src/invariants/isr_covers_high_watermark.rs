@@ -1,5 +1,5 @@
-//! Pure. No. 11, leader-candidate completeness: every member of the in-sync or eligible-leader set that the controllers
-//! hold, running under the broker epoch that they hold, has everything that was committed (KIP-966; KIP-497, KIP-903).
+//! Pure. Invariant 11, leader candidate completeness: every replica in the controller's ISR or ELR that runs under its
+//! registered broker epoch has all committed records (KIP-966; KIP-497, KIP-903).
 
 use super::Invariant;
 use crate::{
@@ -10,13 +10,13 @@ use broker::event::ReplicaEvent;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 
-/// See the module.
+/// Detects ISR and ELR members that are missing committed records.
 pub struct IsrCoversHighWatermark;
 
 impl IsrCoversHighWatermark {
     fn candidates(ledger: &mut Ledger, partition: TopicPartition) -> Result<(), String> {
         let Some(state) = ledger.image.partition(partition) else { return Ok(()) };
-        // Nobody is elected whose log directory is gone, though it may come back with all that it had.
+        // A replica in an offline log directory cannot be elected, although the directory may return with its data.
         let members = state.isr.iter().chain(&state.elr).copied();
         let candidates: Vec<BrokerId> = members.filter(|member| ledger.image.is_online(state, *member)).collect();
         let Some(to) = ledger.committed.get(&partition).map(|committed| committed.true_high_watermark) else {
@@ -24,7 +24,7 @@ impl IsrCoversHighWatermark {
         };
         for candidate in candidates.into_iter().filter(|candidate| ledger.is_current(*candidate)).collect::<Vec<_>>() {
             if ledger.replica(candidate, partition).is_none() {
-                // Of a log that is empty, or of which all was deleted, there is nothing to have.
+                // A replica needs no log if the partition is empty or all of its records were deleted.
                 if to <= ledger.deleted.get(&partition).copied().unwrap_or(Offset::ZERO) {
                     continue;
                 }

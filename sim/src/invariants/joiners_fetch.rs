@@ -1,5 +1,6 @@
-//! Pure. Beside no. 15: who is to join the ISR fetches. One that is silent does not come back by what it fetched before
-//! (`Partition.maybeExpandIsr`, which is asked when a follower fetches).
+//! Pure. ISR expansion, a companion of invariant 15: a leader proposes to add a follower to the ISR only if the
+//! follower has fetched recently. An old fetch is not enough (`Partition.maybeExpandIsr`, which runs when a follower
+//! fetches).
 
 use super::Invariant;
 use crate::{
@@ -11,16 +12,16 @@ use broker::event::ReplicaEvent;
 use protocol::ids::{BrokerId, TopicPartition};
 use std::collections::BTreeMap;
 
-/// Clocks may run up to half as fast again, or half as fast; and what a leader decides it may tell a moment later.
+/// Tolerance for clocks that drift by up to 50 %, and (`SLACK`) for a leader that reports its proposal slightly late.
 const DRIFT_FACTOR: u64 = 2;
 const SLACK: u64 = 1_000_000_000;
 
-/// See the module.
+/// Detects ISR expansions for followers that have stopped fetching.
 #[derive(Default)]
 pub struct JoinersFetch {
     /// `replica.lag.time.max.ms`, in nanoseconds.
     lag_max: u64,
-    /// When a leader was last asked by a follower.
+    /// The time of the last fetch, by leader, partition and follower, in nanoseconds.
     fetched: BTreeMap<(BrokerId, TopicPartition, BrokerId), u64>,
 }
 

@@ -1,11 +1,11 @@
-//! Pure. No. 63 and 65: of a key whose records are kept by their keys, the last one stays, and so does one that deletes the key
-//! until `delete.retention.ms` is over; a value that was deleted does not come back; nothing that is not committed counts as a
-//! key's last record (Kafka's `Cleaner`, KAFKA-4529, KIP-534).
+//! Pure. Invariants 63 and 65, log compaction: the latest record of each key is retained, a tombstone is retained for
+//! `delete.retention.ms`, a deleted value never reappears, and an uncommitted record never counts as a key's latest
+//! record (Kafka's `Cleaner`, KAFKA-4529, KIP-534).
 //!
-//! What excuses a cleaner that takes out the last record that is known of a key, and why it must: a later one may be there of which
-//! no client knows, because its response was lost. That needs a record of this key whose fate is unknown, and a later offset of
-//! which no client knows what it holds. In the end, when all is read, only a record that deletes the key excuses that nothing is
-//! left of it, for any other would itself be there; and it too needs a later offset where it may have been.
+//! Exemption: the cleaner may remove the latest known record of a key if a later record may exist whose acknowledgement
+//! was lost. That requires a send for this key with an indeterminate result, and a later offset whose contents no
+//! client has seen. After the final drain, only an indeterminate tombstone explains a key without records, because the
+//! drain would have read any other record. That tombstone also needs a later unseen offset.
 
 use super::{Invariant, RunEnd};
 use crate::{
@@ -18,21 +18,21 @@ use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::event::{CleanedBatch, LogEvent};
 
-/// A record of which it is known where it lies.
+/// A keyed record whose offset is known.
 #[derive(Clone, Copy)]
 struct KnownRecord {
     keyed: RecordKey,
-    /// When that was heard first, in nanoseconds.
+    /// The time at which the record was sent, in nanoseconds.
     sent_at: u64,
-    /// The final drain has read it.
+    /// Whether the final drain has read the record.
     is_read: bool,
 }
 
-/// What clients know of one partition.
+/// The records of one partition whose offsets clients have seen.
 #[derive(Default)]
 struct PartitionHistory {
     records: BTreeMap<Offset, KnownRecord>,
-    /// Where records without a key lie.
+    /// The offsets of records without a key.
     unkeyed: BTreeSet<Offset>,
 }
 
@@ -41,7 +41,7 @@ impl PartitionHistory {
         self.records.range(offset.plus(1)..).any(|(_, known)| known.keyed.key == key)
     }
 
-    /// Whether there is an offset after one and before another of which no client knows what it holds.
+    /// Returns whether a committed offset between `after` and `to` holds a record that no client has seen.
     fn has_unknown(&self, ledger: &Ledger, tp: TopicPartition, (after, to): (Offset, Offset)) -> bool {
         let Some(log) = ledger.committed.get(&tp).map(|committed| &committed.log) else { return false };
         let batches = log.containing(after).into_iter().chain(log.between(after, to));
@@ -51,17 +51,17 @@ impl PartitionHistory {
     }
 }
 
-/// See the module.
+/// Checks each compaction pass, and the final drain, against the keyed records in the client history.
 #[derive(Default)]
 pub struct LastValuesStay {
-    /// With when each record was sent, in nanoseconds.
+    /// The key and the send time, in nanoseconds, of each keyed record.
     keys: BTreeMap<RecordTag, (RecordKey, u64)>,
     partitions: BTreeMap<NamedPartition, PartitionHistory>,
-    /// The records of which nobody knows whether or where they were written, by the name of the partition that they were sent to.
+    /// The records whose result or offset is unknown, by the name of their destination partition.
     indeterminate: BTreeMap<PartitionName, BTreeMap<RecordTag, RecordKey>>,
-    /// The topics that were ever compacted: brokers learn late that one no longer is.
+    /// The topics that have ever been compacted, because brokers see a change of `cleanup.policy` late.
     compacted: BTreeSet<TopicId>,
-    /// Clocks were changed: nobody can say how long a broker takes some milliseconds for.
+    /// Whether a clock fault occurred, after which brokers' measurements of elapsed time are unreliable.
     clocks_differ: bool,
 }
 
@@ -95,7 +95,7 @@ impl Invariant for LastValuesStay {
         if !end.drained {
             return Ok(());
         }
-        // Of a topic that was deleted nothing is there, though another may have its name.
+        // Deleted topics are exempt, even if a new topic has the same name.
         let exists =
             |name: &NamedPartition| ledger.has_only_client_history() || ledger.image.topic(name.topic_id).is_some();
         let mut existing = self.partitions.iter().filter(|(name, _)| exists(name));
@@ -104,7 +104,7 @@ impl Invariant for LastValuesStay {
 }
 
 impl LastValuesStay {
-    /// Notes a topic that is compacted.
+    /// Tracks the topics whose `cleanup.policy` includes `compact`.
     fn config_changed(&mut self, ledger: &Ledger) {
         if let Some((_, Record::Config { resource: ConfigResource::Topic(topic), name, value: Some(value) }, _)) =
             &ledger.new_record
@@ -116,7 +116,8 @@ impl LastValuesStay {
         }
     }
 
-    /// Whether the fate of any record of this key is unknown, or of any that deletes it.
+    /// Returns whether a send for this key has an indeterminate result. If `is_tombstone` is set, only tombstones
+    /// count.
     fn has_indeterminate(&self, name: &NamedPartition, key: u32, is_tombstone: bool) -> bool {
         let is_match = |keyed: &RecordKey| keyed.key == key && (keyed.is_tombstone || !is_tombstone);
         self.indeterminate.get(&name.name()).is_some_and(|indeterminate| indeterminate.values().any(is_match))
@@ -148,7 +149,7 @@ impl LastValuesStay {
         }
     }
 
-    /// A record lies at an offset.
+    /// Records the offset at which a client saw a record.
     fn note_offset(
         &mut self,
         ledger: &Ledger,
@@ -165,7 +166,7 @@ impl LastValuesStay {
         partition.records.entry(offset).or_insert(KnownRecord { keyed, sent_at, is_read }).is_read |= is_read;
     }
 
-    /// Judges what one replica takes out of its log, as far as is known by now.
+    /// Checks the records that one replica's cleaner removes, against the client history so far.
     fn check_compaction(
         &self,
         ledger: &Ledger,
@@ -208,7 +209,7 @@ impl LastValuesStay {
         Ok(())
     }
 
-    /// Judges what the final drain has read of a partition.
+    /// Checks the records that the final drain read from a partition.
     fn check_drained(
         &self,
         ledger: &Ledger,
@@ -223,7 +224,7 @@ impl LastValuesStay {
         let end = ledger.committed.get(&name.by_id()).map_or(Offset::ZERO, |committed| committed.true_high_watermark);
         for (key, records) in keys {
             let Some(((last, known), earlier)) = records.split_last() else { continue };
-            // Who knows the history of clients alone cannot say which offsets there were.
+            // The client history alone does not show which offsets existed.
             let may_be_later =
                 || ledger.has_only_client_history() || partition.has_unknown(ledger, name.by_id(), (*last, end));
             if known.is_read || self.has_indeterminate(name, key, true) && may_be_later() {
@@ -252,12 +253,13 @@ mod tests {
         *,
     };
 
-    /// Records of one key: which operation, and whether it deletes the key. Each is acknowledged at its place in the list.
+    /// Sends records of one key, given as operation number and tombstone flag. Each is acknowledged at the offset of
+    /// its index.
     fn fixture(operations: &[(u64, bool)]) -> Fixture<LastValuesStay> {
         written("compact", operations)
     }
 
-    /// The same, in a topic with this cleanup.policy.
+    /// Sends the records to a topic with this `cleanup.policy`.
     fn written(cleanup_policy: &str, operations: &[(u64, bool)]) -> Fixture<LastValuesStay> {
         let config = |name: &str, value: &str| Record::Config {
             resource: ConfigResource::Topic("orders".into()),
@@ -288,7 +290,7 @@ mod tests {
         let values = || fixture(&[(1, false), (2, false)]);
         assert!(compact(values(), 5, &[0]).is_ok());
         assert!(compact(values(), 5, &[1]).is_err());
-        // One whose fate is unknown may be later, if there is a place for it.
+        // A record with an indeterminate result may be later, if there is an unseen offset for it.
         assert!(compact(indeterminate(values(), false), 5, &[1]).is_ok());
         let full = || fixture(&[(1, false), (2, false), (4, false), (5, false), (6, false)]);
         assert!(compact(indeterminate(full(), false), 5, &[3]).is_ok());
@@ -303,7 +305,7 @@ mod tests {
         assert!(compact(written("delete", &operations), 5, &[]).is_ok());
     }
 
-    /// A record of the same key is sent, and its fate is never known.
+    /// Sends a record of the same key whose result stays indeterminate.
     fn indeterminate(fixture: Fixture<LastValuesStay>, is_tombstone: bool) -> Fixture<LastValuesStay> {
         let keyed = Some(RecordKey { key: 7, is_tombstone });
         fixture.client(ClientEvent::SendInvoked { to: named_partition(), tag: tag(3), safe: true, keyed })

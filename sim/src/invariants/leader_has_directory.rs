@@ -1,5 +1,6 @@
-//! Pure. No. 85: for the controllers, the log directory of a partition's leader works: another replica leads, or none, once it has
-//! failed (KIP-112, KIP-858). Records of one decision are applied together, so it is asked at the next event of another instant.
+//! Pure. Invariant 85, log directory failure: in the controller's metadata, a partition's leader is never in a failed
+//! log directory. After a failure, another replica leads or the partition has no leader (KIP-112, KIP-858). The records
+//! of one controller operation are applied together, so the check runs at the first event with a later timestamp.
 
 use super::Invariant;
 use crate::{
@@ -9,13 +10,13 @@ use crate::{
 use metadata::{image::PartitionImage, record::Record};
 use protocol::ids::{BrokerId, DirectoryId};
 
-/// See above.
+/// Detects leaders whose log directory is not in their broker's registration.
 #[derive(Default)]
 pub struct LeaderHasDirectory {
     changed_at: Option<u64>,
 }
 
-/// The directory that was chosen for the leader's log, if one was.
+/// Returns the log directory that is assigned to the leader's replica, if any.
 fn directory_of(state: &PartitionImage, leader: BrokerId) -> Option<DirectoryId> {
     let at = state.replicas.iter().position(|replica| *replica == leader)?;
     state.directories.get(at).copied().filter(|directory| directory.is_assigned())

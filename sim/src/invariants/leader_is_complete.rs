@@ -1,5 +1,5 @@
-//! Pure. No. 12, leader completeness: a new leader holds everything that was ever committed, except after a declared
-//! unclean election beyond the fault budget (KIP-101, KIP-966).
+//! Pure. Invariant 12, leader completeness: a new leader has every record that was ever committed, except after a
+//! declared unclean leader election beyond the fault budget (KIP-101, KIP-966).
 
 use super::Invariant;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 use broker::event::ReplicaEvent;
 
-/// See the module.
+/// Compares each new leader's log with the committed log.
 pub struct LeaderIsComplete;
 
 impl Invariant for LeaderIsComplete {

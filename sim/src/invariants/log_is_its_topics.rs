@@ -1,5 +1,5 @@
-//! Pure. No. 24: a log that is opened for a topic holds what was written to that topic under its id, and nothing of another
-//! topic that had its name (KAFKA-14616).
+//! Pure. Invariant 24, topic recreation: a log that is opened for a topic holds only records that were written under
+//! that topic id, and none from an earlier topic of the same name (KAFKA-14616).
 
 use super::Invariant;
 use crate::{
@@ -10,14 +10,14 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeSet;
 use storage::event::LogEvent;
 
-/// See the module.
+/// Detects logs that are opened with records of another topic.
 #[derive(Default)]
 pub struct LogIsItsTopics {
     /// The replicas that were ever opened or written to.
     known: BTreeSet<(BrokerId, TopicPartition)>,
 }
 
-/// Whether it was ever written to the partition, wherever.
+/// Returns whether any replica ever appended this batch to the partition.
 fn is_written(ledger: &Ledger, (tp, at, epoch, crc): (TopicPartition, Offset, LeaderEpoch, u32)) -> bool {
     ledger.first_written_crc(tp, epoch, at) == Some(ledger.written_crc(tp, at, crc))
 }
@@ -43,8 +43,8 @@ impl Invariant for LogIsItsTopics {
                 Ok(())
             }
             AnyEvent::Log(LogEvent::Recovered { partition, base_offset, leader_epoch, crc, .. })
-                // The leader epoch is not under the CRC: one that rotted shows by what follows it, and may be the last one left.
-                // The offset of a batch may rot too.
+                // The CRC covers neither the leader epoch nor the base offset, so either may be corrupt. A corrupt
+                // epoch shows only at the next batch, so its batch may survive as the last one in the log.
                 if !ledger.corrupt_offsets(broker, *partition).any(|corrupt| {
                     corrupt == *base_offset || is_written(ledger, (*partition, corrupt, *leader_epoch, *crc))
                 }) && !is_written(ledger, (*partition, *base_offset, *leader_epoch, *crc)) =>
@@ -109,7 +109,7 @@ mod tests {
         let fixture = || Fixture::new(LogIsItsTopics::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
         assert!(fixture().log(1, recovered(9)).verdict.is_ok());
         assert!(fixture().log(1, recovered(8)).verdict.is_err());
-        // Its offset is not what it was.
+        // The batch's base offset is corrupt.
         let corrupted = || {
             let other = fixture().append(1, 1, 0, 8, AppendOrigin::Leader);
             other.inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(1) })

@@ -1,5 +1,5 @@
-//! Pure. No. 14, quorum superset: the in-sync replicas that a leader waits for include everyone whom the controllers could
-//! elect (KIP-497, KIP-966).
+//! Pure. Invariant 14, quorum superset: the maximal ISR, which a leader waits for, includes every replica that the
+//! controller could elect (KIP-497, KIP-966).
 
 use super::Invariant;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 use broker::event::ReplicaEvent;
 
-/// See the module.
+/// Compares a leader's maximal ISR with the controller's ISR and ELR whenever the high watermark advances.
 pub struct MaximalIsrIsSuperset;
 
 impl Invariant for MaximalIsrIsSuperset {

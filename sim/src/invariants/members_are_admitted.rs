@@ -1,7 +1,8 @@
-//! Pure. No. 91: a coordinator admits every member that asks as its protocol says. The members of a scenario never ask for more
-//! than a group may have, and all speak of an assignor that the others know: whoever is refused is out of the group for nothing.
+//! Pure. Invariant 91: a coordinator admits every member that follows the group protocol. Scenario members never exceed
+//! a group's limits and always share an assignor, so any rejection is a bug.
 //!
-//! A member whose `group.instance.id` another one has, or had until it crashed, is told so, and counts as gone instead.
+//! A member that is rejected because another member uses its `group.instance.id`, or did until it crashed, is reported
+//! as terminated instead.
 
 use super::Invariant;
 use crate::{
@@ -10,7 +11,7 @@ use crate::{
     observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 
-/// See above.
+/// Detects group members that a coordinator rejects without cause.
 pub struct MembersAreAdmitted;
 
 impl Invariant for MembersAreAdmitted {

@@ -1,6 +1,6 @@
-//! Pure. No. 5: every node applies the same metadata record at the same offset, and every image, by snapshot or by records, is
-//! what the records before it make. After a restore of the quorum a broker may have an image of the lost history, never a mix of
-//! the two.
+//! Pure. Invariant 5, metadata log consistency: every node applies the same metadata record at the same offset, and
+//! every image, whether loaded from a snapshot or built from records, equals a replay of the preceding records. After a
+//! quorum restore a broker may have an image of the lost history, but never a mix of the two histories.
 
 use super::Invariant;
 use crate::{
@@ -14,7 +14,7 @@ use metadata::record::Record;
 use protocol::ids::{BrokerId, MetadataOffset};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// See the module.
+/// Compares the metadata records and images of all nodes.
 #[derive(Default)]
 pub struct MetadataPrefixesAgree {
     records: BTreeMap<MetadataOffset, (BrokerId, Arc<Record>)>,
@@ -40,7 +40,7 @@ impl Invariant for MetadataPrefixesAgree {
                 self.records.split_off(offset);
                 Ok(())
             }
-            // The image that follows says to which history the record belongs.
+            // After a restore, only the next image shows which history the record belongs to.
             AnyEvent::Replica(ReplicaEvent::MetadataApplied { .. }) if ledger.is_quorum_restored() => Ok(()),
             AnyEvent::Controller(ControllerEvent::Applied { offset, record })
             | AnyEvent::Replica(ReplicaEvent::MetadataApplied { offset, record }) => {

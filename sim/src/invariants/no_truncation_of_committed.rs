@@ -1,9 +1,11 @@
-//! Pure. No. 17: no replica that may be elected cuts its log below what was committed (KIP-101).
+//! Pure. Invariant 17: no electable replica truncates its log below the committed offset (KIP-101).
 //!
-//! A replica outside the in-sync and eligible-leader sets may hold a divergent suffix and must cut it, wherever it begins;
-//! what it may never cut is a batch that equals the committed one. But for one case: what nobody had committed when a leader
-//! without it was elected, and what the next leader has after all and commits. Whoever is not in sync and still follows the one
-//! in between cuts it, and copies it again. So does a replica that lost a record in the middle of its log.
+//! A replica outside the ISR and ELR may have a divergent suffix and must truncate it, wherever it starts, but must not
+//! truncate a batch that equals the committed one. Such a replica has two exemptions:
+//!
+//! - The batch was uncommitted when a leader without it was elected, and a later leader has the batch and commits it. A
+//!   replica that still follows the intermediate leader truncates the batch and fetches it again.
+//! - The replica lost a record in the middle of its log, and truncates there to fetch it again.
 
 use super::Invariant;
 use crate::{
@@ -15,17 +17,18 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
 use storage::event::LogEvent;
 
-/// See the module.
+/// Detects truncations that remove committed batches.
 #[derive(Default)]
 pub struct NoTruncationOfCommitted {
-    /// From which offset on a leader epoch has committed what is committed.
+    /// For each partition, the first offset that each leader epoch committed.
     committed_in: BTreeMap<TopicPartition, BTreeMap<Offset, LeaderEpoch>>,
-    /// In which leader epoch a replica follows.
+    /// The leader epoch in which each follower is fetching.
     follows_in: BTreeMap<(BrokerId, TopicPartition), LeaderEpoch>,
 }
 
 impl NoTruncationOfCommitted {
-    /// Whether a replica has not heard yet of the leader epoch in which an offset was committed, and is not counted on in it.
+    /// Returns whether a replica is not electable and still follows an epoch older than the one that committed
+    /// `offset`.
     fn is_stale_follower(&self, ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset: Offset) -> bool {
         let epochs = self.committed_in.get(&partition).and_then(|epochs| epochs.range(..=offset).next_back());
         let follows_in = self.follows_in.get(&(broker, partition));
@@ -34,14 +37,14 @@ impl NoTruncationOfCommitted {
     }
 }
 
-/// Whether nobody counts on a replica.
+/// Returns whether a replica is outside the ISR, the ELR and the last known ELR.
 fn is_ineligible(ledger: &Ledger, broker: BrokerId, partition: TopicPartition) -> bool {
     ledger.image.partition(partition).is_some_and(|state| {
         !state.isr.contains(&broker) && !state.elr.contains(&broker) && !state.last_known_elr.contains(&broker)
     })
 }
 
-/// Whether a replica lacks the committed record at an offset, or has it damaged, and has later ones.
+/// Returns whether the committed record at `offset` is missing or corrupt on a replica that is not electable.
 fn is_hole(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset: Offset) -> bool {
     let is_committed =
         ledger.committed.get(&partition).is_some_and(|committed| committed.log.containing(offset).is_some());
@@ -70,7 +73,7 @@ impl Invariant for NoTruncationOfCommitted {
     fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let (partition, to) = match observed.event {
             AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => (partition, *to),
-            // A log that is emptied loses everything. It may lose what was deleted elsewhere.
+            // A reset discards the whole log, which is allowed only for records that another replica has deleted.
             AnyEvent::Log(LogEvent::Restarted { partition, .. }) => {
                 (partition, ledger.deleted.get(partition).copied().unwrap_or(Offset::ZERO))
             }
@@ -169,8 +172,8 @@ mod tests {
         assert!(truncates(&[1, 2, 3]).is_err());
     }
 
-    /// 1 had led in epoch 1 and given 2 a record that was not committed; 3, who led in epoch 2, did not have it; 2 leads in
-    /// epoch 3 and commits it. 1 still follows 3.
+    /// Broker 1 led epoch 1 and replicated an uncommitted record to broker 2. Broker 3 led epoch 2 without it. Broker 2
+    /// leads epoch 3 and commits it, while broker 1 still follows broker 3.
     fn stale_truncation(isr: &[i32], follows_in: i32, committed_in: i32) -> Result<(), String> {
         let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster();
         let fixture = fixture.append(1, 0, 1, 9, AppendOrigin::Leader).append(2, 0, 1, 9, AppendOrigin::Follower);

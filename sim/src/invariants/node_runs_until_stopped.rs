@@ -1,5 +1,5 @@
-//! Pure. No. 90: a node's process ends by itself only where its disks fail, or are not its own. A process that gives up for any
-//! other reason takes a healthy replica or controller out of the cluster.
+//! Pure. Invariant 90: a node's process exits without being stopped only if its disks fail or belong to another node.
+//! An exit for any other reason removes a healthy replica or controller from the cluster.
 
 use super::Invariant;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 
-/// See above.
+/// Detects unjustified process exits.
 pub struct NodeRunsUntilStopped;
 
 impl Invariant for NodeRunsUntilStopped {

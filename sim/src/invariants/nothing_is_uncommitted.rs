@@ -1,5 +1,5 @@
-//! Pure. No. 4: nobody acts on metadata that is not committed: what a broker applies a controller has applied before, and what a
-//! controller's answer lets it do (be registered, lead with other replicas in sync) stands in what was applied (KIP-631).
+//! Pure. Invariant 4: no node acts on uncommitted metadata. A broker applies only records that a controller has already
+//! applied, and a controller response (a registration or an ISR change) reflects only applied records (KIP-631).
 
 use super::Invariant;
 use crate::{
@@ -10,7 +10,7 @@ use broker::event::ReplicaEvent;
 use controller::event::ControllerEvent;
 use protocol::ids::MetadataOffset;
 
-/// See the module.
+/// Detects brokers and controllers that use metadata before a controller has applied it.
 #[derive(Default)]
 pub struct NothingIsUncommitted {
     /// One past the last record that any controller has applied.
@@ -37,7 +37,7 @@ impl Invariant for NothingIsUncommitted {
                 self.applied = self.applied.max(MetadataOffset(offset.0 + 1));
                 Ok(())
             }
-            // Whoever makes a snapshot has applied all that is in it.
+            // A snapshot contains only records that its creator has applied.
             AnyEvent::Controller(ControllerEvent::SnapshotInstalled { next, .. })
             | AnyEvent::Replica(
                 ReplicaEvent::MetadataSnapshot { next, .. } | ReplicaEvent::MetadataImage { next, .. },

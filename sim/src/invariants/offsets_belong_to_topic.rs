@@ -1,13 +1,13 @@
-//! Pure. No. 58: what a member is told that its group has committed of a partition was committed of the topic that has this name
-//! now: below it the group has read everything. What was committed of an older topic of this name would make the group skip
-//! records (`GroupCoordinatorService.onPartitionsDeleted`, KIP-848's topic ids).
+//! Pure. Invariant 58, topic recreation: a committed offset that a member fetches belongs to the topic that currently
+//! has the name, so the group has read every record below it. An offset from an earlier topic of the same name would
+//! make the group skip records (`GroupCoordinatorService.onPartitionsDeleted`, KIP-848's topic ids).
 //!
-//! What excuses a coordinator, and why it must:
+//! Exemptions:
 //!
-//! - It has not applied yet that the topic was created, or it was replaced while the member waited: it cannot know better.
-//! - The members of the group commit first what they process then, and have not read what they commit.
-//! - A member committed its position in the older topic after the coordinator had learned of the new one. OffsetCommit has no topic
-//!   ids before version 10, so the coordinator cannot know which topic the member means.
+//! - The coordinator has not yet applied the topic's creation, or was replaced while the fetch was in flight.
+//! - The group's members commit before they process (at-most-once), so they commit records that they have not read.
+//! - A member committed its position in the earlier topic after the coordinator had learned of the new one.
+//!   OffsetCommit has no topic ids before version 10, so the coordinator cannot distinguish the two topics.
 
 use super::Invariant;
 use crate::{
@@ -19,19 +19,19 @@ use groups::record::CommittedOffset;
 use protocol::ids::BrokerId;
 use std::collections::BTreeMap;
 
-/// See the module.
+/// Detects offset fetches that return an offset of a deleted topic of the same name.
 #[derive(Default)]
 pub struct OffsetsBelongToTopic {
-    /// The coordinator that a member asks, and the partitions that this coordinator knows by their names.
+    /// For each pending offset fetch, the coordinator and the requested partitions whose current topic it knows.
     pending: BTreeMap<(GroupMember, u64), (BrokerId, Vec<NamedPartition>)>,
 }
 
-/// Who coordinates a group.
+/// Returns the group's coordinator: the leader of its `__consumer_offsets` partition.
 fn coordinator(ledger: &Ledger, group: &str) -> Option<BrokerId> {
     ledger.image.partition(ledger.groups.partition_for(group)?)?.leader
 }
 
-/// A partition, if a broker knows the topic that has its name now.
+/// Resolves a partition name to the current topic, if that topic is in the broker's metadata.
 fn resolve(ledger: &Ledger, broker: BrokerId, tp: &PartitionName) -> Option<NamedPartition> {
     let at = ledger.current_partition(&tp.topic, tp.partition)?;
     ledger.image_of(broker).topic(at.topic_id).is_some().then_some(at)
@@ -102,13 +102,13 @@ mod tests {
     use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
     use uuid::Uuid;
 
-    /// The topic that has the same name later.
+    /// The id of the recreated topic.
     const RECREATED: TopicId = TopicId(Uuid::from_u128(8));
-    /// Where what is written of the group is.
+    /// The group's `__consumer_offsets` partition.
     const OFFSETS_TP: TopicPartition =
         TopicPartition { topic_id: TopicId(Uuid::from_u128(9)), partition: PartitionIndex(0) };
 
-    /// A member has read two records of the topic, and its group has committed them.
+    /// A member has read two records of the topic and committed them.
     fn committed(topic_id: TopicId) -> Fixture<OffsetsBelongToTopic> {
         let fixture = Fixture::new(OffsetsBelongToTopic::default()).cluster();
         let mut record = commit(2, "");

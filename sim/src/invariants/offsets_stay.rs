@@ -1,9 +1,10 @@
-//! Pure. No. 58: what a group has committed of a topic is not forgotten while members of it read the topic, however long ago that
-//! was and whatever the clocks say (KIP-211; `OffsetMetadataManager.cleanupExpiredOffsets`, KAFKA-13636).
+//! Pure. Invariant 58, offset expiration: a group's committed offsets for a topic never expire while a member
+//! subscribes to the topic, regardless of their age and of clock faults (KIP-211;
+//! `OffsetMetadataManager.cleanupExpiredOffsets`, KAFKA-13636).
 //!
-//! What excuses a coordinator that forgets, and why it must: the topic of which the offset was committed is deleted. Which one that
-//! was is judged by what the coordinator knew when it wrote the commit, because clients commit by names. A later topic of the same
-//! name excuses nothing.
+//! Exemption: the topic that the offset was committed for has been deleted. Clients commit by topic name, so the
+//! coordinator's metadata at the time of the commit determines that topic. The exemption does not extend to a later
+//! topic of the same name.
 
 use super::Invariant;
 use crate::{
@@ -18,11 +19,11 @@ use groups::{
 use protocol::ids::{Offset, PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// See the module.
+/// Detects offset tombstones for topics that the group still subscribes to.
 #[derive(Default)]
 pub struct OffsetsStay {
-    /// The topic of which a group has last committed something, for each partition by its name; nothing where the coordinator knew
-    /// of no such topic.
+    /// The topic id behind each group's last commit, by partition name; `None` if the coordinator knew no topic of that
+    /// name.
     topics: BTreeMap<(GroupId, TopicName, PartitionIndex), Option<TopicId>>,
 }
 
@@ -70,7 +71,7 @@ impl Invariant for OffsetsStay {
     }
 }
 
-/// Somebody in the group who reads the topic, by what was written below an offset.
+/// Returns a member that subscribes to the topic, according to the group's records below the offset `below`.
 fn subscriber(ledger: &Ledger, group: &GroupId, topic: &TopicName, below: Offset) -> Option<String> {
     let (mut classic, mut members, mut regexes) = (None, BTreeMap::new(), BTreeMap::new());
     for (_, record) in ledger.groups.records_of(group).filter(|(end, _)| *end <= below) {
@@ -113,7 +114,7 @@ mod tests {
         GroupRecord::Offset { group, topic, partition, value: None }
     }
 
-    /// A consumer that says which topic it reads, in version 0 of `ConsumerProtocolSubscription`.
+    /// A classic group with one member per topic, each subscribed with version 0 of `ConsumerProtocolSubscription`.
     fn classic(topics: &[&str]) -> GroupRecord {
         let member = |topic: &&str| ClassicMemberValue {
             member: "m".into(),
@@ -157,7 +158,7 @@ mod tests {
         GroupRecord::RegularExpression { group: "readers".into(), regex: "o.*".into(), value }
     }
 
-    /// After a commit and these records the group forgets what it has committed.
+    /// Writes these records and a commit, and then a tombstone for the commit.
     fn expires(mut before: Vec<GroupRecord>) -> Result<(), String> {
         before.push(commit(5, ""));
         let count = before.len() as i64;

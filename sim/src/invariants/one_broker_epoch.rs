@@ -1,5 +1,5 @@
-//! Pure. No. 7: a broker epoch names one life of one broker in the whole cluster, and a broker's next life has a larger one
-//! (KIP-631, KIP-903).
+//! Pure. Invariant 7: a broker epoch identifies one incarnation of one broker in the whole cluster, and a broker's next
+//! incarnation gets a larger epoch (KIP-631, KIP-903).
 
 use super::Invariant;
 use crate::{
@@ -11,10 +11,10 @@ use broker::event::ReplicaEvent;
 use protocol::ids::{BrokerEpoch, BrokerId};
 use std::collections::BTreeMap;
 
-/// See the module.
+/// Detects broker epochs that are reused or that decrease.
 #[derive(Default)]
 pub struct OneBrokerEpoch {
-    /// How often each broker was started: which life it is in.
+    /// The current incarnation of each broker: the number of times that it has started.
     incarnations: BTreeMap<BrokerId, u64>,
     owners: BTreeMap<BrokerEpoch, (BrokerId, u64)>,
     largest: BTreeMap<BrokerId, BrokerEpoch>,

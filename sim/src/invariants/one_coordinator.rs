@@ -1,5 +1,5 @@
-//! Pure. No. 60: a coordinator writes of groups only in a leader epoch in which it has read all that is committed of them
-//! (`CoordinatorRuntime.scheduleLoadOperation`).
+//! Pure. Invariant 60, coordinator failover: a group coordinator writes only in a leader epoch in which it has loaded
+//! all committed records of its partition (`CoordinatorRuntime.scheduleLoadOperation`).
 
 use super::Invariant;
 use crate::{
@@ -11,11 +11,11 @@ use broker::event::ReplicaEvent;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
 
-/// See the module.
+/// Detects coordinators that load incompletely, or that write without loading.
 #[derive(Default)]
 pub struct OneCoordinator {
     loaded: BTreeMap<(BrokerId, TopicPartition), LeaderEpoch>,
-    /// Where the log ended when a leader epoch began.
+    /// Each leader's latest epoch, and its log end offset when that epoch started.
     epoch_starts: BTreeMap<(BrokerId, TopicPartition), (LeaderEpoch, Offset)>,
 }
 
@@ -53,7 +53,7 @@ impl Invariant for OneCoordinator {
                     return Err(format!("{broker} has read {partition} up to {end}, and its log went up to {start}"));
                 }
                 let committed = ledger.committed.get(partition).map(|committed| committed.true_high_watermark);
-                // One that has not heard of its successor reads what it has, and can commit nothing.
+                // A stale leader loads only its local log, which is harmless because it cannot commit.
                 let is_superseded =
                     ledger.image.partition(*partition).is_some_and(|state| state.leader_epoch > *leader_epoch);
                 match committed.filter(|committed| committed > end && !is_superseded) {

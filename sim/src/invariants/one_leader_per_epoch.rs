@@ -1,5 +1,5 @@
-//! Pure. No. 16: in one leader epoch only one broker appends, and one (offset, leader epoch) holds one batch everywhere
-//! (KIP-101, KIP-279).
+//! Pure. Invariant 16: only one broker appends as leader in a leader epoch, and a pair of offset and leader epoch
+//! identifies the same batch on every replica (KIP-101, KIP-279).
 
 use super::Invariant;
 use crate::{
@@ -10,7 +10,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
 use std::collections::BTreeMap;
 use storage::event::{AppendOrigin, LogEvent};
 
-/// See the module.
+/// Detects split brain: two leaders, or two different batches at one offset, in the same leader epoch.
 #[derive(Default)]
 pub struct OneLeaderPerEpoch {
     appending: BTreeMap<(TopicPartition, LeaderEpoch), BrokerId>,
@@ -46,7 +46,7 @@ impl Invariant for OneLeaderPerEpoch {
         }
         let crc = ledger.written_crc(*partition, *base_offset, *crc);
         let known = ledger.first_written_crc(*partition, *leader_epoch, *base_offset).unwrap_or(crc);
-        // A leader that lost un-synced bytes and leads again in the same epoch would show here too: it must not.
+        // This also detects a leader that lost unsynced data and then leads again in the same epoch.
         if known != crc {
             return Err(format!(
                 "{partition}: offset {base_offset} of leader epoch {leader_epoch} is {known:08x} and, on broker {}, {crc:08x}",

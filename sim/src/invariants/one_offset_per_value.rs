@@ -1,4 +1,5 @@
-//! Pure. No. 27, duplicate: a record of an idempotent producer stands at one offset (KIP-98; Jepsen, `kafka.clj`).
+//! Pure. Invariant 27, duplicates: a record from an idempotent producer appears at only one offset (KIP-98; Jepsen,
+//! `kafka.clj`).
 
 use super::Invariant;
 use crate::{
@@ -7,7 +8,7 @@ use crate::{
     observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 
-/// See the module.
+/// Detects records from idempotent producers that clients see at two offsets.
 pub struct OneOffsetPerValue;
 
 impl Invariant for OneOffsetPerValue {
@@ -31,7 +32,8 @@ impl Invariant for OneOffsetPerValue {
         };
         let Some(sent) = ledger.sent.get(*tag).filter(|sent| sent.safe) else { return Ok(()) };
         match sent.offset {
-            // A topic that was deleted and created again may have it once more: its producer was not told that the other had it.
+            // A recreated topic may get the record again, if the producer never received the deleted topic's
+            // acknowledgement.
             Some(_) if sent.to.topic_id != tp.topic_id => Ok(()),
             Some(first) if (&sent.to, first) != (tp, *offset) => {
                 Err(format!("record {tag} stands at {} offset {first} and at {tp} offset {offset}", sent.to))

@@ -1,5 +1,6 @@
-//! Pure. No. 54: in one generation nobody reads what another member reads, and no coordinator gives a member what another has not
-//! given back (KAFKA-16147 broke it for consumer groups; Kafka's `ConsumerCoordinator` for classic ones).
+//! Pure. Invariant 54, exclusive partition ownership: within a generation no two members consume the same partition,
+//! and a coordinator never assigns a partition before its previous owner has revoked it (violated for consumer groups
+//! by KAFKA-16147; Kafka's `ConsumerCoordinator` for classic groups).
 
 use super::Invariant;
 use crate::{
@@ -11,16 +12,17 @@ use broker::event::ReplicaEvent;
 use groups::record::Record;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// See the module.
+/// Detects partitions that two members of a group own at the same time.
 #[derive(Default)]
 pub struct OneOwner {
-    /// Whose reader each is.
+    /// The member behind each reader id.
     members: BTreeMap<u32, GroupMember>,
     owned: BTreeMap<GroupMember, BTreeSet<PartitionName>>,
     owners: BTreeMap<(String, i32), BTreeMap<PartitionName, GroupMember>>,
-    /// What a member still had when another took it in a generation: it is no member of that one, or has it for itself no more.
+    /// By member and generation: a partition that the member still owned when it was assigned to another member, and
+    /// that other member. The first member must not take part in that generation.
     overtaken: BTreeMap<(GroupMember, i32), (PartitionName, GroupMember)>,
-    /// The member id under which each last took partitions, and when, in nanoseconds.
+    /// The member id and the time, in nanoseconds, of each member's last assignment.
     joined: BTreeMap<GroupMember, (String, u64)>,
 }
 
@@ -45,7 +47,7 @@ impl Invariant for OneOwner {
             }
             let assignments = records.iter().filter(|record| matches!(record, Record::CurrentAssignment { .. }));
             let groups: BTreeSet<&str> = assignments.map(|record| &**record.group()).collect();
-            // A group that was deleted, or goes over to the other protocol, counts anew.
+            // Generations restart when a group is deleted or migrates to the other protocol.
             let is_tombstone = |record: &&Record| {
                 matches!(record, Record::ConsumerGroup { value: None, .. } | Record::ClassicGroup { value: None, .. })
             };
@@ -89,15 +91,15 @@ impl Invariant for OneOwner {
                 }
             }
             MemberAction::Revoked { partitions, lost } => {
-                // It has learned that it was thrown out. A static member stays in the generations that it misses, and comes back
-                // to the latest of them.
+                // The member has learned that it was fenced. A static member stays in the generations that it misses,
+                // and rejoins the latest one.
                 if *lost {
                     self.overtaken.retain(|(overtaken, _), _| overtaken != member);
                 }
                 let owned = self.owned.entry(member.clone()).or_default();
                 owned.retain(|tp| !partitions.contains(tp));
             }
-            // Whoever comes back by the name that it kept has what it had, in the same generation (KIP-345).
+            // A restarted static member gets its assignment back in the same generation (KIP-345).
             MemberAction::Ended => {
                 self.owned.remove(member);
                 self.owners.values_mut().for_each(|owners| owners.retain(|_, owner| owner != member));
@@ -109,8 +111,8 @@ impl Invariant for OneOwner {
 }
 
 impl OneOwner {
-    /// A static member that does not rejoin within the rebalance timeout stays in the group, while others get its partitions (KIP-345,
-    /// `GroupMetadataManager.completeClassicGroupJoin`).
+    /// A static member that does not rejoin within the rebalance timeout stays in the group, while others get its
+    /// partitions (KIP-345, `GroupMetadataManager.completeClassicGroupJoin`).
     fn may_have_missed_rebalance(&self, ledger: &Ledger, member: &GroupMember, now: u64) -> bool {
         let Some((id, at)) = self.joined.get(member) else { return false };
         let group = ledger.groups.classic(&member.group).next_back().and_then(|(_, group)| group);
@@ -120,7 +122,7 @@ impl OneOwner {
         })
     }
 
-    /// Who is in a group reads what it has, and nothing else.
+    /// Checks that a group member consumes only partitions that it owns.
     fn check_poll(&self, reader: u32, from: &PartitionName) -> Result<(), String> {
         let Some(member) = self.members.get(&reader) else { return Ok(()) };
         match self.owned.get(member) {
@@ -130,7 +132,7 @@ impl OneOwner {
     }
 }
 
-/// Judges what the coordinator of a consumer group says that its members have.
+/// Checks that the coordinator's current assignments for a consumer group are disjoint.
 fn check_disjoint(ledger: &Ledger, group: &str) -> Result<(), String> {
     let mut members = BTreeMap::new();
     for (_, member, value) in ledger.groups.assignments(group) {
@@ -182,7 +184,7 @@ mod tests {
         let revoked = || revoking().groups(2, 1, vec![assignment("a", 4, &[0], &[])]);
         assert!(revoked().groups(3, 1, vec![assignment("b", 4, &[1], &[])]).verdict.is_ok());
         assert!(revoked().groups(3, 1, vec![assignment("b", 4, &[0], &[])]).verdict.is_err());
-        // The next coordinator never had the first of these.
+        // The new coordinator never had the first assignment.
         assert!(fixture().groups(0, 2, vec![assignment("b", 4, &[1], &[])]).verdict.is_ok());
     }
 

@@ -1,4 +1,5 @@
-//! Pure. No. 26, inconsistent offsets: one value per (partition, offset) over all sends and polls (Jepsen, `kafka.clj`).
+//! Pure. Invariant 26, inconsistent offsets: all sends and polls agree on one record for each partition and offset
+//! (Jepsen, `kafka.clj`).
 
 use super::Invariant;
 use crate::{
@@ -10,7 +11,7 @@ use crate::{
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
 
-/// See the module.
+/// Detects offsets at which clients see two different records.
 #[derive(Default)]
 pub struct OneValuePerOffset {
     /// The first record seen at each offset; `None` for one without a tag, which no workload wrote.

@@ -1,5 +1,5 @@
-//! Pure. No. 37: a reader is told that its position is out of range only where the data is really gone, or where it is past the
-//! end of a leader's log (KIP-392, KAFKA-9543). Whoever hears it moves.
+//! Pure. Invariant 37: a broker returns `OFFSET_OUT_OF_RANGE` only for an offset below its log start offset or, as
+//! leader, beyond its log end offset (KIP-392, KAFKA-9543). The error makes a consumer reset its position.
 
 use super::Invariant;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 use broker::event::ReplicaEvent;
 
-/// See the module.
+/// Detects spurious `OFFSET_OUT_OF_RANGE` errors.
 pub struct OutOfRangeIsTrue;
 
 impl Invariant for OutOfRangeIsTrue {

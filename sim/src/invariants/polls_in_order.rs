@@ -1,6 +1,6 @@
-//! Pure. No. 29, poll skip and nonmonotonic poll: a reader with an assignment of its own gets every record of a partition
-//! once, in order, but for what was deleted meanwhile (Jepsen, `kafka.clj`). All records that it is asked of have a value, and
-//! no offset is a marker's.
+//! Pure. Invariant 29, poll skip and nonmonotonic poll: a consumer with a manual assignment receives every record of a
+//! partition once and in order, except for records removed in the meantime (Jepsen, `kafka.clj`). The check assumes
+//! that every record has a value and that no offset holds a control record.
 
 use super::Invariant;
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
 
-/// See the module.
+/// Detects skipped, repeated and reordered records in the polls of standalone consumers.
 #[derive(Default)]
 pub struct PollsInOrder {
     last: BTreeMap<(u32, NamedPartition), Offset>,
@@ -37,7 +37,7 @@ impl Invariant for PollsInOrder {
         else {
             return Ok(());
         };
-        // A member of a group begins where somebody else was.
+        // A group member starts from its group's committed offset.
         if *reader != ClientEvent::DRAIN && *reader >= ClientEvent::FIRST_MEMBER {
             return Ok(());
         }

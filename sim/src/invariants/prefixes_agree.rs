@@ -1,4 +1,5 @@
-//! Pure. No. 13, log matching: below its high watermark a replica holds what was committed, byte for byte (KIP-101, KIP-279).
+//! Pure. Invariant 13, log matching: below its high watermark, a replica's log is byte-identical to the committed log
+//! (KIP-101, KIP-279).
 
 use super::Invariant;
 use crate::{
@@ -7,7 +8,7 @@ use crate::{
 };
 use broker::event::ReplicaEvent;
 
-/// See the module.
+/// Compares a replica's log with the committed log on every high watermark update.
 pub struct PrefixesAgree;
 
 impl Invariant for PrefixesAgree {

@@ -1,5 +1,5 @@
-//! Pure. At most once: where members commit what they are about to process, and process it only if that was accepted, nobody in
-//! their group processes it again, as long as what they committed is remembered (no. 71 from the other side).
+//! Pure. At-most-once delivery: if members commit records first and process them only after the commit succeeds, their
+//! group never processes a record twice while its committed offsets are retained (the counterpart of invariant 71).
 
 use super::Invariant;
 use crate::{
@@ -12,10 +12,10 @@ use groups::record::Record;
 use protocol::ids::Offset;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// See the module.
+/// Detects records that an at-most-once group processes twice.
 #[derive(Default)]
 pub struct ProcessedOnce {
-    /// The groups whose members do so, by reader.
+    /// The group of each at-most-once member, by reader id.
     groups: BTreeMap<u32, String>,
     processed: BTreeMap<String, BTreeMap<NamedPartition, BTreeSet<Offset>>>,
 }
@@ -86,7 +86,7 @@ mod tests {
         assert!(processes(processes(fixture(&[1, 2]), 1, 4), 2, 5).verdict.is_ok());
         assert!(processes(processes(fixture(&[1, 2]), 1, 4), 2, 4).verdict.is_err());
         assert!(processes(processes(fixture(&[1]), 1, 4), 1, 4).verdict.is_err());
-        // Who commits what it has processed may.
+        // At-least-once members may reprocess records.
         assert!(processes(processes(fixture(&[]), 1, 4), 2, 4).verdict.is_ok());
     }
 

@@ -1,9 +1,10 @@
-//! Pure. No. 38: in committed data, one producer's batches in one partition have contiguous sequences without repeat, and a
-//! new epoch begins at zero, and so does the first batch of a partition (KIP-98, KIP-360, KAFKA-15591).
+//! Pure. Invariant 38, idempotent producer: the committed batches of one producer in one partition have contiguous
+//! sequence numbers without duplicates. A new producer epoch starts at sequence zero, and so does the first batch of a
+//! partition (KIP-98, KIP-360, KAFKA-15591).
 //!
-//! Neither retention nor compaction excuses a gap: what was committed once is remembered here. Nor does it that a partition has
-//! forgotten a producer, which takes a day without a record (`producer.id.expiration.ms`), and clocks jump by an hour at most.
-//! A partition that has held records takes any first sequence of a producer that never wrote to it, as in Kafka (KIP-360).
+//! Retention and compaction do not excuse a gap, because this check remembers every committed batch. Neither does
+//! producer state expiration: it takes a day without a record (`producer.id.expiration.ms`), and clocks jump by at most
+//! an hour. As in Kafka, a partition that has held records accepts any first sequence from a new producer (KIP-360).
 
 use super::Invariant;
 use crate::{
@@ -13,10 +14,10 @@ use crate::{
 use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
 use std::collections::BTreeMap;
 
-/// See the module.
+/// Detects gaps and duplicates in the sequence numbers of committed batches.
 #[derive(Default)]
 pub struct ProducerSequence {
-    /// The epoch and the next sequence of each producer.
+    /// The current epoch and the next expected sequence number of each producer, by partition.
     next: BTreeMap<(TopicPartition, ProducerId), (ProducerEpoch, Sequence)>,
 }
 

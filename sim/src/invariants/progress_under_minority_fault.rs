@@ -1,28 +1,30 @@
-//! Pure. No. 75: while a partition and the controller quorum can spare the nodes that are impaired, every producer with acks=all
-//! goes on being acknowledged by that partition, with no gap above ten seconds.
+//! Pure. Invariant 75, availability: while a partition and the controller quorum can tolerate the impaired nodes, the
+//! partition keeps acknowledging every acks=all producer, with no stall longer than ten seconds.
 //!
-//! Each producer is judged at each partition by itself: what other partitions acknowledge, or what this one acknowledges to
-//! others, is no progress. What excuses a partition, and why it must:
+//! Progress is checked per producer and partition: acknowledgements from other partitions or to other producers do not
+//! count. A partition is exempt in these cases:
 //!
-//! - More of its replicas, or more controllers, are impaired than it can spare. Impaired is a node under a fault, and one end of
-//!   each link that is bad, whichever.
-//! - A replica outside the in-sync set counts as impaired for as long as catching up may take ([`CATCHES_UP`]), and while
-//!   replication is throttled. One that stays outside for longer is no excuse.
-//! - Its leader is under a fault that leaves it its session ([`KEEPS_SESSION`]): the controllers hear of it, and elect no other.
-//!   Kafka's do neither.
-//! - A controller that catches up after it lost its disk, or after the voters changed, counts as impaired while any fault lasts: it
-//!   may need every other voter for that.
+//! - More of its replicas, or more controllers, are impaired than it can tolerate. A node under a fault is impaired,
+//!   and so is either end of each faulty link.
+//! - A replica outside the ISR counts as impaired for the time that it may need to catch up ([`CATCH_UP`]), and while
+//!   replication is throttled. It does not count once it has been outside for longer.
+//! - Its leader is under a fault that does not expire its session ([`KEEPS_SESSION`]). Heartbeats still arrive, so the
+//!   controller elects no new leader, as in Kafka.
+//! - A controller that is catching up after a disk loss or a voter change counts as impaired while any fault lasts,
+//!   because it may need every other voter to catch up.
 //! - The producer itself is under a fault.
-//! - Its leader's process ended a moment ago ([`RETRIES`]): a client that failed often waits before it connects, and again before it
-//!   sends, as Kafka's do. A leader that lives for less than that may never hear of it.
-//! - One that has led it is cut off and does not know that it was replaced: it tells clients that it leads, and who believes it
-//!   waits for a request timeout each time. Kafka's do so too.
-//! - Nobody is known to hold all that is committed, and a replica that may go further than the others is away: it is waited for
-//!   (KIP-966, "Unclean recovery").
-//! - A fault holds back its leader's AlterPartition request or the response, while a follower is impaired or outside the ISR. The
-//!   leader must not change the ISR by itself (KIP-497). To hand the partition over it would need a request to the same controller,
-//!   and the controller cannot see the stall because heartbeats arrive. Kafka stalls too. A real network cannot delay one API
-//!   on every new connection, and the leader reconnects when a request times out; a leader that loses all requests is fenced.
+//! - Its leader's process stopped recently ([`BACKOFF`]). After repeated failures a client backs off before it
+//!   reconnects and again before it retries, as Kafka's clients do. A leader that is up for less time may never receive
+//!   the request.
+//! - A former leader is partitioned and has not learned that it was replaced. It still advertises itself as leader, and
+//!   each client request to it waits for the request timeout, as in Kafka.
+//! - No replica is known to have all committed records, and the election waits for an unavailable replica that may have
+//!   the longest log (KIP-966, "Unclean recovery").
+//! - A fault delays its leader's AlterPartition request or the response, while a follower is impaired or outside the
+//!   ISR. The leader must not change the ISR unilaterally (KIP-497). To hand the partition over it would need a request
+//!   to the same controller, and the controller cannot see the stall because heartbeats arrive. Kafka stalls too. A
+//!   real network cannot delay one API on every new connection, and the leader reconnects when a request times out; a
+//!   leader that loses all requests is fenced.
 
 use super::Invariant;
 use crate::{
@@ -39,71 +41,71 @@ use protocol::ids::{BrokerId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
 const SECOND: u64 = 1_000_000_000;
-/// The longest time without an acknowledgement, in nanoseconds, where leaders count on a silent follower for no longer than
-/// [`LAG`]. Where they do for longer, what they write waits for longer.
+/// The longest allowed time without an acknowledgement, in nanoseconds. It is extended by the amount by which
+/// `replica.lag.time.max.ms` exceeds [`BASE_LAG`].
 const STALL_MAX: u64 = 10 * SECOND;
 const BASE_LAG: u64 = 5 * SECOND;
-/// How long a replica may take to be in sync again, in nanoseconds, once no fault hinders it or its leader.
+/// The time that a replica may take to rejoin the ISR once no fault affects it or its leader, in nanoseconds.
 const CATCH_UP: u64 = 15 * SECOND;
-/// The longest that a client waits before it sends a record again, in nanoseconds: `reconnect.backoff.max.ms` and
-/// `retry.backoff.max.ms`, each with its jitter.
+/// The longest client backoff before a retry, in nanoseconds: `reconnect.backoff.max.ms` plus `retry.backoff.max.ms`,
+/// each with its jitter.
 const BACKOFF: u64 = 5 * SECOND / 2;
-/// A request for another in-sync set is unanswered after so many nanoseconds.
+/// The time after which an AlterPartition request without a response counts as stalled, in nanoseconds.
 const ALTER_STALL: u64 = SECOND;
-/// How often excuses are looked at, in nanoseconds.
+/// The interval between checks, in nanoseconds.
 const CHECK_INTERVAL: u64 = SECOND / 4;
 
-/// Faults under which a leader may serve nobody while its heartbeats arrive.
+/// Faults under which a leader may be unable to serve requests while its heartbeats still arrive.
 const KEEPS_SESSION: [&str; 2] = ["client-cut", "data-cut"];
 
-/// Faults under which a node says nothing to any client.
+/// Faults under which a node responds to no client.
 const UNREACHABLE: [&str; 2] = ["isolate", "pause"];
 
-/// A producer at a partition.
+/// A partition and the id of a producer that writes to it.
 type Flow = (TopicPartition, u32);
 
-/// See the module.
+/// Detects produce stalls that the active faults do not explain.
 #[derive(Default)]
 pub struct ProgressUnderMinorityFault {
     faults: BTreeMap<u32, (&'static str, Impairment)>,
-    /// Who has said something as a controller.
+    /// The nodes that have emitted a controller event.
     controllers: BTreeSet<BrokerId>,
-    /// The records that were sent and have no result, with when they were handed over.
+    /// The records that have no result yet, with their send times.
     waiting: BTreeMap<Flow, BTreeMap<RecordTag, u64>>,
-    /// The machine of each producer.
+    /// The host of each producer.
     hosts: BTreeMap<u32, BrokerId>,
-    /// The last instant at which each made progress, or was owed none.
+    /// The last time at which each flow made progress or was exempt.
     progress_at: BTreeMap<Flow, u64>,
-    /// When the first of the records was handed over that came to nothing since, and when the last of them did: to give up a
-    /// record is no progress.
+    /// For each flow's current run of failed sends: when the first was sent, and when the last one failed. A failure is
+    /// not progress.
     failing: BTreeMap<Flow, (u64, u64)>,
-    /// Since when a replica is outside the in-sync set.
+    /// The time at which each out-of-sync replica left the ISR.
     left_isr_at: BTreeMap<(TopicPartition, BrokerId), u64>,
-    /// When a node was last under a fault.
+    /// The last time at which each node was under a fault.
     impaired_at: BTreeMap<BrokerId, u64>,
-    /// When a node's process ended last.
+    /// The last time at which each node's process stopped or crashed.
     stopped_at: BTreeMap<BrokerId, u64>,
-    /// Since when a leader waits for the answer to its request for another in-sync set.
+    /// The leader and the send time of each partition's pending AlterPartition request.
     pending_alter: BTreeMap<TopicPartition, (BrokerId, u64)>,
     next_check: u64,
     healed: bool,
-    /// How much longer than [`LAG`] a leader counts on a silent follower.
+    /// The amount by which `replica.lag.time.max.ms` exceeds [`BASE_LAG`], in nanoseconds.
     extra_lag: u64,
 }
 
-/// What is impaired at one moment.
+/// The nodes and links that are impaired at one point in time.
 struct Impaired {
     nodes: BTreeSet<BrokerId>,
     links: Vec<(BrokerId, BrokerId)>,
 }
 
-/// What one partition needs: so many of these sets may be left out.
+/// A partition's replicas and the voters, each with the number of failures that the set tolerates.
 struct Tolerance<'a> {
     sets: [(&'a BTreeSet<BrokerId>, usize); 2],
 }
 
 impl Tolerance<'_> {
-    /// Whether all that is wrong is out of the way once some nodes are left out, which can be spared.
+    /// Returns whether the nodes in `excluded`, plus one end of each faulty link, can be excluded within the tolerance.
     fn tolerates(&self, excluded: &BTreeSet<BrokerId>, links: &[(BrokerId, BrokerId)]) -> bool {
         if self.sets.iter().any(|(set, spare)| excluded.intersection(set).count() > *spare) {
             return false;
@@ -133,9 +135,9 @@ impl ProgressUnderMinorityFault {
         impaired
     }
 
-    /// Whether a partition need not go on now.
+    /// Returns whether a partition is currently exempt from making progress.
     fn is_exempt(&self, ledger: &Ledger, tp: TopicPartition, impaired: &Impaired, now: u64) -> bool {
-        // What a topic had goes with it.
+        // Deleted topics are exempt.
         let Some(state) = ledger.image.partition(tp) else { return true };
         let replicas: BTreeSet<BrokerId> =
             state.replicas.iter().filter(|id| !state.adding_replicas.contains(id)).copied().collect();
@@ -156,7 +158,7 @@ impl ProgressUnderMinorityFault {
             || self.has_stale_leader(ledger, tp, state, now)
     }
 
-    /// Whether a replica that is not in sync may still be on its way.
+    /// Returns whether a replica outside the ISR may still be catching up.
     fn may_catch_up(
         &self,
         ledger: &Ledger,
@@ -170,7 +172,7 @@ impl ProgressUnderMinorityFault {
         since.is_none_or(|since| now <= since + CATCH_UP) || is_throttled(ledger)
     }
 
-    /// Whether a replica that a fault has hindered a moment ago still takes itself for the leader.
+    /// Returns whether a recently impaired replica still acts as leader although it was replaced.
     fn has_stale_leader(&self, ledger: &Ledger, tp: TopicPartition, state: &PartitionImage, now: u64) -> bool {
         let leads = |id: &BrokerId| ledger.replica(*id, tp).is_some_and(|replica| replica.leading.is_some());
         let is_reachable = |id: &BrokerId| {
@@ -181,7 +183,7 @@ impl ProgressUnderMinorityFault {
         stale.any(|id| self.impaired_at.get(id).is_some_and(|at| now <= at + CATCH_UP))
     }
 
-    /// Whether the leader is under a fault that keeps it from serving, and not from leading.
+    /// Returns whether the leader is under a fault that blocks produce requests but causes no failover.
     fn is_leader_stuck(&self, tp: TopicPartition, state: &PartitionImage, now: u64) -> bool {
         let Some(leader) = state.leader else { return false };
         let hits_leader =
@@ -194,7 +196,7 @@ impl ProgressUnderMinorityFault {
         kinds.any(|kind| KEEPS_SESSION.contains(&kind) || needs_change && kind.starts_with("hold-"))
     }
 
-    /// What waits must not have waited for longer than it may, unless that is excused.
+    /// Checks that no producer has waited longer than the limit, unless it is exempt.
     fn check_progress(&mut self, ledger: &Ledger, now: u64) -> Result<(), String> {
         self.next_check = now + CHECK_INTERVAL;
         let impaired = self.impaired();
@@ -219,7 +221,7 @@ impl ProgressUnderMinorityFault {
         if stalls.values().all(|(since, _)| now <= since + STALL_MAX + self.extra_lag) {
             return Ok(());
         }
-        // Those that are about to be silent for too long have the same cause.
+        // Also report the partitions that are past half of the limit, because their stalls have the same cause.
         let stalled = stalls.iter().filter(|(_, (since, _))| now > since + STALL_MAX / 2);
         let each = stalled.map(|(tp, (since, tag))| {
             format!(
@@ -235,7 +237,7 @@ impl ProgressUnderMinorityFault {
             ClientEvent::SendInvoked { to, tag, safe: true, .. } => {
                 self.hosts.insert(tag.writer, host);
                 let flow = (ledger.resolve_topic_id(to).by_id(), tag.writer);
-                // Whoever sends nothing for a while waits for nothing.
+                // An idle period ends a run of failed sends.
                 if self.failing.get(&flow).is_some_and(|(_, last)| at > last + BACKOFF) {
                     self.failing.remove(&flow);
                 }
@@ -244,7 +246,7 @@ impl ProgressUnderMinorityFault {
             ClientEvent::SendAcknowledged { tag, .. }
             | ClientEvent::SendRejected { tag, .. }
             | ClientEvent::SendUnknown { tag, .. } => {
-                // The topic may be another by now than it was when the record was handed over.
+                // The topic may have been recreated since the record was sent.
                 let flows = self.waiting.iter_mut().filter(|((_, writer), _)| *writer == tag.writer);
                 for (flow, records) in flows {
                     let Some(invoked) = records.remove(tag) else { continue };
@@ -272,7 +274,7 @@ impl ProgressUnderMinorityFault {
         }
     }
 
-    /// Notes who has left the in-sync set of a partition, and who is back.
+    /// Tracks the replicas that leave or rejoin a partition's ISR.
     fn partition_changed(&mut self, ledger: &Ledger, tp: TopicPartition, at: u64) {
         let Some(state) = ledger.image.partition(tp) else { return };
         self.left_isr_at.retain(|(other, id), _| *other != tp || !state.isr.contains(id));
@@ -282,20 +284,21 @@ impl ProgressUnderMinorityFault {
     }
 }
 
-/// Whether a partition has no leader because a registered broker may yet come with more than the others have.
+/// Returns whether a partition is leaderless because the election waits for a registered broker that may have a longer
+/// log.
 fn awaits_recovery(ledger: &Ledger, state: &PartitionImage) -> bool {
     let is_away = |id: &BrokerId| ledger.image.broker(*id).is_some() && !ledger.image.is_active(*id);
     state.leader.is_none() && state.isr.is_empty() && state.elr.is_empty() && state.replicas.iter().any(is_away)
 }
 
-/// How many in sync a partition needs to take a record.
+/// Returns the partition's `min.insync.replicas`.
 fn min_isr(ledger: &Ledger, tp: TopicPartition) -> usize {
     let topic = ledger.image.topic(tp.topic_id).map(|topic| ConfigResource::Topic(topic.name.to_string()));
     let configured = topic.and_then(|topic| ledger.image.configs.get(&topic, "min.insync.replicas")?.parse().ok());
     configured.or_else(|| ledger.min_isr.get(&tp).copied()).unwrap_or(1)
 }
 
-/// Whether any broker's replication is throttled.
+/// Returns whether any broker has a replication throttle.
 fn is_throttled(ledger: &Ledger) -> bool {
     let mut configs = ledger.image.configs.iter().flat_map(|(_, configs)| configs.keys());
     configs.any(|name| name.ends_with("replication.throttled.rate"))
@@ -351,7 +354,7 @@ impl Invariant for ProgressUnderMinorityFault {
             }
             AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) => drop(self.faults.remove(id)),
             AnyEvent::Simulator(ClusterEvent::Healed) => self.healed = true,
-            // Nobody ends this one.
+            // A lost node is a fault that never ends.
             AnyEvent::Simulator(ClusterEvent::NodeLost { broker }) => {
                 self.faults.insert(u32::MAX - *broker as u32, ("gone", Impairment::Nodes(vec![*broker])));
             }
@@ -379,7 +382,7 @@ mod tests {
     use crate::event::{Budget, NamedPartition};
     use protocol::ids::{LeaderEpoch, Offset, PartitionEpoch, TopicId};
 
-    /// One producer has sent a record to the partition, which needs two of its three replicas in sync.
+    /// One producer has sent a record to a partition with three replicas and `min.insync.replicas=2`.
     fn fixture() -> Fixture<ProgressUnderMinorityFault> {
         let fixture = Fixture::new(ProgressUnderMinorityFault::default()).cluster();
         fixture.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).invoked(1)
@@ -416,7 +419,7 @@ mod tests {
     #[test]
     fn check_allows_stall_with_two_brokers_down() {
         assert!(fixture().inject(fault(1, nodes(&[1, 2]))).wait(11).acknowledged(1, 0).verdict.is_ok());
-        // Neither is a replica or a controller.
+        // Neither node is a replica or a controller.
         assert!(fixture().inject(fault(1, nodes(&[4, 5]))).wait(11).acknowledged(1, 0).verdict.is_err());
     }
 
@@ -441,7 +444,7 @@ mod tests {
         assert!(one().inject(fault(2, nodes(&[3]))).wait(11).acknowledged(1, 0).verdict.is_ok());
     }
 
-    /// Another record is sent and acknowledged every few seconds.
+    /// Sends further records, each acknowledged after a few seconds, while the first record is pending.
     fn meanwhile(to: TopicPartition, writer: u32) -> Result<(), String> {
         let to = crate::event::NamedPartition { topic_id: to.topic_id, partition: to.partition, ..named_partition() };
         let sends = |fixture: Fixture<_>, operation| {
@@ -477,7 +480,7 @@ mod tests {
     #[test]
     fn check_exempts_only_producer_that_is_under_fault() {
         let paused = |host| fixture().inject(fault_of(1, "client-pause", nodes(&[host]))).wait(11).acknowledged(1, 0);
-        // The producers of these tests have the machine -1.
+        // The producers in these tests run on host -1.
         assert!(paused(-1).verdict.is_ok());
         assert!(paused(1004).verdict.is_err());
     }
@@ -546,7 +549,7 @@ mod tests {
         assert!(UNREACHABLE.into_iter().all(|kind| crate::faults::find(kind).is_some() && verdict(kind).is_err()));
     }
 
-    /// So many records in a row are given up after a second each.
+    /// Sends `count` records in a row, each of which fails after one second.
     fn failed_sends(count: u64, pause: u64) -> Result<(), String> {
         let fails = |fixture: Fixture<_>, operation| {
             let unknown = ClientEvent::SendUnknown { to: named_partition(), tag: tag(operation) };

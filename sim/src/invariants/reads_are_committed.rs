@@ -1,5 +1,5 @@
-//! Pure. No. 34: no consumer is given a record at or past what was ever below a leader's high watermark, or, after an unclean
-//! election, below that of a leader since (KIP-392).
+//! Pure. Invariant 34: a consumer never receives a record at or above the highest high watermark that any leader has
+//! had. After an unclean leader election, only the leaders since that election count (KIP-392).
 
 use super::Invariant;
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
 };
 use protocol::ids::Offset;
 
-/// See the module.
+/// Detects reads of uncommitted records.
 pub struct ReadsAreCommitted;
 
 impl Invariant for ReadsAreCommitted {
@@ -32,7 +32,7 @@ impl Invariant for ReadsAreCommitted {
         else {
             return Ok(());
         };
-        // Who reads when all is over is a new client, and every broker knows who leads.
+        // The final drain is a new client and all brokers have current metadata by then, so it gets no grace period.
         let at = if *reader == ClientEvent::DRAIN { u64::MAX } else { ledger.now };
         let committed =
             ledger.committed.get(&from.by_id()).map_or(Offset::ZERO, |committed| committed.readable_end(at));

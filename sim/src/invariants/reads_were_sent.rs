@@ -1,5 +1,5 @@
-//! Pure. No. 68: whatever a reader gets was sent, to the partition that it was read from. It holds however much was lost: old
-//! data may be gone, but none is made up.
+//! Pure. Invariant 68: every record that a consumer receives was produced to the partition that it was read from. This
+//! holds under any amount of data loss: records may disappear, but are never fabricated.
 
 use super::Invariant;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 
-/// See the module.
+/// Detects consumed records that no producer sent to that partition.
 pub struct ReadsWereSent;
 
 impl Invariant for ReadsWereSent {

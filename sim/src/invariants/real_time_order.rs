@@ -1,4 +1,4 @@
-//! Pure. No. 33, real-time order: a record that was acknowledged before another was sent has the smaller offset.
+//! Pure. Invariant 33, real-time order: a record that was acknowledged before another was sent has the lower offset.
 
 use super::Invariant;
 use crate::{
@@ -9,12 +9,12 @@ use crate::{
 use protocol::ids::{Offset, TopicId};
 use std::collections::BTreeMap;
 
-/// See the module.
+/// Detects acknowledged offsets that contradict the real-time order of sends.
 #[derive(Default)]
 pub struct RealTimeOrder {
-    /// The largest acknowledged offset so far.
+    /// The highest acknowledged offset of each partition.
     acknowledged: BTreeMap<NamedPartition, Offset>,
-    /// What that was when a record was sent that is not answered yet.
+    /// For each pending record, the topic id and the highest acknowledged offset at the time that it was sent.
     at_invocation: BTreeMap<RecordTag, (TopicId, Offset)>,
 }
 

@@ -1,5 +1,5 @@
-//! Pure. No. 22: a move of replicas is over only when every replica that is to stay is in sync, and it leaves no fewer in sync
-//! than `min.insync.replicas` (KAFKA-15665). One that is taken back brings nobody.
+//! Pure. Invariant 22: a partition reassignment completes only when all target replicas are in the ISR, and does not
+//! shrink the ISR below `min.insync.replicas` (KAFKA-15665). A cancelled reassignment adds no replicas.
 
 use super::Invariant;
 use crate::{
@@ -10,7 +10,7 @@ use metadata::{image::PartitionImage, record::Record};
 use protocol::ids::{BrokerId, TopicPartition};
 use std::collections::BTreeSet;
 
-/// See the module.
+/// Checks the replicas and the ISR in each metadata record that ends a reassignment.
 pub struct ReassignmentEndsInSync;
 
 impl ReassignmentEndsInSync {
@@ -21,7 +21,8 @@ impl ReassignmentEndsInSync {
             set(&before.replicas).difference(&set(&before.removing_replicas)).copied().collect();
         let original: BTreeSet<BrokerId> =
             set(&before.replicas).difference(&set(&before.adding_replicas)).copied().collect();
-        // One that is taken back ends where it began; a new one that is over at once takes the place of this one.
+        // A cancellation restores the original replicas. A new reassignment that completes at once may replace this
+        // one.
         if isr.is_subset(&replicas) && (replicas == original || isr == replicas) {
             return Ok(());
         }
@@ -51,7 +52,7 @@ impl Invariant for ReassignmentEndsInSync {
         let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
         match (before.partition(tp), ledger.image.partition(tp)) {
             (Some(before), Some(after)) if !after.is_reassigning() => {
-                // One that only takes replicas away may begin and end in one record.
+                // A reassignment that only removes replicas may start and complete in one record.
                 let has_removed = before.replicas.iter().any(|id| !after.replicas.contains(id));
                 if before.is_reassigning() || has_removed { Self::check_end(tp, before, after) } else { Ok(()) }
             }

@@ -1,4 +1,5 @@
-//! Pure. No. 66: after a crash a log holds everything that had reached the device, and nothing that was not in it before.
+//! Pure. Invariant 66, log recovery: after a crash, a log has every record that was synced to disk, and no record that
+//! it did not have before.
 
 use super::Invariant;
 use crate::{
@@ -10,23 +11,23 @@ use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
-/// See the module.
+/// Compares each recovered log with its contents before the crash.
 #[derive(Default)]
 pub struct RecoveryKeepsSynced {
-    /// The replicas whose machine lost power since they were last opened. Of the others nothing at all may be missing, for
-    /// only their process ended. A crash of the process during the recovery does not bring back what the machine lost.
+    /// The replicas whose host lost power since they were last opened. All others had at most a process crash and must
+    /// lose nothing. A process crash during recovery does not clear the entry, because the data stays lost.
     lost_power: BTreeSet<(BrokerId, TopicPartition)>,
-    /// The corrupt batches that a recovery in progress has reported as missing. The ledger forgets them with that report.
+    /// The corrupt batches that a recovery in progress has reported as missing. The ledger drops them at that report.
     removed_corrupt: BTreeMap<(BrokerId, TopicPartition), Vec<Offset>>,
 }
 
-/// A batch that recovery finds below what was synced is the one that was synced there.
+/// Checks that a batch recovered below the synced offset equals the batch that was synced there.
 fn recovered(ledger: &Ledger, broker: BrokerId, event: &LogEvent) -> Result<(), String> {
     let LogEvent::Recovered { partition, base_offset, last_offset, leader_epoch, crc, .. } = event else {
         return Ok(());
     };
     let Some(replica) = ledger.replica(broker, *partition) else { return Ok(()) };
-    // The leader epoch of a batch is not under its CRC: from where a log is corrupt on, recovery may find another one.
+    // The CRC does not cover the leader epoch, so recovery may find a different epoch from the first corrupt batch on.
     let is_intact = ledger.first_corrupt_offset(broker, *partition).is_none_or(|corrupt| *base_offset < corrupt);
     if *last_offset >= replica.synced || !is_intact || replica.emptying {
         return Ok(());
@@ -82,11 +83,11 @@ impl Invariant for RecoveryKeepsSynced {
         }
         let lost_power = self.lost_power.contains(&(broker, *partition));
         let floor = if lost_power { replica.synced } else { replica.log_end_offset };
-        // What rotted where the log was yet to be checked looks like a write that was cut short.
-        // What was to begin anew, at its leader's start, may have been emptied when the disk refused the rest.
+        // Corruption in the part of the log that recovery checks looks like a torn write. A log that was being reset to
+        // its leader's log start offset may have been emptied before a disk error interrupted the reset.
         let floor = if replica.emptying { Offset::ZERO } else { floor };
-        // A write that failed before the end of what was told went to a log that had just been cut.
-        // If the truncation failed just behind a gap, the log ends with the batch before the gap.
+        // A write that failed below the reported log end went to a log that had just been truncated. If the truncation
+        // failed just after a gap, the log ends with the batch before the gap.
         let floor = if replica.failed_write_end > Offset::ZERO && replica.failed_write_end < floor {
             let kept = replica.log.between(Offset::ZERO, replica.failed_write_end).last();
             kept.map_or(replica.log_start_offset, Batch::end).min(replica.failed_write_end)
@@ -95,25 +96,25 @@ impl Invariant for RecoveryKeepsSynced {
         };
         let explains = |corrupt: Offset| {
             let begin = ledger.cleaned(*partition).map_or(corrupt, |cleaned| cleaned.removed_run_start(corrupt));
-            // A wrong leader epoch there makes the next batch look wrong.
+            // A corrupt leader epoch makes the next batch look invalid.
             let end = replica.log.at(corrupt).map_or(corrupt, Batch::end);
             (begin..=end).contains(log_end_offset)
         };
         let floor = if ledger.corrupt_offsets(broker, *partition).any(explains) { Offset::ZERO } else { floor };
-        // Only the corrupt batch itself may be gone: what follows a gap must survive it.
+        // Only the corrupt batch itself may be removed: the records after a gap must survive.
         let start_of_removed = |end: Offset, corrupt: &Offset| match replica.log.at(*corrupt) {
             Some(batch) if batch.end() >= end => batch.base_offset.min(end),
             _ => end,
         };
         let floor = removed_corrupt.iter().rev().fold(floor, start_of_removed);
-        // A log that is cut there ends with the last batch that no cleaner took out.
+        // A log that is truncated there ends with the last batch that compaction retained.
         let floor = ledger.cleaned(*partition).map_or(floor, |cleaned| cleaned.removed_run_start(floor));
         if *log_end_offset < floor {
             return Err(format!(
                 "{partition}: broker {broker} had {floor} on its device and recovered {log_end_offset}"
             ));
         }
-        // A truncation that was not synced comes undone, and a write that failed half-way may have left whole batches.
+        // An unsynced truncation may be undone, and a partial write may have left complete batches.
         let untruncated = replica.unsynced_truncation.map_or(Offset::ZERO, |(_, from)| from);
         let before = replica.log_end_offset.max(untruncated).max(replica.failed_write_end);
         if *log_end_offset > before {
@@ -124,7 +125,7 @@ impl Invariant for RecoveryKeepsSynced {
 
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
-            // A backup of a node that runs has what was on the device.
+            // A backup of a running node contains only synced data.
             AnyEvent::Simulator(
                 ClusterEvent::Crashed { broker, power: true }
                 | ClusterEvent::DiskChanged { broker, change: DiskChange::PartitionsRestored },

@@ -1,5 +1,5 @@
-//! Pure. No. 36, error honesty: a record that was refused for certain is in nobody's log, so nobody ever reads it
-//! (`Errors` that are not retriable, or were told before the append: correct clients give such a record up).
+//! Pure. Invariant 36, definite errors: a record that was definitively rejected is in no log, so no consumer ever reads
+//! it (`Errors` that are not retriable or are returned before the append, after which a correct client fails the send).
 
 use super::Invariant;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 
-/// See the module.
+/// Detects reads of records whose send failed definitively.
 pub struct RefusedIsNeverSeen;
 
 impl Invariant for RefusedIsNeverSeen {

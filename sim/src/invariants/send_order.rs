@@ -1,5 +1,5 @@
-//! Pure. No. 31, nonmonotonic send: the records of one idempotent producer to one partition stand in the order in which
-//! they were sent, when everything is read at the end (KIP-98; Jepsen, `kafka.clj`).
+//! Pure. Invariant 31, nonmonotonic send: the final drain reads the records of one idempotent producer in one partition
+//! in the order in which they were sent (KIP-98; Jepsen, `kafka.clj`).
 
 use super::Invariant;
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
 
-/// See the module.
+/// Detects reordered records from idempotent producers.
 #[derive(Default)]
 pub struct SendOrder {
     last: BTreeMap<(NamedPartition, u32), (RecordTag, Offset)>,

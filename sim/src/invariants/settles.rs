@@ -1,10 +1,10 @@
-//! Pure. No. 70: after everything is healed there is an active controller, every partition has a leader and all of its
-//! replicas in sync, and fresh records are written and read, within the run's deadline.
+//! Pure. Invariant 70, liveness: after all faults are healed and before the run's deadline, the cluster has an active
+//! controller, every partition has a leader and a full ISR, and new records can be produced and consumed.
 
 use super::{Invariant, RunEnd};
 use crate::ledger::Ledger;
 
-/// See the module.
+/// Reports a cluster that did not recover before the deadline.
 pub struct Settles;
 
 impl Invariant for Settles {

@@ -1,6 +1,6 @@
-//! Pure. No. 87: after an unclean election a follower sets committed records aside that its leader lacks, before it truncates them
-//! or leaves the assignment.
-//! An operator may have chosen to go on without them, and may still want them back.
+//! Pure. Invariant 87: after an unclean leader election, a follower quarantines the committed records that its leader
+//! is missing before it truncates them or leaves the assignment. An operator who chose to continue without them may
+//! still want to recover them.
 
 use super::Invariant;
 use crate::{
@@ -13,12 +13,12 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
-/// See the module.
+/// Detects committed records that are removed after an unclean election without a quarantined copy.
 #[derive(Default)]
 pub struct TruncatedIsSetAside {
     /// The batches that were committed before unclean elections: base offset, leader epoch, CRC.
     committed: BTreeMap<TopicPartition, BTreeSet<(Offset, LeaderEpoch, u32)>>,
-    /// From where on replicas have set their records aside, as their logs are now.
+    /// The offset from which each replica has quarantined its current log.
     quarantined: BTreeMap<(BrokerId, TopicPartition), Offset>,
 }
 
@@ -27,7 +27,8 @@ fn identity(batch: &Batch) -> (Offset, LeaderEpoch, u32) {
 }
 
 impl TruncatedIsSetAside {
-    /// A replica truncates its log, or deletes it with `to` as nothing. What it deletes may be on whoever is in sync.
+    /// Checks a truncation, or a log deletion if `to` is `None`. For a deletion, a copy on any other ISR member is
+    /// enough.
     fn check_removal(
         &self,
         ledger: &Ledger,
@@ -91,7 +92,7 @@ impl Invariant for TruncatedIsSetAside {
             AnyEvent::Log(LogEvent::Deleted { partition }) => {
                 self.check_removal(ledger, (observed.broker, *partition), None)
             }
-            // The ledger forgets with the election what the leader lacks.
+            // Save the committed batches now: on this event the ledger drops those that the new leader is missing.
             AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, .. }) => {
                 let state = ledger.image.partition(*partition).map(|state| state.leader_recovery_state);
                 if state == Some(LeaderRecoveryState::Recovering)
@@ -151,7 +152,7 @@ mod tests {
         let quarantined = ReplicaEvent::Quarantined { partition: orders(), from: Offset::ZERO };
         assert!(unclean_election().log(3, deleted.clone()).verdict.is_err());
         assert!(unclean_election().replica(3, quarantined).log(3, deleted.clone()).verdict.is_ok());
-        // Broker 1 has them too, and is in sync.
+        // Broker 1 also has the records, and is in the ISR.
         assert!(unclean_election().record(in_sync(&[1, 2])).log(3, deleted.clone()).verdict.is_ok());
         let corrupted = crate::event::ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(1) };
         assert!(unclean_election().record(in_sync(&[1, 2])).inject(corrupted).log(3, deleted).verdict.is_err());

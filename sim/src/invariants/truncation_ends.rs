@@ -1,6 +1,6 @@
-//! Pure. No. 74: a follower that differs from its leader finds where in a few rounds: each answer names an older epoch, so four
-//! are plenty for a replica in one leader epoch (`AbstractFetcherThread.truncateOnFetchResponse`). A move of replicas that does
-//! not end is `settles`' to find.
+//! Pure. Invariant 74: a follower finds the point at which it diverges from its leader in a few truncation rounds. Each
+//! fetch response names an older epoch, so four rounds per replica and leader epoch are ample
+//! (`AbstractFetcherThread.truncateOnFetchResponse`). A reassignment that never completes is detected by `settles`.
 
 use super::Invariant;
 use crate::{
@@ -13,15 +13,15 @@ use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
-/// Rounds of one replica in one leader epoch.
+/// The maximum number of truncation rounds of one replica in one leader epoch.
 const ROUNDS_MAX: u32 = 4;
 
-/// See the module.
+/// Detects followers that are stuck in a truncation loop.
 #[derive(Default)]
 pub struct TruncationEnds {
     rounds: BTreeMap<(BrokerId, TopicPartition), (LeaderEpoch, u32)>,
-    /// Whose log has just begun anew where its leader's begins: that is no search for where they part, and may happen again
-    /// and again while records are deleted faster than they are copied.
+    /// The replicas whose log was just reset to the leader's log start offset. A reset is not a truncation round, and
+    /// may repeat while records are deleted faster than they are replicated.
     reset: BTreeSet<(BrokerId, TopicPartition)>,
 }
 
@@ -40,7 +40,7 @@ impl Invariant for TruncationEnds {
 
     fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
-            // What is found again after a restart is another finding: un-synced truncations come undone.
+            // Reset the count on restart, because unsynced truncations may be undone.
             AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
                 self.rounds.retain(|(id, _), _| *id != BrokerId(*broker));
                 Ok(())

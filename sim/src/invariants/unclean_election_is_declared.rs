@@ -1,5 +1,5 @@
-//! Pure. No. 10: who is elected is active, and comes from the in-sync or the eligible set, unless the same record declares
-//! an unclean election by marking the partition as recovering (KIP-966).
+//! Pure. Invariant 10: an elected leader is an active broker from the ISR or ELR, unless the same record declares an
+//! unclean leader election by marking the partition as recovering (KIP-966).
 
 use super::Invariant;
 use crate::{
@@ -10,7 +10,7 @@ use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::{BrokerId, TopicPartition};
 use std::collections::BTreeSet;
 
-/// See the module.
+/// Checks every leader election against the partition's previous ISR and ELR.
 pub struct UncleanElectionIsDeclared;
 
 impl Invariant for UncleanElectionIsDeclared {
@@ -36,7 +36,8 @@ impl Invariant for UncleanElectionIsDeclared {
         if !ledger.image.is_active(*leader) {
             return Err(format!("{tp}: broker {leader} was elected, which is fenced, shutting down or unknown"));
         }
-        // Who comes to be in sync by the record that ends a move may lead by it: it was in its leader's maximal ISR.
+        // The record that completes a reassignment may elect a replica that it adds to the ISR: that replica was in the
+        // leader's maximal ISR.
         let stays = |id: &&BrokerId| !old.removing_replicas.contains(id);
         let target: BTreeSet<&BrokerId> = old.replicas.iter().filter(stays).collect();
         let is_complete = new.replicas.iter().collect::<BTreeSet<_>>() == target;

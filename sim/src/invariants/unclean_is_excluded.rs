@@ -1,6 +1,6 @@
-//! Pure. No. 21, unclean exclusion: a broker that starts again after a crash is in no in-sync or eligible set and leads
-//! nothing, partition by partition, until a leader has counted a fetch of its new life from the high watermark and the
-//! first offset of the leader epoch on; a declared unclean election aside (KIP-903, KIP-966).
+//! Pure. Invariant 21, exclusion after an unclean shutdown: a broker that restarts after a crash is not the leader of a
+//! partition, nor in its ISR or ELR, until the leader has counted a fetch from the new incarnation at or above both the
+//! high watermark and the leader epoch start offset. A declared unclean election is the exception (KIP-903, KIP-966).
 
 use super::Invariant;
 use crate::{
@@ -14,28 +14,29 @@ use protocol::ids::{BrokerEpoch, BrokerId, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
-/// See the module.
+/// Tracks the replicas that must catch up after a crash, and checks that the controller excludes them.
 #[derive(Default)]
 pub struct UncleanIsExcluded {
-    /// The brokers that crashed and have not registered again since.
+    /// The brokers that crashed and have not registered again.
     crashed: BTreeSet<BrokerId>,
-    /// The brokers whose present life has opened a log.
+    /// The brokers whose current incarnation has opened a log.
     opened: BTreeSet<BrokerId>,
-    /// The brokers whose present life has not registered yet, and so has written nothing: it leaves the logs as it found them.
-    /// What it asked for may still arrive.
+    /// The brokers whose current incarnation has not registered yet, and therefore has not changed its logs. Its
+    /// registration request may still arrive.
     unregistered: BTreeSet<BrokerId>,
-    /// The replicas that were stopped and whose logs were not deleted: their broker is closing its logs, and the clean shutdown
-    /// file may be written when the process ends.
+    /// The replicas that were stopped but not deleted: their broker is closing its logs, and may have written the clean
+    /// shutdown file by the time the process exits.
     stopping: BTreeSet<(BrokerId, TopicPartition)>,
-    /// Who has yet to catch up with what, and in which life.
+    /// The replicas that have yet to catch up, each with the broker epoch under which it must fetch.
     excluded: BTreeMap<(TopicPartition, BrokerId), BrokerEpoch>,
     epoch_starts: BTreeMap<(TopicPartition, BrokerId), Offset>,
-    /// When the metadata changed. The records of one batch are judged together, once time has passed.
+    /// The time of the last unchecked metadata change. The records of one batch are checked together, once time has
+    /// advanced.
     changed_at: Option<u64>,
 }
 
 impl UncleanIsExcluded {
-    /// A new life of a broker: what an earlier one had to catch up with, this one has.
+    /// Handles the registration of a new incarnation, which inherits the exclusions of the earlier ones.
     fn registered(&mut self, ledger: &Ledger, broker: BrokerId) {
         let Some(epoch) = ledger.image.broker(broker).map(|registration| registration.epoch) else { return };
         let exclusions = self.excluded.iter_mut().filter(|((_, excluded), _)| *excluded == broker);
@@ -98,7 +99,7 @@ impl Invariant for UncleanIsExcluded {
     }
 
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        // A broker that closes its logs stops all replicas, and none of them says anything afterwards.
+        // A broker that closes its logs stops all replicas, and none of them emits an event afterwards.
         if let AnyEvent::Replica(
             ReplicaEvent::BecameLeader { .. }
             | ReplicaEvent::BecameFollower { .. }
@@ -112,7 +113,7 @@ impl Invariant for UncleanIsExcluded {
                 self.stopping.retain(|(id, _)| id.0 != *broker);
                 self.unregistered.insert(BrokerId(*broker));
             }
-            // A life that opened no log has touched nothing: what the one before it proved still stands.
+            // An incarnation that opened no log has changed nothing, so an earlier clean shutdown remains valid.
             AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. })
                 if self.opened.remove(&BrokerId(*broker))
                     && !self.unregistered.contains(&BrokerId(*broker))
@@ -127,7 +128,7 @@ impl Invariant for UncleanIsExcluded {
             AnyEvent::Log(LogEvent::Deleted { partition }) => {
                 drop(self.stopping.remove(&(observed.broker, *partition)))
             }
-            // A replica of a topic that is gone says nothing of its broker.
+            // Stopping the replica of a deleted topic does not mean that the broker is shutting down.
             AnyEvent::Replica(ReplicaEvent::Stopped { partition }) if ledger.image.partition(*partition).is_some() => {
                 self.stopping.insert((observed.broker, *partition));
             }
@@ -184,7 +185,7 @@ mod tests {
         LogEvent::Opened { partition: orders(), log_start_offset: start, log_end_offset: end, truncated_bytes: 0 }
     }
 
-    /// A cluster of which broker 3 has opened its log.
+    /// Returns a cluster in which broker 3 has opened its log.
     fn cluster() -> Fixture<UncleanIsExcluded> {
         Fixture::new(UncleanIsExcluded::default()).cluster().log(3, opened())
     }
@@ -216,7 +217,7 @@ mod tests {
         assert!(crashed(true).is_err());
     }
 
-    /// Broker 3 crashes, starts, stops in good order, starts, and fetches as one of its lives.
+    /// Broker 3 crashes, restarts, shuts down cleanly, restarts again, and fetches under the given broker epoch.
     fn restart_twice(fetch_epoch: i64) -> Result<(), String> {
         let fixture = cluster().lead(1, 0, 0);
         let fixture = fixture.inject(ClusterEvent::Crashed { broker: 3, power: false }).record(in_sync(&[1, 2]));
@@ -290,7 +291,8 @@ mod tests {
         }
     }
 
-    /// Broker 3 ends, registers anew at metadata offset 6, perhaps fetches from the high watermark on, and is in sync.
+    /// Broker 3 crashes or stops, registers again at metadata offset 6, optionally fetches, and joins the ISR. The high
+    /// watermark is 5.
     fn fixture(crashes: bool, leaves: bool, fetches_from: Option<i64>) -> Result<(), String> {
         let ended = if crashes {
             ClusterEvent::Crashed { broker: 3, power: false }

@@ -1,5 +1,6 @@
-//! Pure. No. 67: a log whose process ended without a clean stop is gone through again before it is used, however often that
-//! is interrupted; nothing makes an unclean end look clean (KAFKA-10471). What the going through must come to is No. 66.
+//! Pure. Invariant 67: after an unclean shutdown a log goes through log recovery before it is used, however often the
+//! recovery is interrupted. Nothing makes an unclean shutdown look clean (KAFKA-10471). Invariant 66 covers the result
+//! of the recovery.
 
 use super::Invariant;
 use crate::{
@@ -11,10 +12,10 @@ use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::BTreeMap;
 use storage::event::LogEvent;
 
-/// See the module.
+/// Checks that log recovery scans every batch that may not have been durable at a crash.
 #[derive(Default)]
 pub struct UncleanIsRecovered {
-    /// Logs that a crash left open, and through what a recovery in this life has gone in each.
+    /// The logs that were open at a crash, each with the offset ranges that the current incarnation has recovered.
     unclean: BTreeMap<(BrokerId, TopicPartition), Vec<(Offset, Offset)>>,
 }
 
@@ -43,12 +44,12 @@ impl Invariant for UncleanIsRecovered {
         let Some(recovered) = self.unclean.remove(&(broker, *partition)) else { return Ok(()) };
         let Some(replica) = ledger.replica(broker, *partition) else { return Ok(()) };
         let durable_end = replica.synced_before_truncation().max(*log_start_offset).min(*log_end_offset);
-        // What a cleaner took out is not there to go through.
+        // Recovery cannot scan records that compaction removed.
         let end =
             ledger.cleaned(*partition).map_or(*log_end_offset, |cleaned| cleaned.removed_run_start(*log_end_offset));
-        // What the log says that it lacks is not there either.
+        // The ranges that the log reports as missing count as scanned.
         let scanned = || recovered.iter().chain(&replica.found_missing).copied();
-        // Nor is what the log of its leader lacked.
+        // So do the gaps that it replicated from its leader.
         let never_written = |at: Offset| {
             let next = replica.log.between(at, Offset(i64::MAX)).first().map(|batch| batch.base_offset);
             next.filter(|next| *next > at && replica.log.at(at).is_none()).map(|next| (at, next))
@@ -128,12 +129,12 @@ mod tests {
         assert!(recovers(&[0, 1, 6]).is_err());
     }
 
-    /// Three records of which the first is synced, a crash, a recovery of these offsets, and the log open.
+    /// Appends three records, syncs the first, crashes, recovers `offsets`, and opens the log.
     fn verdict(offsets: &[i64]) -> Result<(), String> {
         verdict_with_gap(None, offsets)
     }
 
-    /// The same, of a log that says that it lacks a record.
+    /// Like `verdict`, for a log that reports the offset `missing` as missing.
     fn verdict_with_gap(missing: Option<i64>, offsets: &[i64]) -> Result<(), String> {
         let fixture = Fixture::new(UncleanIsRecovered::default());
         let fixture = (0..3).fold(fixture, |fixture, offset| fixture.append(1, offset, 0, 9, AppendOrigin::Leader));

@@ -1,5 +1,5 @@
-//! Pure. No. 86: only a broker that is gone is unregistered: one that the controllers take for running would lose its place in every
-//! in-sync set.
+//! Pure. Invariant 86: only a fenced broker is unregistered. Unregistering a live broker would remove it from every
+//! ISR.
 
 use super::Invariant;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 use metadata::record::Record;
 
-/// See above.
+/// Checks that a broker is fenced before each `UnregisterBroker` record.
 pub struct UnregisteredAreGone;
 
 impl Invariant for UnregisteredAreGone {

@@ -1,8 +1,9 @@
-//! Pure. No. 73: a produce that waits for the in-sync replicas is answered by its timeout, whatever became of them; no waiting
-//! request is forgotten (`DelayedProduce`).
+//! Pure. Invariant 73: a delayed produce completes by its timeout, regardless of the state of the ISR. No request is
+//! left in the purgatory (`DelayedProduce`).
 //!
-//! What excuses a broker, and why it must: its process ended, and with it the request; or its process is paused, and answers as
-//! soon as it runs again. No other fault does: a timeout needs no disk and no other node.
+//! A broker is exempt in two cases: its process exited, which ends the request; or its process is paused, and then it
+//! must respond as soon as it resumes. No other fault exempts it, because a timeout needs neither a disk nor another
+//! node.
 
 use super::Invariant;
 use crate::{
@@ -14,21 +15,21 @@ use broker::event::ReplicaEvent;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How late an answer may be, in nanoseconds, where the processor is slow. Less than a client has patience, or its going away would
-/// end the wait.
+/// How late a response may be on a slow CPU, in nanoseconds. It is shorter than the time that the client keeps waiting,
+/// because a disconnect would also end the wait.
 const SLACK: u64 = 210_000_000;
-/// The slowest clock is a second behind after so many of its own.
+/// The slowest simulated clock loses one second for this many seconds that it counts.
 const SLOWEST_CLOCK: u64 = 19;
 
-/// When a wait must be over, who waits where for what, and a number that tells equals apart.
+/// A delayed produce: its deadline, broker, partition, required offset, and a serial number that makes it unique.
 type Wait = (u64, BrokerId, TopicPartition, Offset, u64);
 
-/// See the module.
+/// Tracks delayed produce requests and checks their deadlines.
 #[derive(Default)]
 pub struct WaitsEnd {
     waiting: BTreeSet<Wait>,
     serial: u64,
-    /// The nodes whose processes are paused, by the number of the fault.
+    /// The paused nodes, by fault id.
     paused: BTreeMap<u32, Vec<i32>>,
 }
 
@@ -41,7 +42,7 @@ impl WaitsEnd {
         self.waiting.retain(|(_, broker, ..)| broker.0 != node);
     }
 
-    /// A paused process runs again: what was due meanwhile is due now.
+    /// Handles the end of a pause: deadlines that passed during the pause move to now, plus `SLACK`.
     fn resume(&mut self, fault: u32, now: u64) {
         let Some(nodes) = self.paused.remove(&fault) else { return };
         let due = |(due, broker, partition, required, number): &Wait| {

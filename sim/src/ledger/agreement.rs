@@ -1,17 +1,17 @@
-//! Pure. Whether a replica holds what was committed.
+//! Pure. Divergence detection: compares a replica's log with the committed log.
 
 use super::{Batch, Ledger};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::fmt;
 
-/// A difference between a replica and what was committed.
+/// A difference between a replica's log and the committed log.
 #[derive(Clone, Debug)]
 pub struct LogDivergence {
-    /// Where.
+    /// The base offset of the batch that differs.
     pub at: Offset,
-    /// What was committed there.
+    /// The committed batch at that offset.
     pub committed: Batch,
-    /// What the replica holds, if anything.
+    /// The replica's batch at that offset, if it has one.
     pub held: Option<Batch>,
 }
 
@@ -32,13 +32,13 @@ impl fmt::Display for LogDivergence {
 }
 
 impl Ledger {
-    /// Compares a replica with what was committed, up to `to`. What agreed once is not compared again.
+    /// Compares a replica with the committed log up to `to`. A prefix that matched once is not compared again.
     ///
-    /// From where a replica has shown that it rotted on, nothing is claimed of it: the leader epoch of a batch is not under its CRC, and may be
-    /// found wrong only by comparing with the leader's.
+    /// The comparison stops at the first corrupt batch that the replica has read back: the CRC does not cover the
+    /// leader epoch of a batch, so a wrong one may be detectable only by comparison with the leader.
     ///
     /// # Errors
-    /// The first batch that is missing or another.
+    /// Returns the first batch that is missing or different.
     pub fn matches_committed(
         &mut self,
         broker: BrokerId,
@@ -50,12 +50,12 @@ impl Ledger {
         let is_compacted_away = |at| self.cleaned.get(&partition).is_some_and(|cleaned| cleaned.is_batch_removed(at));
         let node = self.nodes.entry(broker).or_default();
         let replica = node.replicas.entry(partition).or_default();
-        // What was deleted need not agree: whoever is far behind skips it.
+        // Deleted records need not match: a follower that is far behind skips them.
         let deleted = self.deleted.get(&partition).copied().unwrap_or(Offset::ZERO);
         let from = replica.verified_end.max(replica.log_start_offset).max(deleted);
         for batch in committed.log.between(from, to) {
             let held = replica.log.at(batch.base_offset);
-            // Who lacks a batch of which a cleaner has left nothing lacks nothing.
+            // A batch that compaction removed entirely may be absent.
             let differs = |held: &Batch| held.crc != batch.crc || held.leader_epoch != batch.leader_epoch;
             if held.map_or_else(|| !is_compacted_away(batch.base_offset), differs) {
                 return Err(LogDivergence { at: batch.base_offset, committed: *batch, held: held.copied() });

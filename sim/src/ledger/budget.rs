@@ -1,4 +1,4 @@
-//! Pure. What more may be lost without breaking a promise that was made: the fault budget.
+//! Pure. The fault budget: decides whether another fault can be injected without exceeding the durability guarantee.
 
 use super::Ledger;
 use crate::event::Budget;
@@ -7,24 +7,24 @@ use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
-/// A replica of which a bit flipped on the disk.
+/// The bit flips that were injected into one replica's log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReplicaCorruption {
-    /// The first offsets of such batches.
+    /// The base offsets of the corrupt batches.
     offsets: BTreeSet<Offset>,
-    /// What was damaged is there no more, and its replica has not been in sync since.
+    /// Whether the corrupt batches have been removed, and the replica has not rejoined the ISR since.
     removed: bool,
-    /// What went with it was below this offset.
+    /// The upper bound (exclusive) of the offsets that were lost with the corrupt batches.
     lost_below: Offset,
 }
 
 impl Ledger {
-    /// Whether a crash of `broker` keeps the promise for each of its partitions: once any replica has lost un-synced bytes,
-    /// no more than `min.insync.replicas - 1` may be back from unclean ends and not yet caught up (KIP-966). The controllers
-    /// cannot tell a killed process from a power loss, so both count; while nothing was lost, any number may be killed. A
-    /// replica that rots has lost something, and counts until it was copied anew.
+    /// Returns whether a crash of `broker` keeps the durability guarantee of all its partitions. Once any replica has
+    /// lost unsynced bytes, at most `min.insync.replicas - 1` replicas may be catching up after an unclean shutdown
+    /// (KIP-966). The controller cannot distinguish a killed process from a power loss, so both count; as long as no
+    /// data was lost, any number may be killed. A corrupt replica counts as having lost data until it is re-replicated.
     ///
-    /// `at_risk` names those that may crash by themselves at any time, and whether that may lose what is yet to be written.
+    /// `at_risk` lists the brokers that may crash at any time, each with whether that crash may lose future writes.
     pub fn may_crash(&self, broker: BrokerId, power: bool, at_risk: &BTreeMap<BrokerId, bool>) -> bool {
         let Some(node) = self.nodes.get(&broker).filter(|_| self.budget != Budget::Beyond) else { return true };
         node.replicas.iter().all(|(partition, own)| {
@@ -37,13 +37,13 @@ impl Ledger {
         })
     }
 
-    /// Whether `broker` may lose everything that it keeps: for each of its partitions it is one more that lost something.
+    /// Returns whether `broker` may lose all its data, which adds one replica with data loss to each of its partitions.
     pub fn may_lose_disk(&self, broker: BrokerId, at_risk: &BTreeMap<BrokerId, bool>) -> bool {
         let Some(node) = self.nodes.get(&broker) else { return true };
         self.may_lose(broker, node.replicas.keys(), at_risk)
     }
 
-    /// As [`Self::may_lose_disk`], of the logs of these partitions.
+    /// Like [`Self::may_lose_disk`], but only for the logs of these partitions.
     pub fn may_lose<'a>(
         &self,
         broker: BrokerId,
@@ -55,9 +55,9 @@ impl Ledger {
         self.budget == Budget::Beyond || partitions.into_iter().all(|partition| is_allowed(*partition))
     }
 
-    /// Whether the cluster can do for ever without `broker`, and without those that are `gone` already: what was acknowledged
-    /// is elsewhere, somebody else leads each of its partitions, and enough are left to acknowledge what is written next.
-    /// `at_risk` as for [`Self::may_crash`].
+    /// Returns whether the cluster can permanently lose `broker` in addition to the brokers in `gone`: the acknowledged
+    /// records exist elsewhere, another broker leads each of its partitions, and enough replicas remain to acknowledge
+    /// new writes. `at_risk` is as for [`Self::may_crash`].
     pub fn tolerates_loss_of(
         &self,
         broker: BrokerId,
@@ -79,8 +79,8 @@ impl Ledger {
         hosted.all(is_available)
     }
 
-    /// Whether each partition of `broker` can be led and written by others at once when it dies: as many of them as its topic asks
-    /// for are in sync.
+    /// Returns whether every partition of `broker` stays writable if it crashes: at least `min.insync.replicas` other
+    /// replicas are in the ISR.
     pub fn stays_writable_without(&self, broker: BrokerId) -> bool {
         let is_available = |(tp, state): (TopicPartition, &PartitionImage)| {
             let min_isr = self.current_min_isr(tp).unwrap_or(state.replicas.len()).min(state.replicas.len());
@@ -91,7 +91,7 @@ impl Ledger {
         hosted.all(is_available)
     }
 
-    /// Whether the `min.insync.replicas` of a topic requires every replica of a partition that this broker has.
+    /// Returns whether `min.insync.replicas` requires every replica of some partition that this broker hosts.
     pub fn is_required_by_min_isr(&self, broker: BrokerId) -> bool {
         self.image
             .partitions()
@@ -104,13 +104,15 @@ impl Ledger {
         self.image.configs.get(&resource, "min.insync.replicas")?.parse().ok()
     }
 
-    /// How many in sync a partition's topic asks for at the moment: by its settings, else as its leaders last said.
+    /// Returns the current `min.insync.replicas` of a partition: the topic config, or else the value that its leader
+    /// last reported.
     fn current_min_isr(&self, tp: TopicPartition) -> Option<usize> {
         self.image.topic(tp.topic_id)?;
         self.configured_min_isr(tp).or_else(|| self.min_isr.get(&tp).copied())
     }
 
-    /// Whether a replica may rot: it counts as one more that lost something, and another must be in sync that did not.
+    /// Returns whether a replica may be corrupted. It then counts as having lost data, and the ISR must contain another
+    /// replica that is intact.
     pub fn may_corrupt(&self, broker: BrokerId, partition: TopicPartition, at_risk: &BTreeMap<BrokerId, bool>) -> bool {
         if self.budget == Budget::Beyond {
             return self.replica(broker, partition).is_some();
@@ -120,7 +122,7 @@ impl Ledger {
             && 1 + self.others(broker, partition, at_risk).unclean < self.guaranteed_copies(partition)
     }
 
-    /// Whether another replica is in sync that lost nothing.
+    /// Returns whether the ISR contains another replica that has lost no data.
     fn has_intact_isr_peer(&self, broker: BrokerId, partition: TopicPartition) -> bool {
         let is_intact = |other: &BrokerId| {
             let replica = self.replica(*other, partition);
@@ -132,18 +134,18 @@ impl Ledger {
         self.image.partition(partition).is_some_and(|state| state.isr.iter().any(is_intact))
     }
 
-    /// Where a replica has rotted, and still lies so on its disk.
+    /// Returns the base offset of the first corrupt batch that is still on the replica's disk.
     pub fn first_corrupt_offset(&self, broker: BrokerId, partition: TopicPartition) -> Option<Offset> {
         self.corrupt_offsets(broker, partition).next()
     }
 
-    /// The batches of a replica that have rotted and still lie so on its disk.
+    /// Returns the base offsets of the corrupt batches that are still on the replica's disk.
     pub fn corrupt_offsets(&self, broker: BrokerId, partition: TopicPartition) -> impl Iterator<Item = Offset> {
         let corruption = self.corruption.get(&(broker, partition)).filter(|corruption| !corruption.removed);
         corruption.into_iter().flat_map(|corruption| corruption.offsets.iter().copied())
     }
 
-    /// The first of them that was read back otherwise than it was written, or not at all.
+    /// Returns the base offset of the first corrupt batch that was read back altered, or could not be read back.
     pub(super) fn first_exposed_corruption(&self, broker: BrokerId, partition: TopicPartition) -> Option<Offset> {
         let log = self.replica(broker, partition).map(|replica| &replica.log);
         let is_intact = |offset: &Offset| {
@@ -153,17 +155,17 @@ impl Ledger {
         self.corrupt_offsets(broker, partition).find(|offset| !is_intact(offset))
     }
 
-    /// Whether a replica has rotted, and was not copied anew since.
+    /// Returns whether a replica was corrupted and has not been re-replicated since.
     pub fn is_corrupt(&self, broker: BrokerId, partition: TopicPartition) -> bool {
         self.corruption.contains_key(&(broker, partition))
     }
 
-    /// Whether a replica had an offset when it was last in sync, and lost it with what had rotted.
+    /// Returns whether a replica had this offset when it was last in sync, and lost it to corruption.
     pub fn lost_to_corruption(&self, broker: BrokerId, partition: TopicPartition, offset: Offset) -> bool {
         self.corruption.get(&(broker, partition)).is_some_and(|corruption| offset < corruption.lost_below)
     }
 
-    /// Whether the leader of a partition has something rotten that no other replica can give it.
+    /// Returns whether the partition's leader has a corrupt batch that no other replica can replace.
     pub fn has_permanent_loss(&self, tp: TopicPartition) -> bool {
         let Some(leader) = self.image.partition(tp).and_then(|state| state.leader) else { return false };
         self.budget == Budget::Beyond
@@ -171,7 +173,7 @@ impl Ledger {
             && !self.has_intact_isr_peer(leader, tp)
     }
 
-    /// On so many replicas an acknowledged record may count.
+    /// Returns the number of replicas that an acknowledged record is guaranteed to have reached.
     fn guaranteed_copies(&self, partition: TopicPartition) -> usize {
         self.lowest_min_isr.get(&partition).copied().unwrap_or(1)
     }
@@ -199,7 +201,7 @@ impl Ledger {
         corruption.offsets.insert(offset);
     }
 
-    /// What became of a log may have been the end of what rotted in it.
+    /// Updates a replica's corruption after a log event that may have removed the corrupt batches.
     pub(super) fn update_corruption(&mut self, broker: BrokerId, partition: TopicPartition, event: &LogEvent) {
         match event {
             LogEvent::Opened { log_end_offset: to, .. } | LogEvent::Truncated { to, .. } => {
@@ -216,7 +218,7 @@ impl Ledger {
             LogEvent::Restarted { .. } | LogEvent::Deleted { .. } => {
                 self.truncate_corruption(broker, partition, Offset::ZERO)
             }
-            // What was deleted may lie in a segment of which the rest was not: a recovery goes through all of it.
+            // Deleted records may share a segment with retained ones, and log recovery scans the whole segment.
             LogEvent::StartAdvanced { .. } => {}
             LogEvent::Recovered { .. }
             | LogEvent::Emptying { .. }
@@ -228,7 +230,7 @@ impl Ledger {
         }
     }
 
-    /// A log ends at an offset now: what lay past it is there no more.
+    /// Records that the log now ends at `to`, which removes the corrupt batches from that offset on.
     fn truncate_corruption(&mut self, broker: BrokerId, partition: TopicPartition, to: Offset) {
         let node = self.nodes.get(&broker);
         let replica = node.and_then(|node| node.replicas.get(&partition).or_else(|| node.deleted.get(&partition)));
@@ -245,20 +247,20 @@ impl Ledger {
         }
     }
 
-    /// A disk is gone, and with it all that rotted there.
+    /// Records the loss of a broker's disks, which removes all their corrupt batches.
     pub(super) fn drop_corruption(&mut self, broker: BrokerId) {
         let lost = self.corruption.iter_mut().filter(|((id, _), _)| *id == broker);
         lost.for_each(|(_, corruption)| corruption.removed = true);
     }
 
-    /// A log that was thought gone is back, with everything in it.
+    /// Records that a deleted log has reappeared, including its corrupt batches.
     pub(super) fn restore_corruption(&mut self, broker: BrokerId, partition: TopicPartition) {
         if let Some(corruption) = self.corruption.get_mut(&(broker, partition)) {
             corruption.removed = false;
         }
     }
 
-    /// A replica is in sync: if what was damaged is gone, it was copied anew.
+    /// Records that a replica is in the ISR. If its corrupt batches were removed, it has been re-replicated.
     pub(super) fn clear_repaired_corruption(&mut self, broker: BrokerId, partition: TopicPartition) {
         if self.corruption.get(&(broker, partition)).is_some_and(|corruption| corruption.removed) {
             self.corruption.remove(&(broker, partition));
@@ -266,11 +268,11 @@ impl Ledger {
     }
 }
 
-/// What the other replicas of a partition have lost already.
+/// The data loss that the other replicas of a partition have already suffered.
 struct OtherReplicas {
-    /// How many may not count as holding what they had.
+    /// The number of replicas that cannot be relied on to still have their data.
     unclean: usize,
-    /// Whether any did lose something.
+    /// Whether any of them lost data, or is at risk of losing data.
     lossy: bool,
 }
 
@@ -283,7 +285,7 @@ mod tests {
     };
     use storage::event::AppendOrigin;
 
-    /// Three replicas of one partition, led by 1.
+    /// Returns a fixture with three replicas of one partition, led by broker 1.
     fn fixture() -> Fixture<NoInvariant> {
         let fixture = Fixture::new(NoInvariant).cluster().lead(1, 1, 0);
         [1, 2, 3].into_iter().fold(fixture, |fixture, id| fixture.append(id, 0, 1, 7, AppendOrigin::Leader))

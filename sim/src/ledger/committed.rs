@@ -1,23 +1,25 @@
-//! Pure. What was committed of each partition, and what an unclean election gives up of it.
+//! Pure. The committed log of each partition, and the records that an unclean leader election discards from it.
 
 use super::{Batch, Batches, Ledger, Replica};
 use crate::event::Budget;
 use metadata::record::LeaderRecoveryState;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 
-/// What was ever below a legitimate leader's high watermark.
+/// The batches of a partition that have been below the high watermark of a legitimate leader.
 #[derive(Clone, Debug, Default)]
 pub struct CommittedLog {
-    /// The batches, by offset.
+    /// The committed batches, in offset order.
     pub log: Batches,
-    /// The largest high watermark that a leader ever set.
+    /// The highest high watermark that any leader has set.
     pub true_high_watermark: Offset,
-    /// When the last unclean election was held, in nanoseconds, and the largest high watermark that a leader has had since.
+    /// The time of the latest unclean election, in nanoseconds, and the highest high watermark of any leader since
+    /// then.
     since_unclean: Option<(u64, Offset)>,
 }
 
 impl CommittedLog {
-    /// Up to where consumers may read at a moment, in nanoseconds: what an unclean election gave up reaches them for a while.
+    /// Returns the offset below which consumers may read at `now`, in nanoseconds. Records that an unclean election
+    /// discarded may still reach consumers for a minute.
     pub fn readable_end(&self, now: u64) -> Offset {
         const STALE_READ_WINDOW_NS: u64 = 60_000_000_000;
         match self.since_unclean {
@@ -28,7 +30,7 @@ impl CommittedLog {
 }
 
 impl Ledger {
-    /// A leader's high watermark reached `to`: everything of its log below is committed now.
+    /// Commits the leader's batches below `to`, its new high watermark.
     pub(super) fn commit(&mut self, leader: BrokerId, partition: TopicPartition, to: Offset) {
         if self.budget == Budget::Beyond {
             self.discard_lost_batches(leader, partition);
@@ -45,7 +47,8 @@ impl Ledger {
         }
     }
 
-    /// Where faults may destroy every copy of a record, a leader writes something else in its place, and that counts.
+    /// Discards committed batches that no replica has any more. Beyond the fault budget every copy of a record may be
+    /// destroyed, and the records that the leader writes in its place then count as committed.
     fn discard_lost_batches(&mut self, leader: BrokerId, tp: TopicPartition) {
         let copies = || self.nodes.values().filter_map(|node| node.replicas.get(&tp));
         let (Some(committed), Some(own)) = (self.committed.get(&tp), self.replica(leader, tp)) else { return };
@@ -71,12 +74,13 @@ impl Ledger {
         }
     }
 
-    /// Whether the controllers have deleted a partition of which a broker speaks. A broker with old metadata may still serve it.
+    /// Returns whether the controller has deleted this partition. A broker with stale metadata may still serve it.
     pub fn is_topic_deleted(&self, tp: TopicPartition) -> bool {
         self.image.offset().0 > 0 && self.image.partition(tp).is_none()
     }
 
-    /// A leader may lack what was committed before. One that was cut off serves it until it hears of the election.
+    /// Records an unclean election, whose leader may be missing committed records. A partitioned old leader still
+    /// serves them until it learns of the election.
     pub(super) fn record_unclean_election(&mut self, tp: TopicPartition, high_watermark: Offset) {
         let state = self.image.partition(tp).map(|state| state.leader_recovery_state);
         let Some(committed) = self.committed.get_mut(&tp) else { return };
@@ -87,8 +91,8 @@ impl Ledger {
         }
     }
 
-    /// An unclean election that an operator asked for gives up what was committed: from where its leader has something else on, what
-    /// that commits counts.
+    /// Truncates the committed log after an unclean election that an operator requested. From the offset at which the
+    /// new leader's log diverges, the records that it commits replace the old ones.
     pub(super) fn accept_unclean_data_loss(&mut self, leader: BrokerId, tp: TopicPartition) {
         let state = self.image.partition(tp).map(|state| state.leader_recovery_state);
         if state != Some(LeaderRecoveryState::Recovering) || !self.unclean_requests.remove(&tp) {

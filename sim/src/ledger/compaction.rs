@@ -1,5 +1,6 @@
-//! Pure. What cleaners took out of logs. The ledger keeps every log as it was written: what a cleaner took out was there, and is
-//! put back wherever a log is told of without it. Whether it might be taken out is for claims 63 and 65 to judge.
+//! Pure. Log compaction in the ledger. The ledger keeps every log as it was written: when an event describes a
+//! compacted log, the batches that the cleaner removed are filled back in. Invariants 63 and 65 check whether the
+//! cleaner was allowed to remove them.
 
 use super::{Batch, Ledger, Replica};
 use crate::event::NamedPartition;
@@ -7,22 +8,23 @@ use protocol::ids::{Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::event::CleanedBatch;
 
-/// What was taken out of the replicas of one partition.
+/// The changes that log compaction made to the replicas of one partition.
 #[derive(Clone, Debug, Default)]
 pub struct CompactionHistory {
-    /// The batches that are gone somewhere, as they were written.
+    /// The batches that were removed from at least one replica, as they were written.
     removed_batches: BTreeMap<Offset, Batch>,
-    /// Where batches began that are or were gone somewhere, those of older logs included: another replica may still have such a log.
+    /// The base offsets of all batches ever removed from a replica, including those of superseded logs: another replica
+    /// may still have such a log.
     ever_removed: BTreeSet<Offset>,
-    /// The CRC with which a batch was written, by its first offset and the CRC that it has got.
+    /// The original CRC of each rewritten batch, by its base offset and its new CRC.
     original_crcs: BTreeMap<(Offset, u32), u32>,
-    /// The records that are gone somewhere.
+    /// The offsets of the records that were removed from at least one replica.
     removed: BTreeSet<Offset>,
 }
 
 impl CompactionHistory {
-    /// A replica was cleaned from one offset to another. What was gone there of an older log, which an unclean election has ended,
-    /// was never in this one.
+    /// Records the compaction of a replica between two offsets. Drops the removed batches in that range that belong to
+    /// a log superseded by an unclean election, because this log never contained them.
     pub(super) fn observe(&mut self, replica: &Replica, (from, to): (Offset, Offset), batches: &[CleanedBatch]) {
         let log = &replica.log;
         let is_older = |batch: &Batch| log.containing(batch.base_offset).is_some_and(|held| held != batch);
@@ -49,23 +51,24 @@ impl CompactionHistory {
         }
     }
 
-    /// A batch as it was written.
+    /// Returns the batch with its original CRC.
     pub(super) fn as_written(&self, batch: Batch) -> Batch {
         Batch { crc: self.written_crc(batch.base_offset, batch.crc), ..batch }
     }
 
-    /// The CRC with which the batch at this offset was written that has this one now.
+    /// Returns the original CRC of the batch at `base_offset` whose CRC is now `crc`.
     pub(super) fn written_crc(&self, base_offset: Offset, crc: u32) -> u32 {
         self.original_crcs.get(&(base_offset, crc)).copied().unwrap_or(crc)
     }
 
-    /// The batches that are gone somewhere, of those that begin in `[from, to)`.
+    /// Returns the removed batches whose base offset is in `[from, to)`.
     pub(super) fn removed_between(&self, from: Offset, to: Offset) -> impl Iterator<Item = Batch> {
         let range = if from < to { from..to } else { from..from };
         self.removed_batches.range(range).map(|(_, batch)| *batch)
     }
 
-    /// Where the records begin that are gone somewhere and lie right before an offset; the offset itself where none does.
+    /// Returns the start of the run of removed records that ends just before `before`, or `before` if there is no such
+    /// run.
     pub fn removed_run_start(&self, before: Offset) -> Offset {
         let mut start = before;
         for offset in self.removed.range(..before).rev() {
@@ -77,19 +80,19 @@ impl CompactionHistory {
         start
     }
 
-    /// Whether the batch that begins here is gone somewhere.
+    /// Returns whether the batch with this base offset was removed from any replica.
     pub fn is_batch_removed(&self, base_offset: Offset) -> bool {
         self.ever_removed.contains(&base_offset)
     }
 }
 
 impl Ledger {
-    /// What cleaners took out of a partition.
+    /// Returns the compaction history of a partition.
     pub fn cleaned(&self, partition: TopicPartition) -> Option<&CompactionHistory> {
         self.cleaned.get(&partition)
     }
 
-    /// Whether there are committed records in `[from, to)` that no replica has deleted and no cleaner took out.
+    /// Returns whether `[from, to)` contains a committed record that no replica has deleted or compacted away.
     pub fn has_records(&self, tp: TopicPartition, from: Offset, to: Offset) -> bool {
         let from = from.max(self.deleted.get(&tp).copied().unwrap_or(Offset::ZERO));
         let Some(log) = self.committed.get(&tp).map(|committed| &committed.log) else { return false };
@@ -99,17 +102,17 @@ impl Ledger {
         offsets.any(|offset| offset < to && !is_removed(offset))
     }
 
-    /// The CRC with which the batch at this offset was written that has this one now.
+    /// Returns the original CRC of the batch at `base_offset` whose CRC is now `crc`.
     pub fn written_crc(&self, partition: TopicPartition, base_offset: Offset, crc: u32) -> u32 {
         self.cleaned.get(&partition).map_or(crc, |cleaned| cleaned.written_crc(base_offset, crc))
     }
 
-    /// Whether a cleaner took any record out of any replica, by the names that clients know.
+    /// Returns whether compaction removed any record from any replica of this partition.
     pub fn is_any_removed(&self, tp: &NamedPartition) -> bool {
         self.cleaned.get(&tp.by_id()).is_some_and(|cleaned| !cleaned.removed.is_empty())
     }
 
-    /// Whether a cleaner took this record out of any replica, by the names that clients know.
+    /// Returns whether compaction removed this record from any replica of this partition.
     pub fn is_removed(&self, tp: &NamedPartition, offset: Offset) -> bool {
         let cleaned = self.cleaned.get(&tp.by_id());
         cleaned.is_some_and(|cleaned| cleaned.removed.contains(&offset))
@@ -122,7 +125,7 @@ mod tests {
     use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
     use storage::event::{AppendOrigin, CleanedBatch, LogEvent};
 
-    /// A leader with four batches, of which a cleaner took out the second and changed the third.
+    /// Returns a leader with four batches, of which the cleaner removed the second and rewrote the third.
     fn compacted_leader() -> Fixture<NoInvariant> {
         let fixture = Fixture::new(NoInvariant).cluster().lead(1, 1, 0);
         let fixture = (0..4).fold(fixture, |fixture, at| fixture.append(1, at, 1, at as u32, AppendOrigin::Leader));

@@ -1,17 +1,17 @@
-//! Pure. What became of the replicas on a disk that was lost, copied or restored.
+//! Pure. The effect of disk loss, backup and restore on the replicas in the ledger.
 
 use super::{DiskChange, Ledger, Replica};
 use protocol::ids::BrokerId;
 use storage::event::LogEvent;
 
 impl Replica {
-    /// A log that is gone: its replica counts as one that lost something until it is in sync again.
+    /// Returns this replica after the loss of its log. It counts as having lost data until it rejoins the ISR.
     pub(super) fn lost(&self) -> Self {
         let lost_below = self.lost_below.max(self.log_end_offset);
         Self { unclean: true, lost_data: true, lost_below, ..Self::default() }
     }
 
-    /// As a backup has it: what it had `before` and was appended since is gone.
+    /// Returns this backup as a restored replica. The records that `before` had appended since the backup are lost.
     fn restored(&self, before: &Self) -> Self {
         let Self { lost_below, .. } = before.lost();
         Self { leading: None, unclean: true, lost_data: true, lost_below, ..self.clone() }
@@ -19,7 +19,7 @@ impl Replica {
 }
 
 impl Ledger {
-    /// Whether a broker's logs have bytes that are not on the device.
+    /// Returns whether any log of the broker has unsynced records.
     pub fn has_unsynced(&self, broker: BrokerId) -> bool {
         let replicas = self.nodes.get(&broker).into_iter().flat_map(|node| node.replicas.values());
         replicas.into_iter().any(|replica| replica.log_end_offset > replica.synced)
@@ -50,13 +50,13 @@ impl Ledger {
                 }
                 self.drop_corruption(broker);
             }
-            // Who has the disk of another node does not start.
+            // A node does not start on the disks of another node.
             DiskChange::SwappedWith(_) => {}
             DiskChange::MetadataLost | DiskChange::MetadataRestored => drop(self.catching_up.insert(broker)),
         }
     }
 
-    /// Whether anything that a broker keeps has rotted: a backup would bring it back.
+    /// Returns whether any replica of the broker is corrupt. Restoring a backup would bring the corruption back.
     pub fn has_corruption(&self, broker: BrokerId) -> bool {
         self.corruption.keys().any(|(id, _)| *id == broker)
     }

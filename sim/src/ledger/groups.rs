@@ -1,4 +1,4 @@
-//! Pure. What was written of groups: every batch that a coordinator has appended, with what is in it.
+//! Pure. The contents of `__consumer_offsets`: every batch that a group coordinator has appended, with its records.
 
 use super::Ledger;
 use crate::event::PartitionName;
@@ -10,30 +10,30 @@ use groups::{
 use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// One batch of a coordinator.
+/// A batch that a coordinator appended.
 #[derive(Clone, Debug)]
 struct GroupBatch {
-    /// Its first offset.
+    /// The offset of the first record.
     base_offset: Offset,
-    /// One past its last offset.
+    /// The offset after the last record.
     end: Offset,
-    /// In which leader epoch it was written.
+    /// The leader epoch in which the batch was written.
     leader_epoch: LeaderEpoch,
-    /// What is in it.
+    /// The decoded records.
     records: Arc<[Record]>,
 }
 
-/// The batches of each partition of `__consumer_offsets`, in the order of their offsets.
+/// The batches of each partition of `__consumer_offsets`, in offset order.
 #[derive(Clone, Debug, Default)]
 pub struct GroupLogs {
     partitions: BTreeMap<TopicPartition, Vec<GroupBatch>>,
-    /// Everything that was ever appended, by where and in which leader epoch.
+    /// Every batch that was ever appended, by partition, leader epoch and base offset.
     appended: BTreeMap<(TopicPartition, LeaderEpoch, Offset), Arc<[Record]>>,
 }
 
 impl GroupLogs {
-    /// Accounts for a batch. One of a coordinator that has been replaced is nothing: it is never committed. What the new one
-    /// writes over was not, either.
+    /// Records an appended batch. A batch from a superseded coordinator is left out of the log, because it is never
+    /// committed. The batches that a new coordinator overwrites were not committed either.
     pub(super) fn observe(&mut self, event: &ReplicaEvent) {
         let ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records } = event else { return };
         let (base_offset, end, leader_epoch) = (*base_offset, *end, *leader_epoch);
@@ -48,13 +48,14 @@ impl GroupLogs {
         batches.push(written);
     }
 
-    /// Whether nobody has written to a partition in a later leader epoch: what a coordinator writes that was replaced is nothing.
+    /// Returns whether no coordinator has written to the partition in a later leader epoch. The writes of a superseded
+    /// coordinator do not count.
     pub fn is_latest(&self, tp: TopicPartition, leader_epoch: LeaderEpoch) -> bool {
         let last = self.partitions.get(&tp).and_then(|all| all.last());
         last.is_none_or(|last| last.leader_epoch <= leader_epoch)
     }
 
-    /// The partition in which a group lives, once something was written of it.
+    /// Returns the partition that stores a group, once a record of the group has been written.
     pub fn partition_for(&self, group: &str) -> Option<TopicPartition> {
         let has = |batches: &&Vec<GroupBatch>| {
             batches.iter().flat_map(|batch| batch.records.iter()).any(|record| &**record.group() == group)
@@ -62,12 +63,13 @@ impl GroupLogs {
         self.partitions.iter().find(|(_, batches)| has(batches)).map(|(partition, _)| *partition)
     }
 
-    /// What a coordinator appended at an offset in a leader epoch, whether or not it is there still.
+    /// Returns the records that a coordinator appended at an offset in a leader epoch, even if they were truncated
+    /// later.
     pub fn written(&self, tp: TopicPartition, leader_epoch: LeaderEpoch, base_offset: Offset) -> Option<&[Record]> {
         self.appended.get(&(tp, leader_epoch, base_offset)).map(AsRef::as_ref)
     }
 
-    /// What was written of a group, in order, each record with where its batch ends.
+    /// Returns the records of a group in order, each with the end offset of its batch.
     pub fn records_of<'a>(&'a self, group: &'a str) -> impl DoubleEndedIterator<Item = (Offset, &'a Record)> {
         let log = self.partition_for(group).and_then(|log| self.partitions.get(&log));
         let records =
@@ -75,7 +77,8 @@ impl GroupLogs {
         records.filter(move |(_, record)| &**record.group() == group)
     }
 
-    /// What was committed of a partition, in order, each with where its batch ends; nothing where it was deleted.
+    /// Returns the group's offset commits for a partition in order, each with the end offset of its batch. `None` is a
+    /// tombstone.
     pub fn commits<'a>(
         &'a self,
         group: &'a str,
@@ -89,7 +92,8 @@ impl GroupLogs {
         })
     }
 
-    /// What was written of a classic group, in order, each with where its batch ends; nothing where it was deleted.
+    /// Returns the metadata records of a classic group in order, each with the end offset of its batch. `None` is a
+    /// tombstone.
     pub fn classic<'a>(
         &'a self,
         group: &'a str,
@@ -100,7 +104,7 @@ impl GroupLogs {
         })
     }
 
-    /// The epochs of a consumer group, in order, each with where its batch ends; nothing where it was deleted.
+    /// Returns the epochs of a consumer group in order, each with the end offset of its batch. `None` is a tombstone.
     pub fn epochs<'a>(&'a self, group: &'a str) -> impl DoubleEndedIterator<Item = (Offset, Option<GroupEpoch>)> {
         self.records_of(group).filter_map(|(end, record)| match record {
             Record::ConsumerGroup { value, .. } => Some((end, value.as_ref().map(|value| value.epoch))),
@@ -108,7 +112,8 @@ impl GroupLogs {
         })
     }
 
-    /// What the members of a consumer group were given, in order, each with where its batch ends; nothing where one left.
+    /// Returns the member assignments of a consumer group in order, each with the end offset of its batch. `None` means
+    /// that the member left.
     pub fn assignments<'a>(
         &'a self,
         group: &'a str,
@@ -121,20 +126,20 @@ impl GroupLogs {
 }
 
 impl Ledger {
-    /// Up to where everything that was written of a group is committed.
+    /// Returns the offset below which the records of a group are committed.
     pub fn group_high_watermark(&self, group: &str) -> Offset {
         let log = self.groups.partition_for(group).and_then(|log| self.committed.get(&log));
         log.map_or(Offset::ZERO, |committed| committed.true_high_watermark)
     }
 
-    /// The generation of a classic group that is committed.
+    /// Returns the latest committed generation of a classic group.
     pub fn committed_generation(&self, group: &str) -> Option<Generation> {
         let committed = self.group_high_watermark(group);
         let (_, value) = self.groups.classic(group).rev().find(|(end, _)| *end <= committed)?;
         value.map(|value| value.generation)
     }
 
-    /// The epoch of a consumer group's member that is committed.
+    /// Returns the latest committed epoch of a consumer group member.
     pub fn committed_member_epoch(&self, group: &str, member: &str) -> Option<MemberEpoch> {
         let committed = self.group_high_watermark(group);
         let mut assignments = self.groups.assignments(group).rev();

@@ -1,16 +1,16 @@
-//! Pure. What became of the replicas' logs.
+//! Pure. Applies log events (appends, syncs, truncations, recoveries, deletions) to the replicas in the ledger.
 
 use super::{Batch, CompactionHistory, Ledger, Replica};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use storage::event::LogEvent;
 
 impl Ledger {
-    /// The CRC of the batch that was written to a partition first, wherever, in this leader epoch at this offset.
+    /// Returns the CRC of the first batch that any replica appended at this offset in this leader epoch.
     pub fn first_written_crc(&self, tp: TopicPartition, leader_epoch: LeaderEpoch, base_offset: Offset) -> Option<u32> {
         self.written_crcs.get(&tp)?.get((leader_epoch, base_offset)).copied()
     }
 
-    /// Accounts for what a log said. Most of it is that something was appended or synced, and changes nothing but that log.
+    /// Applies a log event. Most are appends and syncs, which change only that log.
     pub(super) fn log_event(&mut self, broker: BrokerId, event: &LogEvent) {
         let tp = partition_of(event);
         match event {
@@ -22,7 +22,7 @@ impl Ledger {
                 node.replicas.entry(tp).or_default().log_event(cleaned, event);
             }
             LogEvent::Synced { up_to, .. } => {
-                // One that was under way when its log was deleted comes to its end.
+                // A sync that was in progress when its log was deleted still completes.
                 let node = self.nodes.get_mut(&broker);
                 if let Some(replica) = node.and_then(|node| node.replicas.get_mut(&tp)) {
                     replica.synced_up_to(*up_to);
@@ -38,11 +38,11 @@ impl Ledger {
             LogEvent::Opened { log_start_offset, log_end_offset, .. } => log_end_offset > log_start_offset,
             _ => matches!(event, LogEvent::Recovered { .. }),
         };
-        // To create a log makes the deletion of the one before it durable.
+        // Creating a log makes the deletion of its predecessor durable.
         if matches!(event, LogEvent::Opened { .. }) && !reappeared {
             node.deleted.remove(&tp);
         }
-        // A power loss undoes a deletion that was not on the device.
+        // A power loss undoes a deletion that was not durable.
         if reappeared && let Some(replica) = node.deleted.remove(&tp) {
             node.replicas.entry(tp).or_insert(replica);
             self.restore_corruption(broker, tp);
@@ -75,12 +75,12 @@ impl Replica {
         }
     }
 
-    /// Up to where it was on the device for certain, if a truncation that is not comes undone.
+    /// Returns the offset below which the log is known to be durable if its unsynced truncation is undone.
     pub fn synced_before_truncation(&self) -> Offset {
         self.synced.max(self.previously_synced)
     }
 
-    /// Notes what a truncation takes away.
+    /// Saves the batches that a truncation removes, because a power loss may bring them back.
     fn save_truncated(&mut self, from: Offset) {
         self.previously_synced = self.synced_before_truncation();
         let truncated = self.log.between(from, Offset(i64::MAX)).iter().copied();
@@ -92,7 +92,7 @@ impl Replica {
     }
 
     fn opened(&mut self, cleaned: &CompactionHistory, log_start_offset: Offset, log_end_offset: Offset) {
-        // What recovery went through is what the device had: un-synced truncations come undone by a power loss.
+        // Log recovery shows what the device kept: a power loss undoes unsynced truncations.
         let (recovered, synced) = (std::mem::take(&mut self.recovered), self.synced);
         if let Some(first) = recovered.first() {
             let end = self.log.end();
@@ -111,16 +111,16 @@ impl Replica {
             self.missing_crcs.extend(self.log.between(*from, *to).iter().map(|batch| (batch.base_offset, batch.crc)));
             self.log.remove(*from, *to);
         }
-        // Where the leader lacks the records too, the log says no more that they are missing.
+        // The log stops reporting a gap if the leader is missing those records too.
         let is_empty = |(from, to): &(Offset, Offset)| self.log.between(*from, *to).is_empty();
         self.missing.extend(earlier.into_iter().filter(is_empty));
         self.truncate(log_end_offset);
         self.forget_truncated();
-        // A truncation that is not on the device may come undone later still, by a power loss.
+        // A later power loss may still undo a truncation that is not durable.
         (self.failed_write_end, self.emptying) = (Offset::ZERO, false);
         self.log_start_offset = log_start_offset;
         self.log_end_offset = log_end_offset;
-        // To go through what is on the device takes nothing from it.
+        // Log recovery does not make durable data less durable.
         self.synced = synced.min(log_end_offset);
         self.high_watermark = Offset::ZERO;
     }
@@ -133,7 +133,7 @@ impl Replica {
             LogEvent::Missing { from, to, .. } => self.found_missing.push((*from, *to)),
             LogEvent::Recovered { .. } => {
                 let batch = batch_of(event).map(|batch| cleaned.as_written(batch));
-                // A log that was repaired is read again from where the recovery began.
+                // After a repair, the log is scanned again from the start of the recovery.
                 while self
                     .recovered
                     .pop_if(|last| batch.is_some_and(|batch| batch.base_offset <= last.base_offset))
@@ -144,7 +144,7 @@ impl Replica {
                 self.recovered.extend(removed.into_iter().flatten().chain(batch));
             }
             LogEvent::Appended { last_offset, .. } => {
-                // Nothing is appended before the removal of segments is durable.
+                // The log appends only after the removal of segments is durable.
                 self.forget_truncated();
                 if let Some(batch) = batch_of(event).map(|batch| cleaned.as_written(batch)) {
                     let removed = cleaned.removed_between(self.log_end_offset, batch.base_offset);
@@ -184,7 +184,7 @@ impl Replica {
     }
 }
 
-/// The batch that an event tells of.
+/// Returns the batch that an `Appended` or `Recovered` event describes.
 fn batch_of(event: &LogEvent) -> Option<Batch> {
     let (LogEvent::Appended {
         base_offset,
@@ -220,7 +220,7 @@ fn batch_of(event: &LogEvent) -> Option<Batch> {
     })
 }
 
-/// Whose log.
+/// Returns the partition of the log that emitted the event.
 fn partition_of(event: &LogEvent) -> TopicPartition {
     match event {
         LogEvent::Opened { partition, .. }

@@ -1,4 +1,5 @@
-//! Pure. How much of the metadata each node has, which controllers vote, and what a restore has undone.
+//! Pure. The metadata quorum in the ledger: each node's metadata offset, the voters that are catching up, and the
+//! images that a restore rolled back.
 
 use super::Ledger;
 use crate::event::ClusterEvent;
@@ -24,7 +25,7 @@ impl Ledger {
         self.metadata.insert((observed.broker, is_controller), next);
     }
 
-    /// Whether a node has heard of all metadata that is committed, in each of its roles.
+    /// Returns whether a node has applied all committed metadata in each of its roles.
     pub fn has_all_metadata(&self, node: BrokerId) -> bool {
         let roles = self.metadata.range((node, false)..=(node, true));
         roles.clone().next().is_some() && roles.into_iter().all(|(_, next)| *next >= self.image.offset())
@@ -39,7 +40,7 @@ impl Ledger {
     }
 
     pub(super) fn broker_applied(&mut self, broker: BrokerId, offset: MetadataOffset, record: &Record) {
-        // After a restore it may be a lost record that was on its way.
+        // After a restore, this may be a rolled-back record that was still in flight.
         if !self.is_quorum_restored() {
             self.record(offset, record);
         }
@@ -51,12 +52,12 @@ impl Ledger {
         self.lost_images.get_or_insert_default().extend(self.images.split_off(&offset.next()).into_values());
     }
 
-    /// Whether all controllers were restored from a backup in this run.
+    /// Returns whether all controllers were restored from a backup in this run.
     pub fn is_quorum_restored(&self) -> bool {
         self.lost_images.is_some()
     }
 
-    /// Whether the metadata had this image before a restore undid it.
+    /// Returns whether this image existed before a restore rolled it back.
     pub fn is_lost_image(&self, next: MetadataOffset, digest: u64) -> bool {
         self.lost_images.iter().flatten().any(|image| image.offset() == next && image.digest() == digest)
     }

@@ -1,16 +1,16 @@
-//! Pure. What the members of groups have read of each partition, by the id of its topic.
+//! Pure. The records that each consumer group has read, by topic id and partition.
 
 use super::Ledger;
 use crate::event::{ClientEvent, MemberAction, MemberEvent, NamedPartition, PartitionName};
 use protocol::ids::Offset;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What the members of a group have read of a partition.
+/// The offsets of one partition that the members of a group have read.
 #[derive(Clone, Debug, Default)]
 struct ReadProgress {
-    /// All below.
+    /// The end of the contiguous prefix that has been read.
     below: Offset,
-    /// And these.
+    /// The offsets that have been read beyond that prefix.
     ahead: BTreeSet<Offset>,
 }
 
@@ -20,7 +20,7 @@ impl ReadProgress {
         self.advance();
     }
 
-    /// No member can read what was deleted, or what a cleaner took out.
+    /// Extends the prefix over deleted and compacted records, which no member can read.
     fn skip(&mut self, deleted: Offset, is_removed: impl Fn(Offset) -> bool) {
         self.below = self.below.max(deleted);
         self.advance();
@@ -38,17 +38,17 @@ impl ReadProgress {
     }
 }
 
-/// What groups have read.
+/// The read progress of all groups.
 #[derive(Clone, Debug, Default)]
 pub struct GroupReads {
     groups: BTreeMap<u32, String>,
     read: BTreeMap<String, BTreeMap<NamedPartition, ReadProgress>>,
-    /// The groups whose members commit first what they process then: they may leave records out.
+    /// The groups whose members commit before they process, and may therefore skip records.
     at_most_once: BTreeSet<String>,
 }
 
 impl GroupReads {
-    /// Accounts for what a member did.
+    /// Applies an event of a group member.
     pub(super) fn member_event(&mut self, MemberEvent { member, action }: &MemberEvent) {
         self.groups.entry(member.reader).or_insert_with(|| member.group.clone());
         self.read.entry(member.group.clone()).or_default();
@@ -57,7 +57,7 @@ impl GroupReads {
         }
     }
 
-    /// Accounts for what a reader received.
+    /// Records a polled offset, if its reader is a group member.
     pub(super) fn client_event(&mut self, event: &ClientEvent) {
         let (ClientEvent::Polled { from, offset, reader, .. } | ClientEvent::PolledForeign { from, offset, reader }) =
             event
@@ -71,8 +71,8 @@ impl GroupReads {
 }
 
 impl Ledger {
-    /// Up to where the members of a group have read all that there is of a partition. Nothing where they commit first what they
-    /// process then, and may leave records out.
+    /// Returns the offset below which a group has read every available record of a partition. Returns `None` for an
+    /// at-most-once group, which may skip records.
     pub fn group_read_offset(&mut self, group: &str, tp: &NamedPartition) -> Option<Offset> {
         if self.reads.at_most_once.contains(group) {
             return None;
@@ -84,7 +84,7 @@ impl Ledger {
         Some(below)
     }
 
-    /// Whether a group has read records of this partition of another topic with the same name.
+    /// Returns whether a group has read records from this partition of another topic with the same name.
     pub fn group_read_same_name_topic(&self, group: &str, tp: &NamedPartition) -> bool {
         let mut read = self.reads.read.get(group).into_iter().flatten();
         read.any(|(other, read)| {
@@ -93,14 +93,14 @@ impl Ledger {
         })
     }
 
-    /// As [`Self::group_has_read`], by name, in whichever of the topics that have had this name the group has read most: a member
-    /// that does not know yet that a topic was deleted commits what it has read of it.
+    /// Like [`Self::group_read_offset`], but by topic name: returns the highest offset over all topics that have had
+    /// this name. A member that has not yet seen the deletion of a topic commits its position in the deleted topic.
     pub fn group_max_read_offset(&mut self, group: &str, name: &PartitionName) -> Option<Offset> {
         let read = self.reads.read.get(group).into_iter().flat_map(BTreeMap::keys);
         let known = read.filter(|tp| tp.topic == name.topic && tp.partition == name.partition).cloned();
         let all: BTreeSet<NamedPartition> = known.chain(self.current_partition(&name.topic, name.partition)).collect();
         let mut highest = all.iter().filter_map(|tp| self.group_read_offset(group, tp)).max()?;
-        // A member may go on in one of them from a position in another.
+        // A member may resume in one of these topics from a position in another.
         for tp in all.iter().cycle().take(all.len() * (all.len() - 1)) {
             let mut read = self.reads.read[group][tp].clone();
             read.skip(highest, |offset| self.is_removed(tp, offset));

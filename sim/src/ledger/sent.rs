@@ -1,4 +1,5 @@
-//! Pure. What clients were told of every record that they sent.
+//! Pure. The client history of every produced record: whether it was acknowledged, rejected or read, and at which
+//! offset.
 
 use crate::{
     event::{ClientEvent, NamedPartition, RecordTag},
@@ -7,22 +8,22 @@ use crate::{
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
 
-/// One record, from the moment at which a writer was about to send it.
+/// The history of one record, from just before its producer sent it.
 #[derive(Clone, Debug)]
 pub struct SentRecord {
-    /// Where to.
+    /// The destination partition.
     pub to: NamedPartition,
-    /// Where it lies there, as whoever spoke first of it was told.
+    /// The record's offset, as first reported to a producer or a consumer.
     pub offset: Option<Offset>,
-    /// With acks=all by an idempotent producer: the strongest promise.
+    /// Whether an idempotent producer sent it with acks=all, which is the strongest guarantee.
     pub safe: bool,
-    /// It was acknowledged with acks=all.
+    /// Whether it was acknowledged with acks=all.
     pub acked: bool,
-    /// It was refused for certain.
+    /// Whether it was definitely rejected.
     pub rejected: bool,
-    /// Somebody has read it.
+    /// Whether any consumer has read it.
     pub read: bool,
-    /// The final drain has.
+    /// Whether the final drain has read it.
     pub drained: bool,
 }
 
@@ -35,19 +36,19 @@ impl SentRecord {
     }
 }
 
-/// All of them, by writer and operation.
+/// The histories of all produced records, by writer and operation number.
 #[derive(Clone, Debug, Default)]
 pub struct SentRecords {
     writers: BTreeMap<u32, SortedMap<u64, SentRecord>>,
 }
 
 impl SentRecords {
-    /// What is known of one.
+    /// Returns the history of the record with this tag.
     pub fn get(&self, tag: RecordTag) -> Option<&SentRecord> {
         self.writers.get(&tag.writer)?.get(tag.operation)
     }
 
-    /// All of them, in the order of their tags.
+    /// Returns all records in tag order.
     pub fn all(&self) -> impl Iterator<Item = (RecordTag, &SentRecord)> {
         let of_writer = |(writer, records): (&u32, _)| (*writer, records);
         self.writers.iter().map(of_writer).flat_map(|(writer, records): (u32, &SortedMap<u64, SentRecord>)| {
@@ -60,11 +61,11 @@ impl SentRecords {
             ClientEvent::SendInvoked { to, tag, safe, .. } => self.entry(*tag, to).safe = *safe,
             ClientEvent::SendAcknowledged { to, tag, offset, safe } => {
                 let sent = self.entry(*tag, to);
-                // The topic may have been deleted and created again since it was sent. A broker that no longer knows where a
-                // record lies that it was sent twice says that it has it.
+                // The topic may have been deleted and recreated since the send. A broker that no longer knows the
+                // offset of a duplicate acknowledges it without an offset.
                 match offset {
                     Some(offset) if sent.safe => sent.set_offset(to, *offset),
-                    // Without idempotence it may be there twice, and this one is promised.
+                    // Without idempotence the log may have duplicates; the guarantee covers this copy.
                     Some(offset) => (sent.to, sent.offset) = (to.clone(), Some(*offset)),
                     None if sent.to.topic_id != to.topic_id => (sent.to, sent.offset) = (to.clone(), None),
                     None => {}
@@ -103,7 +104,7 @@ mod tests {
     use super::*;
     use crate::invariants::fixture::{named_partition, tag};
 
-    /// Where a record lies that was read at 3 before it was acknowledged at 5.
+    /// Returns the recorded offset of a record that was read at 3 and then acknowledged at 5.
     fn recorded_offset(safe: bool) -> Option<Offset> {
         let (to, tag) = (named_partition(), tag(1));
         let mut sent = SentRecords::default();

@@ -1,8 +1,8 @@
-//! Pure. Bugs that Kafka had and mended, or has.
+//! Pure. Mutants that reproduce past or present bugs of Kafka and Redpanda.
 
 use super::Mutant;
 
-/// All of them.
+/// The mutants that reproduce known bugs.
 pub const ALL: &[Mutant] = &[
     Mutant {
         id: "Z01",

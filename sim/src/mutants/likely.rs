@@ -1,8 +1,8 @@
-//! Pure. Bugs that a broker is likely to have: in what KIPs warn of, and in what reading and tests have found here.
+//! Pure. Mutants for plausible bugs: those that KIPs warn about, and those that reviews and tests have found in gregor.
 
 use super::Mutant;
 
-/// All of them.
+/// The mutants that inject plausible bugs.
 pub const ALL: &[Mutant] = &[
     Mutant {
         id: "S01",
@@ -394,7 +394,7 @@ pub const ALL: &[Mutant] = &[
         source: "Rebello and others, 2020",
         about: "a sync whose asker has gone fails unnoticed, and the next one succeeds",
         expected: &["panic"],
-        // Its scenario catches it; the random search does not within 1,000 seeds.
+        // The scenario for this mutant catches it; the random search does not within 1,000 seeds.
         seeds_max: 100,
     },
     Mutant {

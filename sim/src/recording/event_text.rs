@@ -1,4 +1,4 @@
-//! Pure. What each event says, in a sentence whose subject is the node: for people who have never seen the code.
+//! Pure. Describes each event in a sentence whose implied subject is the node, for readers who do not know the code.
 
 use crate::{
     event::{ClientEvent, MemberAction, MemberEvent, PartitionName},
@@ -11,20 +11,20 @@ use runtime::observe::Event;
 use std::collections::BTreeSet;
 use storage::event::LogEvent;
 
-/// A sentence about an event.
+/// The human-readable description of an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EventText {
-    /// The event in one word.
+    /// The name of the event type.
     pub event: &'static str,
-    /// Of which partition, as brokers know it.
+    /// The partition that the event concerns, by topic id.
     pub partition: Option<TopicPartition>,
-    /// The sentence.
+    /// The description.
     pub what: String,
-    /// Whether it belongs into a story of a page.
+    /// Whether the event is important enough for the event log.
     pub notable: bool,
 }
 
-/// Tells an event.
+/// Returns the description of an event.
 pub fn describe(event: AnyEvent<'_>) -> EventText {
     match event {
         AnyEvent::Log(event) => log(event),

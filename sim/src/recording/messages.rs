@@ -1,4 +1,5 @@
-//! Pure. From the bytes of connections to Kafka's messages: which request or response left when, and when it arrived.
+//! Pure. Reassembles Kafka requests and responses from the bytes on simulated connections, and records when each was
+//! sent and when it arrived.
 
 use super::{RecordedEvent, RecordingEntry};
 use protocol::api::{self, ApiKey};
@@ -7,48 +8,49 @@ use std::collections::{BTreeMap, VecDeque};
 /// One direction of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FlowId {
-    /// The connection's number in the run.
+    /// The id of the connection within the run.
     pub connection: u64,
-    /// Who sends.
+    /// The id of the sender.
     pub from: i32,
-    /// Who gets it.
+    /// The id of the recipient.
     pub to: i32,
 }
 
-/// The length of a frame, then of a request the API key, its version and the correlation id; of a response the latter.
+/// The length of a frame's size prefix. It is followed by the API key, version and correlation id in a request, and by
+/// the correlation id in a response.
 const SIZE: usize = 4;
 const REQUEST_HEAD: usize = SIZE + 8;
 const RESPONSE_HEAD: usize = SIZE + 4;
 
 #[derive(Clone, Debug, Default)]
 struct Flow {
-    /// What has come of the head of the next frame.
+    /// The bytes of the next frame's header that have been sent so far.
     head: Vec<u8>,
-    /// What is still to come of the frame whose head is there.
+    /// The number of bytes that remain of the frame whose header is complete.
     remaining: u64,
     sent: u64,
     delivered: u64,
-    /// Messages that have not arrived: where each ends, and which entry it is.
+    /// The messages in flight: the stream position at which each ends, and the index of its entry.
     in_flight: VecDeque<(u64, usize)>,
 }
 
-/// See the module.
+/// Tracks the message boundaries on every connection.
 #[derive(Clone, Debug, Default)]
 pub struct MessageTracker {
     flows: BTreeMap<FlowId, Flow>,
-    /// Who asked for each connection: its requests travel from there.
+    /// The initiator of each connection, which is the side that sends requests.
     initiators: BTreeMap<u64, i32>,
-    /// The requests that have no response yet: API key and version.
+    /// The API key and version of each request that awaits a response, by connection and correlation id.
     requests: BTreeMap<(u64, i32), (i16, i16)>,
 }
 
 impl MessageTracker {
-    /// A connection was made; `way` leads from who asked for it.
+    /// Registers a new connection. `flow_id` points away from its initiator.
     pub fn connected(&mut self, flow_id: FlowId) {
         self.initiators.insert(flow_id.connection, flow_id.from);
     }
 
-    /// Bytes left: messages whose heads are whole become entries.
+    /// Consumes sent bytes, and adds an entry for each message whose header is complete.
     pub fn sent(&mut self, at: u64, flow_id: FlowId, pieces: &[bytes::Bytes], entries: &mut Vec<RecordingEntry>) {
         let request = self.initiators.get(&flow_id.connection) == Some(&flow_id.from);
         let head_length = if request { REQUEST_HEAD } else { RESPONSE_HEAD };
@@ -73,7 +75,7 @@ impl MessageTracker {
         }
     }
 
-    /// The head of a message is whole.
+    /// Adds the entry for a message whose header has just been completed.
     fn add_message(&mut self, at: u64, flow_id: FlowId, request: bool, entries: &mut Vec<RecordingEntry>) {
         let flow = self.flows.entry(flow_id).or_default();
         let head = std::mem::take(&mut flow.head);
@@ -95,7 +97,7 @@ impl MessageTracker {
         entries.push(RecordingEntry { at, node: flow_id.from, what });
     }
 
-    /// Bytes arrived: messages of which all have arrived are told so.
+    /// Counts delivered bytes, and sets the arrival time of each message that is now complete.
     pub fn delivered(&mut self, at: u64, flow_id: FlowId, bytes: u64, entries: &mut [RecordingEntry]) {
         let Some(flow) = self.flows.get_mut(&flow_id) else { return };
         flow.delivered += bytes;
@@ -132,7 +134,7 @@ mod tests {
         frame
     }
 
-    /// API, whether a request, length, and when it arrived.
+    /// Returns the API, request flag, size and arrival time of each message.
     fn summarize(entries: &[RecordingEntry]) -> Vec<(String, bool, u64, Option<u64>)> {
         let message = |entry: &RecordingEntry| match &entry.what {
             RecordedEvent::Message { api, request, bytes, arrives, .. } => (api.clone(), *request, *bytes, *arrives),

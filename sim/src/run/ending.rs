@@ -1,5 +1,6 @@
-//! How a run ends: the cluster becomes whole by itself, whoever lived through the faults goes on, one more node is killed where
-//! one can be spared, and everything is read. Nothing is restarted or replaced for who is stuck before that was judged.
+//! The liveness checks at the end of a run: the cluster must recover without help, the clients that survived the faults
+//! must make progress, one more node is killed if the cluster can spare one, and a final drain reads every record. No
+//! stuck node or client is restarted or replaced before it has been checked.
 
 use super::*;
 use crate::{
@@ -13,22 +14,22 @@ use metadata::record::ConfigResource;
 use protocol::ids::Offset;
 use runtime::observe::emit;
 
-/// How long a client may take to get a new record through once the cluster is whole: longer than a member's session, a rebalance
-/// and the longest pause of a retry take one after the other.
+/// How long a client may take to make progress once the cluster has recovered. It exceeds the sum of a session timeout,
+/// a rebalance and the longest retry backoff.
 const PROGRESS_TIMEOUT_NS: u64 = 40_000_000_000;
-/// How long an operator waits for partitions to find a leader by themselves, where more was destroyed than the cluster can bear.
+/// How long the operator waits before electing leaders uncleanly, in runs beyond the fault budget.
 const OPERATOR_DELAY_NS: u64 = 5_000_000_000;
-/// For so long after the network has healed a request may still arrive whose sender has left.
+/// How long after the network has healed a request may still arrive from a sender that has exited.
 pub(crate) const MAX_REQUEST_DELAY_NS: u64 = 11_000_000_000;
-/// How long clients may take to end once the cluster is whole: longer than a producer waits for anything.
+/// How long clients may take to stop once the cluster has recovered. It exceeds every producer timeout.
 const CLIENT_STOP_TIMEOUT_NS: u64 = 120_000_000_000;
-/// How long the final reading may stand still.
+/// How long the final drain may go without progress.
 const DRAIN_STALL_TIMEOUT_NS: u64 = 15_000_000_000;
-/// How long a node may take to stop: longer than a controlled shutdown and the longest request that it serves take one after the
-/// other.
+/// How long a node may take to stop. It exceeds the sum of a controlled shutdown and the longest request that a node
+/// serves.
 const NODE_STOP_TIMEOUT_NS: u64 = 90_000_000_000;
 
-/// Why a run's end did not come to its own end: a claim broke, or this.
+/// Why the liveness checks ended early: the reason for a liveness failure, or `None` for an invariant violation.
 type AbortReason = Option<String>;
 
 impl Runner {
@@ -56,7 +57,7 @@ impl Runner {
             }
         }
         if self.scenario.cluster.budget == Budget::Edge && self.scenario.changes_replicas() {
-            // Not before: a request under way may need the machine, as a move to it does.
+            // Nodes are removed only now, because an in-flight request, such as a reassignment, may need them.
             let arrived = sleep_until_ns(now_ns() + MAX_REQUEST_DELAY_NS);
             runtime::select! {
                 () = violated.notified() => return Err(None),
@@ -70,7 +71,7 @@ impl Runner {
         let was_required = self.is_required_by_min_isr(spare);
         self.cluster.crash(spare, false);
         let without_spare = self.await_progress(running, &format!(" after {spare} was killed")).await;
-        // A request that an operator gave up on can arrive after the kill, and raise `min.insync.replicas`.
+        // An admin request that timed out can arrive after the kill and raise `min.insync.replicas`.
         let became_required = !was_required && self.is_required_by_min_isr(spare);
         let must_repeat = match without_spare {
             Ok(()) => false,
@@ -86,7 +87,7 @@ impl Runner {
         self.cluster.shared().borrow().checker.ledger.is_required_by_min_isr(BrokerId(node))
     }
 
-    /// Waits until the cluster is whole again.
+    /// Waits until the cluster has recovered.
     async fn await_recovery(&mut self, operator_delay: u64) -> Result<(), AbortReason> {
         let settles_within = self.scenario.expect.settles_within.unwrap_or(SETTLES_WITHIN).nanos();
         let (began_at, mut operator_acted) = (now_ns(), operator_delay == 0);
@@ -104,8 +105,8 @@ impl Runner {
         Ok(())
     }
 
-    /// Waits until every producer that lives has a new record acknowledged in each partition of its topic, every group has
-    /// processed one of each, and every node that runs answers a new client.
+    /// Waits until every live producer has a new record acknowledged in each partition of its topic, every group has
+    /// processed a new record from each, and every running node responds to a new client.
     async fn await_progress(&mut self, running: &mut RunningClients, suffix: &str) -> Result<(), AbortReason> {
         self.cluster.shared().borrow_mut().liveness.begin();
         let (began_at, written) = (now_ns(), self.committed_ends());
@@ -120,7 +121,7 @@ impl Runner {
         }
     }
 
-    /// Lets some time pass, unless a claim is broken or the deadline is over.
+    /// Sleeps for one tick. Fails if an invariant is violated or the deadline has passed.
     async fn tick_or_fail(&mut self, deadline: u64, why: impl FnOnce() -> String) -> Result<(), AbortReason> {
         self.cluster.reap_exited();
         if now_ns() >= deadline {
@@ -133,15 +134,16 @@ impl Runner {
         }
     }
 
-    /// Up to where each partition is committed.
+    /// Returns the end offset of each partition's committed log.
     fn committed_ends(&self) -> BTreeMap<TopicPartition, Offset> {
         let shared = self.cluster.shared();
         let committed = &shared.borrow().checker.ledger.committed;
         committed.iter().map(|(tp, committed)| (*tp, committed.log.end())).collect()
     }
 
-    /// Which client does not go on, and where. Of what has no producer any more, consumers read all that was written. Clients of a
-    /// topic are not judged while a partition of it is lost for good: what waits for that partition may hold back the rest.
+    /// Describes a client that makes no progress, if there is one. On a topic without a live producer, consumers must
+    /// read everything that was written. The clients of a topic are not checked while one of its partitions has
+    /// permanently lost data, because requests that wait for that partition may block the others.
     fn stalled_client(&self, running: &RunningClients, written: &BTreeMap<TopicPartition, Offset>) -> Option<String> {
         let shared = self.cluster.shared();
         let shared = shared.borrow();
@@ -168,7 +170,8 @@ impl Runner {
         let is_written = |topic: &str| writers.iter().any(|(_, written)| *written == topic);
         let recreates = |load: &Workload, topic: &str| load.kind == WorkloadKind::Recreate && load.topic == topic;
         let is_recreated = |topic: &str| self.scenario.workloads.iter().any(|load| recreates(load, topic));
-        // Where records may be lost, a consumer may have read some of them: it rests until it is told where to go on.
+        // Beyond the fault budget a consumer may have read records that were then lost, and it stalls until its
+        // position is reset.
         let readers = running.readers().into_iter().filter(|_| ledger.budget != Budget::Beyond);
         let is_checked = |topic: &str| is_checked(topic) && (is_written(topic) || !is_recreated(topic));
         for (reader, topic) in readers.filter(|(_, topic)| is_checked(topic)) {
@@ -186,7 +189,8 @@ impl Runner {
                 continue;
             }
             let mut all = partitions(&load.topic).into_iter();
-            // A member that has inherited a position in an earlier topic may wait for a leader epoch that never comes.
+            // A member that inherited a position from an earlier topic of the same name may wait for a leader epoch
+            // that never comes.
             let may_wait = |tp: &TopicPartition| {
                 ledger
                     .current_partition(&load.topic, tp.partition)
@@ -217,7 +221,7 @@ impl Runner {
                 ended = &mut reading => return match ended {
                     Ok(Ok(())) => self.stop_all_nodes(lost.is_empty()).await,
                     Ok(Err(why)) => RunEnd { unsettled: Some(why), drained: false },
-                    // It panicked, which fails the run.
+                    // The drain task panicked, which fails the run.
                     Err(_) => RunEnd::default(),
                 },
                 () = sleep_until_ns(now_ns() + TICK_NS) => {}
@@ -227,7 +231,7 @@ impl Runner {
             if drained > read {
                 (read, since) = (drained, now_ns());
             } else if now_ns() >= since + DRAIN_STALL_TIMEOUT_NS {
-                // It waits only for partitions that were sound when it began.
+                // The stall is a failure only if the set of lost partitions is the same as when the drain started.
                 let is_unchanged = self.lost_partitions() == lost;
                 let unsettled = is_unchanged.then(|| "the final reading stands still".to_owned());
                 return RunEnd { unsettled, drained: false };
@@ -235,7 +239,7 @@ impl Runner {
         }
     }
 
-    /// Stops every node in turn, after which nothing more is asked of the cluster.
+    /// Shuts down the nodes one at a time. This is the last check of the run.
     async fn stop_all_nodes(&mut self, drained: bool) -> RunEnd {
         emit(|| ClusterEvent::Operation { what: "stop every node in turn".into() });
         {
@@ -255,21 +259,21 @@ impl Runner {
                     Err(unsettled) => return RunEnd { unsettled, drained },
                 }
             }
-            // It is down: nothing is left to crash, and the ledger learns of it.
+            // The node is already down, so this call only reports the stop to the ledger.
             self.cluster.crash(id, false);
         }
         RunEnd { unsettled: None, drained }
     }
 
-    /// What an operator does about partitions of which everyone who could be elected has lost something: gives up what was
-    /// lost.
+    /// Requests an unclean election for each leaderless partition without a live ISR member, as an operator would, and
+    /// accepts the data loss.
     fn elect_unclean_leaders(&mut self) {
         let shared = self.cluster.shared();
         let operations: Vec<AdminOperation> = {
             let ledger = &shared.borrow().checker.ledger;
             let partitions =
                 ledger.image.topics().flat_map(|topic| topic.partitions().map(move |entry| (topic, entry)));
-            // Where a replica in sync runs, the controller has to elect it.
+            // If an ISR member is running, the controller must elect it without help.
             let may_lead = |id: &BrokerId| ledger.is_current(*id) && ledger.image.is_active(*id);
             let leaderless =
                 partitions.filter(|(_, (_, state))| state.leader.is_none() && !state.isr.iter().any(may_lead));
@@ -284,7 +288,8 @@ impl Runner {
         }
     }
 
-    /// A `throttle` workload ends by removing its throttle. An earlier request that timed out may arrive after that, and set it again.
+    /// Removes leftover throttles. A `throttle` workload ends by removing its throttle, but an earlier request that
+    /// timed out may arrive later and set it again.
     fn remove_late_throttles(&mut self) {
         let shared = self.cluster.shared();
         for workload in self.scenario.workloads.iter().filter(|workload| workload.kind == WorkloadKind::Throttle) {
@@ -305,7 +310,8 @@ impl Runner {
         }
     }
 
-    /// Why the cluster is not whole, judged by what the controllers committed and by what each node has heard of it.
+    /// Returns why the cluster has not recovered, based on the committed metadata and on how much of it each node has
+    /// applied.
     fn unhealthy_reason(&self) -> Option<String> {
         let shared = self.cluster.shared();
         let shared = shared.borrow();
@@ -341,7 +347,7 @@ impl Runner {
         behind.map(|id| format!("node {id} does not have all of the metadata"))
     }
 
-    /// The partitions of which something has rotted that no other replica can give.
+    /// Returns the partitions with corrupt data that no other replica can replace.
     fn lost_partitions(&self) -> Vec<PartitionName> {
         let shared = self.cluster.shared();
         let ledger = &shared.borrow().checker.ledger;
@@ -353,7 +359,7 @@ impl Runner {
     }
 }
 
-/// Whether the partition that keeps a group's members and offsets is lost for good.
+/// Returns whether the group's `__consumer_offsets` partition has permanently lost data.
 fn has_lost_coordinator(ledger: &Ledger, group: &str) -> bool {
     let Some(topic) = ledger.image.topic_by_name(OFFSETS_TOPIC) else { return false };
     let partition = partition_for(&ledger.image, group, topic.partition_count());

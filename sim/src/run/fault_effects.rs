@@ -1,10 +1,11 @@
-//! Every kind of fault does something: a run with it goes another way than the same run without, in what brokers, controllers
-//! and clients say, and not only in that the fault is told of.
+//! Tests that every kind of fault has an effect: a run with the fault must differ from the same run without it in the
+//! events of brokers, controllers or clients, not only in the event that announces the fault.
 
 use super::*;
 use crate::faults::hold;
 
-/// Somebody writes, deletes, reads; segments are small and soon deleted, so that clocks and closed segments matter.
+/// A producer and a consumer on a topic with small segments and time-based retention, so that clocks and closed
+/// segments matter.
 const SCENARIO: &str = r#"
 title = "One fault"
 lasts = "12s"
@@ -27,13 +28,13 @@ kind = "consume"
 topic = "orders"
 "#;
 
-/// What everybody said in a run, but the world.
+/// Runs a scenario and returns its outcome and all events except the simulator's own.
 fn node_events(scenario: &Scenario) -> (RunOutcome, Vec<String>) {
     let outcome = run(scenario, 1, RunOptions { keep: Some(0..u64::MAX), ..RunOptions::default() });
     assert!(outcome.failure.is_none(), "{:?} {:?}", outcome.failure, outcome.event_log);
     let is_simulator_event = |line: &&String| line.contains(" n0 ");
     let others = outcome.kept.iter().filter(|line| !is_simulator_event(line));
-    // Without the number of the event, which counts what the world says too.
+    // Strip the event number, which also counts the simulator's events.
     let node_events = others.filter_map(|line| line.split_once(' ')).map(|(_, rest)| rest.to_owned()).collect();
     (outcome, node_events)
 }
@@ -52,7 +53,8 @@ fn every_fault_kind_changes_node_or_client_events() {
             fault: Some(kind.name.into()),
             node: Some(node.into()),
             lasts: Some(TimeSpan::millis(3_000)),
-            // At its most a loss leaves a connection asleep for longer than a cluster may take to become whole, as TCP does.
+            // At full strength, packet loss makes a connection back off, as TCP does, for longer than the cluster may
+            // take to recover.
             strength: kind.strength.map(|(least, most)| (most / 2).max(least)),
             api: kind.name.starts_with("hold-").then(|| hold::APIS[1].into()),
             ..TimelineStep::default()

@@ -1,5 +1,6 @@
-//! One clean history of a whole cluster, edited by hand in one place at a time: the right checker must go red each time.
-//! What the checkers are told by hand-made stories proves their rules; this proves that they are asked, with real events.
+//! End-to-end tests of the invariants: each test edits the history of a passing run in one place, and the matching
+//! invariant must report a violation. The unit tests of an invariant prove its rule on hand-written events; these tests
+//! prove that it receives real ones.
 
 use super::*;
 use crate::{
@@ -65,11 +66,11 @@ fn to_entry(envelope: &EventEnvelope, event: &dyn observe::Event) -> Option<Hist
     } else {
         OwnedEvent::Simulator(any.downcast_ref::<ClusterEvent>()?.clone())
     };
-    // Nodes are numbered as they are added, and brokers are the first.
+    // Nodes are numbered in the order in which they are added, and brokers come first.
     Some(HistoryEntry { at: envelope.at, broker: BrokerId(envelope.node.0 as i32), event })
 }
 
-/// What happened in a run that holds.
+/// Runs a scenario that passes, and returns its events.
 fn clean_history(scenario: &str) -> History {
     let scenario = Scenario::parse(scenario).expect("a valid file");
     let history: Arc<Lock<History>> = Arc::new(Lock::new(255, Vec::new()));
@@ -90,13 +91,13 @@ fn clean_history(scenario: &str) -> History {
 fn just_true_lists_only_conditions_that_became_true_during_run() {
     let scenario = Scenario::parse(SCENARIO).expect("a valid file");
     let conditions = run(&scenario, 1, RunOptions::default()).just_true;
-    // Nobody has been elected since the beginning, so there is no epoch to wait for.
+    // There has been no election since the start, so there is no leader epoch to wait for.
     let [condition] = &*conditions[&0] else { panic!("{conditions:?}") };
     assert!(condition.starts_with("high_watermark(orders-0) >= "), "{condition}");
     assert!(StepCondition::parse(condition).is_ok() && !condition.ends_with(" 0"), "{condition}");
 }
 
-/// Which claim a history breaks first.
+/// Returns the name of the first invariant that a history violates.
 fn first_violation(history: &History) -> Option<&'static str> {
     let mut checker = InvariantChecker::default();
     for (ordinal, HistoryEntry { at, broker, event }) in history.iter().enumerate() {
@@ -114,7 +115,7 @@ fn first_violation(history: &History) -> Option<&'static str> {
     checker.violation.map(|violation| violation.invariant)
 }
 
-/// The places of events, and the one in the middle of them.
+/// Returns the index of the middle one of the events that match `is_match`.
 fn middle(history: &History, is_match: impl Fn(&OwnedEvent) -> bool) -> usize {
     let all: Vec<usize> = (0..history.len()).filter(|at| is_match(&history[*at].event)).collect();
     *all.get(all.len() / 2).expect("the history has such an event")
@@ -233,7 +234,7 @@ fn alter_controller_record(history: &mut History) {
         }
         _ => false,
     };
-    // The last of the three to apply it.
+    // Picks the last of the three controllers to apply the record.
     let at = history.iter().rposition(|entry| is_change(&entry.event)).expect("a leader was elected");
     let OwnedEvent::Controller(ControllerEvent::Applied { record, .. }) = &mut history[at].event else {
         unreachable!()
@@ -249,7 +250,7 @@ fn read_uncommitted_record(history: &mut History) {
     history.insert(sent.expect("the producer writes") + 1, read);
 }
 
-/// An edit, and the checkers of which one has to notice.
+/// An edit, and the invariants of which one must catch it.
 type Edit = (fn(&mut History), &'static [&'static str]);
 
 const EDITS: &[Edit] = &[

@@ -1,11 +1,11 @@
-//! Every draw is keyed by what it is for: one more program that draws, logs, spawns and sleeps moves no fault and no
-//! operation of anybody else.
+//! Tests that random draws are keyed by purpose: an extra program that draws, logs, spawns and sleeps does not change
+//! the schedule of faults or client operations.
 
 use super::*;
 use crate::swarm;
 use runtime::{rand, task, time};
 
-/// Draws, logs, spawns and sleeps, and touches nobody.
+/// Draws random numbers, logs, spawns and sleeps, without contacting any node.
 async fn bystander(_bootstrap: Vec<String>) -> Result<(), String> {
     for _ in 0..500 {
         let drawn = rand::range(1..60);
@@ -16,23 +16,25 @@ async fn bystander(_bootstrap: Vec<String>) -> Result<(), String> {
     Ok(())
 }
 
-/// When which fault began and which record was sent, in a run with this program in it.
+/// Returns the fault starts and record sends of a run with this program, with their times.
 fn schedule(seed: u64, service: Option<ProgramUnderTest>) -> Vec<String> {
     let options = RunOptions { keep: Some(0..u64::MAX), ..RunOptions::default() };
     let mut scenario = swarm::scenario(seed);
-    // What waits for a fact comes when the fact does, and a request of an operator may take a little longer from another machine.
+    // Drop conditional steps, whose timing depends on the cluster: an admin request may take slightly longer from
+    // another host.
     scenario.timeline.retain(|step| step.when.is_none());
-    // Who waits for an answer sends the next record when it comes, which is a matter of nanoseconds.
+    // A synchronous producer sends its next record when the response arrives, and that time can shift by nanoseconds.
     scenario.workloads.iter_mut().for_each(|load| load.waits = false);
     let outcome = run_with(&scenario, seed, options, service);
     assert!(outcome.failure.is_none(), "{:?}", outcome.failure);
-    // The client of the final drain comes after all others, and has another machine where there is one more.
+    // The drain client is created last, so an extra program moves it to another host.
     let is_drain = |line: &str| line.contains(&format!("writer: {}", crate::event::RecordTag::DRAIN_WRITER));
     let is_part = |line: &&String| line.contains("FaultBegan") || (line.contains("SendInvoked") && !is_drain(line));
-    // Without the number of the event, which counts whatever is told by whom, and without the machines that a fault hits: there
-    // is one more.
+    // Strip the event number, which counts the events of all nodes, and the affected hosts, of which there is now one
+    // more.
     let parts = outcome.kept.iter().filter(is_part).filter_map(|line| line.split_once(' '));
-    // Nor the batch that rots: it is one of those that are there, and brokers write a moment earlier or later.
+    // Also strip which batch is corrupted: it is chosen among the existing ones, and brokers write slightly earlier or
+    // later.
     let normalize = |rest: &str| {
         rest.split(", impairs").next().and_then(|rest| rest.split(", at offset").next()).map(str::to_owned)
     };

@@ -1,10 +1,11 @@
-//! What a scenario's topics let go of, of which no client is told.
+//! Determines whether retention, compaction or DeleteRecords may remove records in a scenario without notice to its
+//! clients.
 
 use super::{Scenario, WorkloadKind};
 pub use crate::invariants::RecordRemoval;
 use crate::operations::AdminOperation;
 
-/// What a topic or a broker with this setting lets go of.
+/// Returns the kind of removal that a topic or broker config enables.
 fn removal_by(name: &str, value: &str) -> RecordRemoval {
     let name = name.strip_prefix("log.").unwrap_or(name);
     match name {
@@ -17,7 +18,7 @@ fn removal_by(name: &str, value: &str) -> RecordRemoval {
 }
 
 impl Scenario {
-    /// The most that may be removed in a run.
+    /// Returns the most destructive kind of removal that can happen in a run.
     pub fn removal(&self) -> RecordRemoval {
         let Self { cluster, topics, workloads, timeline, .. } = self;
         let per_node = cluster.node_properties.values().chain([&cluster.properties]);

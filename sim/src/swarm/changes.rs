@@ -1,7 +1,8 @@
-//! Pure. Draws clusters that change and whose nodes differ: what years of operation do to a cluster.
+//! Pure. Generates operational changes: disk maintenance, config changes, and nodes whose configurations differ, as in
+//! a cluster that has run for years.
 //!
-//! Each change has draw keys of its own and is added to a scenario that is complete without it, so that seeds which draw none
-//! stay as they are.
+//! Each change uses separate draw keys and is added to a scenario that is complete without it, so seeds that draw no
+//! change are unaffected.
 
 use super::KeyedRng;
 use crate::{
@@ -12,19 +13,19 @@ use crate::{
 mod outages;
 mod quorum;
 
-/// What operators do to the disks of brokers that they have stopped.
+/// The faults in which an operator changes the disks of a stopped broker.
 const MAINTENANCE_FAULTS: [&str; 3] = ["stop-and-replace-disk", "restore-disk", "disks-swapped"];
-/// What happens where brokers have several log directories.
+/// The faults that need brokers with several log directories.
 const DIRECTORY_FAULTS: [&str; 2] = ["directory-offline", "stop-and-remove-directory"];
-/// What happens to the disks of controllers.
+/// The faults that affect a controller's metadata disk.
 const METADATA_FAULTS: [&str; 2] = ["replace-metadata-disk", "restore-metadata-disk"];
 
-/// Whether a kind of fault is drawn here, and not with the others.
+/// Returns whether this module generates the given kind of fault, in which case the main timeline excludes it.
 pub fn draws(kind: &str) -> bool {
     quorum::draws(kind) || MAINTENANCE_FAULTS.contains(&kind) || DIRECTORY_FAULTS.contains(&kind)
 }
 
-/// Adds the changes that the seed draws.
+/// Adds the operational changes that the seed selects.
 pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     uneven_properties(draws, scenario);
     directories(draws, scenario);
@@ -58,7 +59,7 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     quorum::add(draws, scenario);
 }
 
-/// A fault on a node.
+/// Returns a step that injects a fault on `node`. `at` and `lasts` are in milliseconds.
 fn fault(kind: &str, node: i32, at: u64, lasts: u64) -> TimelineStep {
     TimelineStep {
         at: Some(TimeSpan::millis(at)),
@@ -73,7 +74,7 @@ fn operation(what: String, at: u64) -> TimelineStep {
     TimelineStep { at: Some(TimeSpan::millis(at)), operation: Some(what), ..TimelineStep::default() }
 }
 
-/// A topic's records are flushed one by one for a while, or some at a time.
+/// Sets the topic's `flush.messages` to between 1 and 20 for part of the run.
 fn flushes(draws: &KeyedRng, scenario: &mut Scenario) {
     let topic = &scenario.topics[0].name;
     let begins = draws.between("flushes-at", 0, 2_000, 20_000);
@@ -84,14 +85,16 @@ fn flushes(draws: &KeyedRng, scenario: &mut Scenario) {
     scenario.timeline.extend(steps);
 }
 
-/// A topic's records are flushed one by one from the first on, and somebody reads them as soon as they can be read.
+/// Sets the topic's `flush.messages` to 1 for the whole run, and adds a consumer that reads records as soon as they are
+/// visible.
 fn flushes_every_record(scenario: &mut Scenario) {
     scenario.topics[0].configs.insert("flush.messages".into(), "1".into());
     let consumer = Workload { kind: WorkloadKind::Consume, clients: 1, ..scenario.workloads[0].clone() };
     scenario.workloads.push(consumer);
 }
 
-/// A compacted topic gets another policy, and then a broker copies it from its beginning.
+/// Changes a compacted topic to `cleanup.policy=delete`, then replaces a broker's disk so that the broker re-replicates
+/// the whole log.
 fn compacted_then_deleted(draws: &KeyedRng, scenario: &mut Scenario) {
     let topic = &mut scenario.topics[0];
     let compacts = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01"), ("segment.bytes", "1024")];
@@ -114,7 +117,7 @@ fn set_property(scenario: &mut Scenario, id: i32, name: &str, value: u64) {
     properties.insert(name.into(), value.to_string());
 }
 
-/// One broker has another configuration than the others, in what each broker may decide for itself.
+/// Gives one broker different values for configs that may vary between brokers.
 fn uneven_properties(draws: &KeyedRng, scenario: &mut Scenario) {
     if !draws.chance("uneven", 0, 10) {
         return;
@@ -134,8 +137,8 @@ fn uneven_properties(draws: &KeyedRng, scenario: &mut Scenario) {
     }
 }
 
-/// Brokers with two log directories, of which some fail or are removed. Not where partitions move between brokers: a partition
-/// that leaves while its directory has failed, and comes back, would be found in two directories.
+/// Gives brokers two log directories, some of which fail or are removed. Skipped if the scenario reassigns partitions:
+/// a replica that is moved away while its directory is offline, and then moved back, would exist in two directories.
 fn directories(draws: &KeyedRng, scenario: &mut Scenario) {
     let reassigns = scenario.workloads.iter().any(|workload| workload.kind == WorkloadKind::Reassign);
     if !reassigns && draws.chance("directories", 0, 15) {
@@ -144,7 +147,7 @@ fn directories(draws: &KeyedRng, scenario: &mut Scenario) {
     }
 }
 
-/// One to three faults of these kinds, each on any node.
+/// Adds one to three faults of the given kinds, each on a random node.
 fn steps(draws: &KeyedRng, scenario: &mut Scenario, what: &str, kinds: &[&str]) {
     let key = |part: &str| format!("{what}-{part}");
     let lasts_ms = scenario.lasts.0.as_millis() as u64;
@@ -168,7 +171,7 @@ fn steps(draws: &KeyedRng, scenario: &mut Scenario, what: &str, kinds: &[&str]) 
     }
 }
 
-/// All nodes are stopped cleanly one after the other, and started again in another order.
+/// Shuts down all nodes gracefully, one after another, and restarts them in a random order.
 fn stop_all(draws: &KeyedRng, scenario: &mut Scenario) {
     let cluster = &scenario.cluster;
     let dedicated = if cluster.combined { 0 } else { cluster.controllers };
@@ -185,8 +188,8 @@ fn stop_all(draws: &KeyedRng, scenario: &mut Scenario) {
     }
 }
 
-/// Fewer replicas become enough while a leader is cut off that has written more than the others have: it hears of that and of the next
-/// leader at once.
+/// Lowers `min.insync.replicas` while a leader that is ahead of its follower is isolated. That leader then learns of
+/// the config change and of the new leader in the same metadata update.
 fn lowered_min_isr(draws: &KeyedRng, scenario: &mut Scenario) {
     (scenario.cluster.combined, scenario.cluster.brokers) = (false, scenario.cluster.brokers.max(2));
     scenario.cluster.properties.insert("replica.lag.time.max.ms".into(), "1000".into());
@@ -209,7 +212,8 @@ fn lowered_min_isr(draws: &KeyedRng, scenario: &mut Scenario) {
     scenario.workloads.push(writer);
 }
 
-/// A rolling change of `min.insync.replicas` has reached some nodes, and no topic has a value of its own.
+/// Simulates an incomplete rolling change of `min.insync.replicas`: nodes have different values, and no topic overrides
+/// them.
 fn uneven_min_isr(draws: &KeyedRng, scenario: &mut Scenario) {
     scenario.topics.iter_mut().for_each(|topic| topic.min_insync_replicas = 0);
     let cluster = &scenario.cluster;

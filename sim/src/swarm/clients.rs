@@ -1,7 +1,8 @@
-//! Pure. What the swarm draws for clients: how old their metadata gets, how they fetch and subscribe, when their machines crash,
-//! and which of their requests or responses are late.
+//! Pure. Generates client options and client faults: metadata age, fetch and subscription options, client crashes, and
+//! delayed requests or responses.
 //!
-//! Every draw has keys of its own, and the steps come after those of the other faults, which stay as they are.
+//! Every draw uses separate keys, and the steps are appended after those of the other faults, which are therefore
+//! unaffected.
 
 use super::{DURATION_MS, KeyedRng, QUIET_MS};
 use crate::{
@@ -9,14 +10,14 @@ use crate::{
     scenario::{Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind},
 };
 
-/// The most times that clients crash in one run.
+/// The maximum number of client crashes in one run.
 const KILLS_MAX: u64 = 4;
-/// The most times that messages of one API are late in one run.
+/// The maximum number of faults that delay the messages of one API in one run.
 const HOLDS_MAX: u64 = 4;
-/// The longest delay of one message, in milliseconds: longer than a group's session.
+/// The maximum delay of one message, in milliseconds. It exceeds a group's session timeout.
 const HOLD_MS_MAX: u64 = 6_000;
 
-/// Changes a scenario that was drawn: adds the clients that misbehave.
+/// Adds misbehaving clients, client options and client faults to a generated scenario.
 pub fn draw(draws: &KeyedRng, scenario: &mut Scenario) {
     scenario.workloads.extend(extra(draws, &scenario.workloads));
     if scenario.workloads.iter().any(|workload| workload.kind == WorkloadKind::Raw) {
@@ -30,7 +31,8 @@ pub fn draw(draws: &KeyedRng, scenario: &mut Scenario) {
     scenario.timeline.extend(steps.collect::<Vec<_>>());
 }
 
-/// Clients beside those of the other draws: one that speaks the protocol by hand, and some that outlive their topic.
+/// Returns additional workloads: a raw protocol client, and clients that keep running while their topic is deleted and
+/// recreated.
 fn extra(draws: &KeyedRng, workloads: &[Workload]) -> Vec<Workload> {
     let first = &workloads[0];
     let mut extra = Vec::new();
@@ -62,7 +64,7 @@ fn options(draws: &KeyedRng, nth: u64, workload: &mut Workload) {
     }
 }
 
-/// When clients crash, and for how long they are down.
+/// Returns the steps that crash clients, with the downtime of each.
 fn kills(draws: &KeyedRng) -> Vec<TimelineStep> {
     let count =
         if draws.chance("client-kills", 0, 35) { draws.between("client-kills-are", 0, 1, KILLS_MAX) } else { 0 };
@@ -74,7 +76,7 @@ fn kills(draws: &KeyedRng) -> Vec<TimelineStep> {
     (0..count).map(kill).collect()
 }
 
-/// Which requests or responses are late, of a client or of a broker that any of its faults could hit.
+/// Returns the steps that delay the requests or responses of one API, at a client or at a broker.
 fn holds(draws: &KeyedRng, scenario: &Scenario) -> Vec<TimelineStep> {
     let count =
         if draws.chance("late-messages", 0, 30) { draws.between("late-messages-are", 0, 1, HOLDS_MAX) } else { 0 };
@@ -98,7 +100,7 @@ fn holds(draws: &KeyedRng, scenario: &Scenario) -> Vec<TimelineStep> {
     (0..count).map(hold).collect()
 }
 
-/// The APIs that make up the protocol of a client.
+/// Returns the APIs that a workload of this kind uses.
 fn apis_of(kind: WorkloadKind) -> &'static [&'static str] {
     match kind {
         WorkloadKind::Produce => &["Produce", "InitProducerId", "Metadata"],
@@ -123,7 +125,7 @@ fn apis_of(kind: WorkloadKind) -> &'static [&'static str] {
     }
 }
 
-/// A fault at some time of the run. `key` tells its draws from others.
+/// Returns a step that injects `fault` at a random time. `key` keeps its draws independent of the others.
 fn step(draws: &KeyedRng, key: &str, nth: u64, fault: &str, lasts_ms_max: u64) -> TimelineStep {
     let at = draws.between(&format!("{key}-at"), nth, QUIET_MS, DURATION_MS - QUIET_MS);
     let lasts = draws.log_between(&format!("{key}-lasts"), nth, 200, lasts_ms_max);

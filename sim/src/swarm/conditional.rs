@@ -1,5 +1,6 @@
-//! Pure. Faults that begin and end with what the cluster does, not with the clock: when the in-sync replicas change next, the
-//! controllers are cut off; a response is late until a leader is elected. Dice that throw times alone seldom hit such moments.
+//! Pure. Generates faults that start and end on a cluster state change instead of at a fixed time. For example, the
+//! controllers are partitioned at the next ISR change, or a response is delayed until a leader is elected. Random start
+//! times alone rarely hit such windows.
 
 use super::{DURATION_MS, KeyedRng, QUIET_MS};
 use crate::{
@@ -7,12 +8,12 @@ use crate::{
     scenario::{TimeSpan, TimelineStep},
 };
 
-/// The most such faults in one run.
+/// The maximum number of conditional faults in one run.
 const STEPS_MAX: u64 = 4;
-/// What they wait for.
+/// The conditions that start or end such a fault.
 const CONDITIONS: [&str; 3] =
     ["leader_epoch(orders-0) changes", "isr(orders-0) changes", "partition_epoch(orders-0) changes"];
-/// The kinds of faults for which the moment counts.
+/// The kinds of faults whose effect depends on exact timing.
 const KINDS: [&str; 14] = [
     "kill",
     "power-loss",
@@ -30,7 +31,7 @@ const KINDS: [&str; 14] = [
     "hold-answers",
 ];
 
-/// The steps of a run that wait for facts.
+/// Returns the conditional steps for a seed, if it has any.
 pub fn steps(draws: &KeyedRng, brokers: i32) -> Vec<TimelineStep> {
     let count = if draws.chance("facts", 0, 35) { draws.between("facts-are", 0, 1, STEPS_MAX) } else { 0 };
     (0..count).map(|nth| step(draws, nth, brokers)).collect()

@@ -1,13 +1,14 @@
-//! Pure. The dice of the swarm.
+//! Pure. The swarm's source of random numbers.
 
-/// A generator that is a function of the seed and of what is asked, so that one more question moves no other answer.
+/// A stateless random number generator. Each value is a function of the seed, a key and an ordinal, so adding a draw
+/// does not change any other.
 pub struct KeyedRng {
-    /// The seed.
+    /// The seed of the run.
     pub seed: u64,
 }
 
 impl KeyedRng {
-    /// Any number.
+    /// Returns a uniformly distributed `u64`.
     pub fn draw(&self, key: &str, ordinal: u64) -> u64 {
         let name = crate::stable_keys::key(key)
             .bytes()
@@ -17,19 +18,19 @@ impl KeyedRng {
             ^ mix(ordinal.wrapping_add(0x5851_f42d_4c95_7f2d)).rotate_left(17))
     }
 
-    /// A number in a range, both ends included.
+    /// Returns a number in `least..=most`.
     pub fn between(&self, key: &str, ordinal: u64, least: u64, most: u64) -> u64 {
         least + self.draw(key, ordinal) % (most - least + 1)
     }
 
-    /// Log-uniform: as often between 1 and 10 as between 10 and 100.
+    /// Returns a log-uniform number in `least..=most`: 1 to 10 is as likely as 10 to 100.
     pub fn log_between(&self, key: &str, ordinal: u64, least: u64, most: u64) -> u64 {
         let fraction = (self.draw(key, ordinal) >> 11) as f64 / (1u64 << 53) as f64;
         let (low, high) = ((least.max(1) as f64).ln(), (most.max(1) as f64).ln());
         ((low + (high - low) * fraction).exp().round() as u64).clamp(least, most)
     }
 
-    /// Whether something happens that happens so often.
+    /// Returns `true` with a probability of `percent` percent.
     pub fn chance(&self, key: &str, ordinal: u64, percent: u64) -> bool {
         self.draw(key, ordinal) % 100 < percent
     }

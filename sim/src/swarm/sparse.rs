@@ -1,13 +1,14 @@
-//! Pure. Draws runs of many virtual minutes in which little happens: what expires, is rolled by age, or is checked once in a while
-//! has its time there.
+//! Pure. Generates long runs with little traffic. They last many virtual minutes, so that expiration, time-based
+//! segment rolling and infrequent periodic checks take place.
 
 use super::KeyedRng;
 use crate::scenario::{Scenario, TimeSpan, TimelineStep};
 
-/// So many seeds of a hundred are sparse.
+/// The percentage of seeds that generate a sparse run.
 const SPARSE_PERCENT: u64 = 4;
 
-/// Stretches the scenario of a sparse seed: everything comes as much later as there are fewer records.
+/// If the seed is sparse, multiplies the run's duration and all start times by a factor, and divides the record rates
+/// by it.
 pub fn stretch(draws: &KeyedRng, scenario: &mut Scenario) {
     if draws.chance("sparse", 0, SPARSE_PERCENT) {
         stretch_by(draws.log_between("sparse-by", 0, 4, 40), scenario);

@@ -1,8 +1,9 @@
-//! Pure. A kept story as it might have gone: the same faults a little earlier or later, longer or shorter, on another node, some
-//! of them missing, some of the swarm's own between them.
+//! Pure. Generates variations of built-in scenarios: faults move earlier or later, change their duration or node, or
+//! are dropped, and some random faults are added.
 //!
-//! A story is kept because four things that happened in the right order were dangerous once. Dice seldom throw those four
-//! again, and what was mended there breaks next beside it. So fuzzers start from a corpus, and so does this.
+//! A built-in scenario records a specific sequence of events that once proved dangerous. Random generation rarely
+//! repeats such a sequence, and the next bug is often close to the one that was fixed. The built-in scenarios therefore
+//! serve as a fuzzer's corpus.
 
 use super::{KeyedRng, has_group, timeline};
 use crate::{
@@ -12,15 +13,15 @@ use crate::{
 };
 use std::time::Duration;
 
-/// Stories that a program has made out of a failing seed vary nothing but that seed.
+/// The name prefix of scenarios that were generated from a failing seed. They are excluded from the corpus.
 const GENERATED: &str = "regressions/";
-/// Steps that a story borrows from the swarm, at most.
+/// The maximum number of random steps that are added to a variation.
 const BORROWED_MAX: u64 = 3;
 
-/// The variation that a seed draws.
+/// Returns the variation that the seed selects.
 pub fn scenario(draws: &KeyedRng) -> Scenario {
     let corpus = SCENARIOS.iter().filter(|(name, _)| !name.starts_with(GENERATED));
-    // Each story bids for the seed, so that one story more moves only the seeds that it gets.
+    // The scenario with the highest score gets the seed, so adding a scenario changes only the seeds that it wins.
     let most = corpus.max_by_key(|(name, _)| draws.draw(name, 0));
     let (name, text) = most.expect("there are kept stories");
     let base = Scenario::parse(text).expect("a kept story is valid");
@@ -44,19 +45,19 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
         pins: Vec::new(),
         timeline,
         workloads,
-        // What the story expects it need not expect of its variations; every invariant holds of them.
+        // The original's expectations need not hold for a variation. All invariants still apply.
         expect: Expect::default(),
         ..base
     }
 }
 
-/// A step as it might have been, or none.
+/// Returns a randomly modified copy of `step`, or `None` to drop the step.
 fn vary(draws: &KeyedRng, nth: u64, step: &TimelineStep, base: &Scenario) -> Option<TimelineStep> {
     if draws.chance("forgotten", nth, 8) {
         return None;
     }
     let mut varied = step.clone();
-    // A seed hurries everything a little, or moves it a lot.
+    // The maximum shift is fixed per seed: some seeds move all steps slightly, others by seconds.
     let shift_ms = draws.log_between("shift-most", 0, 20, 3_000);
     let later = Duration::from_millis(draws.between("shift", nth, 0, 2 * shift_ms));
     let shifted = |at: TimeSpan| TimeSpan((at.0 + later).saturating_sub(Duration::from_millis(shift_ms)));
@@ -98,7 +99,7 @@ mod tests {
             assert_eq!(Scenario::parse(&varied.to_toml()).expect("a variation's own file"), varied);
             files.insert(format!("{:?}", varied.timeline));
         }
-        // Of a story with one step nothing may be left.
+        // Variations of a scenario with a single step may have identical, empty timelines.
         assert!(files.len() > 190, "{} of 200", files.len());
     }
 }

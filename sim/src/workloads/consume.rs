@@ -1,4 +1,4 @@
-//! Reads all partitions of a topic from the beginning, and goes on reading.
+//! A standalone consumer that reads all partitions of a topic from the beginning and then tails them.
 
 use super::{emit_polled, on_poll_error};
 use crate::scenario::Workload;
@@ -17,7 +17,7 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, 
     let consumer = Consumer::new(cluster.clone(), options);
     let mut assigned = 0;
     while !stopping.is_requested() {
-        // An operator may have added some.
+        // An operator may have added partitions.
         let known = cluster.cached_topic(&workload.topic).map_or(0, |topic| topic.partitions.len() as i32);
         let wanted = partitions.max(known).max(assigned);
         if wanted > assigned {
@@ -31,7 +31,7 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, 
         }
         match consumer.poll(Duration::from_millis(500)).await {
             Ok(records) => records.iter().for_each(|record| emit_polled(record, reader)),
-            // A truncation is what the checkers look for in what was read.
+            // Continue after a truncation: the invariants detect it in the records that were read.
             Err(error) => on_poll_error(&cluster, &consumer, &error).await,
         }
     }

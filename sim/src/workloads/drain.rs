@@ -1,5 +1,5 @@
-//! The end of every story: nothing grows old any more, each partition takes one more record with acks=all, and is then read
-//! from the beginning to it.
+//! The final read of every scenario: disables retention, produces one more record to each partition with acks=all, and
+//! reads each partition from the beginning up to that record.
 
 use super::{ADMIN_TIMEOUT, emit_polled, on_poll_error, with_topic_id};
 use crate::event::{ClientEvent, NamedPartition, RecordTag};
@@ -14,17 +14,17 @@ use protocol::ids::Offset;
 use runtime::{observe, time};
 use std::{collections::BTreeMap, time::Duration};
 
-/// How long brokers may take to hear that nothing grows old any more.
+/// The time allowed for the retention change to propagate to the brokers.
 const CONFIG_PROPAGATION: Duration = Duration::from_secs(1);
 
-/// `topics` are those that keep their records for a while only; what is `lost` takes no new record.
+/// Runs the final read. `topics` are the topics with retention configured. Partitions in `lost` get no new record.
 pub(super) async fn run(
     cluster: Cluster,
     topics: Vec<String>,
     partitions: Vec<PartitionName>,
     lost: Vec<PartitionName>,
 ) -> Result<(), String> {
-    // A broker that loses its controller in the middle says that it does not know: then it is asked again.
+    // A broker that loses its controller during the request reports an unknown outcome, so retry.
     let deadline = time::now() + ADMIN_TIMEOUT;
     while !topics.is_empty() {
         match disable_retention(&cluster, topics.clone()).await {
@@ -39,7 +39,7 @@ pub(super) async fn run(
         let tag = RecordTag { writer: RecordTag::DRAIN_WRITER, operation: operation as u64 };
         let to = with_topic_id(&cluster, partition.clone());
         observe::emit(|| ClientEvent::SendInvoked { to, tag, safe: true, keyed: None });
-        // Where records are kept by their keys, one has to have a key.
+        // Compacted topics require a key.
         let record = ProducerRecord::value(tag.to_value().to_vec()).with_key(&b"drain"[..]);
         let metadata = producer
             .send(&partition.topic, Some(partition.partition), record)
@@ -71,7 +71,7 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// What is there now is to be read, so retention ends.
+/// Disables retention on `topics`, so that no record is deleted before it is read.
 async fn disable_retention(cluster: &Cluster, topics: Vec<String>) -> Result<(), String> {
     let unlimited = ["retention.ms", "retention.bytes"].map(|key| (key.to_string(), AlterConfigOp::Set("-1".into())));
     let changes = topics.into_iter().map(|topic| (ConfigResource::Topic(topic), unlimited.iter().cloned().collect()));

@@ -1,7 +1,7 @@
-//! Members of a consumer group who come and go: they read, commit in one of three ways, leave in good order or without a word,
-//! are too slow now and then, and come back as somebody else or under a name that they keep.
+//! Consumer group members that cause frequent rebalances. They poll, commit offsets in one of three modes, leave
+//! gracefully or crash, occasionally exceed the poll interval, and rejoin as new dynamic members or as static members.
 //!
-//! Once everything is whole again they stay until they have read all that there is.
+//! Once the cluster has recovered, they stay in the group until they have read all records.
 
 use super::{emit_polled, on_poll_error, process::PendingOperations, with_topic_id};
 use crate::{
@@ -35,44 +35,47 @@ use std::{
     time::Duration,
 };
 
-/// How long a member stays before it goes, in milliseconds.
+/// How long a member stays in the group, in milliseconds.
 const LIFETIME_MS: std::ops::Range<u64> = 4_000..25_000;
-/// And how long one in so many, who goes before the others have given it anything.
+/// The lifetime of a short-lived member, in milliseconds. Such a member leaves before the others have revoked any
+/// partitions for it.
 const SHORT_LIFETIME_MS: std::ops::Range<u64> = 300..3_000;
 const SHORT_LIVED_EVERY: u64 = 3;
-/// How long nobody is there in its place, in milliseconds.
+/// The delay before the client rejoins as a new member, in milliseconds.
 const REJOIN_DELAY_MS: std::ops::Range<u64> = 0..3_000;
-/// How long one poll may wait for records.
+/// The timeout of one poll.
 const POLL_TIMEOUT: Duration = Duration::from_millis(300);
-/// A member that is silent for longer is taken for dead.
+/// The `session.timeout.ms` of members that use the classic protocol.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(4);
-/// How often it says that it lives.
+/// The `heartbeat.interval.ms` of members that use the classic protocol.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(700);
-/// A member that does not poll for longer leaves.
+/// The `max.poll.interval.ms`: a member that does not poll for longer leaves the group.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
-/// How long whoever is slow takes: longer than any of the above.
+/// How long a stalled member stops polling. It exceeds all of the timeouts above.
 const STALL: Duration = Duration::from_secs(7);
-/// How long a commit or a question for committed offsets may take.
+/// The timeout for committing offsets and closing the consumer. Lookups use a fifth of it.
 const API_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a member stays for what it cannot read once all is written: what has rotted on its only replica nobody can.
+/// How long a member keeps trying to read after the producers have stopped. Records that are corrupt on their only
+/// replica can never be read.
 const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(40);
-/// After how long a static member of a classic group asks for a rebalance (KIP-568) once the faults are over. One that comes back
-/// as leader goes on with the assignment that there is, and does not know of partitions that were added or given up while it was
-/// away (KIP-814, `ConsumerCoordinator.onLeaderElected`): Kafka's clients wait for the next rebalance too.
+/// How long after the faults have ended a static member of a classic group enforces a rebalance (KIP-568). A static
+/// member that rejoins as group leader keeps the existing assignment, and misses partitions that were added or revoked
+/// while it was away (KIP-814, `ConsumerCoordinator.onLeaderElected`). Kafka's clients also wait for the next
+/// rebalance.
 const REBALANCE_AFTER: Duration = Duration::from_secs(15);
-/// One poll in so many is followed by a commit.
+/// One in this many polls is followed by a commit.
 const COMMITS_EVERY: u64 = 3;
-/// One poll in so many is followed by a long silence.
+/// One in this many polls is followed by a stall.
 const STALL_EVERY: u64 = 60;
-/// One time in so many it takes a while to give partitions back, in milliseconds.
+/// One in this many revocations is slow, by a duration in `SLOW_REVOKE_MS`.
 const SLOW_REVOKE_EVERY: u64 = 4;
 const SLOW_REVOKE_MS: std::ops::Range<u64> = 300..4_000;
-/// One time in so many a member that commits first ends before it has processed all that it has committed.
+/// After one in this many commits, an at-most-once member crashes before it has processed all of the committed records.
 const CRASHES_EVERY: u64 = 20;
-/// The rank of the board's lock: a consumer's is taken under it.
+/// The rank of the group progress lock. A consumer's lock is acquired while it is held.
 const RANK: u8 = 60;
 
-/// How a member commits.
+/// How a member commits offsets: synchronously, asynchronously, or by auto-commit.
 #[derive(Clone, Copy, PartialEq)]
 enum CommitMode {
     Sync,
@@ -80,27 +83,28 @@ enum CommitMode {
     Auto,
 }
 
-/// How far the members of a group have read: one that has nothing to read stays for what the others leave.
+/// The combined read progress of a group. A member with nothing to read stays until the whole group is done, in case it
+/// is assigned another member's partitions.
 pub(super) struct GroupProgress {
-    /// In each partition that one of them was given.
+    /// The highest position reached in each partition that was assigned to any member.
     read: Lock<BTreeMap<NamedPartition, Offset>>,
-    /// The topic that the group reads in any case.
+    /// The workload's topic. A pattern subscription may match others as well.
     topic: String,
-    /// Where the cluster is found.
+    /// The cluster's bootstrap addresses.
     bootstrap: Vec<String>,
 }
 
-/// The same, shared by all members.
+/// The group's progress, shared by all of its members.
 pub(super) type SharedProgress = Arc<GroupProgress>;
 
-/// The progress of a group that has read nothing.
+/// Returns the progress of a group that has not read anything yet.
 pub(super) fn new_progress(topic: &str, bootstrap: Vec<String>) -> SharedProgress {
     Arc::new(GroupProgress { read: Lock::new(RANK, BTreeMap::new()), topic: topic.to_owned(), bootstrap })
 }
 
 impl GroupProgress {
-    /// The partitions that the group's topics have now, as another client sees them: its members are to find by themselves those
-    /// that were added. None where the cluster does not answer.
+    /// Returns the current partitions of the group's topics. It uses a separate client, because the members must
+    /// discover added partitions without help. The result is empty if the cluster does not respond.
     async fn partitions(&self) -> Vec<NamedPartition> {
         let mut topics: BTreeSet<Arc<str>> = self.read.lock().keys().map(|at| at.topic.clone()).collect();
         topics.insert(self.topic.as_str().into());
@@ -120,20 +124,21 @@ impl GroupProgress {
     }
 }
 
-/// The `group.instance.id` of a client, if it has one: all of its processes have the same.
+/// The `group.instance.id` of a client, if it is a static member. All of the client's processes share it.
 pub(super) type SharedInstanceId = Arc<OnceLock<Option<InstanceId>>>;
 
-/// How the members that one process becomes are told from others.
+/// Identifies the successive group members of one client process.
 pub(super) struct MemberIdentity {
-    /// The process.
+    /// The unique number of the process.
     pub number: u32,
-    /// The client's static membership.
+    /// The client's `group.instance.id`, if any.
     pub instance: SharedInstanceId,
-    /// Where the present member is noted.
+    /// Tracks the current member, so that its end is recorded if the process is killed.
     pub pending: PendingOperations,
 }
 
-/// `calm` says that the faults are over: from then on members stay, and do what they should.
+/// Runs one member after another until the run stops. `calm` signals that the faults have ended: from then on, members
+/// stay in the group and no longer stall or crash.
 pub(super) async fn run(
     cluster: Cluster,
     workload: &Workload,
@@ -143,7 +148,7 @@ pub(super) async fn run(
 ) {
     let group = workload.group();
     let mut incarnation = 0;
-    // Some have a name that they keep.
+    // One in four clients is a static member.
     let name = || InstanceId::try_from(format!("instance-{number}").as_str()).expect("a name like a topic's");
     let instance = instance.get_or_init(|| (rand::range(0..4) == 0).then(name)).clone();
     loop {
@@ -163,7 +168,7 @@ pub(super) async fn run(
     }
 }
 
-/// One life of one member.
+/// One incarnation of a group member.
 struct MemberProcess {
     cluster: Cluster,
     consumer: Arc<Consumer>,
@@ -171,11 +176,11 @@ struct MemberProcess {
     commits: CommitMode,
     delivers: DeliverySemantics,
     progress: SharedProgress,
-    /// It has a name that it keeps in a classic group.
+    /// Whether this is a static member of a classic group.
     is_static: bool,
 }
 
-/// What a member tells the world.
+/// Emits a member's events for the history, and acts as its rebalance listener.
 struct EventEmitter {
     member: GroupMember,
     attempts: AtomicU64,
@@ -235,7 +240,7 @@ impl MemberProcess {
         Self { cluster: cluster.clone(), consumer, events, commits, delivers, progress, is_static }
     }
 
-    /// Reads until its time is over, or for good. Answers whether it was for good.
+    /// Polls until the member's lifetime expires or the run stops. Returns `true` if the run is stopping.
     async fn read(mut self, healed: &Shutdown, stopping: &Shutdown) -> bool {
         let lifetime = if rand::range(0..SHORT_LIVED_EVERY) == 0 { SHORT_LIFETIME_MS } else { LIFETIME_MS };
         let until = time::now() + Duration::from_millis(rand::range(lifetime));
@@ -272,9 +277,11 @@ impl MemberProcess {
                         return false;
                     }
                 }
-                // Somebody took over its name, as a join of an earlier life does that comes late: a program ends for it.
+                // A group error is fatal, as in an application. A delayed join from an earlier incarnation can fence
+                // this one.
                 Err(ConsumerError::Group(error)) => {
-                    // By KIP-848 the name is free again once the session of an earlier life that crashed is over.
+                    // Under KIP-848, the instance id is released once the session of a crashed earlier incarnation
+                    // expires.
                     let is_taken = matches!(
                         error,
                         GroupError::Fenced { .. } | GroupError::Rejected { code: ErrorCode::UnreleasedInstanceId, .. }
@@ -292,7 +299,7 @@ impl MemberProcess {
                 self.commit().await;
             }
         }
-        // Whoever goes without a word is missed only once its session is over.
+        // If the consumer is not closed, the coordinator removes the member only when its session expires.
         let is_last = stopping.is_requested();
         if is_last {
             self.events.emit(|| MemberAction::StoppedPolling);
@@ -304,8 +311,8 @@ impl MemberProcess {
         is_last
     }
 
-    /// How many of so many records that it has read it processes. Whoever commits first and does not know that it has leaves all
-    /// of them out; and now and then somebody dies over them.
+    /// Returns how many of the `read` polled records the member processes. An at-most-once member commits first, skips
+    /// all records unless the commit is acknowledged, and occasionally crashes partway through them.
     async fn count_to_process(&self, read: usize, healed: &Shutdown) -> usize {
         match self.delivers {
             DeliverySemantics::AtLeastOnce => read,
@@ -317,18 +324,18 @@ impl MemberProcess {
         }
     }
 
-    /// Writes on the board how far it is in what it has.
+    /// Records the positions of the assigned partitions in the group's progress.
     fn update_progress(&self) {
         let mut progress = self.progress.read.lock();
         for partition in self.consumer.assignment() {
-            // A position is behind what was deleted, too.
+            // Use the position, because it also advances past deleted records.
             let offset = self.consumer.position(&partition).map_or(Offset::ZERO, |position| position.offset);
             let read = progress.entry(with_topic_id(&self.cluster, partition)).or_insert(Offset::ZERO);
             *read = offset.max(*read);
         }
     }
 
-    /// Nothing is left to read in any of these partitions for any member of the group.
+    /// Returns whether the group has reached the end offset of every partition in `all`.
     async fn has_read_everything(&self, all: &[NamedPartition]) -> bool {
         let names: Vec<PartitionName> = all.iter().map(NamedPartition::name).collect();
         let Ok(ends) = self.consumer.end_offsets(&names, API_TIMEOUT / 5).await else { return false };
@@ -337,7 +344,7 @@ impl MemberProcess {
         !all.is_empty() && all.iter().all(|at| ends.get(&at.name()).is_some_and(|end| read(at) >= *end))
     }
 
-    /// Answers whether it is known to be committed.
+    /// Commits the consumed offsets, unless auto-commit is on. Returns `true` only if a synchronous commit succeeded.
     async fn commit(&self) -> bool {
         let consumed = self.consumer.consumed();
         if consumed.is_empty() || self.commits == CommitMode::Auto {
@@ -421,7 +428,7 @@ impl RebalanceListener for EventEmitter {
             }
             let attempt = self.attempts.fetch_add(1, Ordering::Relaxed);
             self.emit(|| MemberAction::FetchInvoked { attempt, partitions: partitions.iter().cloned().collect() });
-            // Whoever is not told in time asks again with the next ones.
+            // If the fetch times out, the member tries again with its next assignment.
             if let Ok(offsets) = consumer.committed(partitions, API_TIMEOUT / 5).await {
                 self.emit(|| MemberAction::FetchCompleted { attempt, offsets: reported(&offsets) });
             }

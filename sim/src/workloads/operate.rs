@@ -1,5 +1,6 @@
-//! An operator who is never content: moves partitions, takes moves back, has leaders elected, changes settings, adds partitions,
-//! deletes records, one thing after another with pauses between them, until the faults are over.
+//! An admin client that keeps changing the cluster until the faults end. It reassigns partitions, cancels
+//! reassignments, elects leaders, alters configs, adds partitions or deletes records, one operation at a time with
+//! pauses in between.
 
 use crate::{
     event::ClusterEvent,
@@ -13,9 +14,9 @@ use std::time::Duration;
 
 /// The pause between two operations, in milliseconds.
 const PAUSE_MS: std::ops::Range<u64> = 1_000..5_000;
-/// So many partitions are added at most.
+/// The maximum number of partitions that are added to the topic.
 const ADDED_MAX: i32 = 4;
-/// How far the next deletion goes beyond the last one, at most.
+/// The exclusive upper bound on how far one DeleteRecords request advances past the previous one, in records.
 const DELETE_STEP_MAX: u64 = 30;
 
 pub(super) async fn run(cluster: Cluster, kind: WorkloadKind, topic: &TopicSpec, brokers: i32, stopping: Shutdown) {
@@ -52,15 +53,15 @@ pub(super) async fn run(cluster: Cluster, kind: WorkloadKind, topic: &TopicSpec,
         observe::emit(|| ClusterEvent::Operation { what: operation.to_string() });
         operation.execute(&cluster).await;
     }
-    // Nothing is to be in the way of those who catch up now.
+    // Remove the throttle, so that it does not slow down replicas that are catching up.
     while kind == WorkloadKind::Throttle && !AdminOperation::Throttle(topic.name.clone(), None).execute(&cluster).await
     {
         time::sleep(Duration::from_millis(200)).await;
     }
 }
 
-/// Mostly a move to as many brokers as the topic was made for, chosen anew; a move is taken back, or the preferred leader
-/// elected, now and then.
+/// Returns a random operation: usually a reassignment to random brokers, mostly with the topic's original replication
+/// factor; sometimes a cancellation or a preferred leader election.
 fn reassign_or_elect(name: PartitionName, topic: &TopicSpec, brokers: i32) -> AdminOperation {
     match rand::range(0..10) {
         0 | 1 => return AdminOperation::Cancel(name),

@@ -1,19 +1,19 @@
-//! A client as a process that can be killed and started again, and the operations that it leaves without an outcome.
+//! A client process that can be killed and restarted, and the in-flight operations whose outcome a kill leaves unknown.
 
 use super::ClientProgram;
 use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, RecordTag};
 use runtime::{observe, sync::Lock};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// The rank of the lock of [`OpenOperations`]: a leaf.
+/// The rank of the lock in [`PendingOperations`]. It is a leaf lock.
 const RANK: u8 = 95;
 
-/// A client of a scenario.
+/// One client of a scenario's workload, which can be restarted as a new process.
 pub struct WorkloadClient {
-    /// The program of a new process. Each process is another writer and reader.
+    /// Creates the program for a new process. Each process gets a new writer and reader id.
     program: Box<dyn Fn() -> ClientProgram + Send>,
     pending: PendingOperations,
-    /// Whether its process may be killed.
+    /// Whether faults may kill this client's process.
     pub may_be_killed: bool,
 }
 
@@ -26,12 +26,12 @@ impl WorkloadClient {
         Self { program: Box::new(program), pending, may_be_killed }
     }
 
-    /// The program of a new process.
+    /// Returns the program for a new process of this client.
     pub fn start(&self) -> ClientProgram {
         (self.program)()
     }
 
-    /// Records the outcome of what the process had begun when it was killed.
+    /// Records that the process was killed: its pending sends get an unknown outcome, and its group member ends.
     pub fn on_killed(&self) {
         let (sent, member) = {
             let mut pending = self.pending.0.lock();
@@ -46,7 +46,7 @@ impl WorkloadClient {
     }
 }
 
-/// The operations of a client that have no outcome yet.
+/// The operations of a client that have not completed yet.
 #[derive(Clone)]
 pub struct PendingOperations(Arc<Lock<Pending>>);
 
@@ -63,17 +63,17 @@ impl Default for PendingOperations {
 }
 
 impl PendingOperations {
-    /// A record is sent.
+    /// Registers a record as in flight.
     pub fn send(&self, tag: RecordTag, to: &NamedPartition) {
         self.0.lock().sent.insert(tag, to.clone());
     }
 
-    /// The outcome of a record is known, or known to be unknown.
+    /// Removes a record whose send has completed, even if with an unknown outcome.
     pub fn complete(&self, tag: RecordTag) {
         self.0.lock().sent.remove(&tag);
     }
 
-    /// The client becomes this member of a group, or leaves it.
+    /// Sets the client's current group member, or clears it with `None`.
     pub fn set_member(&self, member: Option<&GroupMember>) {
         self.0.lock().member = member.cloned();
     }

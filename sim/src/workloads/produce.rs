@@ -1,4 +1,5 @@
-//! Writes tagged records to the partitions of a topic in turn, at a rate, and tells what became of each.
+//! A producer that writes tagged records to a topic's partitions round-robin at a fixed rate, and records the outcome
+//! of each send.
 
 use super::{TAG_HEADER, process::PendingOperations, with_topic_id};
 use crate::{
@@ -14,11 +15,11 @@ use protocol::{ids::PartitionIndex, record_batch::RecordHeader};
 use runtime::{observe, sync::Shutdown, task, time};
 use std::time::Duration;
 
-/// A record whose fate is not known by then is unknown.
+/// The default `delivery.timeout.ms`. A send that has not completed by then has an unknown outcome.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// `writer` is the number in the tags of its records.
+/// Runs the producer. `writer` is the writer id in the tags of its records.
 pub(super) async fn run(
     cluster: Cluster,
     workload: &Workload,
@@ -46,7 +47,7 @@ pub(super) async fn run(
         if stopping.is_requested() {
             break;
         }
-        // Whoever hears of partitions that an operator has added writes to them too.
+        // Include partitions that an operator has added, once they appear in the metadata.
         let known = cluster.cached_topic(&workload.topic).map_or(0, |topic| topic.partitions.len() as i32);
         let partitions = partitions.max(known);
         let partition = PartitionIndex((operation % partitions as u64) as i32);
@@ -70,11 +71,11 @@ pub(super) async fn run(
         }
     }
     producer.flush().await;
-    // What became of the last records is reported by tasks of their own, which end with this program.
+    // Let the spawned tasks report the last outcomes: they are cancelled when this program ends.
     time::sleep(Duration::from_millis(1)).await;
 }
 
-/// The record of a tag. One that deletes its key has no value to say whose it is.
+/// Builds the record for a tag. A tombstone has no value, so it carries the tag in a header.
 fn record(tag: RecordTag, keyed: Option<RecordKey>) -> ProducerRecord {
     let value = tag.to_value().to_vec();
     match keyed {

@@ -1,5 +1,5 @@
-//! A client that speaks the protocol by hand: it sends what no client library sends, leaves requests unfinished and connections
-//! idle, and does not read its responses. Other clients must not notice.
+//! A misbehaving client that uses the wire protocol directly. It sends requests that no client library would, leaves
+//! requests incomplete and connections idle, and does not read responses. Other clients must be unaffected.
 
 mod batches;
 
@@ -25,27 +25,28 @@ use std::{collections::VecDeque, time::Duration};
 
 /// The pause between two requests, in milliseconds.
 const PAUSE_MS: std::ops::Range<u64> = 100..1_500;
-/// How long it waits for a reply, and for metadata.
+/// The timeout for connecting, for a response, and for metadata.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// How many connections it keeps without finishing a request or reading a response; the oldest one goes first.
+/// The maximum number of idle or stalled connections that the client keeps open. The oldest is closed first.
 const CONNECTIONS_MAX: usize = 12;
-/// The largest response that it reads.
+/// The maximum size of a response, in bytes.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
-/// How many groups an admin client may well ask for at once.
+/// The number of groups in a large FindCoordinator request, which an admin client may legitimately send.
 const MANY_GROUPS: usize = 10_500;
-/// Requests whose responses it does not read.
+/// The number of requests sent on a connection whose responses are never read.
 const UNREAD: usize = 20;
-/// What it sends of an unfinished request, and what that announces, in bytes.
+/// For an incomplete request: the number of bytes sent, and the size that its length prefix declares.
 const UNFINISHED: (usize, i32) = (70_000, 100_000);
-/// The versions in which it speaks: the first that are flexible and name topics.
+/// The API versions that the client uses. Produce and Metadata v9 are the first flexible versions, and identify topics
+/// by name.
 const PRODUCE: i16 = 9;
 const METADATA: i16 = 9;
 const FIND_COORDINATOR: i16 = 4;
 const INIT_PRODUCER_ID: i16 = 2;
 const API_VERSIONS: i16 = 0;
-/// Where groups are kept.
+/// The internal topic to which the client tries to produce.
 const INTERNAL_TOPIC: &str = "__consumer_offsets";
-/// How it names itself, and how Kafka's admin client does.
+/// The `client.id` of this client, and that of Kafka's admin client.
 const CLIENT_ID: &str = "raw";
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
@@ -76,7 +77,7 @@ struct RawClient {
 }
 
 impl RawClient {
-    /// Sends a request that has to be refused, and records the reply.
+    /// Sends a random invalid or unusual request to the partition's leader, and records the reply.
     async fn send_random(&self, name: &PartitionName) {
         let request = Self::draw();
         let at = match request {
@@ -95,7 +96,7 @@ impl RawClient {
         };
         let mut reply = exchange().await;
         if matches!(reply, RawReply::Closed) {
-            // The network closes connections too, but hardly the next one at the same moment.
+            // A network fault can also close a connection, but is unlikely to close the next one at the same point.
             reply = exchange().await;
         }
         observe::emit(|| ClientEvent::RawReplied { at, request, reply });
@@ -114,7 +115,7 @@ impl RawClient {
         }
     }
 
-    /// Where the leader of a partition listens.
+    /// Returns the address of the partition's leader.
     async fn leader(&self, name: &PartitionName) -> Option<String> {
         self.cluster.topic(&name.topic, TIMEOUT).await.ok()?;
         let leader = self.cluster.leader(name)?;
@@ -130,7 +131,7 @@ impl RawClient {
         self.connect(name).await
     }
 
-    /// Sends a part of a request.
+    /// Opens a connection and sends only part of a request.
     async fn leave_unfinished(&self, name: &PartitionName) -> Option<Stream> {
         let mut stream = self.connect(name).await?;
         let mut part = BytesMut::new();
@@ -140,7 +141,7 @@ impl RawClient {
         Some(stream)
     }
 
-    /// Sends requests, and does not read their responses.
+    /// Opens a connection and sends Metadata requests without reading the responses.
     async fn leave_unread(&self, name: &PartitionName) -> Option<Stream> {
         let mut stream = self.connect(name).await?;
         let all = encode_request(1, Some(CLIENT_ID), METADATA, &MetadataRequest::default().with_topics(None)).ok()?;
@@ -151,7 +152,7 @@ impl RawClient {
     }
 }
 
-/// Sends a request to a broker, and reads the reply. Nothing where the connection breaks.
+/// Sends a request to a broker and reads the reply. Returns `None` if the connection fails.
 async fn exchange(address: &str, at: &NamedPartition, request: RawRequest) -> Option<RawReply> {
     let mut stream = Stream::connect(address).await.ok()?;
     let now = WallMillis(time::wall_now());
@@ -186,7 +187,7 @@ async fn exchange(address: &str, at: &NamedPartition, request: RawRequest) -> Op
         RawRequest::ManyGroups(count) => {
             let names = (0..count).map(|group| StrBytes::from_string(format!("group-{group}"))).collect();
             let request = FindCoordinatorRequest::default().with_key_type(0).with_coordinator_keys(names);
-            // A broker that dies closes the connection too: this one answers before and after.
+            // A broker crash also closes the connection, so check that the broker responds before and after.
             ping(&mut stream).await?;
             if let Some(found) = call(&mut stream, CLIENT_ID, FIND_COORDINATOR, &request).await {
                 let code = found.coordinators.first().map_or(0, |first| first.error_code);
@@ -196,7 +197,8 @@ async fn exchange(address: &str, at: &NamedPartition, request: RawRequest) -> Op
         }
         RawRequest::OversizedCount => {
             let mut frame = encode_request(1, Some(CLIENT_ID), METADATA, &MetadataRequest::default()).ok()?;
-            // The count of topics is a compact one, the byte after the header; five bytes make it the largest that there is.
+            // The topic count is an unsigned varint in the byte after the header. Replace it with five bytes that
+            // encode `i32::MAX`.
             let count_at = frame.len() - 5;
             let rest = frame.split_off(count_at + 1);
             frame.truncate(count_at);
@@ -211,18 +213,18 @@ async fn exchange(address: &str, at: &NamedPartition, request: RawRequest) -> Op
     }
 }
 
-/// The reply of a broker that did not answer and closed the connection, and serves others still.
+/// Returns `RawReply::Closed` if a broker that closed a connection without responding still serves new connections.
 async fn confirm_closed(address: &str) -> Option<RawReply> {
     ping(&mut Stream::connect(address).await.ok()?).await?;
     Some(RawReply::Closed)
 }
 
-/// Whether the broker answers a harmless request.
+/// Returns `Some` if the broker responds to an ApiVersions request.
 async fn ping(stream: &mut Stream) -> Option<()> {
     call(stream, CLIENT_ID, API_VERSIONS, &ApiVersionsRequest::default()).await.map(drop)
 }
 
-/// A batch with one record that nothing is wrong with.
+/// Builds a valid batch with one record.
 fn valid_batch(now: WallMillis, id: ProducerId, epoch: ProducerEpoch, sequence: Sequence) -> Bytes {
     let mut batch = BatchBuilder::new(protocol::compression::Compression::None);
     batch.push(now, Some(b"raw"), Some(b"written by hand"), &[]);

@@ -1,7 +1,7 @@
-//! Deletes a topic and creates it again, over and over, and writes to it while it is there.
+//! Repeatedly deletes and recreates a topic, and produces to it while it exists.
 //!
-//! Each time it is another topic. The records that this client writes have no tags, and are there to be mistaken for those of
-//! another topic of that name; what other clients write and read is judged by the topic's id.
+//! Each incarnation has a new topic id. This client's records have no tags: they exist to expose bugs that confuse
+//! incarnations with the same name. The records of other clients are checked by topic id.
 
 use super::{ADMIN_TIMEOUT, create};
 use crate::scenario::{TopicSpec, Workload};
@@ -14,14 +14,14 @@ use protocol::ids::PartitionIndex;
 use runtime::{sync::Shutdown, time};
 use std::time::Duration;
 
-/// How long a life of the topic is written to.
+/// How long the client produces to each incarnation of the topic.
 const TOPIC_LIFETIME: Duration = Duration::from_secs(3);
-/// For so long after the network has healed a request may still arrive, though its connection is gone.
+/// How long after the network has healed a request may still arrive, even though its connection is closed.
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(11);
-/// What is not written by then is given up, with the topic.
+/// The producer's request and delivery timeout. Records still pending after it are abandoned with the topic.
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(2);
-/// A deletion that took longer may have been sent twice, and the first request may still be on its way. It is the admin
-/// client's shortest backoff.
+/// The admin client's shortest retry backoff. A deletion that took longer may have been retried, and the first request
+/// may still be in flight.
 const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(40);
 
 pub(super) async fn run(cluster: Cluster, workload: &Workload, topic: &TopicSpec, stopping: Shutdown) {
@@ -30,12 +30,12 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, topic: &TopicSpec
     let names = [topic.name.clone()];
     let mut deletion_may_arrive = false;
     while !stopping.is_requested() {
-        // Whether it was deleted, or a response was lost, the next creation shows.
+        // The deletion may have succeeded although its response was lost. The creation handles both cases.
         let sent_at = time::now();
         let deleted = admin.delete_topics(&names).await;
         deletion_may_arrive |= deleted.is_err() || time::now() - sent_at > RETRY_BACKOFF_MIN;
         create(&admin, topic).await;
-        // A producer of its own for each life: one that knows the old life's ids would wait for it.
+        // Use a new producer for each incarnation: one that has cached the old topic id would wait for that topic.
         let options = ProducerOptions {
             delivery_timeout: PRODUCE_TIMEOUT,
             request_timeout: PRODUCE_TIMEOUT,
@@ -46,7 +46,7 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, topic: &TopicSpec
         let mut partitions = (0..topic.partitions).cycle().map(PartitionIndex);
         while time::now() < until && !stopping.is_requested() {
             let record = ProducerRecord::value(b"of one life only".to_vec());
-            // Nobody asks what became of it.
+            // The outcome of the send is ignored.
             drop(producer.enqueue(&topic.name, partitions.next(), record).await);
             runtime::select! {
                 () = stopping.requested() => break,
@@ -54,7 +54,7 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, topic: &TopicSpec
             }
         }
     }
-    // In the end the topic is there, whatever was under way.
+    // Ensure that the topic exists at the end, even if a deletion was still in flight.
     if deletion_may_arrive {
         time::sleep(IN_FLIGHT_MAX).await;
     }

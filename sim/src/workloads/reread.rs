@@ -1,4 +1,5 @@
-//! Reads all partitions of a topic from the beginning to where they end, and begins anew: whoever reads what is old.
+//! A consumer that repeatedly reads all partitions of a topic from the beginning to their end offsets, to exercise
+//! reads of old data.
 
 use super::{emit_polled, on_poll_error};
 use crate::scenario::Workload;
@@ -11,14 +12,14 @@ use protocol::ids::PartitionIndex;
 use runtime::{sync::Shutdown, time};
 use std::time::Duration;
 
-/// How long to wait for records, or for where they end, and between two passes.
+/// The timeout for a poll and for an end offset lookup, and the pause between two passes.
 const TIMEOUT: Duration = Duration::from_millis(500);
-/// Each pass is another reader: the ids of clients are far below.
+/// The distance between the reader ids of consecutive passes. It is far larger than any client's id.
 const READER_ID_STRIDE: u32 = 1_000;
 
 pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, reader: u32, stopping: Shutdown) {
     for pass in 0.. {
-        // An operator may have added some.
+        // An operator may have added partitions.
         let known = cluster.cached_topic(&workload.topic).map_or(0, |topic| topic.partitions.len() as i32);
         let all = (0..partitions.max(known)).map(|at| PartitionName::new(&workload.topic, PartitionIndex(at)));
         let all: Vec<PartitionName> = all.collect();

@@ -1,10 +1,10 @@
-//! The machines of clients.
+//! The simulated hosts of clients.
 
 use super::*;
 use crate::workloads::WorkloadClient;
 
 impl SimCluster {
-    /// A machine for a client. Returns its id.
+    /// Adds a host for a client and returns its id.
     pub fn add_client(&mut self) -> i32 {
         let id = FIRST_CLIENT + self.clients.len() as i32;
         let number = id - FIRST_CLIENT;
@@ -16,12 +16,12 @@ impl SimCluster {
         id
     }
 
-    /// Runs a program on a client's machine.
+    /// Runs a program on a client's host.
     pub fn start_client(&self, id: i32, program: impl Future<Output = ()> + Send + 'static) {
         simulation::start(self.clients[&id], program);
     }
 
-    /// Runs a client of the scenario on its machine; where that is killed, a new process can take its place.
+    /// Starts a workload client on its host and, if it may be killed, registers it for restarts.
     pub fn run_client(&mut self, id: i32, client: WorkloadClient) {
         self.start_client(id, client.start());
         if client.may_be_killed {
@@ -29,7 +29,8 @@ impl SimCluster {
         }
     }
 
-    /// Crashes the machine of a client: `wanted`, or one that runs, chosen by `pick`. Returns which.
+    /// Crashes the host of a running client: `wanted`, or else one that `pick` selects. Returns its id, or `None` if no
+    /// client is eligible.
     pub fn kill_client(&mut self, wanted: Option<i32>, pick: u64) -> Option<i32> {
         let eligible = |id: &i32| !self.paused_clients.contains(id) && simulation::is_running(self.node(*id));
         let all: Vec<i32> = self.restartable.keys().copied().filter(eligible).collect();
@@ -42,20 +43,21 @@ impl SimCluster {
         Some(id)
     }
 
-    /// Starts a new process of a client whose machine crashed.
+    /// Starts a new process for a client whose host crashed.
     pub fn restart_client(&self, id: i32) {
         if !simulation::is_running(self.node(id)) {
             self.start_client(id, self.restartable[&id].start());
         }
     }
 
-    /// Where clients find the cluster.
+    /// Returns the client listener addresses of all brokers.
     pub fn bootstrap(&self) -> Vec<String> {
         let brokers = self.hosts.values().filter(|host| host.is_broker);
         brokers.map(|host| format!("{}:{CLIENT_PORT}", host.ip)).collect()
     }
 
-    /// Freezes a client that runs and is not frozen already: `wanted`, or one chosen by `pick`. Returns which.
+    /// Pauses a running client that is not paused yet: `wanted`, or else one that `pick` selects. Returns its id, or
+    /// `None` if no client is eligible.
     pub fn pause_client(&mut self, wanted: Option<i32>, pick: u64) -> Option<i32> {
         let eligible = |id: &i32| !self.paused_clients.contains(id) && simulation::is_running(self.node(*id));
         let all: Vec<i32> = self.clients().filter(eligible).collect();
@@ -68,7 +70,7 @@ impl SimCluster {
         Some(id)
     }
 
-    /// Lets a frozen client go on.
+    /// Resumes a paused client.
     pub fn resume_client(&mut self, id: i32) {
         if self.paused_clients.remove(&id) && simulation::is_running(self.node(id)) {
             simulation::resume(self.node(id));

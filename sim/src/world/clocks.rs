@@ -1,16 +1,16 @@
-//! The machines' clocks, and how fast they are.
+//! Clock skew and CPU slowdown on simulated hosts.
 
 use super::*;
 
 impl SimCluster {
-    /// Sets a machine's clocks off: the wall clock by so many milliseconds, the rate of both by so many parts per million,
-    /// until the same is taken back by [`World::unskew`]. Of several, the last one counts.
+    /// Skews a host's clocks until [`SimCluster::unskew`] is called with the same value. `skew` is the wall clock's
+    /// offset in milliseconds, and the rate error of both clocks in parts per million. The most recent skew applies.
     pub fn skew(&mut self, id: i32, skew: (i64, i64)) {
         self.clock_skews.entry(id).or_default().push(skew);
         self.set_clock(id);
     }
 
-    /// Takes back what [`World::skew`] did.
+    /// Removes a skew that [`SimCluster::skew`] applied.
     pub fn unskew(&mut self, id: i32, skew: (i64, i64)) {
         let all = self.clock_skews.entry(id).or_default();
         if let Some(at) = all.iter().rposition(|one| *one == skew) {
@@ -24,7 +24,7 @@ impl SimCluster {
         simulation::set_clock(self.node(id), wall_offset_ms, rate_ppm);
     }
 
-    /// Makes a machine so many times as slow; without a value, takes the last one back. Of several, the worst counts.
+    /// Slows a host down by `factor`. `None` removes the most recent slowdown. The largest active factor applies.
     pub fn slow_down(&mut self, id: i32, factor: Option<u64>) {
         let all = self.slowdowns.entry(id).or_default();
         push_or_pop(all, factor);

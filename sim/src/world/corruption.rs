@@ -1,4 +1,5 @@
-//! Bits that flip at rest: in closed segments, where nobody looks until somebody reads.
+//! Silent corruption of data at rest: bit flips and misdirected writes, mostly in closed segments, where only a later
+//! read can detect them.
 
 use super::SimCluster;
 use crate::event::ClusterEvent;
@@ -11,27 +12,28 @@ use runtime::{
     simulation::disk::{FileCorruption, SimDisk},
 };
 
-/// What a disk writes at once.
+/// The size of a disk sector, in bytes.
 const SECTOR: u64 = 512;
 
-/// Bytes at the beginning of a batch that its CRC does not cover: base offset, length, leader epoch, magic.
+/// The number of bytes at the start of a batch that its CRC does not cover: base offset, length, leader epoch and
+/// magic.
 const HEADER_BYTES: u64 = 17;
 
-/// Where the leader epoch lies in a batch.
+/// The byte position of the leader epoch in a batch.
 const EPOCH_AT: u64 = 12;
 
-/// The size of an entry of a gap index. It begins with a batch's position (`u32`) and its base offset (`i64`), and ends with
-/// the next batch's base offset (`i64`).
+/// The size of a gap index entry, in bytes. An entry starts with a batch's position (`u32`) and base offset (`i64`),
+/// and ends with the next batch's base offset (`i64`).
 const GAP_ENTRY_BYTES: usize = 24;
 
-/// Which segments of a log may be damaged.
+/// The segments of a log that a fault may corrupt: the closed ones, or the active one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SegmentKind {
     Closed,
     Active,
 }
 
-/// A segment of a partition that may be damaged within the fault budget.
+/// A segment that the fault budget allows to be corrupted.
 struct Candidate {
     disk: SimDisk,
     name: String,
@@ -40,10 +42,12 @@ struct Candidate {
 }
 
 impl SimCluster {
-    /// Flips one bit of one closed segment on a machine's disk; which one is a function of `pick`. Answers what was hit.
+    /// Flips one bit in a closed segment on a broker's disk. `pick` selects the segment and the bit. Returns a
+    /// description of the corruption.
     ///
     /// # Errors
-    /// Where the machine holds no closed segment whose records are in sync elsewhere, within the fault budget.
+    /// Fails if the broker has no closed segment that the fault budget allows to be corrupted, which requires another
+    /// in-sync replica.
     pub fn flip_bit(&mut self, id: i32, pick: u64) -> Result<String, &'static str> {
         self.corrupt(id, pick, SegmentKind::Closed, "a bit flips", |bytes, at| {
             let (position, bit) = (at / 8 % bytes.len() as u64, (at % 8) as u8);
@@ -51,18 +55,19 @@ impl SimCluster {
         })
     }
 
-    /// Flips one bit of what no CRC covers, half of the time in the last batch of the segment; else as [`World::flip_bit`]. On a
-    /// machine whose process has ended it is the leader epoch of the last batch of a log: nothing that follows shows that it rotted.
+    /// Like [`SimCluster::flip_bit`], but flips a header bit that the CRC does not cover, half of the time in the
+    /// segment's last batch. If the broker is down, it flips a bit in the leader epoch of a log's last batch, where no
+    /// later batch reveals the corruption.
     ///
     /// # Errors
-    /// As [`World::flip_bit`].
+    /// See [`SimCluster::flip_bit`].
     pub fn flip_header_bit(&mut self, id: i32, pick: u64) -> Result<String, &'static str> {
         let is_down = self.hosts.get(&id).is_some_and(|host| !host.running);
         if is_down {
             return self.corrupt(id, pick, SegmentKind::Active, "a bit of the last leader epoch flips", |bytes, at| {
                 let epoch_at = batch_starts(bytes).last()? + EPOCH_AT;
                 let epoch = bytes.get(epoch_at as usize..)?.first_chunk().map(|epoch| i32::from_be_bytes(*epoch))?;
-                // It becomes a later one: an earlier one shows.
+                // Make the epoch higher: a lower one would be detected.
                 let bit = (0..31).map(|bit| (at + bit) % 31).find(|bit| epoch & 1 << bit == 0)?;
                 let (position, bit) = (epoch_at + 3 - bit / 8, (bit % 8) as u8);
                 Some((position, FileCorruption::FlipBit { position, bit }))
@@ -77,11 +82,12 @@ impl SimCluster {
         })
     }
 
-    /// Overwrites a sector of one closed segment with an earlier or later one of the same file; which one is a function of
-    /// `pick`. Answers what was hit.
+    /// Overwrites one sector of a closed segment with another sector of the same file. `pick` selects the segment and
+    /// the sectors. Returns a description of the corruption.
     ///
     /// # Errors
-    /// As [`World::flip_bit`], and where the bytes are the same.
+    /// See [`SimCluster::flip_bit`]. Also fails if the two sectors are identical, or if the corruption would be
+    /// undetectable.
     pub fn misdirect_write(&mut self, id: i32, pick: u64) -> Result<String, &'static str> {
         self.corrupt(id, pick, SegmentKind::Closed, "a sector is overwritten", |bytes, at| {
             let sectors = (bytes.len() as u64).div_ceil(SECTOR);
@@ -97,8 +103,8 @@ impl SimCluster {
         })
     }
 
-    /// Damages one segment, chosen by `pick`. `damage` is told the file and a number to choose by, and answers which
-    /// byte is the first that changes, and how.
+    /// Corrupts the segment that `pick` selects. `corruption` receives the file's contents and a random number, and
+    /// returns the position of the first changed byte and the corruption to apply.
     fn corrupt(
         &mut self,
         id: i32,
@@ -137,7 +143,7 @@ impl SimCluster {
         let files = disk.files();
         let segments: Vec<(&str, &str)> =
             files.iter().filter_map(|path| path.strip_suffix(".log")?.split_once('/')).collect();
-        // Sorted by path: the last of each directory is the one that is written to.
+        // The paths are sorted, so the last one in each directory is the active segment.
         let is_last = |at: usize| segments.get(at + 1).is_none_or(|next| next.0 != segments[at].0);
         let wanted = (0..segments.len()).filter(|at| is_last(*at) == (kind == SegmentKind::Active));
         let found = wanted.map(|at| segments[at]).filter_map(|(directory, segment)| {
@@ -154,23 +160,24 @@ impl SimCluster {
     }
 }
 
-/// Whether whoever reads a damaged segment, or recovers it, comes to something broken before it comes to anything that was never
-/// written there. The CRC of a batch leaves its offset out, so that the rest of another one of the same length may stand behind it:
-/// Kafka and gregor take that for what was written.
+/// Returns whether a read or recovery of the corrupt segment reaches an invalid batch before any data that was never
+/// written there. A batch's CRC does not cover its offset, so the header can be followed by the body of another batch
+/// of the same length. Both Kafka and gregor accept such a batch as valid.
 fn is_detected(written: &[u8], corrupted: &[u8]) -> bool {
     let valid = valid_bytes(corrupted);
     corrupted.get(..valid) == written.get(..valid)
 }
 
-/// Whether a flip moves a batch within a gap before the batch's entry in the gap index is durable: from a roll, a repair or a swap
-/// until the next sync. A power loss could then leave no record of the original offset, and no broker could detect the flip.
+/// Returns whether a flip moves a batch within a gap before the batch's gap index entry is durable, which is the case
+/// from a roll, repair or swap until the next sync. A power loss could then leave no record of the original offset, and
+/// no broker could detect the flip.
 fn is_undetectable(disk: &SimDisk, path: &str, segment: &[u8], position: u64, bit: u8) -> bool {
     let stem = path.strip_suffix(".log").expect("it is a segment");
     let base = stem.rsplit_once('/').and_then(|(_, name)| name.parse().ok()).map_or(Offset::ZERO, Offset);
     let Some((start, offset)) = moved_within_gap(segment, base, position, bit) else { return false };
     let entry = [&(start as u32).to_be_bytes()[..], &offset.0.to_be_bytes()[..]].concat();
     let moved = offset.0 ^ (1_i64 << (8 * (7 - (position - start)) + u64::from(bit)));
-    // An entry from before a truncation may name an earlier next batch.
+    // An entry written before a truncation may have a lower next base offset.
     let detects = |found: &[u8]| {
         found.starts_with(&entry) && moved < i64::from_be_bytes(found[16..].try_into().expect("eight bytes"))
     };
@@ -179,8 +186,9 @@ fn is_undetectable(disk: &SimDisk, path: &str, segment: &[u8], position: u64, bi
     !(disk.durable(&index).is_some_and(has_entry) && disk.written(&index).is_some_and(has_entry))
 }
 
-/// The position and the base offset of the batch to which a flipped bit gives another base offset that still lies between its
-/// neighbours, as in a compacted log. The segment begins at `base`, and ends with its last batch.
+/// If the flip changes a batch's base offset to one that still lies between its neighbours, as it can in a compacted
+/// log, returns the batch's position and original base offset. The segment starts at `base` and ends with its last
+/// batch.
 fn moved_within_gap(segment: &[u8], base: Offset, position: u64, bit: u8) -> Option<(u64, Offset)> {
     let mut headers = batches(segment).map_while(Result::ok).map(|(header, _)| header);
     let (mut start, mut lowest) = (0, base);
@@ -197,7 +205,7 @@ fn moved_within_gap(segment: &[u8], base: Offset, position: u64, bit: u8) -> Opt
     fits.then_some((start, header.base_offset))
 }
 
-/// How many bytes at the beginning of a segment are whole batches, one behind the other.
+/// Returns the length of the segment's valid prefix: complete batches with correct CRCs and increasing offsets.
 fn valid_bytes(segment: &[u8]) -> usize {
     let (mut bytes, mut end) = (0, Offset::ZERO);
     for (header, batch) in batches(segment).map_while(Result::ok) {
@@ -210,18 +218,18 @@ fn valid_bytes(segment: &[u8]) -> usize {
     bytes
 }
 
-/// Where the batches of a segment begin; at least one does.
+/// Returns the start position of each batch in a segment. The result always contains position 0.
 fn batch_starts(segment: &[u8]) -> Vec<u64> {
     let mut starts = vec![0];
     for (header, _) in batches(segment).map_while(Result::ok) {
         starts.push(starts.last().expect("it begins somewhere") + header.size() as u64);
     }
-    // The last one ends where the segment does.
+    // The last element is the end of the segment, not the start of a batch.
     starts.truncate((starts.len() - 1).max(1));
     starts
 }
 
-/// The first offsets of the batches of a segment that are not the same in a damaged copy of it.
+/// Returns the base offsets of the batches that differ between a segment and its corrupted copy.
 fn changed_offsets(segment: &[u8], corrupted: &[u8]) -> impl Iterator<Item = Offset> {
     let mut at = 0;
     let of_batch = move |(header, _): (BatchHeader, _)| {
@@ -232,7 +240,7 @@ fn changed_offsets(segment: &[u8], corrupted: &[u8]) -> impl Iterator<Item = Off
     batches(segment).map_while(Result::ok).filter_map(of_batch)
 }
 
-/// First offset of the batch that holds this byte of a segment.
+/// Returns the base offset of the batch that contains the byte at `position`.
 fn offset_at(segment: &[u8], position: u64) -> Offset {
     let mut at = 0;
     let mut offset = Offset::ZERO;
@@ -268,11 +276,11 @@ mod tests {
     fn corruption_is_undetected_only_when_it_forms_valid_batch() {
         let (one, other) = (batch(0, 1), batch(1, 2));
         let segment = [one.clone(), other.clone()].concat();
-        // The rest of the first, with its CRC, behind the offset of the second.
+        // The first batch's CRC and body follow the second batch's offset.
         let header = HEADER_BYTES as usize;
         let misdirected = [&one[..], &other[..header], &one[header..]].concat();
         assert!(misdirected != segment && !is_detected(&segment, &misdirected));
-        // Recovery cuts at what is broken, and keeps what is before.
+        // Recovery truncates at the invalid batch, and keeps the misdirected one before it.
         let (longer, invalid) = ([&segment[..], &one].concat(), [&misdirected[..], &one[1..]].concat());
         assert!(!is_detected(&longer, &invalid));
         let flipped = |at: usize| {

@@ -1,4 +1,4 @@
-//! The disks of the simulated machines: what is wrong with them, and what a machine loses for it.
+//! Disk faults on simulated hosts, and the data loss that they cause.
 
 use super::SimCluster;
 use crate::event::ClusterEvent;
@@ -10,52 +10,53 @@ use runtime::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
-/// The checkpoints whose loss costs work and nothing else. In a checkpoint that is scrambled nobody can tell.
+/// The checkpoint files whose loss only costs recovery work. They are never scrambled, because a broker could not
+/// detect that.
 const REBUILDABLE: [&str; 2] = ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"];
-/// How many bits of a file are scrambled.
+/// The number of bits that are flipped to scramble a file.
 const FLIPS: u64 = 16;
 
-/// Which of a machine's disks.
+/// Selects the disks of a host that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskSelector {
-    /// All of them.
+    /// The metadata disk and all log disks.
     All,
-    /// The one with the partitions; of a controller on a machine of its own, the one with the metadata.
+    /// A broker's log disks, or a dedicated controller's metadata disk.
     Data,
-    /// The last log directory of a broker that has several; of another, nothing.
+    /// The last log directory of a broker that has several. It selects no disk on other nodes.
     LastDirectory,
 }
 
-/// What is wrong with the disks of each machine.
+/// The disk faults that currently affect each host.
 #[derive(Default)]
 pub(super) struct DiskFaultState {
-    /// Each entry by a fault that lasts.
+    /// The active faults of each host, one entry per fault.
     active: BTreeMap<i32, Vec<(DiskSelector, DiskFaults)>>,
-    /// The machines whose process may end by itself at any time.
+    /// The faults of each host that may make its process exit at any time.
     failing: BTreeMap<i32, Vec<IoErrorFault>>,
-    /// The machines whose process starts once their disks work.
+    /// The hosts whose start is deferred until their disks work again.
     waiting: BTreeSet<i32>,
-    /// The machines that have the disks of another one.
+    /// The hosts that currently have another host's disks.
     pub(super) swapped: BTreeSet<i32>,
 }
 
-/// Why a process may end by itself.
+/// A fault that makes disk operations fail, so that the process may exit.
 #[derive(Clone, Copy)]
 struct IoErrorFault {
     faults: DiskFaults,
-    /// Whether what was not on the device is lost with it.
+    /// Whether unsynced data is lost when the process exits.
     loses_unsynced: bool,
-    /// What its disks had refused when it began.
+    /// The host's count of failed disk operations when the fault started.
     io_errors: u64,
 }
 
 impl DiskFaultState {
-    /// A machine's process is to start once its disks work.
+    /// Defers the start of a host's process until its disks work again.
     pub fn defer_start(&mut self, id: i32) {
         self.waiting.insert(id);
     }
 
-    /// The machines whose process may end at any time, and whether that may lose what was not on the device.
+    /// Returns the nodes whose process may exit at any time, and for each whether it may lose unsynced data.
     pub fn at_risk(&self) -> BTreeMap<BrokerId, bool> {
         let failing = self.failing.iter().filter(|(_, faults)| !faults.is_empty());
         failing.map(|(id, faults)| (BrokerId(*id), faults.iter().any(|fault| fault.loses_unsynced))).collect()
@@ -63,7 +64,7 @@ impl DiskFaultState {
 }
 
 impl SimCluster {
-    /// Makes a machine's disks worse, until the same is taken back by [`World::mend_disks`].
+    /// Applies `faults` to all disks of a host, until [`SimCluster::repair_disks`] is called with the same value.
     pub fn degrade_disks(&mut self, id: i32, faults: DiskFaults) {
         self.add_disk_faults(id, DiskSelector::All, faults);
     }
@@ -73,7 +74,7 @@ impl SimCluster {
         self.apply_disk_faults(id);
     }
 
-    /// Takes back what [`World::worsen_disks`] did.
+    /// Removes faults that [`SimCluster::degrade_disks`] applied.
     pub fn repair_disks(&mut self, id: i32, faults: DiskFaults) {
         let all = self.disks.active.entry(id).or_default();
         if let Some(at) = all.iter().position(|(_, one)| *one == faults) {
@@ -82,11 +83,12 @@ impl SimCluster {
         self.apply_disk_faults(id);
     }
 
-    /// Makes operations on a machine's disks fail, for which its process may end by itself at any time; with `loses`, what
-    /// was not on the device is then gone. Until [`World::cure_disks`] the machine counts as one that has crashed so.
+    /// Makes operations on a host's disks fail, so that its process may exit at any time. With `loses_unsynced`,
+    /// unsynced data is then lost. Until [`SimCluster::stop_disk_errors`] is called, the fault budget counts the node
+    /// as having crashed in that way.
     ///
     /// # Errors
-    /// Where it would exceed the fault budget, or the machine is down.
+    /// Fails if the node is down, or if the fault budget would be exceeded.
     pub fn start_disk_errors(
         &mut self,
         id: i32,
@@ -107,7 +109,8 @@ impl SimCluster {
         Ok(())
     }
 
-    /// Takes back what [`World::ail_disks`] did. A machine of which anything was refused gets its process started anew.
+    /// Removes a fault that [`SimCluster::start_disk_errors`] applied. Restarts the process if any disk operation
+    /// failed in the meantime.
     pub fn stop_disk_errors(&mut self, id: i32, faults: DiskFaults) {
         self.repair_disks(id, faults);
         let io_errors = self.io_errors(id);
@@ -115,7 +118,7 @@ impl SimCluster {
         let Some(at) = all.iter().position(|one| one.faults == faults) else { return };
         let has_failed = all[at].io_errors < io_errors;
         if has_failed {
-            // It may not have ended: another of its directories works, or what failed was of no account.
+            // The process may still be running: another log directory works, or the failed operation was not critical.
             self.crash(id, false);
         }
         self.disks.failing.entry(id).or_default().remove(at);
@@ -124,8 +127,9 @@ impl SimCluster {
         }
     }
 
-    /// Accounts for the processes that have ended by themselves. Whoever's disk dropped what it was to sync comes back
-    /// without that, as a machine does that was given another disk and what could be read of the old one.
+    /// Records the processes that have exited on their own, and restarts those that shut down in order to restart. A
+    /// node whose disk dropped data in a failed fsync later starts without that data, as if the readable contents had
+    /// been copied to a new disk.
     pub fn reap_exited(&mut self) {
         let exited = self
             .hosts
@@ -146,10 +150,10 @@ impl SimCluster {
         }
     }
 
-    /// Takes the power and the disk with the partitions away from a machine: it starts again on an empty one.
+    /// Powers off a broker and replaces its log disks, so that it restarts with empty ones.
     ///
     /// # Errors
-    /// Where it keeps no partitions, is down already, or it would exceed the fault budget.
+    /// Fails if the node is not a broker or is already down, or if the fault budget would be exceeded.
     pub fn replace_disk(&mut self, id: i32) -> Result<(), &'static str> {
         if !self.hosts.get(&id).is_some_and(|host| host.is_broker) {
             return Err("it keeps no partitions");
@@ -179,15 +183,15 @@ impl SimCluster {
         self.apply_disk_faults(id);
     }
 
-    /// Spoils files of a machine that is down which can be made anew from its logs; which ones, and how, is a function of
-    /// `pick`. Answers how many.
+    /// Deletes, truncates or scrambles files that a stopped broker can rebuild from its logs. `pick` determines the
+    /// files and the kind of corruption. Returns the number of files affected.
     pub fn lose_files(&mut self, id: i32, pick: u64) -> usize {
         let disks = self.hosts[&id].log_disks.iter().filter(|_| !self.disks.swapped.contains(&id));
         disks.map(|disk| lose_files_of(disk, pick)).sum()
     }
 
-    /// Whether a machine's disks have refused anything for which its process may end: `Some(true)` if they have dropped what
-    /// they were to sync.
+    /// Returns `Some` if a disk operation has failed during a fault that may make the process exit, and `Some(true)` if
+    /// that fault drops unsynced data.
     pub(super) fn disk_failure(&self, id: i32) -> Option<bool> {
         let io_errors = self.io_errors(id);
         let all = self.disks.failing.get(&id).map(Vec::as_slice).unwrap_or_default();
@@ -221,14 +225,14 @@ impl SimCluster {
     }
 }
 
-/// An empty disk for one of a broker's log directories, the first or one that replaces it.
+/// Creates an empty disk for a broker's log directory: the initial one, or a replacement.
 pub(super) fn log_disk(id: i32, number: u64, replaced: u64) -> disk::SimDisk {
     disk::SimDisk::new((replaced << 32) + (number << 24) + 2 * id as u64 + 1)
 }
 
 fn lose_files_of(disk: &disk::SimDisk, pick: u64) -> usize {
     let files = disk.files();
-    // A snapshot is not made anew from records that retention has deleted.
+    // A producer snapshot cannot be rebuilt once retention has deleted the records.
     let first_segment = format!("/{:020}.log", 0);
     let complete: BTreeSet<&str> = files.iter().filter_map(|file| file.strip_suffix(&first_segment)).collect();
     let corrupt = |(at, path): (usize, &String)| {
@@ -254,7 +258,7 @@ fn lose_files_of(disk: &disk::SimDisk, pick: u64) -> usize {
     files.iter().enumerate().filter(|file| corrupt(*file)).count()
 }
 
-/// Everything that is wrong, each to its worst.
+/// Combines faults by taking the worst value of each field.
 fn combine<'a>(all: impl Iterator<Item = &'a DiskFaults>) -> DiskFaults {
     all.fold(DiskFaults::default(), |sum, one| DiskFaults {
         read_error: sum.read_error.max(one.read_error),

@@ -1,24 +1,24 @@
-//! What faults do to the ways between machines.
+//! Network faults on the links between hosts: partitions, delay, packet loss, bandwidth limits and connection resets.
 
 use super::*;
 
 impl SimCluster {
-    /// Cuts the way from one node to another. Cuts are counted: each wants its own [`World::heal`].
+    /// Blocks traffic from one node to another. Blocks are counted: each needs a matching [`SimCluster::unblock`].
     pub fn block(&mut self, from: i32, to: i32) {
         self.change_link(from, to, |world| *world.blocks.entry((from, to)).or_default() += 1);
     }
 
-    /// Takes one cut back.
+    /// Removes one block from a link.
     pub fn unblock(&mut self, from: i32, to: i32) {
         self.change_link(from, to, |world| count_down(&mut world.blocks, (from, to)));
     }
 
-    /// Holds back all that one node sends to another, and loses nothing. Counted as cuts are.
+    /// Buffers all traffic from one node to another without dropping any. Clogs are counted like blocks.
     pub fn clog(&mut self, from: i32, to: i32) {
         self.change_link(from, to, |world| *world.clogs.entry((from, to)).or_default() += 1);
     }
 
-    /// Takes one clog back: what was held arrives in one burst.
+    /// Removes one clog. When the link opens, the buffered traffic arrives in one burst.
     pub fn unclog(&mut self, from: i32, to: i32) {
         self.change_link(from, to, |world| count_down(&mut world.clogs, (from, to)));
     }
@@ -47,32 +47,32 @@ impl SimCluster {
         }
     }
 
-    /// Adds a delay in milliseconds to a link, or takes the last one back.
+    /// Adds a delay to a link, in milliseconds. `None` removes the most recent delay.
     pub fn delay_link(&mut self, from: i32, to: i32, delay_ms: Option<u64>) {
         push_or_pop(self.link_delays.entry((from, to)).or_default(), delay_ms);
         self.set_link(from, to);
     }
 
-    /// Adds a loss in percent to a link, or takes the last one back.
+    /// Adds packet loss to a link, in percent. `None` removes the most recent loss rate.
     pub fn drop_packets(&mut self, from: i32, to: i32, percent: Option<u64>) {
         push_or_pop(self.link_losses.entry((from, to)).or_default(), percent);
         self.set_link(from, to);
     }
 
-    /// Leaves a link so many bytes a second, or takes the last limit back.
+    /// Limits a link's bandwidth, in bytes per second. `None` removes the most recent limit.
     pub fn limit_bandwidth(&mut self, from: i32, to: i32, bytes_per_s: Option<u64>) {
         push_or_pop(self.bandwidths.entry((from, to)).or_default(), bytes_per_s);
         self.set_link(from, to);
     }
 
-    /// Breaks off every connection between two machines.
+    /// Resets every connection between two hosts.
     pub fn reset(&self, a: i32, b: i32) {
         net::reset_connections(self.node(a), self.node(b));
         net::reset_connections(self.node(b), self.node(a));
     }
 
-    /// Holds back what a node sends (or gets) of one API, each message for so many milliseconds; without a value, takes the
-    /// last hold back.
+    /// Delays each message of one API that a node sends or receives by `delay_ms` milliseconds. `None` removes the most
+    /// recent delay.
     pub fn hold(&mut self, id: i32, at: HoldPoint, api: ApiKey, delay_ms: Option<u64>) {
         let all = self.holds.entry((id, at, api)).or_default();
         push_or_pop(all, delay_ms);
@@ -105,7 +105,7 @@ impl SimCluster {
     }
 }
 
-/// What becomes of what one node sends to another.
+/// The state of a link in one direction.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LinkState {
     Open,

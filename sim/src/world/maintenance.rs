@@ -1,11 +1,12 @@
-//! What operators do to the disks of a node whose process is down, and what a broker does that starts without one of them.
+//! Disk maintenance on stopped brokers (replacement, backup, restore and swap), and broker startup with a failed log
+//! directory.
 
 use super::{SimCluster, disks::log_disk};
 use crate::event::{ClusterEvent, DiskChange};
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use runtime::{observe, simulation::disk};
 
-/// Why an operator leaves the disks alone.
+/// The reason for skipping a maintenance operation that could lose too much data.
 const OVER_BUDGET: &str = "it would exceed the fault budget";
 
 fn emit_change(broker: i32, change: DiskChange) {
@@ -13,20 +14,20 @@ fn emit_change(broker: i32, change: DiskChange) {
 }
 
 impl SimCluster {
-    /// How many log directories a node has: none where it is no broker.
+    /// Returns the number of log directories of a node, which is zero unless it is a broker.
     pub fn log_directories(&self, id: i32) -> usize {
         self.hosts.get(&id).filter(|host| host.is_broker).map_or(0, |host| host.log_disks.len())
     }
 
-    /// Whether a broker has a disk that its next start will format.
+    /// Returns whether a broker has an empty disk, which its next start will format.
     pub fn has_unformatted_disk(&self, id: i32) -> bool {
         self.hosts[&id].log_disks.iter().any(|disk| disk.files().is_empty())
     }
 
-    /// Gives a broker that is down empty disks for its partitions.
+    /// Replaces the log disks of a stopped broker with empty ones.
     ///
     /// # Errors
-    /// Where it would exceed the fault budget.
+    /// Fails if the fault budget would be exceeded.
     pub fn replace_disks(&mut self, id: i32) -> Result<(), &'static str> {
         if !self.may_lose_disk(id) {
             return Err(OVER_BUDGET);
@@ -35,10 +36,10 @@ impl SimCluster {
         Ok(())
     }
 
-    /// Takes one of several log directories out of the configuration of a broker that is down: it starts without it.
+    /// Removes the last log directory from the configuration of a stopped broker, which then starts without it.
     ///
     /// # Errors
-    /// Where there is only one, or it would exceed the fault budget.
+    /// Fails if the broker has only one log directory, or if the fault budget would be exceeded.
     pub fn remove_directory(&mut self, id: i32) -> Result<(), &'static str> {
         let count = self.hosts[&id].log_disks.len();
         let lost = self.partitions_on(id, count - 1);
@@ -54,10 +55,10 @@ impl SimCluster {
         Ok(())
     }
 
-    /// Makes a backup of the disks with partitions, while the broker runs or not.
+    /// Backs up a broker's log disks, whether or not it is running.
     ///
     /// # Errors
-    /// Where something there has rotted, which a backup would bring back, or where the disks are another broker's.
+    /// Fails if the disks belong to another broker, or contain corrupt data that a restore would bring back.
     pub fn back_up_disks(&mut self, id: i32) -> Result<(), &'static str> {
         if self.disks.swapped.contains(&id) {
             return Err("it has another broker's disks");
@@ -71,10 +72,10 @@ impl SimCluster {
         Ok(())
     }
 
-    /// Restores the disks of a broker that is down from the last backup.
+    /// Restores the log disks of a stopped broker from the latest backup.
     ///
     /// # Errors
-    /// Where it would exceed the fault budget, or there is no backup.
+    /// Fails if there is no backup, or if the fault budget would be exceeded.
     pub fn restore_disks(&mut self, id: i32) -> Result<(), &'static str> {
         if !self.may_lose_disk(id) {
             return Err(OVER_BUDGET);
@@ -87,8 +88,7 @@ impl SimCluster {
         Ok(())
     }
 
-    /// Puts the disks with the partitions of two brokers that are down into each other's machine. Each of them is to refuse
-    /// them.
+    /// Swaps the log disks of two stopped brokers. Each broker must then reject the other's disks at startup.
     pub fn swap_disks(&mut self, one: i32, other: i32) {
         let of_other = std::mem::take(&mut self.hosts.get_mut(&other).expect("it is a node").log_disks);
         let own = std::mem::replace(&mut self.hosts.get_mut(&one).expect("it is a node").log_disks, of_other);
@@ -100,15 +100,15 @@ impl SimCluster {
         }
     }
 
-    /// Whether a node has anything to do: a controller of its own has not once it was taken out of the quorum.
+    /// Returns whether a node has a role. A dedicated controller has none once it is removed from the quorum.
     pub fn has_role(&self, id: i32) -> bool {
         let host = self.hosts.get(&id);
         host.is_some_and(|host| host.is_broker || (host.is_controller && !self.removed_voters.contains(&id)))
     }
 
-    /// What a broker does that is to start while some of its log directories do not work: it starts without them, and an
-    /// operator replaces their disks, so that no partition is ever found in two directories. Returns false where it has to
-    /// wait until they work: what they hold must not be lost, or nobody knows which of them will fail.
+    /// Prepares a broker's start while some of its log directories are offline: replaces their disks, as an operator
+    /// would, so that no partition ever exists in two directories. Returns `false` if the start must wait until the
+    /// disks work again, because their data must not be lost or because any of them may fail.
     pub(super) fn replace_failed_directories(&mut self, id: i32) -> bool {
         let Some(host) = self.hosts.get(&id).filter(|one| one.log_disks.len() > 1 && !one.running) else {
             return true;
@@ -141,7 +141,7 @@ impl SimCluster {
         !self.disks.swapped.contains(&id) && ledger.may_lose(BrokerId(id), lost, &self.disks.at_risk())
     }
 
-    /// The partitions whose logs lie in one of a broker's directories.
+    /// Returns the partitions that have a log in the given log directory of a broker.
     fn partitions_on(&self, id: i32, number: usize) -> Vec<TopicPartition> {
         let disk = &self.hosts[&id].log_disks[number];
         let image = &self.shared.borrow().checker.ledger.image;

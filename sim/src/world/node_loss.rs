@@ -1,4 +1,4 @@
-//! At the edge of the fault budget: machines that never come back.
+//! Permanent node loss, up to the limit of the fault budget.
 
 use super::SimCluster;
 use crate::event::ClusterEvent;
@@ -6,8 +6,8 @@ use protocol::ids::BrokerId;
 use runtime::{observe, simulation};
 
 impl SimCluster {
-    /// Takes machines away for good, until the others could do without no more of them. With whom it begins depends on the
-    /// seed.
+    /// Permanently removes nodes until the cluster could not tolerate losing another one. The seed determines which
+    /// node is tried first.
     pub fn lose_nodes(&mut self) {
         let nodes = self.nodes();
         let first = simulation::draw("taken-away", 0, 0) as usize % nodes.len();
@@ -20,13 +20,13 @@ impl SimCluster {
         }
     }
 
-    /// Whether a machine will never come back.
+    /// Returns whether a node is permanently lost.
     pub fn is_lost(&self, id: i32) -> bool {
         self.lost.contains(&BrokerId(id))
     }
 
-    /// A node that runs and may die now: the others go on without it. One on whose disk something has rotted stays, for the final
-    /// reading to find that.
+    /// Returns a running node that can be killed now without making the cluster unavailable. Nodes with corrupt data
+    /// are excluded, so that the final read finds the corruption.
     pub fn spare_node(&self) -> Option<i32> {
         let nodes = self.nodes();
         let first = simulation::draw("spare", 0, 0) as usize % nodes.len();
@@ -42,12 +42,12 @@ impl SimCluster {
     }
 
     fn tolerates_loss_of(&self, id: i32) -> bool {
-        // Whoever is no broker has no partitions, and was never asked to keep one.
+        // A dedicated controller has no replicas, so only the quorum check applies to it.
         let ledger = &self.shared.borrow().checker.ledger;
         self.has_quorum_without(id) && ledger.tolerates_loss_of(BrokerId(id), &self.lost, &self.disks.at_risk())
     }
 
-    /// Whether a majority of the controllers is there without this machine.
+    /// Returns whether a majority of the voters remains without this node, and no voter is still catching up.
     fn has_quorum_without(&self, id: i32) -> bool {
         let controllers = self.voters();
         let left = controllers.iter().filter(|other| **other != id && !self.is_lost(**other)).count();

@@ -1,4 +1,4 @@
-//! What operators do to controllers whose processes are down: other disks, other voters, a newer build.
+//! Maintenance on stopped controllers: disk replacement, backup and restore, voter changes, and upgrades.
 
 use super::SimCluster;
 use crate::event::{ClusterEvent, DiskChange};
@@ -7,51 +7,51 @@ use protocol::ids::{BrokerId, MetadataOffset};
 use runtime::{observe, simulation, simulation::disk::SimDisk};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// The setting with which a node behaves as an older build: it refuses records above that level.
+/// The config that makes a node behave like an older build: it rejects records above this metadata version.
 pub const VERSION_LIMIT: &str = "gregor.metadata.version.max";
 
-/// The disks of all controllers at one moment.
+/// A point-in-time copy of the metadata disks of all voters.
 pub struct QuorumBackup {
     disks: BTreeMap<i32, SimDisk>,
-    /// How far the metadata was committed then.
+    /// The committed metadata offset at the time of the backup.
     offset: MetadataOffset,
 }
 
 impl SimCluster {
-    /// The nodes that `controller.quorum.voters` names.
+    /// Returns the node ids in `controller.quorum.voters`.
     pub fn voters(&self) -> Vec<i32> {
         self.controllers().into_keys().map(|id| id.0).collect()
     }
 
-    /// A voter that has not caught up since it lost its disk, or since the voters changed.
+    /// Returns a voter that has not caught up since it lost its disk or since the voter set changed.
     pub fn voter_catching_up(&self) -> Option<i32> {
         self.shared.borrow().checker.ledger.catching_up.first().map(|id| id.0)
     }
 
-    /// Whether the quorum can bear another change: a voter may need all others to catch up.
+    /// Returns whether the quorum can tolerate another change. A voter may need all other voters in order to catch up.
     fn is_quorum_healthy(&self) -> bool {
         self.lost.is_empty() && self.voter_catching_up().is_none()
     }
 
-    /// A copy of a controller's disk.
+    /// Returns a copy of a controller's metadata disk.
     ///
     /// # Errors
-    /// Where the node is no controller.
+    /// Fails if the node is not a controller.
     pub fn copy_metadata(&self, id: i32) -> Result<SimDisk, &'static str> {
         let host = self.hosts.get(&id).filter(|host| host.is_controller).ok_or("it is no controller")?;
         Ok(host.metadata_disk.copy())
     }
 
-    /// Gives a controller that is down an earlier copy of its disk, or an empty one.
+    /// Replaces the disk of a stopped controller with an earlier copy, or with an empty disk.
     ///
     /// # Errors
-    /// Where committed metadata could be lost with it.
+    /// Fails if committed metadata could be lost as a result.
     pub fn lose_metadata(&mut self, id: i32, copy: Option<SimDisk>) -> Result<(), &'static str> {
         let voters = self.voters();
         if !voters.contains(&id) || voters.len() == 1 || !self.is_quorum_healthy() {
             return Err("the other voters must keep all metadata");
         }
-        // A controller cannot know that its disk is an older copy, and votes at once.
+        // A controller cannot detect that its disk is an older copy, so it votes immediately.
         let has_all = |other: &i32| self.shared.borrow().checker.ledger.has_all_metadata(BrokerId(*other));
         if copy.is_some() && !voters.iter().filter(|other| **other != id).all(has_all) {
             return Err("it could elect a voter that lags");
@@ -71,13 +71,13 @@ impl SimCluster {
         self.apply_disk_faults(id);
     }
 
-    /// Copies the disks of all voters.
+    /// Backs up the metadata disks of all voters.
     pub fn back_up_quorum(&self) -> QuorumBackup {
         let disks = self.voters().into_iter().map(|id| (id, self.hosts[&id].metadata_disk.copy())).collect();
         QuorumBackup { disks, offset: self.shared.borrow().checker.ledger.image.offset() }
     }
 
-    /// Gives all voters, which are down, their disks of the backup.
+    /// Restores the disks of all voters from a backup. The voters must be stopped.
     pub fn restore_quorum(&mut self, backup: QuorumBackup) {
         for (id, disk) in backup.disks {
             self.replace_metadata_disk(id, Some(disk));
@@ -85,14 +85,14 @@ impl SimCluster {
         observe::emit(|| ClusterEvent::QuorumRestored { offset: backup.offset });
     }
 
-    /// Whether a node can be taken out of the quorum, or back into it.
+    /// Returns whether a node can be removed from the quorum or, if it was removed, added back.
     pub fn may_change_voter(&self, id: i32) -> bool {
         let is_controller = self.hosts.get(&id).is_some_and(|host| host.is_controller);
         is_controller && (self.removed_voters.contains(&id) || self.controllers().len() > 1) && self.is_quorum_healthy()
     }
 
-    /// Takes a controller out of `controller.quorum.voters` of all nodes, which are down, or puts it back: with its old disk or,
-    /// by the seed, as a new machine.
+    /// Removes a controller from `controller.quorum.voters` on all nodes, or adds it back. All nodes must be stopped.
+    /// The seed determines whether a returning controller has its old disk or an empty one.
     pub fn change_voter(&mut self, id: i32) {
         if !self.removed_voters.remove(&id) {
             self.removed_voters.insert(id);
@@ -103,7 +103,7 @@ impl SimCluster {
         observe::emit(|| ClusterEvent::VotersChanged { voters });
     }
 
-    /// Lets a node support every metadata version of this build from its next start on.
+    /// Makes a node support every metadata version of this build, from its next start.
     pub fn upgrade(&mut self, id: i32) {
         let properties = Arc::make_mut(self.properties.get_mut(&id).expect("it is a node"));
         properties

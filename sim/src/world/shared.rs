@@ -1,4 +1,5 @@
-//! What the subscribers of a run learn from every event.
+//! Dispatches every event of a run to its observers: the invariant checker, the timeline, the client history and the
+//! recorder.
 
 use crate::{
     invariants::InvariantChecker,
@@ -9,30 +10,30 @@ use protocol::ids::BrokerId;
 use runtime::observe::{Event, EventEnvelope, NodeId};
 use std::{any::Any, collections::BTreeMap};
 
-/// What the subscribers of a run share with the run.
+/// The observers of a run, shared between the event subscriber and the harness.
 #[derive(Default)]
 pub struct RunObservers {
-    /// Ledger and invariants.
+    /// The ledger and the invariants that are checked against it.
     pub checker: InvariantChecker,
-    /// The story so far.
+    /// The condensed event log of the run so far.
     pub timeline: crate::timeline::Timeline,
-    /// What clients were told.
+    /// The outcomes of client operations.
     pub history: crate::history::HistoryStats,
-    /// How often groups processed what was written.
+    /// How many times consumer groups processed each produced record.
     pub delivery: crate::delivery::DeliveryStats,
-    /// Which clients go on once the faults are over.
+    /// The progress of clients after the faults have ended.
     pub liveness: crate::liveness::ClientLiveness,
-    /// Everything that happened, where it is recorded.
+    /// The full event recording, if the run is recorded.
     pub recorder: Option<Recorder>,
-    /// The ids that the cluster's nodes and the clients have, of the nodes of the runtime.
+    /// Maps the runtime's node ids to the ids of cluster nodes and clients.
     pub(super) ids: BTreeMap<NodeId, i32>,
 }
 
 impl RunObservers {
-    /// Takes an event in.
+    /// Passes an event to all observers.
     ///
-    /// What the network does is observed only in runs that are recorded: nothing may follow from it, or a run that is recorded
-    /// would be another run.
+    /// Network events are observed only in recorded runs. They must affect nothing but the recording, or a recorded run
+    /// would diverge from an unrecorded one.
     pub(super) fn observe(&mut self, envelope: &EventEnvelope, event: &dyn Event) -> EventEffects {
         let any: &dyn Any = event;
         let fact = if let Some(event) = any.downcast_ref() {
@@ -75,11 +76,11 @@ impl RunObservers {
     }
 }
 
-/// What one event came to.
+/// The effects of one event that the harness must be notified of.
 #[derive(Default)]
 pub(super) struct EventEffects {
-    /// It is the first that breaks an invariant.
+    /// The event caused the run's first invariant violation.
     pub is_violation: bool,
-    /// The controllers committed something.
+    /// The event committed a new metadata record.
     pub is_new_metadata: bool,
 }

@@ -1,4 +1,4 @@
-//! The same for what members of a group ask and are told, and for what its coordinators write.
+//! History edits for consumer groups: the requests and responses of members, and the records that coordinators write.
 
 use super::*;
 use crate::event::MemberAction;
@@ -28,7 +28,7 @@ topic = "orders"
 clients = 2
 "#;
 
-/// The last event of a member that `pick` makes something of.
+/// Returns the result of `pick` for the last member event that it accepts.
 fn last<'a, T>(history: &'a mut History, pick: impl FnMut(&'a mut MemberAction) -> Option<T>) -> T {
     let events = history.iter_mut().rev().filter_map(|entry| match &mut entry.event {
         OwnedEvent::Member(event) => Some(&mut event.action),
@@ -71,7 +71,7 @@ fn skip_record(history: &mut History) {
     };
     let at = middle(history, is_member_poll);
     let OwnedEvent::Client(ClientEvent::Polled { tag: skipped, .. }) = history[at].event else { unreachable!() };
-    // Nobody reads it again either.
+    // Remove every read of the record by a member, including repeated ones.
     history.retain(|entry| {
         !is_member_poll(&entry.event)
             || !matches!(&entry.event, OwnedEvent::Client(ClientEvent::Polled { tag, .. }) if *tag == skipped)
@@ -112,7 +112,7 @@ fn accept_stale_generation_commit(history: &mut History) {
             *generation = 0;
         }
     }
-    // Nor was any member given partitions in a later one.
+    // So would an assignment in a later generation.
     let mut earlier = 0;
     for entry in history.iter_mut() {
         if let OwnedEvent::Member(MemberEvent { action: MemberAction::Assigned { generation, .. }, .. }) =
@@ -179,7 +179,7 @@ fn invariants_catch_duplicate_processing_under_at_most_once() {
     assert_edits_are_caught(&at_most_once, &[(process_record_twice, &["processed_once"])]);
 }
 
-/// The last batch of a coordinator in which `is_it` finds something, to change.
+/// Applies `change` to the records that match `is_match`, in the last coordinator batch that has any.
 fn edit_last_batch(history: &mut History, is_match: impl Fn(&GroupRecord) -> bool, change: impl Fn(&mut GroupRecord)) {
     let found = history.iter_mut().rev().find_map(|entry| match &mut entry.event {
         OwnedEvent::Replica(ReplicaEvent::GroupsWritten { records, .. }) if records.iter().any(&is_match) => {

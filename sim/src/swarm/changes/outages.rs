@@ -1,5 +1,5 @@
-//! Pure. Everybody stops, and whoever comes back first has lost something: the others may have the only copies, and must not be made
-//! to follow it.
+//! Pure. Generates outages in which all brokers stop and the first one to return has lost data. The other brokers may
+//! hold the only copies, and must not be forced to truncate to its log.
 
 use super::{KeyedRng, fault, operation};
 use crate::{
@@ -7,12 +7,12 @@ use crate::{
     scenario::{Scenario, WorkloadKind},
 };
 
-/// The latest time at which such a change begins, in milliseconds; it lasts 15 s at most.
+/// The latest start time of such an outage, in milliseconds. An outage lasts at most 15 s.
 pub(super) const START_MS_MAX: u64 = 25_000;
 
-/// Adds one of these stories to some runs.
+/// Adds one of these outages to some scenarios.
 pub(super) fn add(draws: &KeyedRng, scenario: &mut Scenario) {
-    // A partition that leaves while its directory has failed, and comes back, would be found in two directories.
+    // A replica that is moved away while its directory is offline, and then moved back, would exist in two directories.
     let reassigns = scenario.workloads.iter().any(|workload| workload.kind == WorkloadKind::Reassign);
     match draws.draw("returns", 0) % 100 {
         0..4 => {
@@ -33,7 +33,8 @@ pub(super) fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     }
 }
 
-/// Brokers apart from controllers, of which these are the first three in an order that the seed draws.
+/// Gives the cluster dedicated controllers and at least three brokers. Returns the first three broker ids in a random
+/// order.
 fn three_brokers(draws: &KeyedRng, scenario: &mut Scenario) -> [i32; 3] {
     scenario.cluster.combined = false;
     scenario.cluster.brokers = scenario.cluster.brokers.max(3);
@@ -44,7 +45,8 @@ fn three_brokers(draws: &KeyedRng, scenario: &mut Scenario) -> [i32; 3] {
     ids
 }
 
-/// Every broker stops, cleanly or not, and the one that stopped last returns first, without something that it had.
+/// Stops every broker, gracefully or not. The broker that stopped last restarts first, with the data loss that the
+/// fault `loss` causes.
 fn last_restarts_first(draws: &KeyedRng, scenario: &mut Scenario, loss: &str) {
     let [last, others @ ..] = three_brokers(draws, scenario);
     let others = others.into_iter().chain(4..=scenario.cluster.brokers);
@@ -62,7 +64,7 @@ fn last_restarts_first(draws: &KeyedRng, scenario: &mut Scenario, loss: &str) {
     scenario.timeline.push(fault(loss, last, from, until - from));
 }
 
-/// An operator elects a broker that has fallen behind while all others are away, and they return with more than it has.
+/// Elects a lagging broker uncleanly while all other brokers are down. They then return with longer logs.
 fn elect_lagging_broker(draws: &KeyedRng, scenario: &mut Scenario) {
     scenario.cluster.budget = Budget::Beyond;
     let [behind, others @ ..] = three_brokers(draws, scenario);
@@ -77,7 +79,8 @@ fn elect_lagging_broker(draws: &KeyedRng, scenario: &mut Scenario) {
     scenario.timeline.extend(elections.map(|what| operation(what, begins + 9_500)));
 }
 
-/// Nobody leads a partition, and of two replicas that may be elected uncleanly one has a failed log directory.
+/// Requests an unclean election for a leaderless partition in which one of the two candidates has an offline log
+/// directory.
 fn elect_with_offline_directory(draws: &KeyedRng, scenario: &mut Scenario) {
     (scenario.cluster.budget, scenario.cluster.log_directories) = (Budget::Beyond, 2);
     let [dead, healthy, leader] = three_brokers(draws, scenario);

@@ -1,4 +1,5 @@
-//! Pure. Draws what happens to the metadata quorum over the years: lost disks, other voters, restores, upgrades.
+//! Pure. Generates changes to the metadata quorum: lost disks, voter changes, restores from backup, and rolling
+//! upgrades.
 
 use super::{KeyedRng, METADATA_FAULTS, fault, operation, outages::START_MS_MAX, steps};
 use crate::{
@@ -11,18 +12,18 @@ use metadata::image::METADATA_VERSION_RANGE;
 const VOTERS_CHANGED: &str = "voters-changed";
 const RESTORE_QUORUM: &str = "restore-quorum";
 const UPGRADE: &str = "upgrade";
-/// The faults beside a restore: they change leaders and ISRs, and destroy nothing.
+/// The faults that may be combined with a restore: they change leaders and ISRs, but destroy no data.
 const RESTORE_SAFE_FAULTS: [&str; 8] =
     ["kill", "restart", "pause", "isolate", "partition", "data-cut", "heartbeat-cut", "reset"];
-/// How long after a restore no fault begins, in milliseconds.
+/// The period after a restore in which no fault starts, in milliseconds.
 const RESTORE_QUIET_MS: u64 = 10_000;
 
-/// Whether a kind of fault is drawn here.
+/// Returns whether this module generates the given kind of fault.
 pub(super) fn draws(kind: &str) -> bool {
     METADATA_FAULTS.contains(&kind) || [VOTERS_CHANGED, RESTORE_QUORUM, UPGRADE].contains(&kind)
 }
 
-/// Adds one such change to some runs that have none.
+/// Adds a quorum change to some of the scenarios that do not have one yet.
 pub(super) fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     let at = draws.between("quorum-at", 0, 4_000, START_MS_MAX);
     let has_one = scenario.timeline.iter().filter_map(|step| step.fault.as_deref()).any(self::draws);
@@ -39,7 +40,7 @@ pub(super) fn add(draws: &KeyedRng, scenario: &mut Scenario) {
             scenario.timeline.push(fault("restart", id, at + away_at, lasts));
         }
         19..21 => {
-            // A broker that is down gives up its place in the ELR with its registration, as with a lost disk.
+            // Unregistering a broker that is down removes it from the ELR, as a lost disk does.
             scenario.cluster.budget = Budget::Beyond;
             scenario.timeline.push(operation(format!("unregister {}", any_broker(draws, scenario)), at));
         }
@@ -57,7 +58,8 @@ fn controllers(scenario: &Scenario) -> Vec<i32> {
     (first..first + scenario.cluster.controllers).collect()
 }
 
-/// One voter lags, one gets an empty disk, and the only one with all metadata is down: the first two must not form a quorum.
+/// Makes one voter lag, gives another an empty disk, and kills the only voter with all metadata. The first two must not
+/// form a quorum.
 fn lagging_and_empty_voters(draws: &KeyedRng, scenario: &mut Scenario, at: u64) {
     (scenario.cluster.combined, scenario.cluster.controllers) = (false, 3);
     let [lagging, empty, complete] =
@@ -70,7 +72,7 @@ fn lagging_and_empty_voters(draws: &KeyedRng, scenario: &mut Scenario, at: u64) 
     ]);
 }
 
-/// A voter leaves the quorum, and later the same one returns or another one leaves.
+/// Removes a voter from the quorum, and later either adds it back or removes another one.
 fn changed_voters(draws: &KeyedRng, scenario: &mut Scenario, at: u64) {
     let voters = controllers(scenario);
     let [first, other] = [0, 1].map(|nth| voters[draws.draw("changed-voter", nth) as usize % voters.len()]);
@@ -80,8 +82,8 @@ fn changed_voters(draws: &KeyedRng, scenario: &mut Scenario, at: u64) {
         .extend([fault(VOTERS_CHANGED, first, at, 2_000), fault(VOTERS_CHANGED, second, at + 10_000, 2_000)]);
 }
 
-/// The cluster starts at the oldest metadata version. Its nodes are upgraded in any order, and an operator tries to finalize the
-/// newest version half-way and at the end.
+/// Starts the cluster at the oldest metadata version and upgrades its nodes in a random order. An operator tries to
+/// finalize the newest version once during the upgrade and once after it.
 fn rolling_upgrade(draws: &KeyedRng, scenario: &mut Scenario) {
     scenario.cluster.properties.insert(VERSION_LIMIT.into(), METADATA_VERSION_RANGE.min.to_string());
     let dedicated = controllers(scenario).into_iter().filter(|id| *id >= FIRST_CONTROLLER);
@@ -93,8 +95,9 @@ fn rolling_upgrade(draws: &KeyedRng, scenario: &mut Scenario) {
     }
 }
 
-/// A restore undoes what operators did since the backup, and keeps all records only if the brokers are reachable after it
-/// (docs/upgrading.md). So such a run has no operators, and its faults end with the restore.
+/// Restricts a scenario with a restore to what the procedure guarantees. A restore undoes admin operations since the
+/// backup, and preserves all records only if the brokers are reachable afterwards (docs/upgrading.md). The scenario
+/// therefore gets no admin operations, and its faults end by the time of the restore.
 fn restrict_for_restore(scenario: &mut Scenario) {
     let is_restore = |step: &TimelineStep| step.fault.as_deref() == Some(RESTORE_QUORUM);
     let millis = |span: Option<TimeSpan>| span.map_or(0, |span| span.0.as_millis() as u64);

@@ -1,4 +1,4 @@
-//! Pure. Record batches that break one rule of the format each.
+//! Pure. Builds invalid record batches, each of which violates one rule of the format.
 
 use crate::event::BadBatch;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -7,17 +7,17 @@ use protocol::{
     record_batch::{BatchHeader, crc32c, varint::put_i32},
 };
 
-/// Bytes of a batch's header; the CRC counts from [`CRC_FROM`] on.
+/// The size of a batch header, in bytes. The CRC covers the bytes from [`CRC_FROM`] onwards.
 const HEADER_BYTES: usize = 61;
 const CRC_FROM: usize = 21;
-/// What the length of a batch leaves out.
+/// The size of the base offset and length fields, which the batch length does not include.
 const LOG_OVERHEAD: usize = 12;
 const MAGIC: i8 = 2;
 const CONTROL_BIT: i16 = 1 << 5;
 const ZSTD: i16 = 4;
 const NO_CODEC: i16 = 7;
 
-/// A batch with one thing wrong. `noise` is what stands in place of compressed records.
+/// Builds a batch with the given defect. `noise` is used in place of compressed records.
 pub fn invalid_batch(defect: BadBatch, now: WallMillis, noise: &[u8]) -> Bytes {
     let valid = record(0, Some(b"k"), 1, 0);
     let (payload, records, attributes) = match defect {
@@ -57,7 +57,8 @@ pub fn invalid_batch(defect: BadBatch, now: WallMillis, noise: &[u8]) -> Bytes {
     bytes.freeze()
 }
 
-/// A record; without a key, it claims one of a thousand million bytes. The value is one byte, whatever its length says.
+/// Encodes a record. Without a key, it declares a key length of one billion bytes. The value is always one byte,
+/// regardless of `value_length`.
 fn record(offset_delta: i32, key: Option<&[u8]>, value_length: i32, headers: i32) -> Vec<u8> {
     let mut body = vec![0, 0];
     put_i32(&mut body, offset_delta);
