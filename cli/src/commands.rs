@@ -1,4 +1,4 @@
-//! The commands: one file each, one line in [`Command`] and one in [`run`] each.
+//! The `gregor` subcommands. Each has one file, one variant in [`Command`] and one match arm in [`run`].
 
 use crate::{
     logging::{self, LogFormat, LogOptions},
@@ -28,16 +28,16 @@ mod test;
 mod topic;
 mod verify;
 
-/// A Kafka-compatible broker cluster whose whole behaviour can be run from one seed, and replayed.
+/// A Kafka-compatible broker with a deterministic simulator: run a whole cluster from one seed, and replay it.
 ///
-/// Without a command: a development server on this machine only, data under ./gregor-data.
+/// Without a command, starts a development server that listens on localhost only and stores its data in ./gregor-data.
 #[derive(Parser)]
 #[command(name = "gregor", version = version(), after_help = "Examples:\n  gregor\n  gregor cluster start -n 3\n  gregor sim run leader-power-loss", disable_help_subcommand = true)]
 pub struct Cli {
-    /// What to log, as `info` or `broker=debug,info`; otherwise the environment variable GREGOR_LOG says
+    /// Log filter, such as `info` or `broker=debug,info` (default: the GREGOR_LOG environment variable)
     #[arg(long, global = true, value_name = "FILTER")]
     log: Option<String>,
-    /// How logs are written
+    /// Log output format
     #[arg(long, global = true, value_enum, env = logging::FORMAT_VARIABLE, value_name = "FORMAT", hide_env_values = true)]
     log_format: Option<LogFormat>,
     #[command(subcommand)]
@@ -65,23 +65,23 @@ enum Command {
     Man(man::ManArgs),
 }
 
-/// What a server logs unless it is asked otherwise.
+/// The default log filter of a server.
 pub const SERVER_LOG_FILTER: &str = "warn,openraft=error";
-/// How long an administrative question may take.
+/// The timeout of an admin request.
 pub const ADMIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
 
-/// The version, and whether the simulator is in this binary.
+/// Returns the version string, which also shows whether this binary includes the simulator.
 fn version() -> &'static str {
     if cfg!(madsim) { concat!(env!("CARGO_PKG_VERSION"), " with the simulator") } else { env!("CARGO_PKG_VERSION") }
 }
 
 impl Cli {
-    /// Starts the log: a server's own settings have a say in its log, so that it starts it when it has read them.
+    /// Initializes logging. `gregor server` does this later, because its configuration can set the log format.
     pub fn init_logging(&self) {
         match self.command {
             Some(Command::Server(_)) => {}
             None => self.log_options().start(SERVER_LOG_FILTER),
-            // Nothing of a simulated world.
+            // Simulated nodes do not log by default.
             Some(Command::Sim(_)) => self.log_options().start("off"),
             Some(_) => self.log_options().start("error"),
         }
@@ -92,7 +92,7 @@ impl Cli {
     }
 }
 
-/// Runs the command.
+/// Runs the selected subcommand, or the development server if there is none.
 pub fn run(arguments: Cli) -> Result<ExitCode, CliError> {
     let log_options = arguments.log_options();
     match arguments.command {
@@ -117,23 +117,24 @@ pub fn run(arguments: Cli) -> Result<ExitCode, CliError> {
     }
 }
 
-/// Where the cluster is, for commands that are its clients.
+/// The `--bootstrap` option of the commands that connect to a cluster.
 #[derive(clap::Args)]
 pub struct BootstrapArgs {
-    /// The brokers to ask first; otherwise KAFKA_BOOTSTRAP_SERVERS, the profile in use, or localhost:9092
+    /// Bootstrap servers (default: KAFKA_BOOTSTRAP_SERVERS, then the current profile, then localhost:9092)
     #[arg(long, short, env = "GREGOR_BOOTSTRAP", value_name = "HOST:PORT,..", global = true)]
     bootstrap: Option<String>,
 }
 
-/// Where clients of Kafka that are told nothing look.
+/// The environment variable from which Kafka clients conventionally take their bootstrap servers.
 const BOOTSTRAP_VARIABLE: &str = "KAFKA_BOOTSTRAP_SERVERS";
 const BOOTSTRAP_DEFAULT: &str = "localhost:9092";
 
 impl BootstrapArgs {
-    /// The addresses, one each.
+    /// Returns the bootstrap addresses from the option, the environment, the current profile or the default, in that
+    /// order.
     ///
     /// # Errors
-    /// The file of profiles cannot be read.
+    /// Fails if the profiles file cannot be read.
     pub fn servers(&self) -> Result<Vec<String>, CliError> {
         let variable = || std::env::var(BOOTSTRAP_VARIABLE).ok().filter(|servers| !servers.trim().is_empty());
         let configured = match self.bootstrap.clone().or_else(variable) {
@@ -143,10 +144,10 @@ impl BootstrapArgs {
         Ok(split_addresses(&configured.unwrap_or_else(|| BOOTSTRAP_DEFAULT.to_owned())))
     }
 
-    /// A connection to the cluster, made when it is needed.
+    /// Returns the client options for the bootstrap servers. No connection is opened yet.
     ///
     /// # Errors
-    /// As [`Bootstrap::servers`].
+    /// Same as [`BootstrapArgs::servers`].
     pub fn options(&self) -> Result<ClusterOptions, CliError> {
         Ok(ClusterOptions::new(self.servers()?))
     }
@@ -156,7 +157,7 @@ fn split_addresses(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|server| !server.is_empty()).map(String::from).collect()
 }
 
-/// Reads `300ms`, `10s`, `2m`.
+/// Parses a duration such as `300ms`, `10s` or `2m`.
 pub fn duration(text: &str) -> Result<std::time::Duration, String> {
     let digits = text.len() - text.trim_start_matches(|symbol: char| symbol.is_ascii_digit()).len();
     let (number, unit) = text.split_at(digits);

@@ -1,11 +1,11 @@
-//! Commits the progress of a console consumer in a group. It never commits past a record that was not printed.
+//! Offset commits for the console consumers. The committed offset never passes a record that was not printed.
 
 use client::consumer::{Consumer, ConsumerRecord, OffsetAndMetadata, group::offset_commit::OffsetMap};
 use std::time::Duration;
 
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Remembers the committed offsets, so that an idle consumer sends few commits.
+/// Commits a consumer's positions. It caches the committed offsets, so that an idle consumer sends few commits.
 #[derive(Default)]
 pub struct OffsetCommitter {
     committed: OffsetMap,
@@ -13,8 +13,9 @@ pub struct OffsetCommitter {
 }
 
 impl OffsetCommitter {
-    /// Commits the position of each assigned partition, but not past `unprinted`, the rest of the last poll. Partitions without
-    /// records count too: otherwise the next member would reset them to the end again, and skip the records produced meanwhile.
+    /// Commits the position of each assigned partition, but not past `unprinted`, the rest of the last poll. Partitions
+    /// without records count too: otherwise the next member would reset them to the end again, and skip the records
+    /// produced meanwhile.
     pub async fn commit(&mut self, consumer: &Consumer, printed: &[ConsumerRecord], unprinted: &[ConsumerRecord]) {
         let mut offsets = consumer.consumed();
         self.drop_stale(consumer.position_reloads(), &offsets, printed);
@@ -33,10 +34,11 @@ impl OffsetCommitter {
         }
     }
 
-    /// Forgets offsets that the group may no longer have: another member owned the partition, or its topic was recreated.
+    /// Drops cached offsets that the group may no longer have, because another member owned the partition or its topic
+    /// was recreated.
     fn drop_stale(&mut self, position_reloads: u64, positions: &OffsetMap, printed: &[ConsumerRecord]) {
-        // A partition can lose its position and get it back within one poll. A timer would be wrong here: it would commit the
-        // offset of a deleted topic, and the retries of that commit could reach a new topic of the same name.
+        // A partition can lose its position and regain it within one poll. A periodic commit would be wrong here: it
+        // would commit the offset of a deleted topic, and its retries could reach a new topic with the same name.
         if std::mem::replace(&mut self.position_reloads, position_reloads) != position_reloads {
             self.committed.clear();
         }

@@ -1,7 +1,7 @@
-//! Consumer groups as an operator sees them: how far they have come, and where they are to go on.
+//! Consumer group administration: lag computation and offset resets.
 //!
-//! It prints nothing, and has no words for what goes wrong but one's own language's. Driven by `commands::group` and
-//! `kafka_tools::consumer_groups`.
+//! This module prints nothing, and its errors use gregor's wording rather than Kafka's. It is used by `commands::group`
+//! and `kafka_tools::consumer_groups`.
 
 pub mod iso8601;
 mod lag;
@@ -24,22 +24,22 @@ use std::{
     time::Duration,
 };
 
-/// How long the records that nobody has read may be looked for.
+/// The timeout for fetching the first unread records to determine their age.
 const AGE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The groups of a cluster.
+/// A client for administering the consumer groups of one cluster.
 pub struct ConsumerGroupService {
-    /// Asks coordinators and brokers.
+    /// The admin client for requests to coordinators and brokers.
     pub admin: Admin,
-    /// Asks for the ages of records, for which nobody waits long.
+    /// The admin client for looking up record ages, which has a shorter timeout.
     age_admin: Admin,
-    /// Asks leaders where logs begin and end.
+    /// The consumer that looks up log start and end offsets.
     consumer: Consumer,
     timeout: Duration,
 }
 
 impl ConsumerGroupService {
-    /// The groups of this cluster; each question about them takes `timeout` at most.
+    /// Creates the client. Each request is limited to `timeout`.
     pub fn new(options: ClusterOptions, timeout: Duration) -> Self {
         let cluster = Cluster::new(options);
         Self {
@@ -50,11 +50,11 @@ impl ConsumerGroupService {
         }
     }
 
-    /// Every partition of these topics, and whether somebody leads it. A topic that is not there has none.
+    /// Returns every partition of these topics, and whether it has a leader. Unknown topics are skipped.
     async fn partitions_of(&self, topics: BTreeSet<&str>) -> Result<BTreeMap<PartitionName, bool>, ClientError> {
         let topics: Vec<String> = topics.into_iter().map(String::from).collect();
         let mut found = BTreeMap::new();
-        // Nothing named is everything to a broker.
+        // A broker would treat an empty list as a request for all topics.
         if topics.is_empty() {
             return Ok(found);
         }

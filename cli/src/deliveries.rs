@@ -1,4 +1,5 @@
-//! Reports the results of produced records as they arrive, while the main thread blocks on standard input.
+//! Delivery reports for the console producers. Results are reported as they arrive, while the main thread blocks on
+//! standard input.
 
 use crate::output::CliError;
 use client::producer::{FutureRecordMetadata, ProduceError, RecordMetadata};
@@ -7,10 +8,10 @@ use runtime::{
     task::{self, JoinHandle},
 };
 
-/// How many records may be without a result before [`Deliveries::push`] waits.
+/// The number of records in flight at which [`DeliveryReporter::push`] starts to wait.
 const IN_FLIGHT_MAX: usize = 10_000;
 
-/// Records in flight, each with a value that its report needs.
+/// A queue of records in flight, each with a value that is passed to the report callback.
 pub struct DeliveryReporter<T> {
     queue: mpsc::Sender<(T, FutureRecordMetadata)>,
     reporter: JoinHandle<()>,
@@ -28,16 +29,16 @@ impl<T: Send + 'static> DeliveryReporter<T> {
         Self { queue, reporter }
     }
 
-    /// Adds a record.
+    /// Queues a record's pending delivery. Waits while the queue is full.
     pub async fn push(&self, value: T, delivery: FutureRecordMetadata) {
-        // It fails only after a panic of the reporter, which `finish` returns.
+        // The send fails only after the reporter has panicked, which `finish` returns as an error.
         let _ = self.queue.send((value, delivery)).await;
     }
 
-    /// Waits until every record is reported.
+    /// Waits until every record has been reported.
     ///
     /// # Errors
-    /// When `report` panicked.
+    /// Fails if the report callback panicked.
     pub async fn finish(self) -> Result<(), CliError> {
         drop(self.queue);
         Ok(self.reporter.await?)

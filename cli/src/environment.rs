@@ -1,12 +1,12 @@
-//! Pure. `KAFKA_*` variables as Kafka's own container image reads them (`KafkaDockerWrapper`).
+//! Pure. Maps `KAFKA_*` environment variables to configuration, as Kafka's container image does (`KafkaDockerWrapper`).
 //!
-//! It reads no environment: whoever starts a node passes the names of variables in.
+//! This module does not read the environment: the caller passes in the variables.
 
 use metadata::config::keys::{self, ConfigScope};
 
-/// What all of them begin with.
+/// The prefix of the variables that set properties.
 const PREFIX: &str = "KAFKA_";
-/// Variables of the image and of Java that are no settings.
+/// The variables of the image and the JVM that have the prefix but do not set a property.
 const NON_PROPERTY_VARIABLES: &[&str] = &[
     "KAFKA_GC_LOG_OPTS",
     "KAFKA_HEAP_OPTS",
@@ -21,8 +21,8 @@ const NON_PROPERTY_VARIABLES: &[&str] = &[
     "KAFKA_VERSION",
 ];
 
-/// The property that a variable sets, if it sets one: without the prefix, in lower case, with `_` for a dot, `__` for an
-/// underscore and `___` for a dash.
+/// Returns the property that a variable sets, if any. The name loses its prefix and is lowercased; `_` stands for a
+/// dot, `__` for an underscore and `___` for a dash.
 pub fn property(variable: &str) -> Option<String> {
     if NON_PROPERTY_VARIABLES.contains(&variable) {
         return None;
@@ -31,7 +31,7 @@ pub fn property(variable: &str) -> Option<String> {
     Some(name.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_"))
 }
 
-/// The variable that sets a property: the inverse of [`property`].
+/// Returns the variable that sets a property. This is the inverse of [`property`].
 pub fn variable(property: &str) -> String {
     format!("{PREFIX}{}", property.to_uppercase().replace('_', "__").replace('-', "___").replace('.', "_"))
 }
@@ -40,12 +40,12 @@ pub fn variable(property: &str) -> String {
 const OWN_VARIABLES: &[&str] =
     &["GREGOR_BLESS", "GREGOR_BOOTSTRAP", "GREGOR_INTEROP", "GREGOR_LOG", "GREGOR_LOG_FORMAT", "GREGOR_PGO_FLAG"];
 
-/// Whether this is a `GREGOR_*` variable that has no effect.
+/// Returns whether this is a `GREGOR_*` variable that has no effect.
 pub fn is_unused(variable: &str) -> bool {
     variable.starts_with("GREGOR_") && !OWN_VARIABLES.contains(&variable)
 }
 
-/// The `KAFKA_*` variable that an unused `GREGOR_*` variable probably means.
+/// Returns the `KAFKA_*` variable that the user probably intended by an unused `GREGOR_*` variable.
 pub fn replacement(unused: &str) -> Option<String> {
     let candidates = [format!("{PREFIX}{}", unused.strip_prefix("GREGOR_")?), format!("{PREFIX}{unused}")];
     candidates
@@ -53,10 +53,10 @@ pub fn replacement(unused: &str) -> Option<String> {
         .find(|name| property(name).is_some_and(|key| keys::find(ConfigScope::Broker, &key).is_some()))
 }
 
-/// The cluster's id where `CLUSTER_ID` gives none (the image's `configureDefaults`).
+/// The default cluster ID if `CLUSTER_ID` is not set (the image's `configureDefaults`).
 pub const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
-/// What the image starts with where nobody says anything (its `server.properties`).
+/// The configuration that applies if the user sets no Kafka property (the image's `server.properties`).
 pub const IMAGE_DEFAULTS: &[(&str, &str)] = &[
     ("process.roles", "broker,controller"),
     ("node.id", "1"),
@@ -65,8 +65,8 @@ pub const IMAGE_DEFAULTS: &[(&str, &str)] = &[
     ("log.dirs", "/var/lib/gregor"),
 ];
 
-/// Advertised listeners with every host replaced by all addresses: what a container listens on where it is not said (the
-/// image's `configure`).
+/// Returns the advertised listeners with every host replaced by `0.0.0.0`. A container binds to these if `listeners` is
+/// not set (the image's `configure`).
 pub fn wildcard_listeners(advertised: &str) -> String {
     let listener = |part: &str| match (part.split_once("://"), part.rsplit_once(':')) {
         (Some((name, _)), Some((_, port))) => format!("{name}://0.0.0.0:{port}"),
@@ -75,7 +75,7 @@ pub fn wildcard_listeners(advertised: &str) -> String {
     advertised.split(',').map(str::trim).map(listener).collect::<Vec<_>>().join(",")
 }
 
-/// Java's packages, and what holds their work here.
+/// Kafka's Java packages, each with the gregor crate that corresponds to it.
 const LOGGERS: &[(&str, &str)] = &[
     ("kafka.controller", "controller"),
     ("org.apache.kafka.controller", "controller"),
@@ -87,8 +87,8 @@ const LOGGERS: &[(&str, &str)] = &[
     ("org.apache.kafka.clients", "client"),
 ];
 
-/// The log filter that `KAFKA_LOG4J_ROOT_LOGLEVEL` and `KAFKA_LOG4J_LOGGERS` (`logger=LEVEL,..`) come to; `default` where
-/// there is neither. What is no level and no logger of Kafka's is passed over.
+/// Converts `KAFKA_LOG4J_ROOT_LOGLEVEL` and `KAFKA_LOG4J_LOGGERS` (`logger=LEVEL,..`) into a log filter. Uses `default`
+/// if there is no root level. Unknown levels and loggers are ignored.
 pub fn log_filter(default: &str, root: Option<&str>, loggers: Option<&str>) -> String {
     let level = |text: &str| match text.trim().to_uppercase().as_str() {
         "OFF" => Some("off"),
@@ -114,7 +114,8 @@ pub fn log_filter(default: &str, root: Option<&str>, loggers: Option<&str>) -> S
 mod tests {
     use super::*;
 
-    /// Variables, and what Kafka 4.1.0's own wrapper makes of each when its value is `v`: variable, tab, `List(key=v)`.
+    /// Test vectors from Kafka 4.1.0's wrapper. Each line has a variable, a tab, and the wrapper's result for the value
+    /// `v`, as `List(key=v)`.
     const VECTORS: &str = include_str!("environment/kafka-4.1.0-vectors.tsv");
 
     #[test]

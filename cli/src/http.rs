@@ -1,7 +1,7 @@
-//! What a node tells operators over HTTP: `/metrics`, `/livez` and `/readyz`. Read-only, without authentication, and on
-//! this machine only unless `gregor.http.listener` says otherwise.
+//! The HTTP endpoint for metrics and health checks: `/metrics`, `/livez` and `/readyz`. It is read-only and
+//! unauthenticated, and listens on localhost only unless `gregor.http.listener` is changed.
 //!
-//! It never touches a request of Kafka's. One small task a connection, a bounded number of them.
+//! It is independent of Kafka request handling. Each connection has one task, and the number of connections is bounded.
 
 mod exposition;
 mod process;
@@ -26,29 +26,29 @@ use std::{
     time::Duration,
 };
 
-/// The property that says where to listen, as `host:port`; empty for none.
+/// The key for the listen address, as `host:port`. An empty value disables the endpoint.
 const LISTENER_KEY: &str = "gregor.http.listener";
 const CONNECTIONS_MAX: usize = 64;
 const REQUEST_BYTES_MAX: usize = 8 << 10;
 const HEADERS_MAX: usize = 64;
-/// How long a connection may say nothing.
+/// The idle timeout of a connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 const TEXT: &str = "text/plain; charset=utf-8";
 
-/// The node that is asked. It is not kept from stopping by whoever asks.
+/// The components that the endpoint reports on. The references are weak, so that a request cannot delay shutdown.
 #[derive(Default)]
 pub struct NodeHealth {
-    /// Its broker, if it is one.
+    /// The node's broker, if it has that role.
     pub broker: Option<Weak<Broker>>,
-    /// Its controller, if it is one.
+    /// The node's controller, if it has that role.
     pub controller: Option<Weak<Controller>>,
 }
 
-/// Binds the listener that the properties ask for. Where nobody asked and the usual port is taken, there is none.
+/// Binds the HTTP listener. Returns `None` if it is disabled, or if the default address is unavailable.
 ///
 /// # Errors
-/// The address that was asked for is taken, or not this machine's.
+/// Fails if an explicitly configured address is in use or does not belong to this host.
 pub async fn bind(properties: &Properties) -> Result<Option<Listener>, CliError> {
     let Some(address) = properties.text(LISTENER_KEY).map(str::trim).filter(|address| !address.is_empty()) else {
         return Ok(None);
@@ -65,7 +65,7 @@ pub async fn bind(properties: &Properties) -> Result<Option<Listener>, CliError>
     }
 }
 
-/// Serves until the stop is requested. `health` is empty while the node recovers its logs.
+/// Serves requests until shutdown. `health` is empty while the node recovers its logs.
 pub async fn serve(listener: Listener, health: Arc<OnceLock<NodeHealth>>, stop: Shutdown) {
     let mut connections: VecDeque<JoinHandle<()>> = VecDeque::new();
     loop {
@@ -79,7 +79,7 @@ pub async fn serve(listener: Listener, health: Arc<OnceLock<NodeHealth>>, stop: 
         };
         let (health, stop) = (Arc::clone(&health), stop.clone());
         connections.retain(|connection| !connection.is_finished());
-        // The oldest connection makes room, so that idle ones cannot lock out a liveness probe.
+        // Evict the oldest connection, so that idle connections cannot lock out a liveness probe.
         if connections.len() >= CONNECTIONS_MAX
             && let Some(oldest) = connections.pop_front()
         {
@@ -94,7 +94,7 @@ pub async fn serve(listener: Listener, health: Arc<OnceLock<NodeHealth>>, stop: 
     }
 }
 
-/// Answers the requests of one connection until it ends or breaks the rules.
+/// Serves the requests of one connection until it closes, times out or sends an invalid request.
 async fn serve_connection(mut stream: Stream, health: &OnceLock<NodeHealth>) {
     let mut received = BytesMut::new();
     loop {
@@ -130,12 +130,12 @@ async fn serve_connection(mut stream: Stream, health: &OnceLock<NodeHealth>) {
     }
 }
 
-/// One answer.
+/// An HTTP response.
 struct Response {
     status: u16,
     content_type: &'static str,
     body: String,
-    /// HEAD: the headers without the body.
+    /// Whether the body is omitted, as for a HEAD request.
     headers_only: bool,
 }
 
@@ -184,7 +184,7 @@ fn respond(method: &str, path: &str, health: &NodeHealth) -> Response {
 }
 
 impl NodeHealth {
-    /// Why the node cannot do its part now, if it cannot.
+    /// Returns the reason why the node is not ready, or `None` if it is.
     fn not_ready_reason(&self) -> Option<&'static str> {
         if self.broker.is_none() && self.controller.is_none() {
             return Some("the node is recovering its logs");
@@ -224,7 +224,7 @@ impl NodeHealth {
     }
 }
 
-/// The controller's place in its quorum, in the names of Kafka's KRaft metrics.
+/// Returns the controller's quorum state, under the names of Kafka's KRaft metrics.
 fn quorum_samples(controller: &Controller) -> Vec<Sample> {
     let leadership = controller.leadership();
     let end = controller.image().offset().0 as f64;
@@ -245,7 +245,7 @@ fn quorum_samples(controller: &Controller) -> Vec<Sample> {
     ]
 }
 
-/// Where a kind is written.
+/// Returns the Prometheus name of a metric type.
 fn kind_name(kind: SampleKind) -> &'static str {
     match kind {
         SampleKind::Counter => "counter",

@@ -1,7 +1,8 @@
-//! The names of Kafka's scripts: called by one of them, `gregor` is that tool, with its options and its output.
+//! Compatibility with Kafka's command-line tools: invoked under the name of one of Kafka's scripts, `gregor` behaves as
+//! that tool.
 //!
-//! The links are made by `gregor install-tools`. Options and output are those of Apache Kafka 4.3's own tools; what such a
-//! tool can do and gregor cannot is refused with a line that says what to write instead.
+//! `gregor install-tools` creates the links. Options and output match the tools of Apache Kafka 4.3. An option that
+//! gregor does not support is rejected with one line that names the alternative.
 
 mod configs;
 mod console_consumer;
@@ -25,17 +26,17 @@ use options::{OptionError, OptionSpec, ToolOptions};
 use regex::Regex;
 use std::{path::Path, process::ExitCode, time::Duration};
 
-/// One of Kafka's tools.
+/// The definition of one emulated Kafka tool.
 struct Tool {
-    /// Its name, without `.sh`.
+    /// The script name, without `.sh`.
     name: &'static str,
-    /// What it does, in a sentence.
+    /// The one-sentence description for `--help`.
     about: &'static str,
-    /// What it takes.
+    /// The supported options.
     options: &'static [OptionSpec],
-    /// What Kafka's takes, or took, and this one does not: the option, and what to do instead.
+    /// The current or former options of Kafka's tool that are not supported, each with advice on what to use instead.
     unsupported: &'static [(&'static str, &'static str)],
-    /// What is logged unless asked otherwise; nothing where it starts its log itself.
+    /// The default log filter, or `None` if the tool initializes logging itself.
     log: Option<&'static str>,
     run: fn(&ToolOptions) -> Result<ExitCode, CliError>,
 }
@@ -53,23 +54,23 @@ const TOOLS: &[&Tool] = &[
     &dump_log::TOOL,
 ];
 
-/// Options that every tool takes.
+/// The options that every tool accepts.
 const HELP: OptionSpec = OptionSpec::flag(&["--help", "-h"], "Print usage information.");
 const VERSION: OptionSpec = OptionSpec::flag(&["--version"], "Display gregor's version.");
-/// Options of the tools that are clients.
+/// The options of the tools that connect to a cluster.
 const BOOTSTRAP: OptionSpec =
     OptionSpec::value(&["--bootstrap-server", "--broker-list"], "HOST:PORT,..", "The brokers to ask first.");
 const COMMAND_CONFIG: OptionSpec =
     OptionSpec::value(&["--command-config"], "FILE", "Properties of the client: client.id and its timeouts.");
-/// What ZooKeeper's address was given by, until Kafka 4.
+/// The ZooKeeper connection option, which Kafka 4 no longer has.
 const ZOOKEEPER: (&str, &str) = ("--zookeeper", "write --bootstrap-server HOST:PORT, there is no ZooKeeper");
 
-/// The names of all tools, without `.sh`.
+/// Returns the names of all tools, without `.sh`.
 pub fn names() -> impl Iterator<Item = &'static str> {
     TOOLS.iter().map(|tool| tool.name)
 }
 
-/// Runs the tool whose name the program was called by; nothing if it is none of Kafka's.
+/// Runs the tool under whose name the program was invoked. Returns `None` if the name is not one of Kafka's scripts.
 pub fn run(program: &str, arguments: impl IntoIterator<Item = String>) -> Option<ExitCode> {
     let file = Path::new(program).file_name()?.to_str()?;
     let name = file.strip_suffix(".sh").unwrap_or(file);
@@ -79,7 +80,7 @@ pub fn run(program: &str, arguments: impl IntoIterator<Item = String>) -> Option
     }
     Some(tool.call(arguments).unwrap_or_else(|failure| {
         crate::logging::write_line(format!("{failure}\n").as_bytes());
-        // Kafka's tools know no other code.
+        // Kafka's tools exit with code 1 for every failure.
         ExitCode::FAILURE
     }))
 }
@@ -99,7 +100,7 @@ impl Tool {
         (self.run)(&options)
     }
 
-    /// One line that says what is wrong, and what to write instead.
+    /// Returns a one-line error that names the problem and what to use instead.
     fn usage_error(&self, error: &OptionError) -> CliError {
         let unsupported = match error {
             OptionError::Unknown(option) => self.unsupported.iter().find(|(known, _)| known == option),
@@ -123,10 +124,10 @@ impl Tool {
     }
 }
 
-/// How a tool talks to the cluster, from `--bootstrap-server` and a file of properties.
+/// A tool's client configuration, from `--bootstrap-server` and a properties file.
 struct ToolClientConfig {
     cluster: ClusterOptions,
-    /// How long an administrative question may take (`default.api.timeout.ms`).
+    /// The timeout of an admin request (`default.api.timeout.ms`).
     timeout: Duration,
 }
 
@@ -170,7 +171,7 @@ fn milliseconds(key: &str, value: &str) -> Result<Duration, CliError> {
     value.trim().parse().map(Duration::from_millis).map_err(invalid)
 }
 
-/// What a broker said against something, without the name of the error before it.
+/// Returns a broker's error message without the name of the error code.
 fn broker_message(error: &ClientError) -> String {
     match error {
         ClientError::Broker { code, message } => message.clone().unwrap_or_else(|| code.message().to_owned()),
@@ -178,7 +179,8 @@ fn broker_message(error: &ClientError) -> String {
     }
 }
 
-/// Topics by a regular expression of their whole name, in which a comma means "or" (`IncludableTopicFilter`).
+/// Selects topics by a regular expression that must match the whole name, and in which a comma means "or"
+/// (`IncludableTopicFilter`).
 struct TopicFilter {
     include: Option<Regex>,
     exclude_internal: bool,
@@ -199,14 +201,14 @@ impl TopicFilter {
         named && !(self.exclude_internal && is_internal)
     }
 
-    /// The topics of the cluster that it lets through, in order.
+    /// Returns the cluster's topics that match the filter, in order.
     async fn topics(&self, admin: &Admin) -> Result<Vec<String>, ClientError> {
         let listed = admin.list_topics().await?.into_iter();
         Ok(listed.filter(|topic| self.allows(&topic.name, topic.is_internal)).map(|topic| topic.name).collect())
     }
 }
 
-/// Refuses an option that does not go with the action (`CommandLineUtils.checkInvalidArgs`).
+/// Rejects options that cannot be used with the action (`CommandLineUtils.checkInvalidArgs`).
 fn check_invalid_args(options: &ToolOptions, action: &str, rules: &[(&'static str, &[&str])]) -> Result<(), CliError> {
     for (option, actions) in rules {
         if options.has(option) && !actions.contains(&action) {
@@ -218,7 +220,7 @@ fn check_invalid_args(options: &ToolOptions, action: &str, rules: &[(&'static st
     Ok(())
 }
 
-/// The one of several actions that is asked for.
+/// Returns the action that was specified. Fails unless there is exactly one.
 fn action(options: &ToolOptions, actions: &[&'static str], choices: &str) -> Result<&'static str, CliError> {
     let specified: Vec<&'static str> = actions.iter().copied().filter(|action| options.has(action)).collect();
     match specified[..] {

@@ -1,4 +1,4 @@
-//! Real nodes on this machine: a folder with one sub-folder a node (properties, log, process id), and the processes.
+//! A cluster of real node processes on this host. Each node has a subdirectory with its properties, log and pid file.
 
 use crate::{node::random_cluster_id, output::CliError, procfs};
 use protocol::messages::DescribeClusterRequest;
@@ -18,33 +18,33 @@ use std::{
 /// DescribeCluster's `EndpointType` for controllers (KIP-919).
 const CONTROLLER_ENDPOINTS: i8 = 2;
 const STATE_FILE: &str = "cluster.json";
-/// A node that is not serving by then has failed to start.
+/// The time that a node has to start accepting connections.
 const START_SECONDS_MAX: u64 = 30;
 const STOP_SECONDS_MAX: u64 = 30;
 
-/// How far above the ports that a node is known by it listens behind a proxy.
+/// The distance from a node's advertised ports to its listening ports when it runs behind a proxy.
 #[cfg(madsim)]
 const PROXY_PORT_OFFSET: u16 = 100;
-/// Controllers of their own have ids from here on, as they have in the simulator.
+/// The id of the first dedicated controller, as in the simulator.
 const FIRST_CONTROLLER_ID: i32 = 101;
 
-/// `process.roles`.
+/// The value of `process.roles`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProcessRoles {
-    /// Both in one process.
+    /// A broker and a controller in one process.
     #[default]
     #[serde(rename = "broker,controller")]
     Combined,
-    /// A broker, whose controllers are other nodes.
+    /// A broker only; the controllers are other nodes.
     #[serde(rename = "broker")]
     Broker,
-    /// A controller.
+    /// A dedicated controller.
     #[serde(rename = "controller")]
     Controller,
 }
 
 impl ProcessRoles {
-    /// As `process.roles` has it.
+    /// Returns the value as it is written in `process.roles`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Combined => "broker,controller",
@@ -54,35 +54,35 @@ impl ProcessRoles {
     }
 }
 
-/// One node.
+/// The id, roles and ports of one node of a local cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LocalNode {
-    /// `node.id`.
+    /// The value of `node.id`.
     pub id: i32,
-    /// `process.roles`
+    /// The value of `process.roles`.
     #[serde(default)]
     pub roles: ProcessRoles,
-    /// The clients' port; 0 for a controller.
+    /// The port of the client listener; 0 for a dedicated controller.
     pub kafka_port: u16,
-    /// The brokers' port; 0 for a controller.
+    /// The port of the inter-broker listener; 0 for a dedicated controller.
     pub replication_port: u16,
-    /// The controllers' port; 0 for a broker whose controllers are other nodes.
+    /// The port of the controller listener; 0 for a node that is only a broker.
     pub controller_port: u16,
-    /// The port of metrics and health.
+    /// The HTTP port for metrics and health checks.
     #[serde(default)]
     pub http_port: u16,
-    /// Everybody comes through a proxy: the node itself listens so many ports above those that it is known by.
+    /// The offset of the listening ports from the advertised ports, on which a proxy listens; 0 without a proxy.
     #[serde(default)]
     pub behind: u16,
 }
 
 impl LocalNode {
-    /// Whether it serves clients.
+    /// Returns whether the node has the broker role.
     pub fn is_broker(&self) -> bool {
         self.roles != ProcessRoles::Controller
     }
 
-    /// Whether it has a vote on the cluster's metadata.
+    /// Returns whether the node is a voter in the controller quorum.
     pub fn is_controller(&self) -> bool {
         self.roles != ProcessRoles::Broker
     }
@@ -119,25 +119,25 @@ impl LocalNode {
     }
 }
 
-/// How many nodes of which kind.
+/// The number of brokers and dedicated controllers in a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClusterSize {
-    /// Nodes that serve clients.
+    /// The number of brokers.
     pub brokers: i32,
-    /// Controllers apart from those; none if the brokers are controllers, too.
+    /// The number of dedicated controllers, or `None` if the brokers are also the controllers.
     pub controllers: Option<i32>,
 }
 
 impl ClusterSize {
-    /// The nodes, each 1000 ports above the one before. Controllers stand one port above the clients' ports, as they do
-    /// where brokers are controllers.
+    /// Assigns ids and ports to the nodes, 1000 ports apart. The controller port is one above the client port of the
+    /// same index, for both dedicated and combined controllers.
     fn nodes(self, base_port: u16) -> Result<Vec<LocalNode>, std::num::TryFromIntError> {
         let port = |index: i32, offset: i32| u16::try_from(i32::from(base_port) + 1000 * index + offset);
         let roles = if self.controllers.is_some() { ProcessRoles::Broker } else { ProcessRoles::Combined };
         let broker = |index: i32| {
             let controller_port = if roles == ProcessRoles::Combined { port(index, 1)? } else { 0 };
             let (kafka_port, replication_port) = (port(index, 0)?, port(index, -1)?);
-            // With the usual ports, the usual one: 9644.
+            // The default base port gives the default HTTP port, 9644.
             let http_port = port(index, 552)?;
             Ok(LocalNode { id: index + 1, roles, kafka_port, replication_port, controller_port, http_port, behind: 0 })
         };
@@ -159,22 +159,22 @@ impl fmt::Display for ClusterSize {
     }
 }
 
-/// The nodes, as kept in the folder.
+/// A local cluster, as stored in `cluster.json` in its directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LocalCluster {
-    /// The cluster's id.
+    /// The id that the nodes' directories are formatted with.
     pub cluster_id: String,
-    /// Its nodes.
+    /// The brokers, followed by the dedicated controllers.
     pub nodes: Vec<LocalNode>,
     #[serde(skip)]
     folder: PathBuf,
 }
 
 impl LocalCluster {
-    /// The cluster that the folder holds.
+    /// Opens the cluster in `folder`.
     ///
     /// # Errors
-    /// There is none.
+    /// The directory has no readable `cluster.json`.
     pub fn open(folder: &Path) -> Result<Self, CliError> {
         let path = folder.display();
         if !folder.join(STATE_FILE).is_file() {
@@ -188,10 +188,10 @@ impl LocalCluster {
         Ok(Self { folder: canonical(folder)?, ..cluster })
     }
 
-    /// Opens the folder's cluster, or makes one of this size.
+    /// Opens the cluster in `folder`, or creates one of this size.
     ///
     /// # Errors
-    /// The folder holds a cluster of another size, or cannot be written.
+    /// The directory contains a cluster of another size, or cannot be written.
     pub async fn open_or_create(folder: &Path, size: ClusterSize, base_port: u16) -> Result<Self, CliError> {
         if folder.join(STATE_FILE).is_file() {
             let cluster = Self::open(folder)?;
@@ -213,10 +213,11 @@ impl LocalCluster {
         Ok(cluster)
     }
 
-    /// Makes a cluster in an empty folder, whose nodes listen behind a proxy, with these properties over the usual ones.
+    /// Creates a cluster whose nodes listen behind a proxy, in an empty directory. `properties` override the generated
+    /// ones.
     ///
     /// # Errors
-    /// The folder cannot be written.
+    /// The directory cannot be written.
     #[cfg(madsim)]
     pub async fn create_behind_proxy(
         folder: &Path,
@@ -236,18 +237,18 @@ impl LocalCluster {
         Ok(cluster)
     }
 
-    /// How many nodes of which kind it has.
+    /// Counts the brokers and the dedicated controllers.
     pub fn size(&self) -> ClusterSize {
         let dedicated = self.nodes.iter().filter(|node| !node.is_broker()).count() as i32;
         ClusterSize { brokers: self.brokers().count() as i32, controllers: (dedicated > 0).then_some(dedicated) }
     }
 
-    /// The nodes that serve clients.
+    /// Returns the nodes with the broker role.
     pub fn brokers(&self) -> impl Iterator<Item = &LocalNode> {
         self.nodes.iter().filter(|node| node.is_broker())
     }
 
-    /// The nodes that vote on the cluster's metadata.
+    /// Returns the nodes with the controller role.
     pub fn controllers(&self) -> impl Iterator<Item = &LocalNode> {
         self.nodes.iter().filter(|node| node.is_controller())
     }
@@ -256,25 +257,25 @@ impl LocalCluster {
         self.folder.join(format!("node-{id}"))
     }
 
-    /// The node with this id.
+    /// Returns the node with this id.
     ///
     /// # Errors
-    /// There is none.
+    /// The cluster has no such node.
     pub fn node(&self, id: i32) -> Result<&LocalNode, CliError> {
         self.nodes.iter().find(|node| node.id == id).ok_or_else(|| CliError::usage(format!("there is no node {id}")))
     }
 
-    /// Where clients find the cluster.
+    /// Returns the bootstrap servers for clients.
     pub fn bootstrap(&self) -> Vec<String> {
         self.brokers().map(|node| format!("localhost:{}", node.kafka_port)).collect()
     }
 
-    /// The process of a node, if it runs.
+    /// Returns the process id of a node, or `None` if it is not running.
     pub fn pid(&self, id: i32) -> Option<Pid> {
         let text = Disk::real(self.node_folder(id)).ok()?.read("pid").ok()?;
         let pid = Pid::from_raw(String::from_utf8(text).ok()?.trim().parse().ok()?)?;
         test_kill_process(pid).ok()?;
-        // The number may be another process's by now.
+        // The pid may have been reused by another process.
         let command = procfs::command_line(pid.as_raw_nonzero().get());
         let node_config = self.node_folder(id).join("server.properties");
         let is_node = |command: String| {
@@ -283,14 +284,14 @@ impl LocalCluster {
             command.contains(&*node_config.to_string_lossy())
                 || config.is_some_and(|config| procfs::is_same_file(pid.as_raw_nonzero().get(), config, &node_config))
         };
-        // Where there is no procfs the number has to do.
+        // Without procfs, trust the pid alone.
         command.is_none_or(is_node).then_some(pid)
     }
 
-    /// Starts a node's process, detached from this one. Nothing happens if it runs already.
+    /// Starts a node's process, detached from this one. Does nothing if the node is already running.
     ///
     /// # Errors
-    /// The process cannot be started.
+    /// Formatting the node's directories fails, or the process cannot be started.
     pub async fn start(&self, id: i32) -> Result<(), CliError> {
         if self.pid(id).is_some() {
             return Ok(());
@@ -306,7 +307,7 @@ impl LocalCluster {
         if !formatted.success() {
             return Err(CliError::new(format!("the directories of node {id} could not be formatted")));
         }
-        // The shell opens the log for appending and goes away: the node is nobody's child, and outlives this process.
+        // The shell opens the log for appending and exits, so the node is orphaned and outlives this process.
         let script = "exec nohup setsid \"$0\" server --config \"$1\" >>\"$2\" 2>&1 </dev/null & echo $! >\"$3\"";
         let started = Command::new("sh")
             .args(["-c", script])
@@ -316,10 +317,11 @@ impl LocalCluster {
         if started.success() { Ok(()) } else { Err(CliError::new(format!("node {id} could not be started"))) }
     }
 
-    /// Waits until a node serves: clients if it is a broker, else the other nodes.
+    /// Waits until a node accepts connections on its client listener, or on its controller listener if it is not a
+    /// broker.
     ///
     /// # Errors
-    /// Its process has ended, or it does not serve in time; the end of its log says why.
+    /// The process exits or is not ready in time. The message names the node's log file.
     pub async fn wait_ready(&self, id: i32) -> Result<(), CliError> {
         let node = self.node(id)?;
         let port = if node.is_broker() { node.kafka_port } else { node.controller_port };
@@ -337,7 +339,7 @@ impl LocalCluster {
                     log.display()
                 )));
             }
-            // A process that is being replaced by the program it starts has no command line for a moment.
+            // A process briefly has no command line during exec, so allow a grace period.
             if self.pid(id).is_some() {
                 seen_at = time::now();
             } else if seen_at.elapsed() > Duration::from_secs(1) {
@@ -347,7 +349,7 @@ impl LocalCluster {
         }
     }
 
-    /// The node whose controller is active, as any running controller says.
+    /// Returns the id of the active controller, as reported by the first reachable controller that knows it.
     pub async fn active_controller(&self) -> Option<i32> {
         for node in self.controllers() {
             let address = format!("127.0.0.1:{}", node.controller_port + node.behind);
@@ -364,25 +366,25 @@ impl LocalCluster {
         None
     }
 
-    /// Ends a node's process without warning. False if it did not run.
+    /// Kills a node with SIGKILL. Returns false if it was not running.
     pub fn kill(&self, id: i32) -> bool {
         self.pid(id).is_some_and(|pid| kill_process(pid, Signal::KILL).is_ok())
     }
 
-    /// Freezes a node's process. False if it did not run.
+    /// Pauses a node with SIGSTOP. Returns false if it is not running.
     pub fn pause(&self, id: i32) -> bool {
         self.pid(id).is_some_and(|pid| kill_process(pid, Signal::STOP).is_ok())
     }
 
-    /// Lets a frozen process go on. False if it does not run.
+    /// Resumes a paused node with SIGCONT. Returns false if it is not running.
     pub fn resume(&self, id: i32) -> bool {
         self.pid(id).is_some_and(|pid| kill_process(pid, Signal::CONT).is_ok())
     }
 
-    /// Stops a node in good order and waits for it. False if it did not run.
+    /// Stops a node gracefully with SIGTERM and waits until it exits. Returns false if it was not running.
     ///
     /// # Errors
-    /// It does not stop in time.
+    /// The node does not exit in time.
     pub async fn stop(&self, id: i32) -> Result<bool, CliError> {
         let Some(pid) = self.pid(id) else { return Ok(false) };
         kill_process(pid, Signal::TERM).ok();
@@ -396,7 +398,7 @@ impl LocalCluster {
         Ok(true)
     }
 
-    /// The last lines of a node's log, for a failure's message.
+    /// Returns the last 2,000 bytes of a node's log, for an error message.
     pub fn log_tail(&self, id: i32) -> String {
         let read = Disk::real(self.node_folder(id))
             .and_then(|disk| disk.open("server.log", OpenMode::Existing))
@@ -411,7 +413,8 @@ impl LocalCluster {
     }
 }
 
-/// Creates the folder and resolves links and `..`: a node's process is recognized by the path in its command line.
+/// Creates the directory and resolves links and `..`, because a node's process is identified by the path in its command
+/// line.
 fn canonical(folder: &Path) -> std::io::Result<PathBuf> {
     Disk::real(folder)?;
     folder.canonicalize()

@@ -1,7 +1,7 @@
-//! Where logs go, and in which form: lines for people, or a JSON object a line for those who collect them.
+//! Logging to standard error, as text or as one JSON object per line.
 //!
-//! It also says what a server says in any case (that it serves, why it does not), in the same form, so that whoever reads
-//! JSON reads nothing else.
+//! Messages that bypass the filter (the node is ready, or why it failed) use the same format, so that a JSON log
+//! contains only JSON.
 
 use runtime::{
     log_writer::LogWriter,
@@ -26,47 +26,47 @@ use tracing_subscriber::{
     registry::LookupSpan,
 };
 
-/// The environment variable of the filter.
+/// The environment variable that sets the log filter.
 const FILTER_VARIABLE: &str = "GREGOR_LOG";
-/// The environment variable of the format.
+/// The environment variable that sets the log format.
 pub const FORMAT_VARIABLE: &str = "GREGOR_LOG_FORMAT";
 
-/// How long a process that ends waits for its last log lines to be written.
+/// The maximum time that an exiting process waits for queued log lines to be written.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The form of a log.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum LogFormat {
-    /// A line for people.
+    /// Human-readable text.
     Text,
-    /// A JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
 impl LogFormat {
-    /// Reads `text` or `json`.
+    /// Parses `text` or `json`, ignoring case.
     pub fn parse(text: &str) -> Option<Self> {
         clap::ValueEnum::from_str(text.trim(), true).ok()
     }
 }
 
-/// What the command line asks of the log.
+/// The logging options from the command line or the environment.
 #[derive(Clone, Debug, Default)]
 pub struct LogOptions {
-    /// `--log`
+    /// The filter from `--log`.
     pub filter: Option<String>,
-    /// `--log-format`, or else its variable.
+    /// The format from `--log-format`, or else from `GREGOR_LOG_FORMAT`.
     pub format: Option<LogFormat>,
 }
 
 impl LogOptions {
-    /// What the environment asks, for a program that was called by another name.
+    /// Reads the format from the environment. Used by Kafka's tools, which have no logging options.
     pub fn from_env() -> Self {
         let format = std::env::var(FORMAT_VARIABLE).ok().and_then(|text| LogFormat::parse(&text));
         Self { filter: None, format }
     }
 
-    /// Sends logs to standard error, filtered by the wish, else by GREGOR_LOG, else as `default` has it.
+    /// Starts logging to standard error. The filter is the first that is set of `--log`, `GREGOR_LOG` and `default`.
     pub fn start(self, default: &str) {
         let filter = match self.filter {
             Some(filter) => EnvFilter::new(filter),
@@ -87,24 +87,25 @@ impl LogOptions {
 
 static BACKGROUND: OnceLock<Arc<LogWriter>> = OnceLock::new();
 
-/// From now on logging never waits for standard error. The process must call [`flush`] before it ends.
+/// Moves log output to a background thread, so that logging never blocks on standard error. The process must call
+/// [`flush`] before it exits.
 ///
 /// # Errors
-/// When the system refuses a thread.
+/// The thread cannot be spawned.
 pub fn write_in_background() -> io::Result<()> {
     let _ = BACKGROUND.set(LogWriter::start(io::stderr())?);
     log_panics();
     Ok(())
 }
 
-/// Waits for queued log lines, but not for ever.
+/// Waits until the queued log lines are written, for at most `FLUSH_TIMEOUT`.
 pub fn flush() {
     if let Some(writer) = BACKGROUND.get() {
         writer.flush(FLUSH_TIMEOUT);
     }
 }
 
-/// How many log lines could not be written.
+/// Returns the number of log lines that were dropped because the queue was full or a write failed.
 pub fn dropped_lines() -> u64 {
     BACKGROUND.get().map_or(0, |writer| writer.dropped())
 }
@@ -126,7 +127,8 @@ pub fn write_line(line: &[u8]) {
     }
 }
 
-/// Never fails: the subscriber would report the error with `eprintln!`, which panics.
+/// The subscriber's writer. It never fails, because the subscriber would report the error with `eprintln!`, which
+/// panics.
 struct LogOutput;
 
 impl Write for LogOutput {
@@ -140,10 +142,10 @@ impl Write for LogOutput {
     }
 }
 
-/// Set where logs are JSON.
+/// Set if the log format is JSON.
 static IS_JSON: OnceLock<()> = OnceLock::new();
 
-/// Says on standard error what no filter may hide.
+/// Writes a message to standard error in the configured format, bypassing the log filter.
 pub fn announce(level: Level, message: &str) {
     if IS_JSON.get().is_none() {
         write_line(format!("gregor: {message}\n").as_bytes());
@@ -154,7 +156,7 @@ pub fn announce(level: Level, message: &str) {
     write_line(format!("{}\n", Value::from(line)).as_bytes());
 }
 
-/// The time of the world that the line was written in: a simulated node's own clock.
+/// Timestamps log lines with the runtime's wall clock, which in a simulation is the simulated node's clock.
 struct RuntimeClock;
 
 impl FormatTime for RuntimeClock {
@@ -168,8 +170,8 @@ fn base_fields(level: Level, target: &str) -> Map<String, Value> {
     pairs.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect()
 }
 
-/// An event as a JSON object on one line: `timestamp`, `level`, `target`, `message`, its fields under their names, and the
-/// spans that it happened in, the outermost first.
+/// Formats an event as one line of JSON: `timestamp`, `level`, `target`, `message`, the event's fields, and its
+/// enclosing spans, the outermost first.
 struct JsonLines;
 
 impl<S, N> FormatEvent<S, N> for JsonLines
@@ -200,7 +202,7 @@ where
     }
 }
 
-/// Writes the fields of an event into an object. What the head of a line holds is not written over.
+/// Writes an event's fields into a JSON object. A field whose name is already taken gets the prefix `field.`.
 struct JsonFields<'a>(&'a mut Map<String, Value>);
 
 impl JsonFields<'_> {

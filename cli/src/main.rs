@@ -1,5 +1,5 @@
-//! The `gregor` command: a door, and nothing but a door. Every command is one file in `commands/`; the names of Kafka's
-//! scripts are other doors into the same house, one file each in `kafka_tools/`.
+//! The entry point of the `gregor` binary. Each command is one file in `commands/`. When invoked by the name of one of
+//! Kafka's scripts, the binary runs the matching tool in `kafka_tools/` instead.
 
 mod commands;
 mod committer;
@@ -18,7 +18,8 @@ mod properties;
 use clap::Parser;
 use std::process::ExitCode;
 
-/// Only `make simulator` enables this. Tests keep the allocator of the release build, because they measure a node's memory.
+/// Only `make simulator` enables this. Tests keep the allocator of the release build, because they measure a node's
+/// memory.
 #[cfg(feature = "mimalloc")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -1,4 +1,5 @@
-//! A node from its properties: which roles it has, where it listens, and the running of it until it is asked to stop.
+//! Node startup and shutdown: parses the roles and listeners from the properties, and runs the broker, the controller
+//! or both.
 
 mod process;
 mod validation;
@@ -29,7 +30,7 @@ use std::{
 use storage::{LogError, directory::MetaProperties};
 use validation::NodeConfig;
 
-/// A listener as `listeners` writes it: `NAME://host:port`.
+/// A listener in the form `NAME://host:port`, as in `listeners`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Endpoint {
     name: String,
@@ -37,14 +38,14 @@ struct Endpoint {
     port: u16,
 }
 
-/// What a node's properties say of it.
+/// A configured node: its id, directories, listeners and controller quorum.
 #[derive(Debug)]
 pub struct Node {
-    /// `node.id`.
+    /// The value of `node.id`.
     pub id: BrokerId,
-    /// Where the metadata log is.
+    /// The directory of the metadata log: `metadata.log.dir`, or else the first log directory.
     pub metadata_directory: PathBuf,
-    /// Where the partitions are.
+    /// The directories of the partition logs (`log.dirs`).
     pub log_directories: Vec<PathBuf>,
     broker: Option<(ListenerConfig, ListenerConfig)>,
     controller_bind: Option<String>,
@@ -54,10 +55,10 @@ pub struct Node {
 }
 
 impl Node {
-    /// Reads a node from its properties.
+    /// Parses and validates a node's properties.
     ///
     /// # Errors
-    /// The key that is missing or wrong, and what to write instead.
+    /// A key is missing or invalid. The message names the key and the correction.
     pub fn new(properties: Properties) -> Result<Self, CliError> {
         let properties = Arc::new(properties);
         Self::read(&properties).map_err(|failure| name_variables(&properties, failure))
@@ -82,7 +83,7 @@ impl Node {
         let controller_names = names(get("controller.listener.names").as_deref());
         let local_controller = listeners.iter().find(|listener| controller_names.contains(&listener.name));
         let voter_list = get("controller.quorum.voters");
-        // Each of these controllers would elect itself.
+        // Without a voter list, each of these controllers would elect itself.
         if voter_list.is_none() && names(get("controller.quorum.bootstrap.servers").as_deref()).len() > 1 {
             let reason = "is missing, and controller.quorum.bootstrap.servers does not replace it";
             return Err(invalid(
@@ -131,7 +132,7 @@ impl Node {
         })
     }
 
-    /// Every directory of the node, each once.
+    /// Returns the log directories, plus the metadata directory if it is a separate one.
     pub fn directories(&self) -> Vec<PathBuf> {
         let mut all = self.log_directories.clone();
         if !all.contains(&self.metadata_directory) {
@@ -140,7 +141,7 @@ impl Node {
         all
     }
 
-    /// Where clients find it, if it is a broker.
+    /// Returns the advertised address of the client listener, or `None` if the node is not a broker.
     pub fn client_address(&self) -> Option<String> {
         let (listener, _) = self.broker.as_ref()?;
         let (_, port) = listener.bind.rsplit_once(':')?;
@@ -148,10 +149,10 @@ impl Node {
         Some(format!("{}:{port}", listener.advertised_host))
     }
 
-    /// Writes `meta.properties` into each directory that has none, after it has checked all directories.
+    /// Checks all directories, then writes `meta.properties` into the unformatted ones and returns them.
     ///
     /// # Errors
-    /// A directory of another cluster or node, or one that was formatted already unless `again` allows it.
+    /// A directory belongs to another cluster or node, or is already formatted and `ignore_formatted` is false.
     pub async fn format(&self, cluster_id: &str, ignore_formatted: bool) -> Result<Vec<PathBuf>, CliError> {
         if cluster_id.trim().is_empty() {
             return Err(CliError::usage("the cluster id is empty: `gregor storage random-uuid` prints one"));
@@ -200,10 +201,10 @@ impl Node {
         Err(CliError::new(format!("{path} belongs to node {}, and node.id is {}", meta.node_id, self.id)))
     }
 
-    /// Runs the node until one of the signals arrives; `ready` is called once it serves.
+    /// Runs the node until SIGINT or SIGTERM arrives. Calls `ready` once the node is serving.
     ///
     /// # Errors
-    /// Whatever keeps it from starting.
+    /// The node fails to start, or its broker or controller fails.
     pub async fn serve(self, signals: NodeSignals, ready: impl FnOnce(&Self)) -> Result<(), CliError> {
         let stop_signal = async {
             signals.running.received().await;
@@ -215,10 +216,10 @@ impl Node {
             .map_err(|failure| name_variables(&properties, failure))
     }
 
-    /// As [`Node::serve`], until this is over.
+    /// Like [`Node::serve`], but runs until `stop_signal` completes.
     ///
     /// # Errors
-    /// Whatever keeps it from starting.
+    /// The node fails to start, or its broker or controller fails.
     pub async fn serve_until(
         self,
         ready: impl FnOnce(&Self),
@@ -251,7 +252,7 @@ impl Node {
                 broker.ready().await;
             }
             ready(&self);
-            // Who started the process may not care: then there is nobody to tell.
+            // Best effort: the process may not run under systemd.
             let _ = sd_notify::notify(&[NotifyState::Ready, NotifyState::Status("serving clients")]);
             std::future::pending().await
         };
@@ -261,7 +262,7 @@ impl Node {
             failure = &mut on_failure => Some(failure?),
             result = &mut stop_signal => result.map(|()| None)?,
         };
-        drop(on_failure); // it holds what is stopped next
+        drop(on_failure); // releases the broker and the controller for `stop`
         match &failure {
             Some(diverged @ BrokerFailure::MetadataDiverged(_)) => {
                 announce(tracing::Level::ERROR, &format!("{diverged}: the node restarts"))
@@ -270,14 +271,14 @@ impl Node {
         }
         stop_http.request();
         if let Some(http) = http {
-            // One that panicked has said so; there is nothing left to stop in it.
+            // If the task panicked, the panic is already logged and nothing is left to stop.
             let _ = http.await;
         }
         stop(broker, controller).await;
         match failure {
             None => Ok(()),
             Some(BrokerFailure::MetadataDiverged(_)) => runtime::select! {
-                // A request to stop that came meanwhile would be lost with this process.
+                // Check for a pending stop request first: the restart would lose it.
                 result = stop_signal => Ok(result?),
                 () = std::future::ready(()) => Err(restart_process()),
             },
@@ -308,7 +309,8 @@ impl Node {
         Ok((broker, controller))
     }
 
-    /// Whether the node can start without a directory that fails with this error: the broker takes it offline (KIP-112).
+    /// Returns whether the node can start without a directory that fails with this error. The broker takes it offline
+    /// (KIP-112).
     fn can_start_without(&self, directory: &Path, error: &LogError) -> bool {
         let has_metadata_log = self.controller_bind.is_some() && directory == self.metadata_directory;
         error.is_disk_failure() && self.log_directories.len() > 1 && !has_metadata_log
@@ -326,7 +328,7 @@ impl Node {
         }
     }
 
-    /// The cluster that the directories were formatted for.
+    /// Returns the cluster id that the directories were formatted with.
     fn cluster_id(&self) -> Result<String, CliError> {
         let mut found = BTreeSet::new();
         for directory in self.directories() {
@@ -348,7 +350,7 @@ impl Node {
     }
 }
 
-/// The broker first: it needs a controller to hand its partitions over.
+/// Stops the broker first, because its controlled shutdown needs a controller to move partition leadership.
 async fn stop(broker: Option<Arc<Broker>>, controller: Option<Arc<Controller>>) {
     if let Some(broker) = broker {
         exclusive(broker).await.stop().await;
@@ -358,9 +360,9 @@ async fn stop(broker: Option<Arc<Broker>>, controller: Option<Arc<Controller>>) 
     }
 }
 
-/// Replaces this process by a new one with the same name and arguments. Returns only if that fails.
+/// Replaces this process with a new one that has the same name and arguments. Returns only if the exec fails.
 pub fn restart_process() -> CliError {
-    // The link also works after the program's file was replaced.
+    // The procfs link still works after the binary was replaced or deleted.
     let running = PathBuf::from("/proc/self/exe");
     let program = std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or(running);
     logging::flush();
@@ -368,10 +370,10 @@ pub fn restart_process() -> CliError {
     Command::new(program).arg0(arguments.next().unwrap_or_default()).args(arguments).exec().into()
 }
 
-/// Waits until the node cannot go on, and returns why if it can still shut down cleanly.
+/// Waits until the broker or the controller fails, and returns the failure if the node can still shut down cleanly.
 ///
 /// # Errors
-/// Where it cannot: every log directory has failed (KIP-112), or the controller has (`FaultHandlerFactory`: a fatal fault).
+/// All log directories have failed (KIP-112), or the controller has (a fatal fault in Kafka's `FaultHandlerFactory`).
 async fn wait_for_failure(
     broker: Option<Arc<Broker>>,
     controller: Option<Arc<Controller>>,
@@ -395,7 +397,7 @@ async fn wait_for_failure(
     }
 }
 
-/// What nobody else holds any more: an answer that is just being made holds it for a moment.
+/// Waits for exclusive ownership of `shared`. An HTTP request in progress may briefly hold a reference.
 async fn exclusive<T>(mut shared: Arc<T>) -> T {
     loop {
         match Arc::try_unwrap(shared) {
@@ -406,7 +408,7 @@ async fn exclusive<T>(mut shared: Arc<T>) -> T {
     }
 }
 
-/// A fresh cluster id, as `kafka-storage random-uuid` prints one: never one that begins with a dash.
+/// Returns a new cluster id. As with `kafka-storage random-uuid`, it never starts with a dash.
 pub fn random_cluster_id() -> String {
     loop {
         let id = ClusterUuid(runtime::rand::uuid()).to_string();
@@ -445,7 +447,7 @@ fn bind_host(host: &str) -> &str {
     if host.is_empty() { "0.0.0.0" } else { host }
 }
 
-/// Reads `NAME://host:port,..`.
+/// Parses `NAME://host:port,..`.
 fn endpoints(key: &str, text: &str) -> Result<Vec<Endpoint>, CliError> {
     let endpoint = |part: &str| {
         let bad = || invalid(key, &format!("has '{part}': write it as PLAINTEXT://host:9092"));
@@ -457,7 +459,7 @@ fn endpoints(key: &str, text: &str) -> Result<Vec<Endpoint>, CliError> {
     text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(endpoint).collect()
 }
 
-/// Refuses listeners that speak TLS or SASL: nothing here does.
+/// Rejects TLS and SASL listeners, which are not supported.
 fn check_plaintext(listeners: &[Endpoint], map: Option<&str>) -> Result<(), CliError> {
     let map: BTreeMap<String, String> = map
         .unwrap_or_default()
@@ -477,7 +479,7 @@ fn check_plaintext(listeners: &[Endpoint], map: Option<&str>) -> Result<(), CliE
     Ok(())
 }
 
-/// Reads `1@host:9093,..`; a node that is the only controller may leave it out.
+/// Parses `controller.quorum.voters` (`1@host:9093,..`). The only controller of a cluster may omit it.
 fn voters(text: Option<&str>, id: BrokerId, local: Option<&Endpoint>) -> Result<BTreeMap<BrokerId, String>, CliError> {
     let key = "controller.quorum.voters";
     match (text, local) {
@@ -497,15 +499,16 @@ fn voters(text: Option<&str>, id: BrokerId, local: Option<&Endpoint>) -> Result<
     }
 }
 
-/// The host that a listener on all interfaces advertises: the machine's name, as in Kafka, if another controller may be on another
-/// machine. With `localhost` there, a follower would connect to itself.
+/// Returns the host that a listener on all interfaces advertises. If another controller may be on another host, this is
+/// the host name, as in Kafka: with `localhost`, a follower would connect to itself.
 fn default_advertised_host(id: BrokerId, voters: &BTreeMap<BrokerId, String>) -> String {
     let is_loopback = |address: &str| ["localhost:", "127.", "[::1]:"].iter().any(|host| address.starts_with(*host));
     let is_distributed = voters.iter().any(|(voter, address)| *voter != id && !is_loopback(address));
     is_distributed.then(procfs::host_name).flatten().unwrap_or_else(|| "localhost".into())
 }
 
-/// The listener for clients, and the one for brokers. Where they are the same, the broker opens another one for brokers.
+/// Returns the client listener and the inter-broker listener. If they are the same, the broker opens a second one for
+/// brokers.
 fn broker_listeners(
     listeners: &[Endpoint],
     advertised: &[Endpoint],
@@ -634,7 +637,7 @@ mod tests {
         }
     }
 
-    /// A valid node that advertises its listeners, with these space-separated settings over its own.
+    /// Parses a valid node without `advertised.listeners`, with these space-separated overrides.
     fn node_with(overrides: &str) -> Result<Node, String> {
         let base = COMBINED.replace("advertised.listeners=PLAINTEXT://host.example:9092\n", "");
         node(&format!("{base}\n{}", overrides.replace(' ', "\n")))

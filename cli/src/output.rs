@@ -1,25 +1,25 @@
-//! What people see: tables, JSON, failures in one line.
+//! Command output: tables, JSON and one-line error messages.
 
 use serde::Serialize;
 use serde_json::Value;
 use std::fmt;
 
-/// Why a command did not do what it was asked, in one line, and the exit code.
+/// A failed command: the error message and the exit code.
 #[derive(Debug)]
 pub struct CliError {
-    /// The sentence.
+    /// The message for standard error, usually one line.
     pub message: String,
     /// The process's exit code.
     pub code: u8,
 }
 
 impl CliError {
-    /// The command could not do it: exit code 1.
+    /// Creates an error with exit code 1: the operation failed.
     pub fn new(message: impl Into<String>) -> Self {
         Self { message: message.into(), code: 1 }
     }
 
-    /// The command was asked wrongly: exit code 2.
+    /// Creates a usage error with exit code 2: the command line is invalid.
     pub fn usage(message: impl Into<String>) -> Self {
         Self { message: message.into(), code: 2 }
     }
@@ -46,11 +46,11 @@ impl<E: std::error::Error> From<E> for CliError {
     }
 }
 
-/// What a shell says of a program that wrote to nobody: 128 and the number of `SIGPIPE`.
+/// The exit code that a shell reports for a process killed by `SIGPIPE`: 128 plus the signal number.
 const SIGPIPE_EXIT_CODE: i32 = 141;
 
-/// From now on the process ends without a word where nobody reads its output any more, as in `gregor sim list | head -1`. Rust
-/// ignores the signal for it, and makes a panic of the error.
+/// Makes the process exit silently when the reader closes standard output, as in `gregor sim list | head -1`. Rust
+/// ignores `SIGPIPE`, so `println!` would otherwise panic.
 pub fn exit_on_broken_pipe() {
     let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -64,10 +64,10 @@ pub fn exit_on_broken_pipe() {
     }));
 }
 
-/// The code of a [`write_failure`] after the reader closed the pipe. The command ends without a message.
+/// The exit code of a [`stdout_error`] after the reader closed the pipe. The command exits without a message.
 pub const BROKEN_PIPE: u8 = 141;
 
-/// The failure for an error in writing to standard output.
+/// Converts an error from writing to standard output. A broken pipe gets the code [`BROKEN_PIPE`] and no message.
 pub fn stdout_error(error: std::io::Error) -> CliError {
     match error.kind() {
         std::io::ErrorKind::BrokenPipe => CliError { message: String::new(), code: BROKEN_PIPE },
@@ -75,16 +75,16 @@ pub fn stdout_error(error: std::io::Error) -> CliError {
     }
 }
 
-/// How a command prints what it found.
+/// The output format of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum OutputFormat {
-    /// Columns for people.
+    /// A human-readable table.
     Table,
     /// One JSON document.
     Json,
 }
 
-/// Rows under headings, each column as wide as its widest cell.
+/// Formats rows under headings, with each column as wide as its widest cell.
 pub fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
     let mut widths: Vec<usize> = headings.iter().map(|heading| heading.chars().count()).collect();
     for row in rows {
@@ -118,8 +118,8 @@ pub fn print_rows(format: OutputFormat, headings: &[&str], rows: &[Vec<String>])
     Ok(())
 }
 
-/// Prints rows of values: as a table, in which what is not there is a dash, or as a JSON list of objects with the headings in
-/// lower case, in which it is null and numbers are numbers.
+/// Prints typed rows as a table, or as a JSON list of objects with the headings in lower case. A missing value is a
+/// dash in the table and null in JSON, and numbers remain JSON numbers.
 pub fn print_values(format: OutputFormat, headings: &[&str], rows: &[Vec<Value>]) -> Result<(), CliError> {
     match format {
         OutputFormat::Table => {
@@ -137,7 +137,7 @@ pub fn print_values(format: OutputFormat, headings: &[&str], rows: &[Vec<Value>]
     }
 }
 
-/// A value in a table; a map of lists is `orders:0,1;payments:2`.
+/// Formats a value as a table cell. A map of lists becomes `orders:0,1;payments:2`.
 fn cell(value: &Value) -> String {
     let joined =
         |cells: Vec<String>, separator: &str| if cells.is_empty() { "-".to_owned() } else { cells.join(separator) };

@@ -1,22 +1,22 @@
-//! Java's properties files, as Kafka reads them: `key=value`, `key: value` or `key value`, comments by `#` or `!`, lines
-//! continued by a backslash, escapes. (`java.util.Properties.load`.)
+//! A parser for Java properties files (`java.util.Properties.load`): `key=value`, `key: value` or `key value`, comments
+//! that start with `#` or `!`, line continuation with a backslash, and escapes.
 
 use crate::output::CliError;
 use runtime::disk::Disk;
 use std::path::Path;
 
-/// The pairs of a file, in order, as [`parse`] finds them.
+/// Reads a properties file and returns its pairs in order, as [`parse`] does.
 ///
 /// # Errors
-/// A file that is not there or cannot be read.
+/// The file does not exist, cannot be read, or contains an invalid escape.
 pub fn read(path: &Path) -> Result<Vec<(String, String)>, CliError> {
     parse(&read_text(path)?).map_err(|reason| CliError::new(format!("{}: {reason}", path.display())))
 }
 
-/// A file that a user names, as text.
+/// Reads a user-specified file as text, replacing invalid UTF-8.
 ///
 /// # Errors
-/// A file that is not there or cannot be read.
+/// The file does not exist or cannot be read.
 pub fn read_text(path: &Path) -> Result<String, CliError> {
     let location = path.display().to_string();
     let unreadable = |error: std::io::Error| CliError::new(format!("{location}: {error}"));
@@ -29,10 +29,11 @@ pub fn read_text(path: &Path) -> Result<String, CliError> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// The pairs of a text, in order. A key that stands twice is there twice; the last one counts.
+/// Returns the key-value pairs of a text in order. A repeated key is returned each time, and its last value takes
+/// effect.
 ///
 /// # Errors
-/// An escape that is not one, with its line.
+/// A Unicode escape is invalid. The message has the line number.
 pub fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
     let mut pairs = Vec::new();
     let mut lines = text.lines().enumerate();
@@ -53,7 +54,7 @@ pub fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
     Ok(pairs)
 }
 
-/// Whether an odd number of backslashes ends the line.
+/// Returns whether the line continues on the next one, that is, ends in an odd number of backslashes.
 fn is_continued(line: &str) -> bool {
     line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }

@@ -1,4 +1,4 @@
-//! The binary as people meet it: what it says of itself, what it says to mistakes, and one run of the simulator.
+//! End-to-end tests of the `gregor` binary: help, error messages, configuration, Kafka's tools and the simulator.
 
 #![allow(clippy::disallowed_methods, reason = "these tests run in the real world")]
 
@@ -71,7 +71,7 @@ fn invalid_command_prints_one_line_error() {
     }
 }
 
-/// As `kafka-dump-log --print-data-log` prints it.
+/// The expected output, in the format of `kafka-dump-log --print-data-log`.
 const DUMPED: &str = "Dumping FILE
 Log starting offset: 5
 baseOffset: 5 lastOffset: 6 count: 2 baseSequence: 7 lastSequence: 8 producerId: 3 producerEpoch: 1 partitionLeaderEpoch: 4 \
@@ -109,7 +109,7 @@ fn log_dump_matches_kafka_dump_log_output() {
     assert_eq!(text(&out.stdout), expected.replace("CRC", &parsed.crc.to_string()));
 }
 
-/// A file of a node's settings, for one test.
+/// Writes a node's properties file with these extra lines, and returns its path.
 fn properties_file(name: &str, extra: &str) -> String {
     let path = std::path::Path::new(env!("CARGO_TARGET_TMPDIR"))
         .join(format!("gregor-{}-{name}.properties", std::process::id()));
@@ -201,7 +201,7 @@ fn warnings_name_variable_when_config_is_from_environment() {
     }
 }
 
-/// A folder of one test, gone with it.
+/// A temporary directory that is deleted on drop.
 struct TempDir(std::path::PathBuf);
 
 impl TempDir {
@@ -228,7 +228,7 @@ fn binary_runs_kafka_tool_when_invoked_by_script_name() {
     let folder = TempDir::new("tools");
     let installed = gregor(&["install-tools", &folder.path("bin")]);
     assert!(installed.status.success(), "{}", text(&installed.stderr));
-    // A second time they are made anew.
+    // A second run replaces the links.
     assert!(gregor(&["install-tools", &folder.path("bin")]).status.success());
     let run = |tool: &str, arguments: &[&str]| {
         Command::new(folder.path(&format!("bin/{tool}"))).args(arguments).output().expect("the link runs")
@@ -308,7 +308,7 @@ fn test_command_runs_program_against_node_and_returns_its_exit_code() {
     assert_eq!(absent.status.code(), Some(2));
 }
 
-/// The variables of each service of a compose file: its own, and what it takes over by `<<`.
+/// Returns the environment variables of each service in a compose file, including those merged in with `<<`.
 fn services(compose: &str) -> std::collections::BTreeMap<String, Vec<(String, String)>> {
     let mut found: std::collections::BTreeMap<String, Vec<(String, String)>> = Default::default();
     let (mut shared, mut owner) = (Vec::new(), None);
@@ -362,7 +362,7 @@ fn compose_files_set_only_effective_configs() {
     }
 }
 
-/// A node that a test runs in the background, ended with it.
+/// A node process that is killed on drop.
 struct NodeProcess(std::process::Child);
 
 impl Drop for NodeProcess {
@@ -462,7 +462,7 @@ mod simulated {
     fn guided_search_is_independent_of_job_count_and_injects_every_fault() {
         let search = |jobs: &str| {
             let folder: &str = &format!("{}/search-{jobs}", env!("CARGO_TARGET_TMPDIR"));
-            // One round, and two runs that it guides.
+            // One round of seeds, followed by two guided runs.
             let out = gregor(&[
                 "sim", "sweep", "--from", "59", "--seeds", "34", "--guided", "--hashes", "--out", folder, "--jobs",
                 jobs,

@@ -1,4 +1,5 @@
-//! Real processes on real sockets: three nodes whose leaders are killed while clients write, and one node among enemies.
+//! Integration tests with real processes and sockets: leader failover under load, malformed requests, Kafka's tools and
+//! metrics.
 
 #![allow(clippy::disallowed_methods, reason = "these tests run in the real world")]
 
@@ -35,15 +36,15 @@ mod readme;
 #[path = "cluster/versions.rs"]
 mod versions;
 
-/// How many broken requests and batches each enemy sends.
+/// The number of malformed requests and batches that each attacker sends.
 const REQUESTS_PER_ATTACKER: usize = 800;
 const ATTACKERS: u64 = 4;
-/// How many connections announce much and send little.
+/// The number of connections that announce a large request and send only a few bytes of it.
 const PARTIAL_REQUESTS: usize = 60;
-/// What one node may take while it is under attack, in KiB.
+/// The limit on a node's peak resident memory under attack, in KiB.
 const RESIDENT_MAX_KIB: u64 = 200 << 10;
 
-/// Nodes of a test, gone with it.
+/// A local cluster that is stopped and deleted on drop.
 struct TestCluster {
     folder: PathBuf,
     base_port: u16,
@@ -80,7 +81,7 @@ impl TestCluster {
         command
     }
 
-    /// What the first node said, and its largest resident size so far in KiB: nothing if it does not run any more.
+    /// Returns the log of node 1, and its peak resident memory in KiB if it is still running.
     fn log_and_peak_rss(&self) -> (String, Option<u64>) {
         let folder = self.folder.join("node-1");
         let log = std::fs::read_to_string(folder.join("server.log")).unwrap_or_default();
@@ -98,11 +99,12 @@ impl Drop for TestCluster {
     }
 }
 
-/// Where the next search for ports begins: tests run at the same time, and what one has found is not in use yet.
+/// The start of the next search for ports. Tests run concurrently, and ports that one test has chosen may not be bound
+/// yet.
 static NEXT_PORT: Mutex<Option<u16>> = Mutex::new(None);
 
-/// The first of some ports that nobody uses: each node has one for clients, brokers, controllers and HTTP, a controller of
-/// its own one for HTTP beside that, and behind a proxy a node listens a hundred ports above.
+/// Returns a base port at which all ports of a cluster are free: each node's client, inter-broker, controller and HTTP
+/// ports, a dedicated controller's HTTP port, and the listening ports 100 higher that nodes use behind a proxy.
 fn free_ports(nodes: u16) -> u16 {
     let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let offsets = [-1i16, 0, 1, 99, 100, 101, 552, 553];
@@ -199,7 +201,7 @@ fn node_bounds_memory_and_serves_clients_under_malformed_requests() {
     assert!(peak_kib < RESIDENT_MAX_KIB, "{peak_kib} KiB at most");
 }
 
-/// Runs one of Kafka's scripts on a cluster: what it says, and whether all went well.
+/// Runs one of Kafka's tools against the cluster. Returns its stdout and stderr, and whether it succeeded.
 fn run_tool(nodes: &TestCluster, name: &str, arguments: &[&str], input: &str) -> (String, bool) {
     let mut command = Command::new(nodes.folder.join("bin").join(name));
     command.args(["--bootstrap-server", &format!("localhost:{}", nodes.base_port)]).args(arguments);
@@ -263,11 +265,11 @@ fn kafka_tools_work_on_cluster_with_dedicated_controllers() {
     let output = String::from_utf8_lossy(&rolled.stdout);
     assert!(rolled.status.success() && output.starts_with("node 101 is running"), "{output}");
     assert!(run("kafka-topics.sh", "--delete --topic orders", "").1);
-    // What the group has committed stays.
+    // The internal topic with the group's committed offsets remains.
     assert_eq!(run("kafka-topics.sh", "--list", ""), ("__consumer_offsets\n".to_owned(), true));
 }
 
-/// Writes lines to the topic `orders`. What went wrong, if anything did.
+/// Produces lines to the topic `orders`, and returns the producer's stderr.
 fn write_lines(nodes: &TestCluster, lines: &str) -> String {
     let mut command = nodes.gregor(&["produce", "orders"]);
     let mut child = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs");
@@ -275,7 +277,7 @@ fn write_lines(nodes: &TestCluster, lines: &str) -> String {
     String::from_utf8_lossy(&child.wait_with_output().expect("the binary ends").stderr).into_owned()
 }
 
-/// The metrics that the expressions of a dashboard name.
+/// Returns the metric names that a dashboard's queries use.
 fn metrics_of(dashboard: &serde_json::Value) -> BTreeSet<String> {
     let panels = dashboard["panels"].as_array().expect("panels");
     let targets = panels.iter().flat_map(|panel| panel["targets"].as_array().expect("targets"));
@@ -299,7 +301,8 @@ fn node_serves_health_checks_and_all_dashboard_metrics() {
     let nodes = TestCluster::start("health", 1);
     let created = nodes.gregor(&["topic", "create", "orders"]).output().expect("the binary runs");
     assert!(created.status.success(), "{}", String::from_utf8_lossy(&created.stderr));
-    // Created is what the controllers know; acknowledged is what the broker leads.
+    // Topic creation only shows that the controller has the topic. An acknowledged write shows that the broker leads
+    // it.
     assert_eq!(write_lines(&nodes, "hello\n"), "");
     let port = nodes.base_port + 552;
     assert!(http_get(port, "/livez").starts_with("HTTP/1.1 200 OK"));
@@ -315,7 +318,7 @@ fn node_serves_health_checks_and_all_dashboard_metrics() {
     assert!(scrape.contains("kafka_server_brokertopicmetrics_messagesin_total{topic=\"orders\"} 1"));
 }
 
-/// A connection that announces a hundred megabytes and sends a few bytes of them.
+/// Opens a connection that announces a request of 100 MiB and sends only a few bytes of it.
 fn send_partial_request(address: SocketAddr, at: usize) -> TcpStream {
     let mut stream = TcpStream::connect(address).expect("a connection");
     stream.write_all(&(100i32 << 20).to_be_bytes()).expect("a few bytes");
@@ -323,7 +326,7 @@ fn send_partial_request(address: SocketAddr, at: usize) -> TcpStream {
     stream
 }
 
-/// Sends broken requests, over as many connections as it takes.
+/// Sends malformed requests, reconnecting as needed.
 fn attack(address: SocketAddr, seed: u64) {
     let mut enemy = RequestFuzzer::new(seed);
     let mut stream = None;
@@ -333,7 +336,7 @@ fn attack(address: SocketAddr, seed: u64) {
         let Ok(mut open) = open else { continue };
         open.set_read_timeout(Some(Duration::from_millis(20))).expect("a timeout");
         let sent = open.write_all(&frame);
-        // An answer, the end of the connection, or nothing for a request that waits: whatever comes is right.
+        // Any outcome is acceptable: a response, a closed connection, or a timeout for a delayed request.
         let closed = matches!(open.read(&mut [0; 4_096]), Ok(0));
         if sent.is_ok() && !closed && case % 20 != 0 {
             stream = Some(open);
@@ -341,7 +344,7 @@ fn attack(address: SocketAddr, seed: u64) {
     }
 }
 
-/// `kafka-configs` alters and lists groups and client metrics subscriptions, and finds no quotas.
+/// Asserts that `kafka-configs` alters and describes groups and client metrics subscriptions, and finds no quotas.
 fn assert_configs_of_other_entities(configs: &dyn Fn(&str) -> (String, bool)) {
     for (entity_type, config, source) in [
         ("groups", "consumer.session.timeout.ms=50000", "DYNAMIC_GROUP_CONFIG"),

@@ -1,4 +1,4 @@
-//! The table of configuration keys is true: what it calls honoured is read somewhere.
+//! Checks the table of configuration keys against the source: the code reads every honoured key and no ignored key.
 
 #![allow(clippy::disallowed_methods, reason = "a test reads the source tree")]
 
@@ -9,14 +9,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Crates that do something with a setting, and parts of them that only list keys.
+/// The crates that read configs. [`EXCLUDED_PATHS`] has the paths in them that are not searched, mostly because they
+/// only list keys.
 const READERS: &[&str] = &["broker", "controller", "storage", "cli", "metadata"];
 const EXCLUDED_PATHS: &[&str] = &[
     "metadata/src/config/keys",
     "metadata/src/config/dynamic.rs",
     "metadata/src/config/limits.rs",
     "metadata/src/config/topic.rs",
-    // Clients' settings, some with the same names.
+    // Client configs, some of which have the same names as broker configs.
     "cli/src/kafka_tools",
 ];
 
@@ -24,7 +25,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a crate lies in the workspace").to_path_buf()
 }
 
-/// The sources of the readers without their tests, by path.
+/// Returns the source files of [`READERS`] without their tests, keyed by path.
 fn sources() -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     let mut folders: Vec<PathBuf> = READERS.iter().map(|name| root().join(name).join("src")).collect();
@@ -49,7 +50,7 @@ fn is_word(symbol: char) -> bool {
     symbol.is_ascii_alphanumeric() || symbol == '_'
 }
 
-/// Whether the text has this word, and not only as a part of another.
+/// Returns whether the text contains `word` as a whole identifier.
 fn has_word(text: &str, word: &str) -> bool {
     text.match_indices(word).any(|(at, _)| {
         let before = text[..at].chars().next_back();
@@ -63,11 +64,11 @@ fn every_honoured_key_is_read() {
     let sources = sources();
     assert!(sources.len() > 100, "{}", sources.len());
     let has_literal = |name: &str| sources.values().any(|text| text.contains(&format!("\"{name}\"")));
-    // What a topic's settings come to has a field for each key: somebody but the table has to ask for it.
+    // The resolved topic config has a field for each key. Some crate other than `metadata` must read that field.
     let field = |name: &str| {
         let field = name.trim_start_matches("internal.").replace('.', "_");
         let field = field.replace("_replication_throttled_", "_throttled_");
-        // It is one of the strategies.
+        // This key is resolved into an unclean recovery strategy.
         let field = field.replace("unclean_leader_election_enable", "unclean_recovery_strategy");
         sources.iter().any(|(path, text)| !path.starts_with("metadata/") && has_word(text, &field))
     };

@@ -1,4 +1,4 @@
-//! Every seed of every kept scenario passes, and the timeline of its first seed matches a snapshot.
+//! Runs every seed of every checked-in scenario, and compares the event log of its first seed with a snapshot.
 
 #![cfg(madsim)]
 

@@ -1,4 +1,5 @@
-//! Holds the walls of ARCHITECTURE.md: who may import whom, what pure files may not name, how long files and functions are.
+//! Enforces the rules of ARCHITECTURE.md: dependencies between crates, layers within `broker`, pure files, and length
+//! limits.
 
 #![allow(clippy::disallowed_methods, reason = "a test reads the source tree")]
 
@@ -8,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Who may import whom of ours. `cli` may import everybody.
+/// The workspace crates that each crate may depend on. `cli` may depend on all of them.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("protocol", &[]),
     ("runtime", &[]),
@@ -21,7 +22,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("sim", &["protocol", "metadata", "storage", "groups", "client", "controller", "broker", "runtime"]),
 ];
 
-/// Crates that only some may name.
+/// External crates, and the workspace crates that may depend on each.
 const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     ("tokio", &["runtime"]),
     ("madsim", &["runtime"]),
@@ -32,7 +33,7 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     ("clap", &["cli"]),
 ];
 
-/// The floors of `broker`: a file may name modules of its own floor and of lower ones.
+/// The layers of `broker`. A file may refer only to modules in its own layer or a lower one.
 const BROKER_LAYERS: &[(&str, u32)] = &[
     ("lib", 6),
     ("server", 5),
@@ -54,7 +55,7 @@ const BROKER_LAYERS: &[(&str, u32)] = &[
     ("metrics", 0),
 ];
 
-/// What a file that begins `//! Pure.` does without.
+/// The names and keywords that a file starting with `//! Pure.` must not use.
 const IMPURE: &[&str] = &[
     "runtime::",
     "std::fs",
@@ -67,11 +68,11 @@ const IMPURE: &[&str] = &[
     "HashSet",
 ];
 
-/// Lines of a file without its tests, and of a function.
+/// The maximum length in lines of a file without its tests, and of a function.
 const FILE_LINES_MAX: usize = 600;
 const FUNCTION_LINES_MAX: usize = 70;
 
-/// What is longer, with its length today. A number here goes down, never up.
+/// Exceptions to the length limits, with their current lengths. These numbers may only decrease.
 const LONGER_FILES: &[(&str, usize)] = &[];
 const LONGER_FUNCTIONS: &[(&str, usize)] = &[];
 
@@ -83,7 +84,7 @@ fn crates() -> Vec<&'static str> {
     ALLOWED_DEPENDENCIES.iter().map(|(name, _)| *name).chain(["cli"]).collect()
 }
 
-/// Every Rust file of the crates' `src` folders, by its path from the root.
+/// Returns the text of every Rust file in the crates' `src` directories, keyed by its path from the workspace root.
 fn sources() -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     for name in crates() {
@@ -104,17 +105,17 @@ fn collect(folder: &Path, into: &mut BTreeMap<String, String>) {
     }
 }
 
-/// The file without its tests at the foot.
+/// Returns the text of a file without its trailing test module.
 fn without_tests(text: &str) -> &str {
     text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or(text)
 }
 
-/// Files that hold nothing but tests.
+/// Returns whether a file contains only tests or test fixtures.
 fn is_test(name: &str) -> bool {
     name.ends_with("tests.rs") || name.contains("/tests/") || name.ends_with("stories.rs")
 }
 
-/// The names in a manifest's `[dependencies]` tables, those for tests left out.
+/// Returns the names in a manifest's `[dependencies]` tables, excluding dev and build dependencies.
 fn dependencies(manifest: &str) -> BTreeSet<String> {
     let mut inside = false;
     let mut names = BTreeSet::new();
@@ -155,7 +156,7 @@ fn pure_files_use_no_io_clock_async_or_hash_collections() {
         for (number, line) in
             without_tests(text).lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with("//"))
         {
-            // Macros that mark a place are not the world; they are empty in what users deploy.
+            // Instrumentation is allowed in pure files: it compiles to nothing in release builds.
             let instrumentation = [
                 "runtime::mutant",
                 "runtime::sometimes",

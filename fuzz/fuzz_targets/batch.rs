@@ -1,4 +1,4 @@
-//! Bytes of a produce request's partition, or of a fetched one: validation, iteration, and records within a budget.
+//! Fuzzes produced and replicated record batches: validation, iteration, and record decoding within a memory budget.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -25,7 +25,7 @@ fn read(bytes: &[u8]) {
 
 fuzz_target!(|data: &[u8]| {
     read(data);
-    // Again with a format, a length and a checksum that are right, so that what is behind them is reached.
+    // Repeat with a valid length, magic byte and CRC, so that the input reaches the code after those checks.
     if data.len() >= 61 {
         let mut bytes = data.to_vec();
         bytes[8..12].copy_from_slice(&(data.len() as i32 - 12).to_be_bytes());

@@ -1,4 +1,5 @@
-//! Bytes of a connection: frames, headers, the guard, and the codec behind it, on every plane; and as a response.
+//! Fuzzes the bytes of a connection: framing, request headers, the guard and the codec, on every plane. Each frame is
+//! also decoded as a response.
 #![no_main]
 
 #[path = "../../protocol/tests/golden/dispatch.rs"]
@@ -19,7 +20,7 @@ fuzz_target!(|data: &[u8]| {
                 let _ = reencode_request(&head);
             }
         }
-        // The length of the frame picks whose response it is taken for.
+        // The frame length selects the API whose response decoder is used.
         let api = &API_TABLE[frame.len() % API_TABLE.len()];
         for version in api.min..=api.max {
             let _ = reencode_response(api.key.0, version, frame.clone());

@@ -1,4 +1,4 @@
-//! `gregor cluster`: real nodes on this machine, real sockets, to play with and to break.
+//! `gregor cluster`: manages a local cluster of real processes and sockets, for experiments and failure testing.
 
 #[cfg(madsim)]
 mod proxy;
@@ -22,13 +22,13 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Starts, breaks and stops real nodes on this machine
+/// Start, inspect, kill and stop the nodes of a local cluster
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor cluster start -n 3\n  gregor cluster start -n 3 --controllers 3\n  gregor cluster kill 1\n  gregor cluster status --watch\n  gregor cluster restart --rolling"
 )]
 pub struct ClusterArgs {
-    /// Where the nodes keep their data; gregor-data/cluster by default
+    /// Data directory of the local cluster (default: gregor-data/cluster)
     #[arg(long, global = true)]
     dir: Option<PathBuf>,
     #[command(subcommand)]
@@ -37,61 +37,61 @@ pub struct ClusterArgs {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Starts the nodes, makes them first if need be
+    /// Start the nodes, creating the cluster first if it does not exist
     Start {
-        /// How many nodes
+        /// Number of nodes
         #[arg(short, long, default_value_t = 3, value_parser = clap::value_parser!(i32).range(1..=9))]
         nodes: i32,
-        /// Controllers apart from those nodes, which are brokers only; otherwise each node is both
+        /// Number of dedicated controllers (1, 3 or 5); without it, every node is both a broker and a controller
         #[arg(long, value_name = "COUNT", value_parser = quorum)]
         controllers: Option<i32>,
-        /// The clients' port of the first node; each further node is 1000 higher
+        /// Client port of the first node; each further node adds 1000
         #[arg(long, default_value_t = 9092)]
         base_port: u16,
-        /// Stays, and stops the nodes when it is interrupted
+        /// Stay in the foreground, and stop the nodes on Ctrl-C
         #[arg(long)]
         foreground: bool,
-        /// How to print the nodes
+        /// Output format
         #[arg(short, long, value_enum, default_value = "table")]
         output: OutputFormat,
     },
-    /// Shows the nodes and the partitions
+    /// Show the status of the nodes and partitions
     Status {
-        /// How to print it
+        /// Output format
         #[arg(short, long, value_enum, default_value = "table")]
         output: OutputFormat,
-        /// Prints it again and again, this often, until it is interrupted
+        /// Print the status repeatedly at this interval, until interrupted
         #[arg(short, long, value_parser = super::duration, value_name = "TIME", num_args = 0..=1, default_missing_value = "1s")]
         watch: Option<Duration>,
     },
-    /// Ends a node's process without warning, as `kill -9`
+    /// Kill a node's process with SIGKILL
     Kill {
-        /// The node's id
+        /// Node ID
         node: i32,
     },
-    /// Starts a node again, stopping it first if it runs
+    /// Restart a node, or start it if it is down
     Restart {
-        /// The node's id
+        /// Node ID
         #[arg(required_unless_present = "rolling")]
         node: Option<i32>,
-        /// All nodes, one after another, each only when every replica is in sync again
+        /// Restart all nodes one at a time, waiting after each until all replicas are in sync
         #[arg(long, conflicts_with = "node")]
         rolling: bool,
     },
-    /// Runs a scenario of the simulator on real processes, and judges what its clients were told
+    /// Run a simulator scenario on real processes, and check the client history
     #[cfg(madsim)]
     Run(run::ClusterRunArgs),
-    /// Finalizes a higher metadata.version, on any cluster whose nodes all run the new build
+    /// Finalize a higher metadata.version on any cluster, once all of its nodes run the new build
     Upgrade(upgrade::UpgradeArgs),
-    /// Stops all nodes in good order, or one
+    /// Shut down all nodes, or one node, gracefully
     Stop {
-        /// The node's id
+        /// Node ID (default: all nodes)
         node: Option<i32>,
     },
 }
 
 impl ClusterArgs {
-    /// Runs the command.
+    /// Runs the selected `gregor cluster` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let dir = self.dir.clone().unwrap_or_else(|| PathBuf::from("gregor-data/cluster"));
         block_on_real(async move {
@@ -139,7 +139,7 @@ impl ClusterArgs {
     }
 }
 
-/// Reads how many controllers a quorum has: with an even number no more may fail than with one fewer.
+/// Parses the number of controllers. An even number tolerates no more failures than the odd number below it.
 fn quorum(text: &str) -> Result<i32, String> {
     text.parse().ok().filter(|count| [1, 3, 5].contains(count)).ok_or_else(|| "a quorum has 1, 3 or 5".to_owned())
 }
@@ -150,7 +150,7 @@ async fn start(cluster: &LocalCluster, format: OutputFormat) -> Result<(), CliEr
     output::print_rows(format, &NODE_HEADINGS, &rows)
 }
 
-/// Starts all nodes, and waits until they serve and know each other.
+/// Starts all nodes without printing them, and waits until they are ready and every broker has discovered the others.
 async fn start_quietly(cluster: &LocalCluster) -> Result<(), CliError> {
     for node in &cluster.nodes {
         cluster.start(node.id).await?;
@@ -164,7 +164,8 @@ async fn start_quietly(cluster: &LocalCluster) -> Result<(), CliError> {
     wait_for_discovery(cluster).await
 }
 
-/// Waits until the nodes know each other: whoever asks for a replica on each of them next is to get it.
+/// Waits until every broker's metadata lists all brokers, so that a topic with a replica on each can be created right
+/// away.
 async fn wait_for_discovery(cluster: &LocalCluster) -> Result<(), CliError> {
     let deadline = runtime::time::now() + DISCOVERY_TIMEOUT;
     for node in cluster.brokers() {
@@ -198,8 +199,8 @@ async fn restart(cluster: &LocalCluster, node: i32) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Restarts every node in good order, controllers of their own first. The next one waits until the controllers have a
-/// leader and every partition has all of its replicas in sync: no partition is ever without the replicas that it needs.
+/// Rolling restart, dedicated controllers first. After each node it waits for an active controller and a full ISR on
+/// every partition, so that no partition loses more than one replica at a time.
 async fn rolling_restart(cluster: &LocalCluster) -> Result<(), CliError> {
     let admin = Admin::new(Cluster::new(ClusterOptions::new(cluster.bootstrap())), super::ADMIN_TIMEOUT);
     let dedicated = cluster.controllers().filter(|node| !node.is_broker());
@@ -224,7 +225,7 @@ async fn rolling_restart(cluster: &LocalCluster) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Waits until a controller says that it leads.
+/// Waits until a controller reports that it is the active one.
 async fn wait_for_leader(cluster: &LocalCluster, deadline: runtime::time::Instant) -> Result<(), CliError> {
     while cluster.active_controller().await.is_none() {
         if runtime::time::now() > deadline {
@@ -235,11 +236,11 @@ async fn wait_for_leader(cluster: &LocalCluster, deadline: runtime::time::Instan
     Ok(())
 }
 
-/// A partition that lacks a leader or a replica in sync, if there is one.
+/// Returns the name of an offline or under-replicated partition, if there is one.
 async fn find_unhealthy_partition(admin: &Admin) -> Result<Option<String>, CliError> {
     let topics: Vec<String> = admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
     for (name, described) in admin.describe_topics(&topics).await? {
-        // A topic that was just deleted lacks nothing.
+        // The topic may have been deleted since it was listed.
         let Ok(topic) = described else { continue };
         let is_unhealthy = |partition: &&PartitionDescription| {
             partition.leader.is_none() || partition.isr.len() < partition.replicas.len()
@@ -256,14 +257,15 @@ async fn stop(cluster: &LocalCluster, only: Option<i32>) -> Result<(), CliError>
         Some(id) => vec![cluster.node(id)?.id],
         None => cluster.nodes.iter().map(|node| node.id).collect(),
     };
-    // Controllers of their own stay until the brokers have said goodbye to them.
+    // Dedicated controllers stop last, because the brokers need them for controlled shutdown.
     let (brokers, controllers): (Vec<i32>, Vec<i32>) =
         nodes.into_iter().partition(|id| cluster.node(*id).is_ok_and(LocalNode::is_broker));
     stop_concurrently(cluster, brokers).await?;
     stop_concurrently(cluster, controllers).await
 }
 
-/// All are asked together: a node that stops last has nobody left to hand its partitions to.
+/// Stops the nodes concurrently. In a sequential shutdown, the last node would have no broker to move its leaderships
+/// to.
 async fn stop_concurrently(cluster: &LocalCluster, nodes: Vec<i32>) -> Result<(), CliError> {
     let stops: Vec<_> = nodes
         .into_iter()
@@ -279,7 +281,7 @@ async fn stop_concurrently(cluster: &LocalCluster, nodes: Vec<i32>) -> Result<()
     Ok(())
 }
 
-/// An asterisk behind the role marks the active controller.
+/// The columns of the node table. An asterisk after the role marks the active controller.
 const NODE_HEADINGS: [&str; 7] = ["NODE", "ROLE", "KAFKA", "CONTROLLER", "HTTP", "PID", "STATE"];
 
 fn node_rows(cluster: &LocalCluster, active: Option<i32>) -> Vec<Vec<String>> {

@@ -1,4 +1,4 @@
-//! `gregor completion`: what a shell needs to complete this command's words.
+//! `gregor completion`: generates shell completion scripts.
 
 use crate::output::CliError;
 use clap::CommandFactory;
@@ -7,24 +7,24 @@ use std::{
     process::ExitCode,
 };
 
-/// Prints a completion script for a shell
+/// Print a shell completion script
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor completion bash > /etc/bash_completion.d/gregor\n  source <(gregor completion zsh)"
 )]
 pub struct CompletionArgs {
-    /// The shell
+    /// Shell to generate the script for
     #[arg(value_enum)]
     shell: clap_complete::Shell,
 }
 
 impl CompletionArgs {
-    /// Runs the command.
+    /// Writes the completion script to standard output.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut super::Cli::command(), "gregor", &mut script);
         match io::stdout().write_all(&script) {
-            // Whoever reads has seen enough.
+            // A reader that closes the pipe early is not an error.
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),
             _ => Ok(ExitCode::SUCCESS),
         }

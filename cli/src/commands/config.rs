@@ -1,4 +1,5 @@
-//! `gregor config`: the settings of topics and brokers, changed while they run, and those that a node would start with.
+//! `gregor config`: describes and alters the dynamic configuration of topics and brokers, and shows the configuration
+//! that a node would start with.
 
 use super::{BootstrapArgs, server};
 use crate::environment;
@@ -20,7 +21,7 @@ use std::{
     process::ExitCode,
 };
 
-/// Shows and changes the settings of topics and brokers, and explains a node's properties
+/// Show and change topic and broker configuration, and inspect a node's properties
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor config set min.insync.replicas=2 retention.ms=3600000 --topic orders\n  gregor config show --effective --config server.properties"
@@ -28,7 +29,7 @@ use std::{
 pub struct ConfigArgs {
     #[command(flatten)]
     bootstrap: BootstrapArgs,
-    /// How to print what was found
+    /// Output format
     #[arg(long, short, value_enum, default_value = "table", global = true)]
     output: OutputFormat,
     #[command(subcommand)]
@@ -37,73 +38,73 @@ pub struct ConfigArgs {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Shows the settings that somebody gave, and where
+    /// Show the configs that are explicitly set, with their source
     #[command(
         after_help = "Examples:\n  gregor config describe --topic orders\n  gregor config describe --broker 1 --all -o json"
     )]
     Describe {
         #[command(flatten)]
         whose: ConfigResourceArgs,
-        /// Those that have their default, too
+        /// Include the configs that have their default value
         #[arg(long)]
         all: bool,
     },
-    /// Gives settings a value, at once and until it is deleted
+    /// Set dynamic configs; they take effect immediately and stay until deleted
     #[command(
         after_help = "Examples:\n  gregor config set retention.ms=3600000 --topic orders\n  gregor config set log.retention.ms=86400000 --brokers-default"
     )]
     Set {
-        /// The settings
+        /// Configs to set
         #[arg(required = true, value_name = "KEY=VALUE")]
         settings: Vec<String>,
         #[command(flatten)]
         whose: ConfigResourceArgs,
     },
-    /// Takes the values of settings back, so that the brokers', or the default, hold again
+    /// Delete dynamic configs, so that the broker's value or the default applies again
     #[command(
         after_help = "Examples:\n  gregor config delete retention.ms --topic orders\n  gregor config delete log.retention.ms --broker 1"
     )]
     Delete {
-        /// The settings
+        /// Config keys to delete
         #[arg(required = true, value_name = "KEY")]
         keys: Vec<String>,
         #[command(flatten)]
         whose: ConfigResourceArgs,
     },
-    /// Shows what a node would start with: each setting, its value, and who gave it
+    /// Show the configuration that a node would start with: each key, its value and its origin
     #[command(
         after_help = "Examples:\n  gregor config show --config server.properties\n  gregor config show --effective --dynamic --config server.properties -b localhost:9092"
     )]
     Show {
-        /// The node's properties
+        /// Path to the node's properties file
         #[arg(long, short, value_name = "FILE")]
         config: PathBuf,
-        /// A property that overrides the file's
+        /// Override a property from the file; can be repeated
         #[arg(long = "override", value_name = "KEY=VALUE")]
         overrides: Vec<String>,
-        /// Those that nobody gave, too, with their defaults
+        /// Include the keys that are not set, with their defaults
         #[arg(long)]
         effective: bool,
-        /// Only those that were given and have no effect here
+        /// Show only the keys that are set but have no effect in gregor
         #[arg(long, conflicts_with = "effective")]
         ignored: bool,
-        /// Asks the running node what was changed since it started
+        /// Also fetch the dynamic configs from the running node
         #[arg(long)]
         dynamic: bool,
     },
 }
 
-/// Whose settings.
+/// The resource whose configuration is described or altered.
 #[derive(clap::Args)]
 #[group(required = true, multiple = false)]
 struct ConfigResourceArgs {
-    /// Those of a topic
+    /// Use the configuration of this topic
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
-    /// Those of one broker
+    /// Use the configuration of this broker
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
     broker: Option<i32>,
-    /// Those of all brokers that have none of their own
+    /// Use the cluster-wide defaults, which apply to brokers without a per-broker value
     #[arg(long)]
     brokers_default: bool,
 }
@@ -118,7 +119,7 @@ impl ConfigResourceArgs {
 }
 
 impl ConfigArgs {
-    /// Runs the command.
+    /// Runs the selected `gregor config` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let options = self.bootstrap.options()?;
         match self.command {
@@ -150,7 +151,7 @@ impl ConfigArgs {
     }
 }
 
-/// Reports unknown keys, and `GREGOR_*` variables that have no effect.
+/// Warns about unknown keys, and about `GREGOR_*` variables that have no effect.
 fn warn_about_unused(properties: &Properties) {
     for (key, suggestion) in server::unknown_keys(properties) {
         match suggestion {
@@ -164,7 +165,7 @@ fn warn_about_unused(properties: &Properties) {
     }
 }
 
-/// Asks a cluster, whose client needs the runtime from its first moment on.
+/// Runs `action` with an admin client. The client is created inside the runtime, which its constructor requires.
 fn with_admin<T>(
     options: ClusterOptions,
     action: impl AsyncFnOnce(&Admin) -> Result<T, CliError>,
@@ -187,7 +188,7 @@ fn name(resource: &ConfigResource) -> String {
     }
 }
 
-/// What DescribeConfigs' number of a source means (`DescribeConfigsResponse.ConfigSource`).
+/// Returns the display name of a config source code (`DescribeConfigsResponse.ConfigSource`).
 fn source_name(code: i8) -> &'static str {
     match code {
         1 => "topic",
@@ -214,7 +215,7 @@ async fn describe(admin: &Admin, resource: ConfigResource, all: bool, format: Ou
         .filter(|(_, entry)| all || entry.source != DEFAULT)
         .map(|(key, entry)| {
             let value = if entry.is_sensitive { HIDDEN.to_owned() } else { entry.value.unwrap_or_default() };
-            // What would hold without the strongest value.
+            // The next synonym is the value that would apply without the current one.
             let fallback = entry
                 .synonyms
                 .get(1)
@@ -236,10 +237,10 @@ async fn alter(admin: &Admin, resource: ConfigResource, changes: AlterConfigOps)
     Ok(())
 }
 
-/// How a secret is shown.
+/// The placeholder that is printed instead of a sensitive value.
 const HIDDEN: &str = "[hidden]";
 
-/// The settings of the running node that were changed since it started.
+/// Returns the dynamic configs of the running node, both per-broker and cluster-wide.
 async fn dynamic_configs(admin: &Admin, properties: &Properties) -> Result<BTreeMap<String, String>, CliError> {
     let node_id = properties.node_id().ok_or_else(|| CliError::new("node.id is missing: write node.id=1"))?;
     let entries = entries(admin, ConfigResource::Broker(Some(node_id))).await?;
@@ -249,7 +250,7 @@ async fn dynamic_configs(admin: &Admin, properties: &Properties) -> Result<BTree
     Ok(entries.into_iter().filter_map(dynamic).collect())
 }
 
-/// A row for each setting that was given, and with `effective` for every one that has a value.
+/// Returns a row for each key that is set, and with `effective` also for every other broker key that is not internal.
 fn rows(properties: &Properties, dynamic_configs: &BTreeMap<String, String>, effective: bool) -> Vec<Vec<String>> {
     let configured = properties.iter().map(|(name, _)| name).chain(dynamic_configs.keys().map(String::as_str));
     let mut names: BTreeSet<&str> = configured.collect();
@@ -261,7 +262,7 @@ fn rows(properties: &Properties, dynamic_configs: &BTreeMap<String, String>, eff
 
 fn row(properties: &Properties, dynamic_configs: &BTreeMap<String, String>, name: &str) -> Vec<String> {
     let key = keys::find(ConfigScope::Broker, name);
-    // What nobody knows may be a secret, too.
+    // An unknown key may hold a secret too.
     let show = |value: &str| match key {
         Some(key) if key.is_sensitive() => HIDDEN.to_owned(),
         None if name.contains("password") || name.contains("jaas") => HIDDEN.to_owned(),
@@ -291,7 +292,7 @@ fn default_origin(key: Option<&ConfigKey>) -> String {
     }
 }
 
-/// A row for each setting that was given and has no effect.
+/// Returns a row for each key that is set but has no effect.
 fn ignored_rows(properties: &Properties) -> Vec<Vec<String>> {
     properties.without_effect().into_iter().map(|key| row(properties, &BTreeMap::new(), key.name)).collect()
 }

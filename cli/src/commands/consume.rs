@@ -1,4 +1,4 @@
-//! `gregor consume`: prints records, from now on or from the beginning.
+//! `gregor consume`: a console consumer that prints the records of a topic, alone or as a member of a group.
 
 use super::BootstrapArgs;
 use crate::{
@@ -22,12 +22,12 @@ use std::{
     time::Duration,
 };
 
-/// How long a topic may take to be known.
+/// The timeout for metadata and offset lookups.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long leaving a group may take.
+/// The timeout for leaving the group.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Prints the records of a topic
+/// Consume a topic and print its records
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor consume orders --from-beginning -n 10\n  gregor consume orders -p 0 -o json\n  gregor consume orders --group billing\n  gregor consume orders --group billing --protocol consumer"
@@ -35,45 +35,45 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct ConsumeArgs {
     #[command(flatten)]
     bootstrap: BootstrapArgs,
-    /// The topic
+    /// Topic to consume
     topic: String,
-    /// One partition only
+    /// Consume only this partition
     #[arg(long, short)]
     partition: Option<i32>,
-    /// As a member of this group: goes on where the group has come to, and commits what it has printed
+    /// Join this consumer group: resume from its committed offsets, and commit the records that are printed
     #[arg(long, short, value_name = "NAME", conflicts_with_all = ["partition", "exit"])]
     group: Option<String>,
-    /// By which protocol, as group.protocol: all members of a group take the same
+    /// Group protocol (group.protocol); use the same one for all members of a group
     #[arg(long, value_enum, default_value = "classic", requires = "group")]
     protocol: GroupProtocolArg,
-    /// Begins with the first record instead of the next one; in a group, where it has committed nothing
+    /// Start at the earliest offset instead of the latest; in a group, only for partitions without a committed offset
     #[arg(long)]
     from_beginning: bool,
-    /// Ends after so many records
+    /// Exit after this many records
     #[arg(long, short = 'n', value_name = "COUNT")]
     max_records: Option<u64>,
-    /// Ends where the topic ends now
+    /// Exit on reaching the current end of the topic
     #[arg(long, short)]
     exit: bool,
-    /// Prints keys too, with this after each
+    /// Also print each key, followed by this separator
     #[arg(long, short = 'K', value_name = "TEXT")]
     key_separator: Option<String>,
-    /// `table` prints values, `json` an object for each record
+    /// Output format: `table` prints the values, `json` prints one object per record
     #[arg(long, short, value_enum, default_value = "table")]
     output: OutputFormat,
 }
 
-/// Who shares the group's partitions.
+/// The consumer group protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum GroupProtocolArg {
-    /// The members
+    /// The classic protocol, in which the members assign the partitions
     Classic,
-    /// The coordinator (KIP-848)
+    /// The consumer protocol (KIP-848), in which the coordinator assigns the partitions
     Consumer,
 }
 
 impl ConsumeArgs {
-    /// Runs the command.
+    /// Runs the consumer. A closed output pipe ends it successfully.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let result = block_on_real(async {
             match &self.group {
@@ -87,7 +87,8 @@ impl ConsumeArgs {
         }
     }
 
-    /// Until it is told to end, it prints what the group gives it, and commits that once it is out.
+    /// Consumes as a group member until the record limit or a termination signal. Commits offsets only after the
+    /// records are flushed to the output.
     async fn consume_in_group(&self, group: &str) -> Result<(), CliError> {
         let cluster = Cluster::new(self.bootstrap.options()?);
         cluster.topic(&self.topic, METADATA_TIMEOUT).await?;

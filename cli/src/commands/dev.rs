@@ -1,4 +1,5 @@
-//! Bare `gregor`: a development server for this machine only, formatted by itself, with nothing to edit.
+//! `gregor` without a command: a single-node development server on localhost that formats its own storage and needs no
+//! configuration.
 
 use crate::{
     node::{Node, NodeSignals, random_cluster_id},
@@ -32,10 +33,10 @@ pub fn run() -> Result<ExitCode, CliError> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// What development mode chooses: one node that is all there is, on this machine only.
+/// Sets the development mode configuration: one combined broker and controller that listens on localhost only.
 ///
 /// # Errors
-/// A path that no setting takes.
+/// Fails if `data` is not a valid value for `log.dirs`.
 pub fn set_defaults(properties: &mut Properties, port: u16, controller_port: u16, data: &str) -> Result<(), CliError> {
     for (key, value) in [
         ("process.roles", "broker,controller"),

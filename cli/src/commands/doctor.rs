@@ -1,5 +1,5 @@
-//! `gregor doctor`: dials every address that a cluster tells its clients, from where the clients are, and names the partitions that
-//! nobody leads.
+//! `gregor doctor`: connectivity diagnostics. Connects to every advertised address from the client's host, and reports
+//! the partitions that have no leader.
 
 use super::{BootstrapArgs, leaderless};
 use crate::output::{self, CliError, OutputFormat};
@@ -11,24 +11,24 @@ use client::{
 use runtime::task::block_on_real;
 use std::{process::ExitCode, time::Duration};
 
-/// Of how many partitions without a leader it speaks.
+/// The maximum number of leaderless partitions that are reported individually.
 const LEADERLESS_MAX: usize = 20;
-/// How long one address may take.
+/// The timeout for connecting to one address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Connects to every address that the brokers advertise, and says which one fails and why, and which partitions have no leader
+/// Check that every advertised broker address is reachable and that every partition has a leader
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  gregor doctor\n  gregor doctor --bootstrap broker-1.example:9092 -o json")]
 pub struct DoctorArgs {
     #[command(flatten)]
     bootstrap: BootstrapArgs,
-    /// How to print what was found
+    /// Output format
     #[arg(long, short, value_enum, default_value = "table")]
     output: OutputFormat,
 }
 
 impl DoctorArgs {
-    /// Runs the command: exit code 1 when an address fails, or a partition has no leader.
+    /// Runs the checks. Exits with code 1 if an address is unreachable or a partition has no leader.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let servers = self.bootstrap.servers()?;
         let (rows, advice) = block_on_real(diagnose(&servers))?;
@@ -38,7 +38,7 @@ impl DoctorArgs {
     }
 }
 
-/// A row for each address, and what to do about those that fail.
+/// Returns a table row for each address, and advice for each problem found.
 async fn diagnose(servers: &[String]) -> Result<(Vec<Vec<String>>, Vec<String>), CliError> {
     let (mut rows, mut advice, mut reachable) = (Vec::new(), Vec::new(), Vec::new());
     for server in servers {
@@ -65,12 +65,12 @@ async fn diagnose(servers: &[String]) -> Result<(Vec<Vec<String>>, Vec<String>),
     Ok((rows, advice))
 }
 
-/// What each partition waits for that nobody leads.
+/// Returns advice for each partition that has no leader.
 async fn leaderless_advice(admin: &Admin) -> Result<Vec<String>, CliError> {
     let names: Vec<String> = admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
     let mut advice = Vec::new();
     for (name, topic) in admin.describe_topics(&names).await? {
-        // One that was deleted meanwhile waits for nothing.
+        // Skip a topic that was deleted since it was listed.
         let partitions = topic.map(|topic| topic.partitions).unwrap_or_default();
         advice.extend(partitions.iter().filter_map(|partition| leaderless::advise(&name, partition)));
     }
@@ -93,7 +93,7 @@ fn status_text(result: &Result<(), String>) -> String {
     result.as_ref().map_or_else(Clone::clone, |()| "ok".to_owned())
 }
 
-/// What is probably wrong with an advertised address that fails.
+/// Returns the likely cause and fix for an advertised address that is unreachable.
 fn advise(address: &str, broker: &str, reachable: &[String], reason: &str) -> String {
     let host = |address: &str| address.rsplit_once(':').map_or(address, |(host, _)| host).to_owned();
     let is_local = |host: &str| host == "localhost" || host.starts_with("127.") || host == "::1" || host == "[::1]";

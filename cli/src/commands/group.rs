@@ -1,4 +1,4 @@
-//! `gregor group`: what `kafka-consumer-groups` is used for.
+//! `gregor group`: consumer group administration, the equivalent of `kafka-consumer-groups`.
 
 mod describe;
 mod reset;
@@ -18,7 +18,7 @@ use runtime::task::block_on_real;
 use serde_json::Value;
 use std::{collections::BTreeSet, process::ExitCode};
 
-/// Lists, describes and deletes consumer groups, and puts them where they are to go on
+/// List, describe and delete consumer groups, and reset their offsets
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor group list --state stable,empty\n  gregor group describe billing\n  gregor group reset-offsets billing --topic orders --to-earliest --execute\n  gregor group delete billing"
@@ -26,7 +26,7 @@ use std::{collections::BTreeSet, process::ExitCode};
 pub struct GroupArgs {
     #[command(flatten)]
     bootstrap: BootstrapArgs,
-    /// How to print what was found
+    /// Output format
     #[arg(long, short, value_enum, default_value = "table", global = true)]
     output: OutputFormat,
     #[command(subcommand)]
@@ -35,35 +35,35 @@ pub struct GroupArgs {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Lists groups: each with its type, what its members are to each other, and what it is doing
+    /// List groups with their type, protocol type and state
     #[command(
         after_help = "Examples:\n  gregor group list\n  gregor group list --state stable --type consumer -o json"
     )]
     List {
-        /// Only groups that are doing this
+        /// List only the groups in these states
         #[arg(long, value_name = "STATE,..", value_delimiter = ',', value_parser = state)]
         state: Vec<GroupState>,
-        /// Only groups of this type: classic, consumer (KIP-848), share or streams
+        /// List only the groups of these types: classic, consumer (KIP-848), share or streams
         #[arg(long = "type", value_name = "TYPE,..", value_delimiter = ',', value_parser = kind)]
         types: Vec<GroupType>,
     },
     Describe(describe::DescribeGroupsArgs),
     ResetOffsets(reset::ResetOffsetsArgs),
-    /// Deletes groups without members, and everything that they have committed
+    /// Delete empty groups and their committed offsets
     #[command(after_help = "Examples:\n  gregor group delete billing\n  gregor group delete billing reports")]
     Delete {
-        /// Names
+        /// Groups to delete
         #[arg(required = true)]
         names: Vec<String>,
     },
-    /// Forgets what a group has committed of topics that none of its members reads
+    /// Delete a group's committed offsets for topics that no member subscribes to
     #[command(
         after_help = "Examples:\n  gregor group delete-offsets billing --topic orders\n  gregor group delete-offsets billing --topic orders:0,1"
     )]
     DeleteOffsets {
-        /// The group
+        /// Group ID
         group: String,
-        /// A topic, or some of its partitions; may stand more than once
+        /// Topic, optionally with a list of partitions; can be repeated
         #[arg(long = "topic", required = true, value_name = "TOPIC[:PARTITION,..]", value_parser = TopicScope::parse)]
         topics: Vec<TopicScope>,
     },
@@ -89,7 +89,7 @@ fn kind(text: &str) -> Result<GroupType, String> {
 }
 
 impl GroupArgs {
-    /// Runs the command.
+    /// Runs the selected `gregor group` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let options = self.bootstrap.options()?;
         block_on_real(async move {
@@ -127,7 +127,7 @@ async fn list(
     output::print_values(format, &["GROUP", "TYPE", "PROTOCOL-TYPE", "STATE"], &rows)
 }
 
-/// What a coordinator has against one group, in a line.
+/// Converts a coordinator's error for one group into a one-line message.
 fn group_failure(group: &str, error: &client::ClientError) -> CliError {
     CliError::new(match error.code() {
         Some(ErrorCode::GroupIdNotFound) => format!("there is no group {group}"),
@@ -138,7 +138,7 @@ fn group_failure(group: &str, error: &client::ClientError) -> CliError {
     })
 }
 
-/// Does what it can, tells of what went wrong, and fails with the last of that.
+/// Prints every result except the last failure, which it returns.
 fn report_all(outcomes: impl IntoIterator<Item = Result<String, CliError>>) -> Result<(), CliError> {
     let mut last = Ok(());
     for outcome in outcomes {

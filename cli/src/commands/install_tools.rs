@@ -1,21 +1,21 @@
-//! `gregor install-tools`: links by which gregor is called as Kafka's scripts are.
+//! `gregor install-tools`: creates the symbolic links through which gregor runs as Kafka's command-line tools.
 
 use crate::{kafka_tools, output::CliError};
 use runtime::disk::Disk;
 use std::{path::PathBuf, process::ExitCode};
 
-/// Makes links named as Kafka's scripts (kafka-topics.sh and others): called by one, gregor is that tool
+/// Install symlinks that run gregor as Kafka's scripts (kafka-topics.sh and others)
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor install-tools ~/.local/bin\n  gregor install-tools ./tools && ./tools/kafka-topics.sh --bootstrap-server localhost:9092 --list"
 )]
 pub struct InstallToolsArgs {
-    /// The folder, which is made if it is not there
+    /// Directory for the symlinks; created if it does not exist
     folder: PathBuf,
 }
 
 impl InstallToolsArgs {
-    /// Runs the command.
+    /// Creates the links. Replaces existing symbolic links, but never other files.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let program = std::env::current_exe()?;
         let disk = Disk::real(&self.folder)?;

@@ -1,9 +1,9 @@
-//! What a partition without a leader waits for, and what an operator can do.
+//! Advice for offline partitions: why a partition has no leader, and what an operator can do about it.
 
 use super::topic::broker_list;
 use client::admin::PartitionDescription;
 
-/// Says it in a line; nothing of a partition that has a leader.
+/// Returns one line of advice, or `None` if the partition has a leader.
 pub fn advise(topic: &str, partition: &PartitionDescription) -> Option<String> {
     if partition.leader.is_some() {
         return None;

@@ -1,4 +1,4 @@
-//! `gregor log`: looks into files of a log directory. It changes none, and needs no server.
+//! `gregor log`: inspects the files of a log directory. It is read-only and needs no running server.
 
 mod dump;
 mod indexes;
@@ -7,7 +7,7 @@ use crate::output::CliError;
 use clap::Subcommand;
 use std::{path::PathBuf, process::ExitCode};
 
-/// Looks into the files of a log directory
+/// Inspect the files of a log directory
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor log dump data/orders-0/00000000000000000000.log\n  gregor log dump --print-data-log data/orders-0/*.log"
@@ -19,41 +19,41 @@ pub struct LogArgs {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Prints segments, indexes and producer snapshots, as kafka-dump-log does
+    /// Print log segments, indexes and producer snapshots in the format of kafka-dump-log
     #[command(
         after_help = "Examples:\n  gregor log dump data/orders-0/00000000000000000000.log\n  gregor log dump --index-sanity-check data/orders-0/*index"
     )]
     Dump(DumpArgs),
 }
 
-/// What is printed of which files.
+/// The arguments of `gregor log dump`.
 #[derive(clap::Args)]
 pub struct DumpArgs {
-    /// The files: .log, .index, .timeindex, .txnindex or .snapshot
+    /// Files to dump: .log, .index, .timeindex, .txnindex or .snapshot
     #[arg(required = true)]
     pub files: Vec<PathBuf>,
-    /// Prints the keys and values of records too
+    /// Print every record with its key and value
     #[arg(long)]
     pub print_data_log: bool,
-    /// Prints each record of a batch
+    /// Print every record instead of only the batches
     #[arg(long)]
     pub deep_iteration: bool,
-    /// Leaves out offsets, timestamps and sizes of records
+    /// Omit the offsets, timestamps and sizes of records
     #[arg(long, requires = "print_data_log")]
     pub skip_record_metadata: bool,
-    /// Checks indexes as a start of the server does, and prints none of their entries
+    /// Only check that each index has a valid size; do not print its entries
     #[arg(long)]
     pub index_sanity_check: bool,
-    /// Checks indexes against the segment, and prints none of their entries
+    /// Only verify each index against its segment; do not print its entries
     #[arg(long, conflicts_with = "index_sanity_check")]
     pub verify_index_only: bool,
-    /// Reads no more than so many bytes of a segment
+    /// Maximum number of bytes to read from each segment
     #[arg(long, value_name = "BYTES")]
     pub max_bytes: Option<u64>,
 }
 
 impl LogArgs {
-    /// Runs the command.
+    /// Runs the selected `gregor log` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
         match self.command {
             Command::Dump(dump) => dump.run(),

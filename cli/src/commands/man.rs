@@ -1,20 +1,20 @@
-//! `gregor man`: a manual page for each command, made from its help.
+//! `gregor man`: generates a manual page for each command from its help text.
 
 use crate::output::CliError;
 use clap::CommandFactory;
 use runtime::{disk::Disk, task::block_on_real};
 use std::{path::PathBuf, process::ExitCode};
 
-/// Writes manual pages into a folder
+/// Generate man pages
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  gregor man /usr/local/share/man/man1\n  gregor man . && man ./gregor-cluster.1")]
 pub struct ManArgs {
-    /// The folder, which must be there
+    /// Output directory, which must exist
     folder: PathBuf,
 }
 
 impl ManArgs {
-    /// Runs the command.
+    /// Writes one manual page per command into the directory.
     pub fn run(self) -> Result<ExitCode, CliError> {
         if !self.folder.is_dir() {
             return Err(CliError::usage(format!("{} is not a folder", self.folder.display())));
@@ -35,7 +35,7 @@ impl ManArgs {
     }
 }
 
-/// The page of a command, and those of the commands under it.
+/// Renders the pages of a command and of all its visible subcommands.
 fn render_pages(name: &str, command: clap::Command, pages: &mut Vec<(String, Vec<u8>)>) -> Result<(), CliError> {
     for subcommand in
         command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set() && subcommand.get_name() != "help")

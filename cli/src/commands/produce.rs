@@ -1,4 +1,4 @@
-//! `gregor produce`: a record for each line of standard input.
+//! `gregor produce`: a console producer that sends one record per line of standard input.
 
 use super::BootstrapArgs;
 use crate::{deliveries::DeliveryReporter, logging::announce, output::CliError};
@@ -17,7 +17,7 @@ use std::{
     },
 };
 
-/// Writes a record for each line of standard input
+/// Produce one record per line of standard input
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  echo hello | gregor produce orders\n  printf 'k1:a\\nk2:b\\n' | gregor produce orders --key-separator :"
@@ -25,24 +25,24 @@ use std::{
 pub struct ProduceArgs {
     #[command(flatten)]
     bootstrap: BootstrapArgs,
-    /// The topic
+    /// Topic to produce to
     topic: String,
-    /// The partition; otherwise the key decides, or any
+    /// Partition to produce to (default: chosen by the key, or any partition if there is no key)
     #[arg(long, short)]
     partition: Option<i32>,
-    /// What parts the key from the value of a line
+    /// Separator between the key and the value in each line
     #[arg(long, short = 'K', value_name = "TEXT")]
     key_separator: Option<String>,
-    /// Who must have a record before it counts: 0, 1 or all
+    /// Acknowledgements required for each record: 0, 1 or all
     #[arg(long, default_value = "all")]
     acks: String,
-    /// Prints where each record went
+    /// Print the partition and offset of each record
     #[arg(long, short)]
     verbose: bool,
 }
 
 impl ProduceArgs {
-    /// Runs the command.
+    /// Produces the input lines. Stops reading at the first delivery error, and then exits with code 1.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let acks = match self.acks.as_str() {
             "0" => Acks::None,
@@ -65,7 +65,7 @@ impl ProduceArgs {
                 }
                 Ok::<_, CliError>(())
             };
-            // The lines before a bad one are delivered first.
+            // The lines before an invalid one are delivered before the error is returned.
             let sent = sent.await;
             deliveries.finish().await?;
             sent.map(|()| ExitCode::from(u8::from(has_failed.load(Ordering::Relaxed))))

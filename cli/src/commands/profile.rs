@@ -1,6 +1,7 @@
-//! `gregor profile`: clusters by name, so that none has to be said with each command.
+//! `gregor profile`: named connection profiles, so that commands do not need `--bootstrap` each time.
 //!
-//! They are kept in `gregor/config.toml` of the user's folder of settings (`$XDG_CONFIG_HOME`, else `~/.config`).
+//! Profiles are stored in `gregor/config.toml` under the user's configuration directory (`$XDG_CONFIG_HOME`, or else
+//! `~/.config`).
 
 use crate::output::{self, CliError, OutputFormat};
 use clap::Subcommand;
@@ -10,7 +11,7 @@ use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
 
 const FILE: &str = "config.toml";
 
-/// Keeps clusters by name, and says which one commands talk to
+/// Manage named connection profiles, and select the cluster that commands connect to
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor profile set prod --bootstrap broker-1.example:9092,broker-2.example:9092\n  gregor profile use prod"
@@ -22,39 +23,39 @@ pub struct ProfileArgs {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Gives a cluster a name; the first one is used at once
+    /// Create or update a profile; it becomes the current profile if there is none
     Set {
-        /// The name
+        /// Profile name
         name: String,
-        /// The brokers to ask first
+        /// Bootstrap servers
         #[arg(long, short, value_name = "HOST:PORT,..")]
         bootstrap: String,
     },
-    /// Makes commands talk to this cluster
+    /// Select the profile that commands use
     Use {
-        /// Its name
+        /// Profile name
         name: String,
     },
-    /// Shows the clusters, the one in use with an asterisk
+    /// List the profiles; an asterisk marks the current one
     List {
-        /// How to print it
+        /// Output format
         #[arg(short, long, value_enum, default_value = "table")]
         output: OutputFormat,
     },
-    /// Forgets a cluster
+    /// Delete a profile
     Delete {
-        /// Its name
+        /// Profile name
         name: String,
     },
 }
 
-/// One cluster.
+/// The connection details of one cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct ProfileEntry {
     bootstrap: String,
 }
 
-/// The file.
+/// The contents of the profiles file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Profiles {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -63,10 +64,10 @@ struct Profiles {
     profile: BTreeMap<String, ProfileEntry>,
 }
 
-/// The brokers of the profile in use, if there is one.
+/// Returns the bootstrap servers of the current profile, if there is one.
 ///
 /// # Errors
-/// The file cannot be read.
+/// Fails if the profiles file cannot be read or parsed.
 pub fn current_bootstrap() -> Result<Option<String>, CliError> {
     let profiles = Profiles::load()?;
     Ok(profiles.current.and_then(|name| Some(profiles.profile.get(&name)?.bootstrap.clone())))
@@ -128,7 +129,7 @@ impl Profiles {
 }
 
 impl ProfileArgs {
-    /// Runs the command.
+    /// Runs the selected `gregor profile` subcommand, and saves any change.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let mut profiles = Profiles::load()?;
         if let Command::List { output } = self.command {

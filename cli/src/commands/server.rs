@@ -1,4 +1,4 @@
-//! `gregor server`: one node, as its properties say.
+//! `gregor server`: runs one node from a properties file or from container environment variables.
 
 use super::SERVER_LOG_FILTER;
 use crate::{
@@ -22,37 +22,37 @@ use std::{
 use storage::directory::release_reserve;
 use tracing::Level;
 
-/// The form of the log: `text` or `json`. A key of gregor's own.
+/// The gregor-specific key for the log format: `text` or `json`.
 const LOG_FORMAT: &str = "gregor.log.format";
-/// A disk on which less is left is full.
+/// A disk with fewer usable bytes than this counts as full.
 const FULL_BYTES: u64 = 4 << 20;
-/// How much there must be before a node that ended on a full disk begins anew.
+/// The usable bytes that every directory needs before a node that stopped on a full disk restarts.
 const RESTART_FREE_BYTES: u64 = 16 << 20;
-/// How often it looks.
+/// How often the free space is checked while the node waits to restart.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Where Kafka's images look for a file.
+/// The path from which Kafka's container images read a properties file.
 const CONTAINER_CONFIG: &str = "/mnt/shared/config/server.properties";
 
-/// Runs a node from a server.properties file
+/// Run a node from a server.properties file
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor server --config server.properties\n  gregor server --config server.properties -o log.retention.hours=1\n  gregor server --container"
 )]
 pub struct ServerArgs {
-    /// The file, as Kafka's
+    /// Path to a Kafka-style server.properties file
     #[arg(long, short, value_name = "FILE", required_unless_present = "container")]
     pub config: Option<PathBuf>,
-    /// Starts as Kafka's container images do: KAFKA_* variables are the settings, above /mnt/shared/config/server.properties
-    /// if it is there, and directories are formatted for CLUSTER_ID
+    /// Start as Kafka's container images do: read /mnt/shared/config/server.properties if it exists, override it with
+    /// KAFKA_* environment variables, and format the log directories for CLUSTER_ID
     #[arg(long, conflicts_with = "config")]
     pub container: bool,
-    /// A property that overrides the file's
+    /// Override a property from the file; can be repeated
     #[arg(long = "override", short = 'o', value_name = "KEY=VALUE")]
     pub overrides: Vec<String>,
 }
 
 impl ServerArgs {
-    /// Runs the command. `log` is what the command line says of the log.
+    /// Runs the node until it shuts down. `log` holds the logging options from the command line.
     pub fn run(self, log: LogOptions) -> Result<ExitCode, CliError> {
         let loaded = self.properties();
         let format = loaded.as_ref().ok().and_then(|properties| LogFormat::parse(properties.text(LOG_FORMAT)?));
@@ -85,7 +85,7 @@ impl ServerArgs {
             .await
         });
         let Err(stop_reason) = served else { return Ok(ExitCode::SUCCESS) };
-        // A dead mount never has space, and the node starts without it.
+        // Ignore failed mounts: they never report free space, and the node starts without them.
         let directories: Vec<PathBuf> =
             directories.into_iter().filter(|directory| usable_bytes(directory).is_some()).collect();
         match first_full_directory(&directories) {
@@ -104,19 +104,19 @@ impl ServerArgs {
     }
 }
 
-/// The first directory whose disk is full.
+/// Returns the first directory whose disk is full.
 fn first_full_directory(directories: &[PathBuf]) -> Option<&PathBuf> {
     directories.iter().find(|directory| usable_bytes(directory).is_some_and(|bytes| bytes < FULL_BYTES))
 }
 
-/// What may still be written there, where that can be said.
+/// Returns the usable bytes in a directory, or `None` if they cannot be determined.
 fn usable_bytes(directory: &Path) -> Option<u64> {
     Some(Disk::real_unchecked(directory).space().ok()?.usable_bytes)
 }
 
-/// A node that ended on a full disk has promised nothing that it does not have. It begins anew, from what is on its disks, as after
-/// any crash: with the space that it had kept back, so that it can delete what its topics do not retain, and after that once
-/// somebody has made room.
+/// Restarts a node that stopped on a full disk. This is safe because the node acknowledged nothing that it did not
+/// write, and it recovers from its disks as after any crash. The first restart uses the reserved space, so that
+/// retention can delete segments. Later restarts wait until an operator frees space.
 fn restart_when_space_is_available(
     stop_reason: &CliError,
     directory: &Path,
@@ -156,12 +156,13 @@ fn restart_when_space_is_available(
     Err(restart_process())
 }
 
-/// As Kafka's images start: the file, if it is there, and the variables; what they ship where neither says anything.
+/// Loads the configuration as Kafka's container images do: the file if it exists, then the environment variables. If
+/// neither sets a Kafka key, the image's defaults apply.
 fn load_container(file: &Path) -> Result<Properties, CliError> {
     let mut properties = if file.is_file() { load(file)? } else { Properties::new() };
     apply_environment(&mut properties)?;
     let text = |properties: &Properties, key: &str| properties.get(key).map(|property| property.value.clone());
-    // Settings of gregor's own (the image gives some) leave Kafka's as they are.
+    // Keys with the `gregor.` prefix, some of which the image itself sets, do not disable the defaults.
     if !properties.iter().any(|(key, _)| !key.starts_with("gregor.")) {
         for (key, value) in environment::IMAGE_DEFAULTS {
             properties.set(key, value, PropertyOrigin::DevelopmentMode)?;
@@ -180,10 +181,10 @@ fn load_container(file: &Path) -> Result<Properties, CliError> {
     Ok(properties)
 }
 
-/// Sets what stands on the command line, as KEY=VALUE.
+/// Applies `KEY=VALUE` overrides from the command line.
 ///
 /// # Errors
-/// A text that is not KEY=VALUE, or a value that its key does not take.
+/// Fails if an override is not `KEY=VALUE`, or if its value is invalid for its key.
 pub fn apply_overrides(properties: &mut Properties, pairs: &[String]) -> Result<(), CliError> {
     for pair in pairs {
         let (key, value) = pair.split_once('=').ok_or_else(|| CliError::usage(format!("'{pair}' is not KEY=VALUE")))?;
@@ -192,7 +193,8 @@ pub fn apply_overrides(properties: &mut Properties, pairs: &[String]) -> Result<
     Ok(())
 }
 
-/// Says once of each setting that was given and does nothing, or something else than in Kafka, that it is so.
+/// Logs each configured key that is unknown, has no effect or behaves differently than in Kafka, and each unused
+/// `GREGOR_*` variable.
 fn log_unused_config(properties: &Properties) {
     for key in properties.without_effect() {
         let name = properties.variable(key.name).unwrap_or(key.name);
@@ -215,7 +217,8 @@ fn log_unused_config(properties: &Properties) {
     }
 }
 
-/// The unknown keys as the user wrote them, each with the probable intention in the same form: a key, or a variable.
+/// Returns the unknown keys as the user wrote them, each with a suggested correction in the same form: a key or a
+/// variable.
 pub fn unknown_keys(properties: &Properties) -> Vec<(String, Option<String>)> {
     let as_written = |key: UnknownKey| match properties.variable(&key.name) {
         Some(variable) => (variable.to_owned(), key.suggestion.map(environment::variable)),
@@ -224,16 +227,16 @@ pub fn unknown_keys(properties: &Properties) -> Vec<(String, Option<String>)> {
     properties.unknown().into_iter().map(as_written).collect()
 }
 
-/// The `GREGOR_*` variables of this process that have no effect.
+/// Returns the `GREGOR_*` variables of this process that have no effect.
 pub fn unused_variables() -> Vec<String> {
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     names.filter(|name| environment::is_unused(name)).collect()
 }
 
-/// Reads a properties file, and above it what `KAFKA_*` variables say.
+/// Reads a properties file, and overrides it with the `KAFKA_*` environment variables.
 ///
 /// # Errors
-/// A file that is not there or cannot be read; a setting with a value that its key does not take, named.
+/// Fails if the file is missing or unreadable, or if a value is invalid. The message names the key.
 pub fn load(path: &Path) -> Result<Properties, CliError> {
     let file = path.display();
     let mut properties = Properties::new();
@@ -246,7 +249,7 @@ pub fn load(path: &Path) -> Result<Properties, CliError> {
     Ok(properties)
 }
 
-/// Sets what `KAFKA_*` variables say.
+/// Applies the `KAFKA_*` environment variables.
 fn apply_environment(properties: &mut Properties) -> Result<(), CliError> {
     for (variable, value) in std::env::vars_os() {
         let (Some(variable), Some(value)) = (variable.to_str(), value.to_str()) else { continue };

@@ -1,4 +1,4 @@
-//! `gregor sim`: the seeded world. In a build without it, one line says where it is.
+//! `gregor sim`: the deterministic simulator. A build without the simulator prints where to get it.
 
 use crate::output::CliError;
 use std::process::ExitCode;
@@ -7,7 +7,7 @@ use std::process::ExitCode;
 #[path = "sim/subcommands.rs"]
 mod subcommands;
 
-/// Whole clusters in one process from one seed: run, replay, sweep
+/// Simulate whole clusters deterministically from a seed: run scenarios, search for bugs, replay failures
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor sim run leader-power-loss --seeds 20\n  gregor sim sweep --seeds 200 --twice\n  gregor sim replay swarm:5bd1e9@3f2a9c1b\n\nExit codes: 0 all held, 1 something broke, 2 usage, 3 not deterministic, 4 another code version,\n5 failed but not as before, 6 something that must be reached was not,\n7 the time was over before the seeds were, 8 internal error, 125 cannot be judged (--bisect)."
@@ -22,13 +22,13 @@ pub struct SimArgs {
 }
 
 impl SimArgs {
-    /// Runs the command.
+    /// Runs the selected `gregor sim` subcommand.
     #[cfg(madsim)]
     pub fn run(self) -> Result<ExitCode, CliError> {
         self.command.run()
     }
 
-    /// Says where the simulator is.
+    /// Fails with a usage error that names the build with the simulator.
     #[cfg(not(madsim))]
     pub fn run(self) -> Result<ExitCode, CliError> {
         Err(CliError::usage(

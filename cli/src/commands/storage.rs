@@ -1,4 +1,4 @@
-//! `gregor storage`: cluster ids and the formatting of log directories, as `kafka-storage` does them.
+//! `gregor storage`: generates cluster IDs and formats log directories, like `kafka-storage`.
 
 use crate::{
     node::{Node, random_cluster_id},
@@ -12,7 +12,7 @@ use std::{
 };
 use storage::directory::MetaProperties;
 
-/// Makes cluster ids, formats log directories, and shows what they are
+/// Generate cluster IDs, and format and inspect log directories
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor storage random-uuid\n  gregor storage info -c server.properties\n  gregor storage format -t $(gregor storage random-uuid) -c server.properties"
@@ -24,45 +24,45 @@ pub struct StorageArgs {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Prints a fresh cluster id
+    /// Print a new random cluster ID
     RandomUuid,
-    /// Writes meta.properties into every log directory of a node
+    /// Format a node's log directories by writing meta.properties into each
     Format {
-        /// The cluster's id
+        /// Cluster ID
         #[arg(long, short = 't', value_name = "ID")]
         cluster_id: String,
-        /// The node's properties
+        /// Path to the node's properties file
         #[arg(long, short, value_name = "FILE")]
         config: PathBuf,
-        /// Leaves directories alone that are formatted already
+        /// Skip the directories that are already formatted
         #[arg(long, short = 'g')]
         ignore_formatted: bool,
     },
-    /// Shows the log directories of a node, and for which cluster each is formatted
+    /// Show a node's log directories and the cluster that each is formatted for
     Info {
-        /// The node's properties
+        /// Path to the node's properties file
         #[arg(long, short, value_name = "FILE")]
         config: PathBuf,
-        /// How to print it
+        /// Output format
         #[arg(long, short, value_enum, default_value = "table")]
         output: OutputFormat,
     },
 }
 
-/// The log directories of a node, each with what it says of itself, if it is formatted.
+/// Returns a node's log directories, each with its `meta.properties` if it is formatted.
 ///
 /// # Errors
-/// A directory that cannot be read.
+/// Fails if a directory cannot be read.
 pub fn read_directories(node: &Node) -> Result<Vec<(PathBuf, Option<MetaProperties>)>, CliError> {
     let read = |directory: PathBuf| {
-        // A directory that is not there is not made by looking at it.
+        // Check first, because opening a missing directory would create it.
         let meta = if directory.is_dir() { MetaProperties::read(&Disk::real(&directory)?)? } else { None };
         Ok((directory, meta))
     };
     node.directories().into_iter().map(read).collect()
 }
 
-/// Prints a row for each directory. False if one is not formatted.
+/// Prints a row for each directory. Returns whether all of them are formatted.
 fn info(config: &Path, output: OutputFormat) -> Result<bool, CliError> {
     let directories = read_directories(&Node::new(super::server::load(config)?)?)?;
     let row = |(directory, meta): &(PathBuf, Option<MetaProperties>)| {
@@ -80,7 +80,7 @@ fn info(config: &Path, output: OutputFormat) -> Result<bool, CliError> {
 }
 
 impl StorageArgs {
-    /// Runs the command.
+    /// Runs the selected `gregor storage` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
         match self.command {
             Command::RandomUuid => println!("{}", random_cluster_id()),

@@ -1,4 +1,4 @@
-//! `gregor test`: a node for the time of one command.
+//! `gregor test`: runs a temporary node for the duration of one command.
 
 use crate::{
     commands::{dev, server},
@@ -17,27 +17,27 @@ use std::{
     process::{Command, ExitCode, ExitStatus},
 };
 
-/// Where files are memory, on Linux.
+/// The memory-backed file system on Linux.
 const SHM_DIR: &str = "/dev/shm";
 
-/// Runs a command beside a fresh node on a free port, and ends with its exit code
+/// Run a command against a temporary node on a free port, and exit with the command's exit code
 ///
-/// The node's address is in KAFKA_BOOTSTRAP_SERVERS and in GREGOR_BOOTSTRAP. Its data is in memory where there is a folder
-/// for that, and gone afterwards.
+/// The command gets the node's address in KAFKA_BOOTSTRAP_SERVERS and GREGOR_BOOTSTRAP. The node's data is stored in
+/// memory (/dev/shm) if possible, and is deleted afterwards.
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor test -- pytest -q\n  gregor test -o num.partitions=3 -- sh -c 'gregor topic create orders && gregor topic describe orders'"
 )]
 pub struct TestArgs {
-    /// A property of the node
+    /// Set a property of the node; can be repeated
     #[arg(long = "override", short = 'o', value_name = "KEY=VALUE")]
     overrides: Vec<String>,
-    /// The command and its arguments
+    /// Command to run, with its arguments
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
 
-/// The node's folder, gone with it.
+/// The node's data directory, which is deleted on drop.
 struct TempDir(PathBuf);
 
 impl Drop for TempDir {
@@ -47,12 +47,12 @@ impl Drop for TempDir {
 }
 
 impl TestArgs {
-    /// Runs the command.
+    /// Starts the node, runs the command once the node is ready, and then stops the node.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let memory = Path::new(SHM_DIR);
         let parent = if memory.is_dir() { memory.to_path_buf() } else { std::env::temp_dir() };
         let folder = TempDir(parent.join(format!("gregor-test-{:x}", runtime::rand::next())));
-        // Both are held until both are known, so that they differ.
+        // Both listeners stay open until both ports are known, so that the ports differ.
         let listeners = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
         let [port, controller_port] = [listeners[0].local_addr()?.port(), listeners[1].local_addr()?.port()];
         drop(listeners);
@@ -81,7 +81,8 @@ impl TestArgs {
     }
 }
 
-/// Waits for a command. Whoever asks this process to end asks the command to: the node goes after it.
+/// Runs a command and waits for it. A termination signal is forwarded to the command, so that the node stops only after
+/// it.
 async fn run_command(mut command: Command) -> io::Result<ExitStatus> {
     let mut child = command.spawn()?;
     let pid = Pid::from_child(&child);
@@ -91,12 +92,12 @@ async fn run_command(mut command: Command) -> io::Result<ExitStatus> {
         status = &mut running => return status?,
         signal = &mut interrupted => signal?,
     }
-    // It may have ended by itself: from a terminal both are asked.
+    // The command may have exited already, because a terminal signals both processes.
     let _ = kill_process(pid, Signal::TERM);
     running.await?
 }
 
-/// A command's exit code, as a shell has it: 128 and the number of the signal that ended it.
+/// Returns the exit code as a shell reports it: 128 plus the signal number if a signal ended the command.
 fn exit_code(status: ExitStatus) -> u8 {
     let exit_code = status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0));
     u8::try_from(exit_code).unwrap_or(1)

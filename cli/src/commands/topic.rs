@@ -1,4 +1,4 @@
-//! `gregor topic`: what `kafka-topics` is mostly used for.
+//! `gregor topic`: topic administration, covering the common uses of `kafka-topics`.
 
 use super::{BootstrapArgs, leaderless};
 use crate::output::{self, CliError, OutputFormat};
@@ -12,7 +12,7 @@ use protocol::ids::{BrokerId, Offset, PartitionIndex};
 use runtime::task::block_on_real;
 use std::{collections::BTreeMap, process::ExitCode};
 
-/// Creates, lists, describes, alters and deletes topics
+/// Create, list, describe, alter and delete topics
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor topic create orders -p 3 -r 3 --config min.insync.replicas=2\n  gregor topic describe orders -o json\n  gregor topic alter orders --partitions 6\n  gregor topic delete-records orders --partition 0 --before-offset 1000"
@@ -20,7 +20,7 @@ use std::{collections::BTreeMap, process::ExitCode};
 pub struct TopicArgs {
     #[command(flatten)]
     bootstrap: BootstrapArgs,
-    /// How to print what was found
+    /// Output format
     #[arg(long, short, value_enum, default_value = "table", global = true)]
     output: OutputFormat,
     #[command(subcommand)]
@@ -29,49 +29,49 @@ pub struct TopicArgs {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Creates a topic
+    /// Create a topic
     Create {
-        /// Its name
+        /// Topic name
         name: String,
-        /// Its partitions; the broker's num.partitions if not said
+        /// Number of partitions; -1 uses the broker's num.partitions
         #[arg(long, short, default_value_t = -1)]
         partitions: i32,
-        /// Replicas of each; the broker's default.replication.factor if not said
+        /// Replication factor; -1 uses the broker's default.replication.factor
         #[arg(long, short, default_value_t = -1)]
         replicas: i16,
-        /// A topic config
+        /// Set a topic config; can be repeated
         #[arg(long = "config", value_name = "KEY=VALUE", value_parser = pair)]
         configs: Vec<(String, String)>,
     },
-    /// Lists topics
+    /// List topics
     List,
-    /// Shows partitions, leaders and in-sync replicas, of all topics without a name
+    /// Show the leader, replicas and in-sync replicas of each partition
     Describe {
-        /// Names
+        /// Topics to describe (default: all topics)
         names: Vec<String>,
     },
-    /// Gives a topic more partitions: never fewer, and records stay in theirs
+    /// Increase a topic's partition count; existing records stay in their partitions
     Alter {
-        /// Its name
+        /// Topic name
         name: String,
-        /// How many partitions it is to have
+        /// New total number of partitions
         #[arg(long, short)]
         partitions: i32,
     },
-    /// Deletes the records of a partition before an offset
+    /// Delete the records of a partition that precede an offset
     DeleteRecords {
-        /// The topic
+        /// Topic name
         name: String,
-        /// Which of its partitions
+        /// Partition to delete from
         #[arg(long, short)]
         partition: i32,
-        /// The first offset that stays; -1 for everything that is committed
+        /// First offset to keep; -1 deletes everything below the high watermark
         #[arg(long, value_name = "OFFSET", allow_negative_numbers = true)]
         before_offset: i64,
     },
-    /// Deletes topics, and everything in them
+    /// Delete topics and all of their records
     Delete {
-        /// Names
+        /// Topics to delete
         #[arg(required = true)]
         names: Vec<String>,
     },
@@ -83,7 +83,7 @@ fn pair(text: &str) -> Result<(String, String), String> {
 }
 
 impl TopicArgs {
-    /// Runs the command.
+    /// Runs the selected `gregor topic` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
         block_on_real(async move {
             let admin = Admin::new(Cluster::new(self.bootstrap.options()?), super::ADMIN_TIMEOUT);
@@ -131,7 +131,7 @@ impl TopicArgs {
     }
 }
 
-/// Prints the partitions of topics, of all topics if none is named.
+/// Prints the partitions of the named topics, or of all topics if `names` is empty.
 pub async fn describe_partitions(admin: &Admin, names: &[String], format: OutputFormat) -> Result<(), CliError> {
     let names: Vec<String> = if names.is_empty() {
         admin.list_topics().await?.into_iter().map(|topic| topic.name).collect()
@@ -158,7 +158,7 @@ pub async fn describe_partitions(admin: &Admin, names: &[String], format: Output
     Ok(())
 }
 
-/// Brokers by their ids, with commas.
+/// Formats broker IDs as a comma-separated list.
 pub fn broker_list(brokers: &[BrokerId]) -> String {
     brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }

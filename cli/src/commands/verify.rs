@@ -1,5 +1,6 @@
-//! `gregor verify`: writes records with ids, reads them back, and says what was lost, doubled or reordered. Works on any
-//! Kafka; with `--kill-every` and its like it breaks the nodes of a local cluster meanwhile.
+//! `gregor verify`: an end-to-end check that produces numbered records, reads them back, and counts the lost,
+//! duplicated and reordered ones. It works against any Kafka cluster. With `--kill-every` and similar options, it also
+//! injects faults into a local cluster.
 
 mod fault_injection;
 
@@ -25,17 +26,17 @@ use runtime::{
 use serde::Serialize;
 use std::{collections::BTreeMap, io::IsTerminal, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
-/// Records that may be unanswered at a time.
+/// The maximum number of records in flight.
 const IN_FLIGHT_MAX: usize = 20_000;
 const TICK: Duration = Duration::from_millis(5);
-/// How often a person who watches is told how far it is.
+/// The interval between progress lines on a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-/// The rank of the ledger's lock: nothing is taken under it.
+/// The rank of the ledger's lock. No other lock is acquired while it is held.
 const RANK: u8 = 200;
-/// The exit code after a signal: 128 and the number of `SIGINT`.
+/// The exit code after a signal: 128 plus the number of `SIGINT`.
 const INTERRUPTED: u8 = 130;
 
-/// Writes records with ids, reads them back, and counts what is wrong
+/// Produce numbered records, read them back, and check for loss, duplication and reordering
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor verify --for 10s\n  gregor verify --for 2m --rate 5000 --kill-every 6s\n  gregor verify --for 1m --pause-every 15s"
@@ -43,45 +44,45 @@ const INTERRUPTED: u8 = 130;
 pub struct VerifyArgs {
     #[command(flatten)]
     bootstrap: BootstrapArgs,
-    /// The topic, which must not exist; a fresh name if not said
+    /// Topic to create, which must not exist yet (default: a random name)
     #[arg(long)]
     topic: Option<String>,
-    /// Partitions of the topic
+    /// Number of partitions
     #[arg(long, short, default_value_t = 6)]
     partitions: i32,
-    /// Replicas of each; the broker's default if not said
+    /// Replication factor; -1 uses the broker's default
     #[arg(long, short, default_value_t = -1)]
     replicas: i16,
-    /// How long to write
+    /// How long to produce
     #[arg(long = "for", default_value = "30s", value_parser = duration)]
     length: Duration,
-    /// Records a second
+    /// Records per second
     #[arg(long, default_value_t = 5_000)]
     rate: u64,
     #[command(flatten)]
     breaks: FaultArgs,
-    /// The local cluster whose nodes are broken
+    /// Data directory of the local cluster to inject faults into
     #[arg(long, default_value = "gregor-data/cluster")]
     dir: PathBuf,
-    /// How to print the result
+    /// Output format
     #[arg(long, short, value_enum, default_value = "table")]
     output: OutputFormat,
 }
 
-/// What happens to the nodes of the local cluster meanwhile. Each time, all must be whole again before the next.
+/// The fault to inject into the local cluster. All replicas must be in sync again before the next injection.
 #[derive(clap::Args)]
 #[group(multiple = false)]
 struct FaultArgs {
-    /// Kills a node this often, as `kill -9`, and starts it again
+    /// Kill a node with SIGKILL and restart it, at about this interval
     #[arg(long, value_parser = duration, value_name = "TIME")]
     kill_every: Option<Duration>,
-    /// Freezes a leader's process this often, for five seconds
+    /// Pause a leader's process for five seconds, at about this interval
     #[arg(long, value_parser = duration, value_name = "TIME")]
     pause_every: Option<Duration>,
-    /// Kills all nodes at once this often, and starts them again
+    /// Kill all nodes at once and restart them, at about this interval
     #[arg(long, value_parser = duration, value_name = "TIME")]
     blackout_every: Option<Duration>,
-    /// Stops and starts one node after another this often, in good order
+    /// Perform a graceful rolling restart, at about this interval
     #[arg(long, value_parser = duration, value_name = "TIME")]
     roll_every: Option<Duration>,
 }
@@ -99,7 +100,7 @@ impl FaultArgs {
     }
 }
 
-/// What the writer was told, by record number.
+/// The produce results, by record number.
 #[derive(Default)]
 struct Ledger {
     acknowledged: BTreeMap<u64, Option<Offset>>,
@@ -108,12 +109,12 @@ struct Ledger {
     unknown: u64,
     last_acknowledged: Option<Instant>,
     longest_gap: Duration,
-    /// The longest time without an acknowledgement since nodes were last broken.
+    /// The longest time without an acknowledgement since the last fault was injected.
     gap_since_fault: Duration,
     first_error: Option<String>,
 }
 
-/// What was found.
+/// The result of a verification.
 #[derive(Debug, Default, Serialize)]
 struct VerifyReport {
     sent: u64,
@@ -138,7 +139,7 @@ impl VerifyReport {
 }
 
 impl VerifyArgs {
-    /// Runs the command.
+    /// Runs the verification and prints its report. Exits with code 1 unless the report is clean.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let report = block_on_real(self.verify_and_resume())?;
         match self.output {
@@ -166,7 +167,8 @@ impl VerifyArgs {
         self.breaks.selected().map_or_else(String::new, |(fault, _)| format!(", {times} {}", fault.plural_name()))
     }
 
-    /// Verifies. With `--pause-every`, SIGINT and SIGTERM first resume the nodes: one may be frozen.
+    /// Runs the verification. With `--pause-every`, SIGINT and SIGTERM first resume all nodes, because one may be
+    /// paused.
     async fn verify_and_resume(&self) -> Result<VerifyReport, CliError> {
         if self.breaks.pause_every.is_none() {
             return self.verify().await;
@@ -222,7 +224,7 @@ impl VerifyArgs {
         Ok(report)
     }
 
-    /// Writes for the asked time. Returns how many records, and in how many seconds.
+    /// Produces for the configured duration. Returns the number of records sent and the elapsed seconds.
     async fn write(&self, cluster: &Cluster, topic: &str, ledger: &Arc<Lock<Ledger>>) -> (u64, f64) {
         let producer = Producer::new(cluster.clone(), ProducerOptions::default());
         let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
@@ -254,12 +256,12 @@ impl VerifyArgs {
             time::sleep(TICK).await;
         }
         producer.flush().await;
-        // The last deliveries are noted by tasks of their own.
+        // Wait for the tasks that record the last delivery results.
         let _all = permits.acquire_many(IN_FLIGHT_MAX as u32).await.expect("the semaphore is never closed");
         (number, started_at.elapsed().as_secs_f64())
     }
 
-    /// Reads every partition to its end and compares.
+    /// Reads every partition to its end, and compares the records with the ledger.
     async fn read(
         &self,
         cluster: &Cluster,
@@ -306,7 +308,7 @@ impl VerifyArgs {
     }
 }
 
-/// Says a line to a person who watches; a script's standard error stays as it is.
+/// Prints a progress line, but only if standard error is a terminal.
 fn progress(line: impl FnOnce() -> String) {
     if std::io::stderr().is_terminal() {
         eprintln!("{}", line());
@@ -314,7 +316,7 @@ fn progress(line: impl FnOnce() -> String) {
 }
 
 impl Ledger {
-    /// Says how far it is.
+    /// Prints the current counts as a progress line.
     fn print_progress(&self, started_at: Instant, sent: u64) {
         progress(|| {
             let (seconds, acknowledged) = (started_at.elapsed().as_secs(), self.acknowledged.len());
@@ -325,7 +327,8 @@ impl Ledger {
         });
     }
 
-    /// The longest time without an acknowledgement since nodes were last broken, one that has not ended included.
+    /// Returns the longest time without an acknowledgement since the last fault, including a gap that has not ended
+    /// yet.
     fn current_gap(&self) -> Duration {
         self.last_acknowledged.map_or(Duration::ZERO, |last| last.elapsed()).max(self.gap_since_fault)
     }

@@ -1,20 +1,20 @@
-//! Pure. Points in time and durations as ISO 8601 writes them, as far as Kafka's tools read them.
+//! Pure. Parses ISO 8601 timestamps and durations, in the subset that Kafka's tools accept.
 
 use chrono::{DateTime, NaiveDate, NaiveDateTime};
 use protocol::ids::WallMillis;
 use regex::Regex;
 
-/// Forms of a point in time without an offset from UTC.
+/// The timestamp formats without a UTC offset.
 const NAIVE: [&str; 2] = ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%dT%H:%M"];
-/// The same, with one.
+/// The timestamp formats with a UTC offset.
 const WITH_OFFSET: [&str; 2] = ["%Y-%m-%dT%H:%M:%S%.f%#z", "%Y-%m-%dT%H:%M%#z"];
-/// `PnDTnHnMn.nS`: each part once, with a sign if need be (`java.time.Duration.parse`).
+/// The pattern `PnDTnHnMn.nS`. Each part occurs at most once and may have a sign (`java.time.Duration.parse`).
 const DURATION: &str = r"(?i)^([-+]?)P(?:([-+]?\d{1,9})D)?(T(?:([-+]?\d{1,9})H)?(?:([-+]?\d{1,9})M)?(?:([-+]?\d{1,12})(?:[.,](\d{1,9}))?S)?)?$";
 
-/// Reads a point in time: UTC unless it says its offset. Hours and minutes may be left out, then it is midnight.
+/// Parses a timestamp, which is in UTC unless it has an offset. A date without a time means midnight.
 ///
 /// # Errors
-/// What to write, in words.
+/// Returns a message that shows the expected format.
 pub fn time(text: &str) -> Result<WallMillis, String> {
     let at = text.trim().trim_end_matches(['Z', 'z']);
     let naive = NAIVE.iter().find_map(|form| NaiveDateTime::parse_from_str(at, form).ok());
@@ -27,10 +27,10 @@ pub fn time(text: &str) -> Result<WallMillis, String> {
     })
 }
 
-/// Reads a duration in milliseconds; it may be below zero.
+/// Parses a duration into milliseconds. The result may be negative.
 ///
 /// # Errors
-/// What to write, in words.
+/// Returns a message that shows the expected format.
 pub fn duration_ms(text: &str) -> Result<i64, String> {
     let invalid = || format!("'{text}' is not a duration: write it as P1D, PT2H30M or PT45S");
     let pattern = Regex::new(DURATION).expect("it is a regular expression");

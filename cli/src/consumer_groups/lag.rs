@@ -1,4 +1,4 @@
-//! What groups have not read yet, a partition at a time.
+//! Consumer lag: how far each group is behind in each partition, in offsets and in time.
 
 use super::ConsumerGroupService;
 use client::{
@@ -12,33 +12,33 @@ use std::{
     time::Duration,
 };
 
-/// How far a group has come in a partition, and who reads it.
+/// A group's progress in one partition, and the member that it is assigned to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionLag {
-    /// Which partition.
+    /// The topic and partition.
     pub partition: PartitionName,
-    /// What the group has committed of it, if it has.
+    /// The group's committed offset, if it has one.
     pub committed: Option<OffsetAndMetadata>,
-    /// Behind its last record; nothing where it is not there, or nobody leads it.
+    /// The log end offset, or `None` if the partition does not exist or has no leader.
     pub log_end: Option<Offset>,
-    /// Who has it, if anybody.
+    /// The member that the partition is assigned to, if any.
     pub member: Option<MemberDescription>,
 }
 
 impl PartitionLag {
-    /// How many offsets lie between what is committed and the end of the log. Below zero where the log ends before what is
-    /// committed: it lost records, or its topic was made anew.
+    /// Returns the log end offset minus the committed offset. The lag is negative if the log lost records or its topic
+    /// was recreated.
     pub fn lag(&self) -> Option<i64> {
         Some(self.log_end?.0 - self.committed.as_ref()?.offset.0)
     }
 }
 
 impl ConsumerGroupService {
-    /// What each group has not read yet: the partitions of its members, those of whoever has most of them first, and then those
-    /// that it has committed and nobody has (`ConsumerGroupService.collectGroupsOffsets`).
+    /// Returns the lag of each group. Assigned partitions come first, starting with the member that has the most,
+    /// followed by unassigned partitions with a committed offset (`ConsumerGroupService.collectGroupsOffsets`).
     ///
     /// # Errors
-    /// When somebody does not answer.
+    /// Fails if a request to a coordinator or broker fails.
     pub async fn lags(
         &self,
         groups: &BTreeMap<String, GroupDescription>,
@@ -73,7 +73,7 @@ impl ConsumerGroupService {
         Ok(lags)
     }
 
-    /// Where the logs end that somebody leads.
+    /// Returns the log end offsets of those requested partitions that have a leader.
     async fn end_offsets(
         &self,
         partitions: BTreeSet<PartitionName>,
@@ -85,8 +85,8 @@ impl ConsumerGroupService {
         self.consumer.end_offsets(&online, self.timeout).await
     }
 
-    /// How long ago the first record was that a group has not read, of each partition: nothing where nothing is unread. A
-    /// partition is left out where that is not known.
+    /// Returns the age of the first unread record in each partition, or zero if the group has caught up. Partitions
+    /// whose age cannot be determined are omitted.
     pub async fn unread_ages(&self, rows: &[PartitionLag]) -> BTreeMap<PartitionName, Duration> {
         let (mut unread_ages, mut unread) = (BTreeMap::new(), BTreeMap::new());
         for row in rows {
@@ -102,7 +102,7 @@ impl ConsumerGroupService {
         }
         let found = self.age_admin.first_unread_timestamps(&unread).await;
         let now = time::wall_now();
-        // A producer's clock may be ahead of this one.
+        // A producer's clock may be ahead of the local clock.
         let age = |timestamp: WallMillis| Duration::from_millis(u64::try_from(now - timestamp.0).unwrap_or(0));
         unread_ages.extend(found.into_iter().map(|(partition, timestamp)| (partition, age(timestamp))));
         unread_ages

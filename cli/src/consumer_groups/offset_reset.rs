@@ -1,6 +1,7 @@
-//! Where a group is to go on: what that comes to for each partition, and putting it there.
+//! Offset reset: computes a group's new offset for each partition, and commits it.
 //!
-//! What is asked for is brought into the log where it lies outside, and that is told (`GroupOffsetsResetter`).
+//! A requested offset outside the log is clamped to the log's range, and the adjustment is reported
+//! (`GroupOffsetsResetter`).
 
 use super::{ConsumerGroupService, ResetScope, TopicScope};
 use client::{
@@ -12,95 +13,96 @@ use protocol::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Where a group is to go on.
+/// The position to which a group's offsets are reset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ResetTarget {
-    /// At the first record that is left.
+    /// The log start offset.
     Earliest,
-    /// Behind the last record.
+    /// The log end offset.
     Latest,
-    /// At this offset of each partition.
+    /// The same offset in every partition.
     Offset(Offset),
-    /// So many offsets further on, or back.
+    /// The committed offset plus this number, which may be negative.
     Shift(i64),
-    /// At the first record of this time or later.
+    /// The first record with a timestamp at or after this time.
     Time(WallMillis),
-    /// Where it is: offsets that are old are kept for longer, and partitions without one get the end of their log.
+    /// The committed offset, whose retention is extended by the new commit. Partitions without one get the log end
+    /// offset.
     Current,
-    /// At the offset that a plan names for each partition.
+    /// An explicit offset for each partition.
     Plan(BTreeMap<PartitionName, Offset>),
 }
 
-/// What a reset comes to for one partition.
+/// The planned reset of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionReset {
-    /// Which partition.
+    /// The topic and partition.
     pub partition: PartitionName,
-    /// What is committed.
+    /// The currently committed offset, if any.
     pub current: Option<Offset>,
-    /// What is to be committed.
+    /// The offset to commit.
     pub new_offset: Offset,
-    /// Why that is not what was asked for.
+    /// The reason why the new offset differs from the requested one, if it does.
     pub adjustment: Option<OffsetAdjustment>,
 }
 
-/// Why an offset is another one than was asked for.
+/// The reason why a new offset differs from the requested one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetAdjustment {
-    /// It lies beyond the end of the log.
+    /// The requested offset is above the log end offset.
     AboveEnd {
-        /// What was asked for.
+        /// The requested offset.
         requested: Offset,
     },
-    /// It lies before the log's first record.
+    /// The requested offset is below the log start offset.
     BelowStart {
-        /// What was asked for.
+        /// The requested offset.
         requested: Offset,
     },
-    /// No record is that late: behind the last one.
+    /// No record has a timestamp at or after the requested time, so the log end offset is used.
     NoRecordAfterTime,
-    /// The group has committed nothing of it: behind the last record.
+    /// The group has no committed offset for the partition, so the log end offset is used.
     NoCommittedOffset,
 }
 
-/// Why a group stays where it is.
+/// The reason why an offset reset failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ResetError {
-    /// Somebody is in the group, and commits where it is.
+    /// The group has active members, whose commits would overwrite the new offsets.
     #[error(
         "group {group} is {state}: stop its members first, or wait until their sessions end; offsets are changed only while a \
          group has none (gregor group describe {group} --members)"
     )]
     HasMembers {
-        /// The group.
+        /// The group ID.
         group: String,
-        /// What it is doing.
+        /// The group's current state.
         state: GroupState,
     },
-    /// There is no such topic.
+    /// The topic does not exist.
     #[error("there is no topic {0}")]
     UnknownTopic(String),
-    /// There are no such partitions.
+    /// These partitions do not exist.
     #[error("there is no partition {}", names(.0))]
     UnknownPartitions(Vec<PartitionName>),
-    /// Nobody can say where these partitions begin and end.
+    /// These partitions have no leader, so their start and end offsets are unknown.
     #[error("nobody leads {}: try again when somebody does", names(.0))]
     NoLeaders(Vec<PartitionName>),
-    /// The group has committed nothing at all.
+    /// The group has no committed offsets from which to select the partitions.
     #[error("group {0} has committed nothing: name topics with --topic")]
     NoCommittedOffsets(String),
-    /// There is no offset to go on from.
+    /// The partition has no committed offset to shift.
     #[error("{0}: the group has committed nothing of it that could be shifted; name an offset with --to-offset")]
     NoOffsetToShift(PartitionName),
-    /// The coordinator refuses.
+    /// The coordinator rejected the offset commit for a partition.
     #[error("{partition}: {error}")]
     CommitRejected {
-        /// About which partition.
+        /// The partition whose commit was rejected.
         partition: PartitionName,
-        /// Why.
+        /// The coordinator's error.
         error: ClientError,
     },
-    /// Somebody does not answer, or refuses.
+    /// A request to the cluster failed.
     #[error(transparent)]
     Client(#[from] ClientError),
 }
@@ -109,7 +111,7 @@ fn names(partitions: &[PartitionName]) -> String {
     partitions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// The offset that is asked for, or the nearest one in the log.
+/// Clamps the requested offset to the log's range, and returns the adjustment if there was one.
 fn clamp_to_log(requested: Offset, start: Offset, end: Offset) -> (Offset, Option<OffsetAdjustment>) {
     match requested {
         requested if requested > end => (end, Some(OffsetAdjustment::AboveEnd { requested })),
@@ -118,11 +120,11 @@ fn clamp_to_log(requested: Offset, start: Offset, end: Offset) -> (Offset, Optio
     }
 }
 
-/// Reads a plan: `TOPIC,PARTITION,OFFSET` a line, or with the group before that, as Kafka's tool exports it. Lines of other
-/// groups are left out.
+/// Parses a reset plan in the CSV format that Kafka's tool exports: one `TOPIC,PARTITION,OFFSET` per line, optionally
+/// preceded by the group. Lines of other groups are skipped.
 ///
 /// # Errors
-/// The line that is none, in words.
+/// Returns a message that quotes the first malformed line.
 pub fn parse_plan(text: &str, group: &str) -> Result<BTreeMap<PartitionName, Offset>, String> {
     let unquoted = |field: &str| match field.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
         Some(inner) => inner.replace("\"\"", "\""),
@@ -131,7 +133,7 @@ pub fn parse_plan(text: &str, group: &str) -> Result<BTreeMap<PartitionName, Off
     let mut plan = BTreeMap::new();
     for (number, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
         let invalid = || format!("line {}: '{line}' is not TOPIC,PARTITION,OFFSET", number + 1);
-        // A topic has no comma in its name, a group may.
+        // Split from the right: a group ID may contain commas, but a topic name cannot.
         let fields: Vec<&str> = line.rsplitn(4, ',').collect();
         let &[offset, partition, topic, ..] = fields.as_slice() else { return Err(invalid()) };
         let offset: i64 = unquoted(offset).parse().map_err(|_| invalid())?;
@@ -144,10 +146,10 @@ pub fn parse_plan(text: &str, group: &str) -> Result<BTreeMap<PartitionName, Off
 }
 
 impl ConsumerGroupService {
-    /// Makes sure that nobody is in a group. A group that is not there is as one that is empty.
+    /// Checks that a group has no active members. A group that does not exist counts as empty.
     ///
     /// # Errors
-    /// [`ResetError::HasMembers`], and when the coordinator does not answer.
+    /// Returns [`ResetError::HasMembers`], or the error of the request to the coordinator.
     pub async fn check_empty(&self, group: &str) -> Result<(), ResetError> {
         let mut described = self.admin.describe_groups(&BTreeSet::from([group.to_owned()])).await;
         match described.remove(group) {
@@ -159,10 +161,11 @@ impl ConsumerGroupService {
         }
     }
 
-    /// What a reset comes to, a partition at a time, in order. Nothing is changed.
+    /// Computes the new offset of each selected partition, in partition order. Commits nothing.
     ///
     /// # Errors
-    /// [`ResetError`].
+    /// Returns a [`ResetError`] if a partition is unknown or has no leader, a required committed offset is missing, or
+    /// a request fails.
     pub async fn plan(
         &self,
         group: &str,
@@ -211,7 +214,7 @@ impl ConsumerGroupService {
         Ok(resets)
     }
 
-    /// The partitions that are meant: each is there, and somebody leads it.
+    /// Returns the partitions that the scope selects, after checking that each exists and has a leader.
     async fn selected_partitions(
         &self,
         group: &str,
@@ -252,10 +255,11 @@ impl ConsumerGroupService {
         Ok(selected_partitions)
     }
 
-    /// Puts a group where a plan says.
+    /// Commits the offsets of a reset plan.
     ///
     /// # Errors
-    /// [`ResetError::HasMembers`] where somebody has joined meanwhile; the first refusal; and when the coordinator does not answer.
+    /// Returns [`ResetError::HasMembers`] if a member joined in the meantime. Otherwise returns the first partition
+    /// error, or the error of the request to the coordinator.
     pub async fn commit_plan(&self, group: &str, plan: &[PartitionReset]) -> Result<(), ResetError> {
         let committed =
             |new_offset: Offset| OffsetAndMetadata { offset: new_offset, leader_epoch: None, metadata: String::new() };

@@ -1,23 +1,24 @@
-//! Pure. Which partitions are meant: topics by name, some of them with their partitions, or all that a group has read.
+//! Pure. Partition selection for group commands: whole topics, individual partitions, or all partitions with a
+//! committed offset.
 
 use client::PartitionName;
 use protocol::ids::PartitionIndex;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A topic, or some of its partitions.
+/// A whole topic, or some of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicScope {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// Which of its partitions; all if none are named.
+    /// The selected partitions. An empty set selects all of them.
     pub partitions: BTreeSet<PartitionIndex>,
 }
 
 impl TopicScope {
-    /// Reads `orders`, or `orders:0,2`.
+    /// Parses `orders` or `orders:0,2`.
     ///
     /// # Errors
-    /// What is wrong, in words.
+    /// Returns a message that shows the expected format.
     pub fn parse(text: &str) -> Result<Self, String> {
         let invalid = || format!("'{text}' is not TOPIC or TOPIC:PARTITION,..");
         let (topic, list) = text.split_once(':').unwrap_or((text, ""));
@@ -30,7 +31,8 @@ impl TopicScope {
         Ok(Self { topic: topic.to_owned(), partitions })
     }
 
-    /// The partitions that are meant, of all those that are there; those that are named are meant in any case.
+    /// Returns the listed partitions whether or not they exist. If none are listed, returns all of the topic's
+    /// partitions in `existing`.
     pub fn select<'a>(&self, existing: impl Iterator<Item = &'a PartitionName>) -> BTreeSet<PartitionName> {
         if self.partitions.is_empty() {
             return existing.filter(|partition| *partition.topic == *self.topic).cloned().collect();
@@ -39,18 +41,18 @@ impl TopicScope {
     }
 }
 
-/// Whose offsets are to change.
+/// The partitions whose offsets are reset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ResetScope {
-    /// All that the group has committed.
+    /// All partitions for which the group has a committed offset.
     Committed,
-    /// These topics.
+    /// The listed topics or partitions.
     Topics(Vec<TopicScope>),
-    /// Those that a plan names.
+    /// The partitions in a reset plan.
     Plan,
 }
 
-/// Partitions by topic, for people: `orders:0,1;payments:2`.
+/// Groups partition indexes by topic. A table prints the result as `orders:0,1;payments:2`.
 pub fn by_topic<'a>(partitions: impl IntoIterator<Item = &'a PartitionName>) -> BTreeMap<&'a str, Vec<i32>> {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for partition in partitions {

@@ -1,13 +1,13 @@
-//! Pure. Samples in Prometheus' text format, version 0.0.4.
+//! Pure. Encodes metrics in the Prometheus text exposition format, version 0.0.4.
 
 use super::kind_name;
 use broker::report::Sample;
 use std::fmt::Write;
 
-/// What the format is called on the wire.
+/// The `Content-Type` header value of the format.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Writes the samples, those of one metric together and under one heading, metrics in the order of their names.
+/// Encodes the samples, sorted by metric name, with one `HELP` and `TYPE` header per metric.
 pub fn encode(samples: &[Sample]) -> String {
     let mut sorted: Vec<&Sample> = samples.iter().collect();
     sorted.sort_by_key(|sample| sample.name);

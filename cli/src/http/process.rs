@@ -1,9 +1,10 @@
-//! What the system says of this process, where there is a procfs.
+//! Process metrics, read from procfs where it is available.
 
 use crate::procfs;
 use broker::report::Sample;
 
-/// Memory, processor time and open files, as Prometheus' own client libraries name them; nothing where it is not known.
+/// Returns memory, CPU time and open file metrics under the names that Prometheus client libraries use. Unavailable
+/// ones are omitted.
 pub fn samples() -> Vec<Sample> {
     let resident = procfs::own_status("VmRSS:")
         .map(|kib| Sample::gauge("process_resident_memory_bytes", "Resident memory", (kib * 1024) as f64));

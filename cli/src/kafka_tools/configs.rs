@@ -1,4 +1,4 @@
-//! `kafka-configs` (`kafka.admin.ConfigCommand`). Quotas and SCRAM credentials are only described.
+//! `kafka-configs` (`kafka.admin.ConfigCommand`). Quotas and SCRAM credentials can be described but not altered.
 
 mod quotas;
 
@@ -71,7 +71,7 @@ const RULES: &[(&str, &[&str])] = &[
     ("--delete-config", &["--alter"]),
 ];
 
-/// The options that stand for an entity type and a name.
+/// Shorthand options for an entity type and `--entity-name`.
 const NAME_OPTIONS: &[(&str, &str)] = &[
     ("--topic", "topics"),
     ("--broker", "brokers"),
@@ -82,7 +82,7 @@ const NAME_OPTIONS: &[(&str, &str)] = &[
     ("--ip", "ips"),
 ];
 
-/// The options that stand for an entity type and `--entity-default`.
+/// Shorthand options for an entity type and `--entity-default`.
 const DEFAULT_OPTIONS: &[(&str, &str)] = &[
     ("--broker-defaults", "brokers"),
     ("--user-defaults", "users"),
@@ -90,7 +90,7 @@ const DEFAULT_OPTIONS: &[(&str, &str)] = &[
     ("--ip-defaults", "ips"),
 ];
 
-/// The entity type that the options name, and which entities of that type.
+/// Returns the entity type that the options select, and which entities of that type match.
 fn selection(options: &ToolOptions) -> Result<(&str, QuotaMatch), CliError> {
     let short = NAME_OPTIONS.iter().chain(DEFAULT_OPTIONS).map(|(option, _)| *option);
     let selectors: Vec<&str> =
@@ -119,7 +119,7 @@ fn selection(options: &ToolOptions) -> Result<(&str, QuotaMatch), CliError> {
     given.pop().ok_or_else(|| CliError::new("At least one entity type must be specified"))
 }
 
-/// Whose settings.
+/// The entities whose configs are described or altered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Entity {
     Topics,
@@ -131,7 +131,7 @@ enum Entity {
     Group(String),
     Subscriptions,
     Subscription(String),
-    /// Users, clients or IP addresses, by the entity type on the wire.
+    /// Users, clients or IP addresses. The string is the quota entity type of the wire protocol.
     Quotas(&'static str, QuotaMatch),
 }
 
@@ -167,7 +167,7 @@ impl Entity {
         }
     }
 
-    /// As it stands in a sentence (`ConfigCommand.describeResourceConfig`).
+    /// Returns the entity's name as it appears in the output (`ConfigCommand.describeResourceConfig`).
     fn display_name(&self) -> String {
         match self {
             Self::Topics => "topics".to_owned(),
@@ -183,7 +183,8 @@ impl Entity {
         }
     }
 
-    /// The one resource that it names, with the source of that resource's dynamic settings (`ConfigEntry.ConfigSource`).
+    /// Returns the config resource of a single entity, and the source of its dynamic configs
+    /// (`ConfigEntry.ConfigSource`).
     fn resource(&self) -> Option<(ConfigResource, i8)> {
         match self {
             Self::Topic(name) => Some((ConfigResource::Topic(name.clone()), 1)),
@@ -216,7 +217,7 @@ fn command_error(error: &ClientError) -> CliError {
     CliError::new(format!("Error while executing config command: {}", broker_message(error)))
 }
 
-/// What is to be set and taken back.
+/// Collects the changes from `--add-config-file`, `--add-config` and `--delete-config`.
 fn changes(options: &ToolOptions) -> Result<AlterConfigOps, CliError> {
     let mut changes = AlterConfigOps::new();
     if let Some(file) = options.get("--add-config-file") {
@@ -240,7 +241,7 @@ fn changes(options: &ToolOptions) -> Result<AlterConfigOps, CliError> {
     Ok(changes)
 }
 
-/// Reads `k1=v1,k2=[v1,v2]` (`ConfigCommand.parseConfigsToBeAdded`).
+/// Parses `k1=v1,k2=[v1,v2]` (`ConfigCommand.parseConfigsToBeAdded`).
 fn parse_added_configs(text: &str) -> Result<BTreeMap<String, String>, CliError> {
     let mut parts = vec![String::new()];
     let mut depth = 0usize;
@@ -315,7 +316,7 @@ async fn describe(admin: &Admin, entity: Entity, all: bool) -> Result<(), CliErr
     Ok(())
 }
 
-/// The groups that exist or have settings.
+/// Returns the ids of all groups that exist or have dynamic configs.
 async fn group_ids(admin: &Admin) -> Result<BTreeSet<String>, CliError> {
     let listed = admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await.map_err(|error| command_error(&error))?;
     let mut ids: BTreeSet<String> = listed.into_iter().map(|group| group.group_id).collect();
@@ -337,7 +338,8 @@ async fn subscription_names(admin: &Admin) -> Result<BTreeSet<String>, CliError>
     Ok(names)
 }
 
-/// Prints Kafka's notice if the entity is a group or a subscription that does not exist; brokers describe any such name.
+/// Prints Kafka's notice and returns true for a group or subscription that does not exist. The check is needed because
+/// DescribeConfigs succeeds for any such name.
 async fn is_reported_missing(admin: &Admin, entity: &Entity) -> Result<bool, CliError> {
     let (kind, name, known) = match entity {
         Entity::Group(name) => ("group", name, group_ids(admin).await?),
@@ -352,7 +354,7 @@ async fn is_reported_missing(admin: &Admin, entity: &Entity) -> Result<bool, Cli
 }
 
 async fn describe_one(admin: &Admin, entity: &Entity, all: bool) -> Result<(), CliError> {
-    // What is described without --all is what was changed while the cluster ran.
+    // Without --all, only dynamic configs are printed.
     let (resource, source) = entity.resource().expect("`describe` passes single resources");
     let mut described = admin.describe_configs(&[resource]).await.map_err(|error| command_error(&error))?;
     let entries = match described.pop().map(|description| description.entries) {
@@ -386,7 +388,7 @@ fn format_entry(key: &str, entry: &ConfigEntry) -> String {
     format!("  {key}={} sensitive={} synonyms={{{}}}", value(&entry.value), entry.is_sensitive, synonyms.join(", "))
 }
 
-/// What Kafka calls a source (`ConfigEntry.ConfigSource`).
+/// Returns Kafka's name for a config source (`ConfigEntry.ConfigSource`).
 fn source_name(code: i8) -> &'static str {
     match code {
         1 => "DYNAMIC_TOPIC_CONFIG",

@@ -1,5 +1,7 @@
-//! `kafka-console-consumer` (`org.apache.kafka.tools.consumer.ConsoleConsumer`): as a member of a group that it is given; else it
-//! reads the partitions itself, as Kafka's does when it is given one.
+//! `kafka-console-consumer` (`org.apache.kafka.tools.consumer.ConsoleConsumer`).
+//!
+//! With a group id, the consumer joins that group. Without one, it assigns the partitions manually, as Kafka's tool
+//! does with `--partition`.
 
 mod formatter;
 
@@ -76,23 +78,23 @@ const OPTIONS: &[OptionSpec] = &[
     OptionSpec::value(&["--value-deserializer"], "CLASS", "As value.deserializer."),
 ];
 
-/// How long a topic may take to be known.
+/// The timeout for fetching the topic's metadata, and for fetching its end offsets.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long leaving a group may take.
+/// The timeout for leaving the group.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What is read, from where, and until when.
+/// The consumer's configuration: the partitions to read, the start position and the exit conditions.
 struct ConsumerConfig {
     client: ToolClientConfig,
     consumer: ConsumerOptions,
     topic: String,
     partition: Option<i32>,
-    /// As a member of which group.
+    /// The consumer group to join, or `None` for manual assignment.
     group: Option<String>,
-    /// By KIP-848.
+    /// Whether the group uses the consumer protocol (KIP-848) instead of the classic one.
     uses_consumer_protocol: bool,
-    /// What it has printed.
+    /// Whether the offsets of printed records are committed (`enable.auto.commit`).
     auto_commit: bool,
     start: StartPosition,
     messages_max: u64,
@@ -154,7 +156,7 @@ impl ConsumerConfig {
         Ok(config)
     }
 
-    /// Takes the group's name, which may be said more than once, as long as it is the same (`ConsoleConsumerOptions`).
+    /// Sets the group id. It may be given in several places, but all must agree (`ConsoleConsumerOptions`).
     fn set_group_id(&mut self, group: &str) -> Result<(), CliError> {
         match self.group.replace(group.to_owned()) {
             Some(other) if other != group => Err(CliError::new(format!(
@@ -241,7 +243,7 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
         let result = read_all(&config, &mut consumed).await;
         eprintln!("Processed a total of {consumed} messages");
         match result {
-            // Whoever reads has seen enough.
+            // The reader closed the pipe, which is not an error.
             Err(failure) if failure.code == BROKEN_PIPE => Ok(()),
             other => other,
         }
@@ -286,7 +288,7 @@ async fn read_partitions(config: &ConsumerConfig, cluster: Cluster, consumed: &m
         indexes.map(|index| PartitionName::new(&config.topic, PartitionIndex(index))).collect();
     let consumer = Consumer::new(cluster, config.consumer.clone());
     consumer.assign(partitions.iter().cloned());
-    // Behind the last record now, and not when the first answer comes.
+    // Resolve the latest offsets now, so that records produced before the first fetch are not skipped.
     let ends = consumer.end_offsets(&partitions, METADATA_TIMEOUT).await?;
     for partition in &partitions {
         match (config.start, ends.get(partition)) {
@@ -299,7 +301,8 @@ async fn read_partitions(config: &ConsumerConfig, cluster: Cluster, consumed: &m
     print_all(config, &consumer, consumed).await
 }
 
-/// Until it is told to end, or has printed enough, or nothing has come for long enough.
+/// Prints records until a termination signal arrives, `--max-messages` is reached, or `--timeout-ms` passes without a
+/// record.
 async fn print_all(config: &ConsumerConfig, consumer: &Consumer, consumed: &mut u64) -> Result<(), CliError> {
     let mut out = BufWriter::new(io::stdout().lock());
     let mut interrupted = std::pin::pin!(termination_requested());

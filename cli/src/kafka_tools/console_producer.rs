@@ -67,7 +67,7 @@ const OPTIONS: &[OptionSpec] = &[
     OptionSpec::flag(&["--sync"], "Wait for each record before the next is sent."),
 ];
 
-/// Options that are properties of the producer under other names.
+/// Command-line options and the producer properties that they set.
 const PROPERTIES: &[(&str, &str)] = &[
     ("--compression-codec", "compression.type"),
     ("--batch-size", "batch.size"),
@@ -80,14 +80,15 @@ const PROPERTIES: &[(&str, &str)] = &[
     ("--metadata-expiry-ms", "metadata.max.age.ms"),
 ];
 
-/// What the producer is to be like.
+/// The client and producer configuration from the command line.
 struct ProducerConfig {
     client: ToolClientConfig,
     producer: ProducerOptions,
 }
 
 impl ProducerConfig {
-    /// Reads the file, then the properties, then the options: what comes later wins.
+    /// Applies `--command-config`, then `--command-property`, then the other options. A later value overrides an
+    /// earlier one.
     fn new(options: &ToolOptions) -> Result<Self, CliError> {
         let mut client = ToolClientConfig::new(options, "")?;
         client.cluster.allow_auto_topic_creation = true;
@@ -186,10 +187,10 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
             }
             Ok(())
         };
-        // The lines before a bad one are delivered first.
+        // Deliver the lines before an invalid one, then report the error.
         sent.await.and(deliveries.finish().await)
     })?;
-    // Kafka's tool says nothing of it by its exit code; a script that writes wants to know.
+    // Unlike Kafka's tool, exit with 1 after a failed send, so that scripts can detect it.
     Ok(ExitCode::from(u8::from(errors.has_failed.load(Ordering::Relaxed))))
 }
 
@@ -215,7 +216,7 @@ fn line_reader(options: &ToolOptions) -> Result<LineReader, CliError> {
     Ok(line_reader)
 }
 
-/// The bytes of a record's key and value.
+/// The sizes of a record's key and value in bytes, or `None` for null.
 type Sizes = (Option<usize>, Option<usize>);
 
 struct ErrorLog {
@@ -224,7 +225,7 @@ struct ErrorLog {
 }
 
 impl ErrorLog {
-    /// As Kafka's `ErrorLoggingCallback` says it.
+    /// Prints a failed send in the format of Kafka's `ErrorLoggingCallback`.
     fn report(&self, (key, value): Sizes, result: Result<RecordMetadata, ProduceError>) {
         let Err(error) = result else { return };
         self.has_failed.store(true, Ordering::Relaxed);

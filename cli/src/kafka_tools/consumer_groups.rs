@@ -93,9 +93,9 @@ const RULES: &[(&str, &[&str])] = &[
     ("--state", &["--describe", "--list"]),
     ("--type", &["--list"]),
 ];
-/// What stands where nothing is known (`MISSING_COLUMN_VALUE`).
+/// The placeholder for an unknown value (`MISSING_COLUMN_VALUE`).
 const MISSING: &str = "-";
-/// The least width of most columns.
+/// The minimum width of most columns.
 const COLUMN_MIN: usize = 15;
 
 fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
@@ -124,7 +124,7 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Which options go together (`ConsumerGroupCommandOptions.checkArgs`).
+/// Rejects invalid combinations of options (`ConsumerGroupCommandOptions.checkArgs`).
 fn check_options(options: &ToolOptions, command: &str) -> Result<(), CliError> {
     let has = |names: &[&str]| names.iter().filter(|name| options.has(name)).count();
     let bare = command.trim_start_matches('-');
@@ -172,18 +172,18 @@ fn command_error(reason: &str) -> CliError {
     CliError::new(format!("\nError: Executing consumer group command failed due to {reason}"))
 }
 
-/// A line whose cells are as wide as they are told to be, one blank apart; the last one ends the line.
+/// Pads each cell to its width and joins the cells with a space. Cells beyond `widths` are not padded.
 fn format_row(cells: &[&str], widths: &[usize]) -> String {
     let padded = cells.iter().zip(widths.iter().chain(std::iter::repeat(&0)));
     padded.map(|(cell, width)| format!("{cell:<width$}")).collect::<Vec<_>>().join(" ")
 }
 
-/// How wide a column is: as the longest cell, and no less than so much.
+/// Returns the width of the longest cell, or `min` if that is larger.
 fn column_width<'a>(cells: impl IntoIterator<Item = &'a str>, min: usize) -> usize {
     cells.into_iter().map(|cell| cell.chars().count()).max().unwrap_or(0).max(min)
 }
 
-/// The groups that are asked about.
+/// Returns the ids of the groups that `--group` or `--all-groups` selects.
 async fn selected_groups(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<BTreeSet<String>, CliError> {
     if !options.has("--all-groups") {
         return Ok(options.all("--group").map(String::from).collect());
@@ -193,7 +193,7 @@ async fn selected_groups(groups: &ConsumerGroupService, options: &ToolOptions) -
     Ok(listed.into_iter().filter(|group| group.is_consumer_group()).map(|group| group.group_id).collect())
 }
 
-/// What a comma-separated list names; nothing is a failure.
+/// Parses an option's comma-separated list. Returns an empty set if there is no list, and an error for an unknown name.
 fn parse_list<T: Ord>(
     options: &ToolOptions,
     option: &str,
@@ -256,7 +256,7 @@ async fn delete(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<
     Err(CliError::new(message))
 }
 
-/// The topics that are named.
+/// Parses the `--topic` options.
 fn topics(options: &ToolOptions) -> Result<Vec<TopicScope>, CliError> {
     options.all("--topic").map(TopicScope::parse).collect::<Result<_, _>>().map_err(CliError::new)
 }
@@ -267,7 +267,7 @@ async fn delete_offsets(groups: &ConsumerGroupService, options: &ToolOptions) ->
     let whole_topics: Vec<String> =
         topics.iter().filter(|topic| topic.partitions.is_empty()).map(|topic| topic.topic.clone()).collect();
     let (mut existing, mut statuses) = (BTreeSet::new(), BTreeMap::new());
-    // Nothing named is everything to a broker.
+    // Skip the request for an empty list, which a broker would treat as all topics.
     if !whole_topics.is_empty() {
         for (name, result) in groups.admin.describe_topics(&whole_topics).await.map_err(|error| client_error(&error))? {
             match result {

@@ -1,4 +1,4 @@
-//! `kafka-dump-log` (`kafka.tools.DumpLogSegments`): `gregor log dump` under its other name.
+//! `kafka-dump-log` (`kafka.tools.DumpLogSegments`): runs `gregor log dump` with Kafka's options.
 
 use super::{
     Tool,

@@ -41,7 +41,8 @@ const OPTIONS: &[OptionSpec] = &[
     OptionSpec::flag(&["--exclude-internal-topics"], "Leave out internal topics."),
 ];
 
-/// Some topics, and some of their partitions (`GetOffsetShell.createTopicPartitionFilterWithPatternList`).
+/// A topic filter and the partitions to select in matching topics
+/// (`GetOffsetShell.createTopicPartitionFilterWithPatternList`).
 struct TopicPartitionFilter {
     topics: TopicFilter,
     partitions: PartitionFilter,
@@ -50,7 +51,7 @@ struct TopicPartitionFilter {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum PartitionFilter {
     All,
-    /// From the first to before the second.
+    /// A range with an inclusive start and an exclusive end.
     Range(i32, i32),
     Some(Vec<i32>),
 }
@@ -64,7 +65,7 @@ impl PartitionFilter {
         }
     }
 
-    /// Reads an id, or a range of which one end may be left out.
+    /// Parses a partition id, or a range whose start or end may be omitted. An empty string selects all partitions.
     fn parse(text: &str) -> Option<Self> {
         let end = |text: &str, default: i32| if text.is_empty() { Some(default) } else { text.parse().ok() };
         match text.split_once('-') {
@@ -100,7 +101,7 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
         let consumer = Consumer::new(Cluster::new(settings.cluster.clone()), ConsumerOptions::default());
         let found = consumer.offsets_for_times(timestamps, settings.timeout).await;
         for (partition, found) in found.map_err(|error| command_error(&error.to_string()))? {
-            // A partition without such a record is left out.
+            // Omit a partition that has no matching record.
             if let Some(found) = found {
                 println!("{}:{}:{}", partition.topic, partition.partition, found.offset);
             }
@@ -139,7 +140,7 @@ fn rules(options: &ToolOptions) -> Result<Vec<TopicPartitionFilter>, CliError> {
     Ok(vec![TopicPartitionFilter { topics: TopicFilter::new(options.get("--topic"), exclude_internal)?, partitions }])
 }
 
-/// What ListOffsets calls a time (`OffsetSpec`, `ListOffsetsRequest`).
+/// Parses `--time` into a ListOffsets timestamp (`OffsetSpec`, `ListOffsetsRequest`).
 fn time(text: &str) -> Result<WallMillis, CliError> {
     match text {
         "latest" => Ok(WallMillis(-1)),

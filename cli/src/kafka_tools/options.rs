@@ -1,38 +1,39 @@
-//! Pure. Options as Kafka's tools take them: whole names only, a value behind a blank or an equals sign, and some of them
-//! more than once (`joptsimple.OptionParser(false)`, `CommandLineUtils`).
+//! Pure. Command-line parsing as in Kafka's tools (`joptsimple.OptionParser(false)`, `CommandLineUtils`).
+//!
+//! Option names cannot be abbreviated. A value follows a space or an equals sign. Some options can be repeated.
 
-/// One option that a tool takes.
+/// The definition of one command-line option.
 #[derive(Clone, Copy, Debug)]
 pub struct OptionSpec {
-    /// Its names with their dashes, the usual one first.
+    /// The option's names with their dashes, the canonical one first.
     pub names: &'static [&'static str],
-    /// What stands behind it, if anything.
+    /// The value's placeholder in the help text, or `None` for a flag.
     pub value: Option<&'static str>,
-    /// What stands for the value where none is behind it, if it may be left out.
+    /// The value used if the option is given without one, or `None` if the value is required.
     pub default_value: Option<&'static str>,
-    /// Whether it may stand more than once.
+    /// Whether the option may be given more than once.
     pub is_repeatable: bool,
-    /// What it does.
+    /// The description that `--help` prints.
     pub help: &'static str,
 }
 
 impl OptionSpec {
-    /// An option without a value.
+    /// Defines an option without a value.
     pub const fn flag(names: &'static [&'static str], help: &'static str) -> Self {
         Self { names, value: None, default_value: None, is_repeatable: false, help }
     }
 
-    /// An option with a value.
+    /// Defines an option that requires a value.
     pub const fn value(names: &'static [&'static str], value: &'static str, help: &'static str) -> Self {
         Self { names, value: Some(value), default_value: None, is_repeatable: false, help }
     }
 
-    /// An option with a value that may stand more than once.
+    /// Defines a repeatable option that requires a value.
     pub const fn values(names: &'static [&'static str], value: &'static str, help: &'static str) -> Self {
         Self { names, value: Some(value), default_value: None, is_repeatable: true, help }
     }
 
-    /// An option whose value may be left out.
+    /// Defines an option whose value defaults to `default_value` if omitted.
     pub const fn optional(
         names: &'static [&'static str],
         value: &'static str,
@@ -43,47 +44,47 @@ impl OptionSpec {
     }
 }
 
-/// Why a command line is not taken, in Kafka's words where it has some.
+/// An invalid command line. The messages are Kafka's where Kafka has an equivalent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OptionError {
-    /// No such option.
+    /// The option is not recognized.
     #[error("{0} is not a recognized option")]
     Unknown(String),
-    /// Nothing stands behind an option that needs a value.
+    /// The option requires a value and has none.
     #[error("Option {0} requires an argument")]
     MissingValue(&'static str),
-    /// A value behind an option that takes none.
+    /// A flag was given a value.
     #[error("Option {0} takes no argument")]
     UnexpectedValue(&'static str),
-    /// Twice what may stand once.
+    /// A non-repeatable option was given more than once.
     #[error("Found multiple arguments for option {0}, but you asked for only one")]
     Repeated(&'static str),
-    /// A value of another kind.
+    /// The value is not a valid number.
     #[error("Cannot parse argument '{value}' of option {option}")]
     InvalidNumber {
-        /// The option.
+        /// The option's name.
         option: &'static str,
-        /// What stands behind it.
+        /// The value that failed to parse.
         value: String,
     },
-    /// An option is missing.
+    /// A required option is missing.
     #[error("Missing required argument \"[{0}]\"")]
     Missing(&'static str),
 }
 
-/// What a command line says.
+/// The parsed command line of one of Kafka's tools.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ToolOptions {
     given: Vec<(&'static str, String)>,
-    /// What is no option.
+    /// The arguments that are not options, including all after `--`.
     pub positional: Vec<String>,
 }
 
 impl ToolOptions {
-    /// Reads a command line.
+    /// Parses `arguments` according to `specs`.
     ///
     /// # Errors
-    /// An option that is not known, lacks its value, or stands too often.
+    /// An option is unknown, has a missing or unexpected value, or is repeated although it is not repeatable.
     pub fn parse(specs: &[OptionSpec], arguments: impl IntoIterator<Item = String>) -> Result<Self, OptionError> {
         let mut options = Self::default();
         let mut arguments = arguments.into_iter().peekable();
@@ -122,40 +123,40 @@ impl ToolOptions {
         Ok(options)
     }
 
-    /// Whether an option stands there, by its usual name.
+    /// Returns whether the option with this canonical name was given.
     pub fn has(&self, name: &str) -> bool {
         self.given.iter().any(|(given, _)| *given == name)
     }
 
-    /// The value of an option, by its usual name.
+    /// Returns the last value of the option with this canonical name.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.given.iter().rev().find(|(given, _)| *given == name).map(|(_, value)| value.as_str())
     }
 
-    /// The value of an option that must be there.
+    /// Returns the value of a required option.
     ///
     /// # Errors
-    /// It is not.
+    /// The option is missing.
     pub fn required(&self, name: &'static str) -> Result<&str, OptionError> {
         self.get(name).ok_or(OptionError::Missing(name.trim_start_matches('-')))
     }
 
-    /// Every value of an option, by its usual name, in order.
+    /// Returns all values of the option with this canonical name, in command-line order.
     pub fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         self.given.iter().filter(move |(given, _)| *given == name).map(|(_, value)| value.as_str())
     }
 
-    /// The value of an option as a number.
+    /// Parses the value of an option as a number. Returns `None` if the option is absent.
     ///
     /// # Errors
-    /// It is none.
+    /// The value is not a valid `T`.
     pub fn number<T: std::str::FromStr>(&self, option: &'static str) -> Result<Option<T>, OptionError> {
         let parse =
             |value: &str| value.parse().map_err(|_| OptionError::InvalidNumber { option, value: value.to_owned() });
         self.get(option).map(parse).transpose()
     }
 
-    /// The `key=value` pairs of an option, in order. A pair without an equals sign has an empty value.
+    /// Returns the `key=value` pairs of an option, in order. A pair without an equals sign has an empty value.
     pub fn pairs<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.all(name).map(|pair| pair.split_once('=').unwrap_or((pair, "")))
     }

@@ -1,4 +1,4 @@
-//! `kafka-server-start`: `gregor server` under its other name, in the foreground or behind.
+//! `kafka-server-start`: runs `gregor server` in the foreground or as a daemon.
 
 use super::{
     Tool,

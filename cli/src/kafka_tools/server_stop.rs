@@ -1,4 +1,4 @@
-//! `kafka-server-stop`: asks the nodes that run on this machine to stop in good order.
+//! `kafka-server-stop`: sends SIGTERM to the nodes on this host, which then shut down gracefully.
 
 use super::{
     Tool,
@@ -53,13 +53,13 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
     }
 }
 
-/// The properties file of a process, if it is a node of this program and of this user.
+/// Returns the properties file of the process at `proc_dir` in procfs, if it is a gregor node of the current user.
 fn server_config(proc_dir: &Path, current_exe: &Path) -> Option<PathBuf> {
     if std::fs::metadata(proc_dir).ok()?.uid() != getuid().as_raw() {
         return None;
     }
     let program = std::fs::read_link(proc_dir.join("exe")).ok()?;
-    // A program that was replaced since has another name.
+    // The kernel appends " (deleted)" if the binary was replaced after the process started.
     let program = program.to_string_lossy().trim_end_matches(" (deleted)").to_owned();
     if Path::new(&program).file_name() != current_exe.file_name() {
         return None;
@@ -73,7 +73,7 @@ fn server_config(proc_dir: &Path, current_exe: &Path) -> Option<PathBuf> {
     Some(cwd.join(config))
 }
 
-/// The properties file that a command line starts a node with.
+/// Returns the properties file of a command line that runs a node, or `None` for any other command.
 fn config_of(arguments: &[String]) -> Option<PathBuf> {
     let (program, rest) = arguments.split_first()?;
     let program = Path::new(program).file_name()?.to_str()?;

@@ -1,4 +1,4 @@
-//! `kafka-storage` (`kafka.tools.StorageTool`): cluster ids, the formatting of log directories, and what is in them.
+//! `kafka-storage` (`kafka.tools.StorageTool`): generates cluster ids, and formats and describes log directories.
 
 use super::{
     Tool,
@@ -14,7 +14,7 @@ use runtime::{disk::Disk, task::block_on_real};
 use std::{path::Path, process::ExitCode};
 use storage::directory::MetaProperties;
 
-/// What a new cluster's `metadata.version` is called (`MetadataVersion.IBP_4_3_IV0`).
+/// The name of a new cluster's `metadata.version` (`MetadataVersion.IBP_4_3_IV0`).
 const METADATA_VERSION_NAME: &str = "4.3-IV0";
 
 pub const TOOL: Tool = Tool {
@@ -98,7 +98,7 @@ fn format(options: &ToolOptions) -> Result<(), CliError> {
     Ok(())
 }
 
-/// As `StorageTool.infoCommand` prints it.
+/// Prints the log directories, their metadata and any problems, as `StorageTool.infoCommand` does.
 fn info(options: &ToolOptions) -> Result<ExitCode, CliError> {
     let node = Node::new(properties(options)?)?;
     let (mut paths, mut problems, mut metadata) = (Vec::new(), Vec::new(), None);

@@ -78,9 +78,9 @@ const RULES: &[(&str, &[&str])] = &[
     ("--if-not-exists", &["--create"]),
     ("--exclude-internal", &["--list", "--describe"]),
 ];
-/// What stands before whatever goes wrong.
+/// The prefix of Kafka's error messages for this tool.
 const ERROR_PREFIX: &str = "Error while executing topic command : ";
-/// A source of a setting that nobody gave (`DescribeConfigsResponse.ConfigSource.DEFAULT_CONFIG`).
+/// The source of a config that has its default value (`DescribeConfigsResponse.ConfigSource.DEFAULT_CONFIG`).
 const DEFAULT_SOURCE: i8 = 5;
 
 fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
@@ -104,7 +104,7 @@ fn command_error(error: &ClientError) -> CliError {
     CliError::new(format!("{ERROR_PREFIX}{}", broker_message(error)))
 }
 
-/// The topics that `--topic` stands for; none is a failure unless `--if-exists` allows it.
+/// Returns the topics that match `--topic`. No match is an error, except with `--if-exists` or `--list`.
 async fn selected_topics(admin: &Admin, options: &ToolOptions) -> Result<Vec<String>, CliError> {
     let filter = TopicFilter::new(options.get("--topic"), options.has("--exclude-internal"))?;
     let topics = filter.topics(admin).await.map_err(|error| command_error(&error))?;
@@ -160,7 +160,7 @@ async fn create(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Reads `1:2,2:3`: the brokers of partition 0, of partition 1, and so on.
+/// Parses `--replica-assignment`. In `1:2,2:3`, partition 0 is on brokers 1 and 2, and partition 1 on brokers 2 and 3.
 fn assignment(text: &str) -> Result<BTreeMap<PartitionIndex, Vec<BrokerId>>, OptionError> {
     let invalid = || OptionError::InvalidNumber { option: "--replica-assignment", value: text.to_owned() };
     let brokers = |part: &str| part.split(':').map(|id| id.trim().parse().map(BrokerId)).collect::<Result<Vec<_>, _>>();
@@ -223,7 +223,7 @@ async fn describe(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> 
     for (name, topic) in described {
         match topic {
             Ok(topic) => print!("{}", filter.text(&name, &topic, configs.get(&name))),
-            // Deleted since it was listed.
+            // The topic was deleted after it was listed.
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
             Err(error) => return Err(command_error(&error)),
         }
@@ -231,7 +231,7 @@ async fn describe(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> 
     Ok(())
 }
 
-/// Which topics and partitions are described.
+/// The `--describe` options that filter topics and partitions.
 #[derive(Clone, Copy, Debug, Default)]
 struct DescribeFilter {
     under_replicated: bool,
@@ -265,7 +265,8 @@ impl DescribeFilter {
             || (self.at_min_isr && min_isr.is_some_and(|min| in_sync == min))
     }
 
-    /// A line of the topic and one of each partition, as far as they are asked for (`TopicService.describeTopic`).
+    /// Formats a line for the topic and one for each partition, omitting those that are filtered out
+    /// (`TopicService.describeTopic`).
     fn text(self, name: &str, topic: &TopicDescription, configs: Option<&BTreeMap<String, ConfigEntry>>) -> String {
         let value = |entry: &ConfigEntry| entry.value.clone().unwrap_or_default();
         let min_isr = configs.and_then(|all| value(all.get("min.insync.replicas")?).parse().ok());

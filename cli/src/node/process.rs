@@ -1,11 +1,13 @@
-//! What a node needs of its process: a log that never blocks, file descriptors, signals, and an exit after a panic.
+//! Process setup for a node: non-blocking logging, the file descriptor limit, signal handlers, and exit after a fatal
+//! panic.
 
 use crate::logging::{self, announce};
 use runtime::task::{self, JoinHandle, TerminationSignals};
 use std::io;
 use tracing::Level;
 
-/// Prepares the process to run a node.
+/// Starts background logging, raises the open file limit, and installs the handlers for resource shortages and fatal
+/// panics.
 pub(super) fn prepare() -> io::Result<()> {
     logging::write_in_background()?;
     if let Err(error) = runtime::descriptors::raise_limit() {
@@ -18,21 +20,21 @@ pub(super) fn prepare() -> io::Result<()> {
     Ok(())
 }
 
-/// Ends the process at SIGINT or SIGTERM until it is dropped. Process 1 of a container ignores signals that it does not handle,
-/// and log recovery can take minutes and is safe to interrupt.
+/// Exits the process on SIGINT or SIGTERM until this guard is dropped. PID 1 of a container ignores signals that it
+/// does not handle, and log recovery can take minutes and is safe to interrupt.
 pub(super) struct ExitOnSignal(JoinHandle<()>);
 
-/// The handlers of SIGINT and SIGTERM for a process that runs a node.
+/// The SIGINT and SIGTERM handlers of a node: immediate exit during startup, graceful shutdown afterwards.
 pub struct NodeSignals {
     pub(super) starting: ExitOnSignal,
     pub(super) running: TerminationSignals,
 }
 
 impl NodeSignals {
-    /// Installs them.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// The operating system rejects a handler.
     pub fn install() -> io::Result<Self> {
         let signals = TerminationSignals::install()?;
         let starting = ExitOnSignal(task::spawn(async {

@@ -1,4 +1,4 @@
-//! Pure. Kafka's rules for the listeners, roles and voters of a node (`KafkaConfig.validateValues`). It opens no socket.
+//! Pure. Validates a node's listeners, roles and voters by Kafka's rules (`KafkaConfig.validateValues`).
 
 use super::{Endpoint, invalid};
 use crate::output::CliError;
@@ -15,23 +15,23 @@ const INTER_BROKER: &str = "inter.broker.listener.name";
 const INTER_BROKER_PROTOCOL: &str = "security.inter.broker.protocol";
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 const VOTERS: &str = "controller.quorum.voters";
-/// Kafka's `SecurityProtocol`.
+/// The values of Kafka's `SecurityProtocol`.
 const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
-/// The parsed settings that must agree with each other.
+/// The parsed configs that must be consistent with each other.
 pub(super) struct NodeConfig<'a> {
     pub(super) properties: &'a Properties,
     pub(super) id: BrokerId,
     pub(super) roles: &'a BTreeSet<&'a str>,
     pub(super) listeners: &'a [Endpoint],
-    /// Empty where `advertised.listeners` is not set.
+    /// The entries of `advertised.listeners`; empty if it is not set.
     pub(super) advertised: &'a [Endpoint],
     pub(super) controller_names: &'a BTreeSet<String>,
     pub(super) voters: &'a BTreeMap<BrokerId, String>,
 }
 
 impl NodeConfig<'_> {
-    /// Returns the first rule that the settings violate, with what to write instead.
+    /// Returns an error for the first violated rule, with the correction in its message.
     pub(super) fn validate(&self) -> Result<(), CliError> {
         self.check_id()?;
         check_unique_names("listeners", self.listeners)?;
@@ -86,7 +86,7 @@ impl NodeConfig<'_> {
         }
     }
 
-    /// The format is that of `QuorumConfig.parseVoterConnections`. A controller checks by itself that it is a voter.
+    /// Checks the format of `QuorumConfig.parseVoterConnections`. The controller itself checks that it is a voter.
     fn check_voters(&self) -> Result<(), CliError> {
         if !self.roles.contains("controller") && self.voters.contains_key(&self.id) {
             let reason =
@@ -107,7 +107,7 @@ impl NodeConfig<'_> {
     fn check_advertised(&self) -> Result<(), CliError> {
         for endpoint in self.advertised {
             let Endpoint { name, host, port } = endpoint;
-            // Kafka knows only 0.0.0.0; its IPv6 form is just as unreachable.
+            // Kafka rejects only 0.0.0.0, but the IPv6 wildcard address is just as unreachable.
             if host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified()) {
                 let reason = format!(
                     "cannot use the nonroutable meta-address {host}: write {name}://HOST:{port} with a host that clients can reach"
@@ -163,7 +163,8 @@ impl NodeConfig<'_> {
         Ok(())
     }
 
-    /// Controller listeners need no entry where the map is not set (`KafkaConfig.effectiveListenerSecurityProtocolMap`).
+    /// Checks that each listener has a security protocol. Controller listeners need no entry if the map is not set
+    /// (`KafkaConfig.effectiveListenerSecurityProtocolMap`).
     fn check_protocol_map(&self) -> Result<(), CliError> {
         let mut mapped = BTreeSet::new();
         for entry in self.properties.list(PROTOCOL_MAP) {
@@ -195,7 +196,8 @@ fn check_unique_names(key: &str, endpoints: &[Endpoint]) -> Result<(), CliError>
     Ok(())
 }
 
-/// Port 0 may repeat, and an IPv4 and an IPv6 address may share a port (`AbstractKafkaConfig.listenerListToEndPoints`).
+/// Rejects duplicate ports. Port 0 may repeat, and an IPv4 and an IPv6 address may share a port
+/// (`AbstractKafkaConfig.listenerListToEndPoints`).
 fn check_unique_ports(listeners: &[Endpoint]) -> Result<(), CliError> {
     let is_ipv4 = |listener: &Endpoint| listener.host.parse::<IpAddr>().ok().map(|address| address.is_ipv4());
     for (at, first) in listeners.iter().enumerate() {

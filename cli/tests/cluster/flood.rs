@@ -1,4 +1,4 @@
-//! Ten thousand members at once, and members with long names, on a node that stays small.
+//! A node's memory stays bounded when 10,000 members join a group, and when clients use ids of the maximum length.
 
 use super::{RESIDENT_MAX_KIB, TestCluster};
 use protocol::{
@@ -18,17 +18,17 @@ use std::{
 };
 
 const MEMBERS: usize = 10_000;
-/// How many may be members by KIP-848.
+/// The value of `group.consumer.max.size` (KIP-848).
 const MEMBERS_MAX: usize = 1_000;
-/// The longest string that there is, in bytes.
+/// The maximum length of a protocol string, in bytes.
 const STRING_LEN_MAX: usize = 32_767;
-/// How often it is asked whether there is a coordinator.
+/// The maximum number of heartbeats sent while waiting for the coordinator to load.
 const POLLS_MAX: usize = 10_000;
 const NONE: i16 = 0;
 const MEMBER_ID_REQUIRED: i16 = 79;
 const GROUP_MAX_SIZE_REACHED: i16 = 81;
 
-/// Asks, and waits for the answer: nothing if the connection ends instead.
+/// Sends a request and returns its response, or `None` if the connection closes first.
 pub fn send_request<R: Request>(
     stream: &mut TcpStream,
     client_id: &str,
@@ -64,7 +64,7 @@ fn node_memory_stays_bounded_when_ten_thousand_members_join() {
     assert!(nodes.cluster(&["restart", "1"]).status.success());
     nodes.ok("topic create orders -p 3");
     let mut stream = TcpStream::connect(nodes.address()).expect("a connection");
-    // Whoever asks for a coordinator first has the groups' topic made.
+    // The first FindCoordinator request triggers the creation of `__consumer_offsets`.
     let find_coordinator = FindCoordinatorRequest::default().with_key(StrBytes::from_static_str("modern"));
     send_request(&mut stream, "flood", 3, &find_coordinator).expect("an answer");
     let mut send_heartbeat = |at: usize| {
@@ -82,7 +82,7 @@ fn node_memory_stays_bounded_when_ten_thousand_members_join() {
     assert!(members.iter().all(|code| *code == NONE), "{members:?}");
     assert!(rejected.iter().all(|code| *code == GROUP_MAX_SIZE_REACHED), "{rejected:?}");
 
-    // Each is given an id and is waited for: that is all that it takes of the group.
+    // Each JoinGroup request adds only a pending member id to the group, which must not hold the whole client id.
     let name = "n".repeat(STRING_LEN_MAX);
     let request = join("");
     for _ in 0..MEMBERS {
@@ -91,7 +91,7 @@ fn node_memory_stays_bounded_when_ten_thousand_members_join() {
         assert!(response.member_id.len() < 300, "{}", response.member_id.len());
     }
 
-    // What is longer than a string can be ends the connection, and nothing else.
+    // A string above the maximum length closes the connection and has no other effect.
     let commit = |length: usize| {
         let partition = OffsetCommitRequestPartition::default().with_committed_offset(7);
         let topic =

@@ -24,7 +24,7 @@ const CONTROL: i16 = 0x20;
 /// The types of transaction markers (`ControlRecordType`).
 const ABORT: u8 = 0;
 const COMMIT: u8 = 1;
-/// Where the bytes begin that a batch's CRC covers.
+/// The position of the first byte that a batch's CRC covers.
 const CRC_START: usize = 21;
 
 fn transactional(key: &[u8], value: &[u8]) -> Vec<u8> {
@@ -40,7 +40,7 @@ fn marker(kind: u8) -> Vec<u8> {
     batch
 }
 
-/// A batch whose record announces 63 headers and has none.
+/// Returns a batch whose record declares 63 headers and contains none.
 fn undecodable() -> Vec<u8> {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(WallMillis(0), None, Some(b"value"), &[]);
@@ -49,13 +49,13 @@ fn undecodable() -> Vec<u8> {
     batch
 }
 
-/// A transactional commit of the group `a` for partition 0 of `orders`: `OffsetCommitKey` 1 and `OffsetCommitValue` 3.
+/// Returns a transactional offset commit of group `a` for `orders-0`: `OffsetCommitKey` v1 and `OffsetCommitValue` v3.
 fn offset_commit(offset: i64) -> Vec<u8> {
     let value = [&[0, 3][..], &offset.to_be_bytes()[..], &[255; 4][..], &[0; 10][..]].concat();
     transactional(b"\0\x01\0\x01a\0\x06orders\0\0\0\0", &value)
 }
 
-/// A node whose topic `orders` has the record `a`.
+/// Starts a node and produces the record `a` to its topic `orders`.
 fn node_with_record(name: &str) -> TestCluster {
     let nodes = TestCluster::start(name, 1);
     nodes.ok("topic create orders");
@@ -63,8 +63,8 @@ fn node_with_record(name: &str) -> TestCluster {
     nodes
 }
 
-/// Stops the node, appends batches to a log with valid offsets and CRCs, and lets the node recover it. Also returns their
-/// timestamp, which is later than that of the batch before them.
+/// Stops the node, appends batches with valid offsets and CRCs to a log, and restarts the node with log recovery. Also
+/// returns the timestamp of these batches, which is later than that of the preceding batch.
 fn recover_with(nodes: &TestCluster, partition: &str, appended: Vec<Vec<u8>>) -> (Process, WallMillis) {
     assert!(nodes.cluster(&["stop"]).status.success());
     let path = nodes.folder.join("node-1/data").join(partition).join("00000000000000000000.log");

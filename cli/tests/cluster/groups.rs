@@ -1,4 +1,4 @@
-//! Consumer groups on a real cluster, as an operator looks after them.
+//! Consumer group administration on a real cluster, with `gregor group` and `kafka-consumer-groups`.
 
 use super::{TestCluster, run_tool};
 use serde_json::{Value, json};
@@ -7,24 +7,24 @@ use std::{
     process::{Child, Output, Stdio},
 };
 
-/// How often it is looked whether a member is in its group, each time by a process.
+/// The maximum number of polls for a group's state or offsets. Each poll runs a process.
 const POLLS_MAX: usize = 1_000;
 
 impl TestCluster {
-    /// Runs a command that has to go well. What it prints.
+    /// Runs a command, asserts that it succeeds, and returns its stdout.
     pub fn ok(&self, line: &str) -> String {
         let out = self.gregor(&words(line)).output().expect("the binary runs");
         assert!(out.status.success(), "{line}: {}", combined_output(&out));
         String::from_utf8_lossy(&out.stdout).into_owned()
     }
 
-    /// Runs a command that prints a JSON document.
+    /// Runs a command with `-o json` and parses its output.
     fn json(&self, line: &str) -> Value {
         let output = self.ok(&format!("{line} -o json"));
         serde_json::from_str(&output).unwrap_or_else(|error| panic!("{error}: {output}"))
     }
 
-    /// Runs a command that is refused: the one line that it says.
+    /// Runs a command, asserts that it fails with one line on stderr, and returns that line.
     fn error_line(&self, line: &str) -> String {
         let out = self.gregor(&words(line)).output().expect("the binary runs");
         let output = String::from_utf8_lossy(&out.stderr).into_owned();
@@ -39,13 +39,13 @@ impl TestCluster {
         assert!(child.wait().expect("it ends").success());
     }
 
-    /// What the group has committed of the topic's partitions, in order.
+    /// Returns the group's committed offsets, in partition order.
     pub fn committed(&self, group: &str) -> Vec<Value> {
         let rows = self.json(&format!("group describe {group}"));
         rows.as_array().expect("a list").iter().map(|row| row["current_offset"].clone()).collect()
     }
 
-    /// Puts the group somewhere: the new offsets that are told. They must be committed then.
+    /// Resets the group's offsets, asserts that the reported offsets are committed, and returns them.
     fn reset(&self, group: &str, target: &str) -> Value {
         let rows = self.json(&format!("group reset-offsets {group} {target} --execute"));
         let new: Vec<Value> = rows.as_array().expect("a list").iter().map(|row| row["new_offset"].clone()).collect();
@@ -62,7 +62,7 @@ fn combined_output(out: &Output) -> String {
     String::from_utf8_lossy(&[&out.stdout[..], &out.stderr[..]].concat()).into_owned()
 }
 
-/// A member of a group that reads for as long as it lives.
+/// A `gregor consume` process in a consumer group, killed on drop.
 struct Member(Child);
 
 impl Drop for Member {
@@ -81,7 +81,7 @@ impl Member {
         member
     }
 
-    /// Asks it to leave, and waits until it has.
+    /// Sends SIGTERM so that the member leaves its group, and waits until it exits.
     fn leave(mut self) {
         let pid = self.0.id().to_string();
         assert!(std::process::Command::new("kill").args(["-TERM", &pid]).status().expect("kill runs").success());
@@ -97,7 +97,7 @@ fn group_commands_list_describe_reset_and_delete_group() {
     assert_eq!(nodes.json("group list"), json!([]));
     assert!(nodes.error_line("group describe billing").contains("there is no group billing"));
 
-    // Two of five records are read, and the member leaves.
+    // The member consumes two of the five records and leaves.
     nodes.ok("consume orders --group billing --from-beginning -n 2");
     let rows = nodes.json("group describe billing");
     let row = &rows[0];
@@ -115,7 +115,7 @@ fn group_commands_list_describe_reset_and_delete_group() {
     assert_eq!(nodes.json("group list --state stable"), json!([]));
     assert_eq!(nodes.json("group list --type consumer"), json!([]));
 
-    // Caught up: nothing is unread, however old it is.
+    // A group that has caught up has no time lag, regardless of the age of the records.
     nodes.reset("billing", "--topic orders --to-latest");
     let caught_up = nodes.json("group describe billing");
     assert_eq!((&caught_up[0]["lag"], &caught_up[0]["lag_seconds"]), (&json!(0), &json!(0)));
@@ -146,7 +146,7 @@ fn consume_commits_start_position_when_partition_has_no_new_records() {
     let nodes = TestCluster::start("idle-commit", 1);
     nodes.ok("topic create orders -p 1");
     nodes.produce("orders", "before\n");
-    // The group exists, with an offset of another topic only.
+    // Create the group with a committed offset for another topic only.
     nodes.ok("topic create other -p 1");
     nodes.reset("billing", "--topic other --to-latest");
     let member = Member::join(&nodes, "orders", "billing");
@@ -160,7 +160,7 @@ fn consume_commits_start_position_when_partition_has_no_new_records() {
 fn reset_offsets_supports_every_target_and_clamps_to_log_range() {
     let nodes = TestCluster::start("resets", 1);
     nodes.ok("topic create orders -p 2");
-    // Keys that lie in both partitions.
+    // The keys are spread over both partitions.
     let lines: String = (0..40).map(|number| format!("k{number}:v\n")).collect();
     nodes.produce("orders --key-separator :", &lines);
     nodes.ok("topic delete-records orders -p 0 --before-offset 3");
@@ -177,7 +177,7 @@ fn reset_offsets_supports_every_target_and_clamps_to_log_range() {
     assert_eq!(nodes.reset("g", "--all-topics --to-current"), json!([4, 4]));
     assert_eq!(nodes.reset("g", "--all-topics --by-duration P1D"), json!([3, 0]));
     assert_eq!(nodes.reset("g", "--all-topics --to-datetime 2000-01-01T00:00:00.000"), json!([3, 0]));
-    // Clamped, and told so.
+    // An offset out of range is clamped, and the remark reports it.
     let far = nodes.json("group reset-offsets g --all-topics --to-offset 1000 --execute");
     assert_eq!((&far[0]["new_offset"], &far[1]["new_offset"]), (&json!(ends[0]), &json!(ends[1])));
     assert_eq!(far[0]["remark"], "1000 is beyond the end of the log");
@@ -265,7 +265,7 @@ fn kafka_consumer_groups_manages_groups_with_kafka_output() {
     );
     nodes.reset("billing", "--topic orders --to-latest");
 
-    // A plan applies only to the groups that it names, and one that it omits does not stop the others.
+    // A plan applies only to the groups that it lists. A group without a plan does not prevent the reset of the others.
     nodes.reset("audit", "--topic orders --to-latest");
     let file = nodes.folder.join("plan.csv");
     for (plan, billing) in [("orders,0,1\n", 3), ("billing,orders,0,1\n", 1)] {

@@ -1,4 +1,5 @@
-//! A node in a hostile process environment: its log, its file descriptors, its probes; and commands that read a pipe.
+//! Process-level tests: blocked log output, file descriptor limits, health probes, signals, memory use, and piped
+//! producer input.
 
 use super::{TestCluster, flood::send_request, write_lines};
 use protocol::{
@@ -23,14 +24,14 @@ use std::{
     time::Duration,
 };
 
-/// Turns a hang into a failure.
+/// The timeout that turns a hang into a test failure.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A process that ends with its test.
+/// A child process that is killed on drop.
 pub struct Process(pub Child);
 
 impl Process {
-    /// A number from one of its files in procfs.
+    /// Returns the number after `key` in one of the process's procfs files.
     fn statistic(&self, file: &str, key: &str) -> u64 {
         let text = std::fs::read_to_string(format!("/proc/{}/{file}", self.0.id())).expect("the process runs");
         let value = text.lines().find_map(|line| line.strip_prefix(key)?.split_whitespace().next());
@@ -45,7 +46,7 @@ impl Drop for Process {
     }
 }
 
-/// The lines of a pipe until it is closed. Panics when it stays silent for too long.
+/// Returns the lines of a pipe until it is closed. Panics if no line arrives within [`TIMEOUT`].
 pub fn lines_of(pipe: impl Read + Send + 'static) -> impl Iterator<Item = String> {
     let (sender, lines) = mpsc::channel::<String>();
     std::thread::spawn(move || {
@@ -58,7 +59,7 @@ pub fn lines_of(pipe: impl Read + Send + 'static) -> impl Iterator<Item = String
     })
 }
 
-/// Starts the only node again after a shell command, with its log in a pipe.
+/// Stops the single node, runs a shell command, and starts the node in that shell with its log piped.
 fn spawn_after(nodes: &TestCluster, shell: &str) -> Process {
     assert!(nodes.cluster(&["stop"]).status.success());
     let mut command = Command::new("sh");
@@ -69,7 +70,7 @@ fn spawn_after(nodes: &TestCluster, shell: &str) -> Process {
     Process(command.current_dir(nodes.folder.join("node-1")).stderr(Stdio::piped()).spawn().expect("sh"))
 }
 
-/// As [`spawn_after`], and waits until the node is ready.
+/// Like [`spawn_after`], but waits until the node is ready.
 pub fn restart_after(nodes: &TestCluster, shell: &str) -> Process {
     let mut node = spawn_after(nodes, shell);
     let log = BufReader::new(node.0.stderr.as_mut().expect("a pipe"));
@@ -94,7 +95,7 @@ fn http_get(nodes: &TestCluster, path: &str) -> String {
 fn node_serves_when_log_pipe_is_full_or_closed() {
     let nodes = TestCluster::start("log-pipe", 1);
     let mut node = restart_after(&nodes, "export GREGOR_LOG=broker=debug");
-    // Each refused request is logged twice; a pipe holds 64 KiB.
+    // Each rejected request is logged twice, which fills the pipe's 64 KiB buffer.
     let send_bad_request = || {
         let mut stream = connect(nodes.base_port);
         stream.write_all(&[255; 4]).expect("a request");
@@ -223,7 +224,7 @@ fn produce_reports_delivery_error_before_end_of_input() {
     assert!(error.starts_with("gregor: line 1: "), "{error}");
 }
 
-/// Starts the console producer on the topic `orders`, with pipes for its input and its errors.
+/// Starts the console producer on the topic `orders`, with stdin and stderr piped.
 fn console_producer(nodes: &TestCluster, arguments: &[&str]) -> Process {
     let server = nodes.address().to_string();
     let mut command = nodes.gregor(&["--bootstrap-server", &server, "--topic", "orders"]);
@@ -252,7 +253,8 @@ fn console_producer_reports_delivery_error_before_end_of_input() {
     assert!(errors.any(|line| line.starts_with("Error when sending message to topic orders")));
 }
 
-/// Starts the only node again, so that it never finishes loading its logs: opening a FIFO blocks without a writer.
+/// Restarts the single node so that log recovery never finishes: its checkpoint is a FIFO, whose open blocks without a
+/// writer.
 fn stuck_in_recovery(nodes: &TestCluster) -> (Process, impl Iterator<Item = String> + use<>) {
     let checkpoint = "data/recovery-point-offset-checkpoint";
     let shell = format!("rm -f {checkpoint} && mkfifo {checkpoint} && export GREGOR_LOG=controller=info");
@@ -277,7 +279,7 @@ fn node_handles_sigterm_during_log_recovery() {
     let (mut node, log) = stuck_in_recovery(&nodes);
     kill_process(Pid::from_child(&node.0), Signal::TERM).expect("the node runs");
     let rest: Vec<String> = log.collect();
-    // Only a handler leaves an exit code, and process 1 of a container receives only the signals that it handles.
+    // An exit code shows that a handler ran. PID 1 of a container receives only the signals that it handles.
     assert_eq!(node.0.wait().expect("it ends").code(), Some(0), "{rest:?}");
 }
 
@@ -299,7 +301,7 @@ fn delayed_fetch_does_not_reread_backlog_on_each_append() {
     nodes.ok("topic create orders");
     assert_eq!(write_lines(&nodes, "waits for the leader\n"), "");
     assert_eq!(produce_bytes(&mut connect(nodes.base_port), "orders", BACKLOG_BYTES), 0);
-    // A broker does not verify what it has just written.
+    // Restart, because a broker does not read and verify batches that it has just written.
     let node = restart_after(&nodes, "true");
     assert_eq!(write_lines(&nodes, "waits for the leader\n"), "");
     let (mut consumer, mut producer) = (connect(nodes.base_port), connect(nodes.base_port));
@@ -328,7 +330,7 @@ fn connection_releases_read_buffer_when_idle() {
     const CONNECTIONS: u64 = 300;
     let nodes = TestCluster::start("idle-buffers", 1);
     let node = restart_after(&nodes, "true");
-    // Two requests fill most of a buffer of 64 KiB; each is too small to get a buffer of its own.
+    // Two requests fill most of the 64 KiB read buffer. Each is too small to get a dedicated buffer.
     let used_connection = || {
         let mut stream = connect(nodes.base_port);
         for _ in 0..2 {

@@ -1,9 +1,9 @@
-//! The first five minutes, as the README has them: whoever copies its commands finds that they work.
+//! Runs the commands of the README's "Five minutes" section and checks that they work.
 
 use super::{TestCluster, free_ports};
 use std::process::Command;
 
-/// What stands in the README, and what is run in its place: ports that are free, less time, programs that are there.
+/// Adapts a README command to the test: free ports, shorter durations, and no dependency on pytest.
 fn adapt_command(line: &str, port: u16) -> String {
     let start = format!("cluster start --base-port {port}");
     line.replace("cluster start", &start)
@@ -17,7 +17,7 @@ fn readme_quickstart_commands_succeed() {
     let (_, section) = readme.split_once("## Five minutes").expect("the README has them");
     let (section, _) = section.split_once("\n```\n").expect("they end");
     let commands = section.lines().filter_map(|line| line.strip_prefix("$ "));
-    // What has to be built is, and metrics have a test of their own that wants no curl.
+    // Skip make and curl: the binary is already built, and a separate test covers metrics.
     let commands: Vec<&str> =
         commands.filter(|line| !line.starts_with("make ") && !line.starts_with("curl ")).collect();
     assert!(commands.len() > 12, "{commands:?}");
@@ -25,7 +25,7 @@ fn readme_quickstart_commands_succeed() {
     let base = std::env::temp_dir().join(format!("gregor-readme-{}", std::process::id()));
     std::fs::create_dir_all(&base).expect("a folder");
     let port = free_ports(3);
-    // Named as the README leaves them to be found, and stopped whatever happens.
+    // These are the README's cluster directories. The guards stop the nodes even if the test fails.
     let nodes = ["gregor-data", "apart"].map(|name| TestCluster { folder: base.join(name), base_port: port });
     let program = std::path::Path::new(env!("CARGO_BIN_EXE_gregor")).parent().expect("it lies in a folder");
     let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap_or_default());

@@ -1,4 +1,4 @@
-//! Data directories that earlier builds wrote, and metadata from a backup, on real processes.
+//! Upgrades of data directories from earlier builds, and restores of the metadata log from a backup, on real processes.
 
 use super::TestCluster;
 use metadata::image::METADATA_VERSION_RANGE;
@@ -64,7 +64,7 @@ fn broker_restarts_and_keeps_records_when_controller_is_restored() {
         nodes.log_and_peak_rss().0.matches("is ready").count() == 2
     });
     assert!(has_restarted, "{}", nodes.log_and_peak_rss().0);
-    // With the same producer id and sequence as before, it would be dropped as a duplicate.
+    // If this producer reused the earlier producer id and sequence, the record would be dropped as a duplicate.
     produce("after\n");
     assert_eq!(read_orders(&nodes), "before\nafter\n");
     assert!(!stdout(&mut nodes.gregor(&["topic", "list"])).contains("lost"));

@@ -1,8 +1,8 @@
-//! Millions of broken requests for a running node, and what a client beside them notices.
+//! Sends millions of malformed requests to a running node and measures their effect on a well-behaved client.
 //!
-//! `cargo run --release --bin enemies -- 127.0.0.1:9092 $(pgrep -f 'gregor server') 10000000`, in this folder, against a node
-//! with a topic `orders` of one partition and one replica. Prints the client's latencies before and during, and how large
-//! the node got.
+//! Run `cargo run --release --bin enemies -- 127.0.0.1:9092 $(pgrep -f 'gregor server') 10000000` in this directory,
+//! against a node with a topic `orders` of one partition and one replica. Prints the client's latencies before and
+//! during the attack, and the node's peak resident memory.
 
 use enemy::{Enemy, batch, framed, produce};
 use std::{
@@ -23,7 +23,7 @@ mod files;
 mod mutation;
 
 const ATTACKERS: u64 = 8;
-/// How long an answer is waited for: a request that waits for records answers later, and is left alone.
+/// The time that an attacker waits for a response. A delayed fetch takes longer and is abandoned.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(2);
 const BASELINE_DURATION: Duration = Duration::from_secs(10);
 
@@ -56,7 +56,7 @@ fn main() {
     println!("largest resident size: {} KiB", peak_rss_kib(pid));
 }
 
-/// Writes one batch after another, and returns how long each took until it was acknowledged.
+/// Produces one batch at a time and returns the latency of each request.
 fn healthy_client(address: SocketAddr, done: &AtomicBool, at_most: Option<Duration>) -> Vec<Duration> {
     let mut stream = TcpStream::connect(address).expect("a friend is served");
     stream.set_nodelay(true).expect("a socket");
@@ -105,7 +105,7 @@ fn attack(address: SocketAddr, seed: u64, sent: &AtomicU64, count: u64) {
 
 fn connect(address: SocketAddr) -> TcpStream {
     loop {
-        // The system runs out of ports before the node runs out of patience.
+        // Retry, because the host can run out of ephemeral ports.
         if let Ok(stream) = TcpStream::connect(address) {
             stream.set_nodelay(true).expect("a socket");
             stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).expect("a timeout");
@@ -115,7 +115,7 @@ fn connect(address: SocketAddr) -> TcpStream {
     }
 }
 
-/// The most that a process has held in memory so far, in KiB.
+/// Returns the peak resident memory of a process, in KiB.
 fn peak_rss_kib(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("the node runs");
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("the system tells it");

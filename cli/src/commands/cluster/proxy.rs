@@ -1,7 +1,7 @@
-//! What stands between real nodes so that scenarios can break the network: everybody reaches a node through a port of this
-//! process, which passes bytes on, holds them back, or takes its time, by who sends and who receives.
+//! A TCP proxy that injects network faults between real nodes. All connections to a node pass through a port of this
+//! process, which forwards, blocks or delays the bytes depending on the sender and the receiver.
 //!
-//! Who sends is known by the process that holds the other end of the connection, so this works where there is a procfs.
+//! The sender is identified by the process that owns the other end of the connection, so the proxy requires procfs.
 
 use crate::{local_cluster::LocalCluster, procfs};
 use bytes::BytesMut;
@@ -12,21 +12,21 @@ use runtime::{
 };
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
-/// Whom connections come from that no node holds: the clients in this process.
+/// The sender ID of connections that no node owns, which are those of the clients in this process.
 pub const CLIENTS: i32 = 0;
-/// How often a way that is cut is looked at.
+/// How often a blocked link is polled.
 const TICK: Duration = Duration::from_millis(10);
-/// The rank of the lock: nothing is taken under it.
+/// The lock rank. No other lock is acquired while this one is held.
 const RANK: u8 = 210;
 
-/// What is wrong with the ways between nodes. Cuts are counted: each wants to be taken back.
+/// The active faults of each directed link. Blocks are counted, and each must be removed separately.
 #[derive(Default)]
 struct LinkFaults {
     blocks: BTreeMap<(i32, i32), u32>,
     delays: BTreeMap<(i32, i32), Vec<Duration>>,
 }
 
-/// See the module.
+/// The fault-injecting proxy in front of all nodes of a local cluster.
 #[derive(Clone)]
 pub struct FaultProxy {
     cluster: Arc<LocalCluster>,
@@ -34,10 +34,10 @@ pub struct FaultProxy {
 }
 
 impl FaultProxy {
-    /// Listens wherever the nodes are known to be.
+    /// Listens on every port that the nodes advertise.
     ///
     /// # Errors
-    /// A port is taken.
+    /// Fails if a port is in use.
     pub async fn start(cluster: &LocalCluster) -> io::Result<Self> {
         let proxy =
             Self { cluster: Arc::new(cluster.clone()), links: Arc::new(Lock::new(RANK, LinkFaults::default())) };
@@ -52,12 +52,12 @@ impl FaultProxy {
         Ok(proxy)
     }
 
-    /// Holds back whatever one sends to the other; [`CLIENTS`] is all clients.
+    /// Blocks the traffic from one node to another until it is unblocked. [`CLIENTS`] stands for all clients.
     pub fn block(&self, from: i32, to: i32) {
         *self.links.lock().blocks.entry((from, to)).or_default() += 1;
     }
 
-    /// Takes one cut back.
+    /// Removes one block from a link.
     pub fn unblock(&self, from: i32, to: i32) {
         let mut links = self.links.lock();
         if let Some(blocks) = links.blocks.get_mut(&(from, to)) {
@@ -65,7 +65,7 @@ impl FaultProxy {
         }
     }
 
-    /// Makes a way take longer, or takes the last such delay back.
+    /// Adds a delay to a link, or with `None` removes the delay that was added last.
     pub fn slow(&self, from: i32, to: i32, delay: Option<Duration>) {
         let mut links = self.links.lock();
         let delays = links.delays.entry((from, to)).or_default();
@@ -92,19 +92,19 @@ impl FaultProxy {
         }
     }
 
-    /// A connection, from when its first end is here until both are gone.
+    /// Proxies one accepted connection until it closes.
     async fn connect(self, inbound: Stream, port: u16, target: String, to: i32) {
         let from = self.port_owner(port);
         while self.is_blocked((from, to)) || self.is_blocked((to, from)) {
             time::sleep(TICK).await;
         }
-        // A node that is down: the connection ends, as one does that is refused.
+        // The node is down. Closing the connection stands in for refusing it.
         let Ok(outbound) = Stream::connect(&target).await else { return };
         let ((inbound_read, inbound_write), (outbound_read, outbound_write)) =
             (inbound.into_split(), outbound.into_split());
         let requests = task::spawn(self.clone().forward(inbound_read, outbound_write, (from, to)));
         self.forward(outbound_read, inbound_write, (to, from)).await;
-        // What the other direction still carries has nobody to answer it.
+        // The node's side has ended, so no further request would get a response.
         requests.abort();
     }
 
@@ -123,11 +123,11 @@ impl FaultProxy {
             }
             buffer.clear();
         }
-        // The other end may have gone already.
+        // The peer may have closed the connection already.
         write.shutdown().await.ok();
     }
 
-    /// The node whose process holds the end of a connection with this port; the clients, if none does.
+    /// Returns the node whose process owns the socket with this local port, or [`CLIENTS`] if no node does.
     fn port_owner(&self, port: u16) -> i32 {
         let Some(socket) = procfs::socket_with_port(port) else { return CLIENTS };
         let owns_socket =
@@ -144,14 +144,14 @@ mod tests {
 
     const NODE: i32 = 1;
 
-    /// A proxy before something that answers with what it hears, and a connection through it. No process of the cluster runs:
-    /// whoever connects is a client.
+    /// Starts a proxy in front of an echo server and connects through it. No node process runs, so every connection
+    /// counts as a client's.
     async fn connect_through_proxy(test: &str) -> (FaultProxy, Stream) {
         let folder = std::env::temp_dir().join(format!("gregor-proxy-{test}-{}", std::process::id()));
         let size = ClusterSize { brokers: 1, controllers: None };
         let created = LocalCluster::create_behind_proxy(&folder, size, 29_092, &BTreeMap::new()).await;
         let cluster = created.map_err(|failure| failure.to_string()).expect("the folder can be written");
-        // Nothing is started from it.
+        // No node is started, so the directory is not needed.
         let _ = std::fs::remove_dir_all(&folder);
         let echo = Listener::bind("127.0.0.1:0").await.expect("a port is free");
         let target = echo.local_address().to_string();

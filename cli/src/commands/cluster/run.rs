@@ -1,7 +1,8 @@
-//! `gregor cluster run FILE`: a scenario of the simulator on real processes. Signals stand for crashes and pauses, a proxy
-//! for the network; the clients are the very same programs, and what they were told is judged by the same claims.
+//! `gregor cluster run FILE`: runs a simulator scenario on real processes. Signals inject crashes and pauses, and a
+//! proxy injects network faults. The workloads are the simulator's, and their client history is checked against the
+//! same invariants.
 //!
-//! It is not deterministic: real time passes, and nobody chooses the order of things.
+//! These runs are not deterministic: they use real time and the operating system's scheduler.
 
 use super::{
     find_unhealthy_partition,
@@ -40,14 +41,14 @@ use std::{
 };
 
 const TICK: Duration = Duration::from_millis(20);
-/// How long the cluster may take to be whole, and the clients to read everything: real machines are slow, too.
+/// The timeout for the cluster to recover, and for the clients to read all records. It allows for slow hosts.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long what is left of the nodes may take to be gone.
+/// How long the removal of the nodes' directory is retried.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The rank of the history's lock: nothing is taken under it.
+/// The rank of the history's lock. No other lock is acquired while it is held.
 const RANK: u8 = 220;
 
-/// What can be done to real processes, in the words of scenarios.
+/// The faults that can be injected into real processes, by their names in scenario files.
 const SUPPORTED_FAULTS: [&str; 12] = [
     "kill",
     "power-loss",
@@ -63,23 +64,23 @@ const SUPPORTED_FAULTS: [&str; 12] = [
     "slow-link",
 ];
 
-/// See [`super::Command`].
+/// The arguments of `gregor cluster run`.
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor cluster run isr/leader-power-loss\n  gregor cluster run my.toml\n\nIts nodes live in a folder of their own, whatever --dir says, which goes with them unless the command fails.\nWhat it cannot do to real processes (failing disks, wrong clocks) is the simulator's: gregor sim run"
 )]
 pub struct ClusterRunArgs {
-    /// A kept scenario, or a file
+    /// Name of a built-in scenario, or path to a scenario file
     scenario: String,
-    /// The clients' port of the first node; each further node is 1000 higher, and listens 100 above behind a proxy
+    /// Client port of the first node; each further node adds 1000. Behind the proxy, a node listens 100 ports higher
     #[arg(long, default_value_t = 29092)]
     base_port: u16,
-    /// How to print the result
+    /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: OutputFormat,
 }
 
-/// Clients that run in this process.
+/// Runs the workload clients as tasks of this process.
 struct LocalClients {
     bootstrap: Vec<String>,
 }
@@ -94,7 +95,7 @@ impl ClientHosts for LocalClients {
     }
 }
 
-/// A fault that lasts.
+/// A fault that has been injected and has not ended yet.
 struct ActiveFault {
     step: TimelineStep,
     nodes: Vec<i32>,
@@ -113,7 +114,7 @@ struct ScenarioRunner {
 }
 
 impl ClusterRunArgs {
-    /// Runs the command, in a folder that is there for it alone.
+    /// Runs the scenario on a new cluster in a temporary directory, and then kills the nodes.
     pub async fn run(self) -> Result<ExitCode, CliError> {
         let scenario = driver::load_scenario(&self.scenario).map_err(CliError::usage)?;
         check_faults_supported(&scenario)?;
@@ -184,7 +185,7 @@ impl ClusterRunArgs {
     }
 }
 
-/// Says which faults of a scenario only a simulated world has.
+/// Rejects a scenario that uses a fault which only the simulator can inject.
 fn check_faults_supported(scenario: &Scenario) -> Result<(), CliError> {
     let faults = scenario.timeline.iter().filter_map(|step| step.fault.as_deref());
     let unsupported: Vec<&str> = faults.filter(|fault| !SUPPORTED_FAULTS.contains(fault)).collect();
@@ -197,7 +198,7 @@ fn check_faults_supported(scenario: &Scenario) -> Result<(), CliError> {
     }
 }
 
-/// A process that was killed may still bring a last file into its folder: it is tried again for a while.
+/// Removes the directory. Retries for a while, because a killed process may still create one last file in it.
 async fn remove(folder: &Path) -> Result<(), CliError> {
     let (Some(parent), Some(name)) = (folder.parent().map(PathBuf::from), folder.file_name()) else { return Ok(()) };
     let (disk, until) = (runtime::disk::Disk::real(parent)?, time::now() + REMOVE_TIMEOUT);
@@ -211,7 +212,7 @@ async fn remove(folder: &Path) -> Result<(), CliError> {
 
 type Events = Arc<Lock<Vec<(u64, ClientEvent)>>>;
 
-/// What the clients in this process ask and are told from now on.
+/// Starts recording the events of the clients in this process.
 fn record_client_events() -> Events {
     let events = Events::new(Lock::new(RANK, Vec::new()));
     let recorded = events.clone();
@@ -224,7 +225,7 @@ fn record_client_events() -> Events {
     events
 }
 
-/// The first claim that what clients were told breaks, and how much it was.
+/// Checks the client history. Returns the first invariant violation, if any, and the history's statistics.
 fn check_history(
     events: &Events,
     removal: RecordRemoval,
@@ -245,7 +246,7 @@ fn check_history(
 }
 
 impl ScenarioRunner {
-    /// The whole story: faults, healing, and everything read again.
+    /// Runs the phases of the scenario: the fault timeline, recovery, and the final read of all records.
     async fn run_phases(&mut self, client: Cluster) -> Result<(), String> {
         let mut clients = LocalClients { bootstrap: self.cluster.bootstrap() };
         let running = workloads::start(&mut clients, &self.scenario);
@@ -299,7 +300,7 @@ impl ScenarioRunner {
         Ok(())
     }
 
-    /// Whether what a step waits for is true, as far as any broker can tell.
+    /// Returns whether a step's `when` condition holds, according to the state that the brokers report.
     async fn condition_holds(&self, step: &TimelineStep) -> bool {
         let Some(condition) = step.when.as_deref().and_then(|text| sim::when::StepCondition::parse(text).ok()) else {
             return false;
@@ -351,7 +352,7 @@ impl ScenarioRunner {
     async fn begin_fault(&self, active: &ActiveFault) -> Result<(), String> {
         let kind = active.step.fault.as_deref().unwrap_or_default();
         for id in &active.nodes {
-            // Real machines keep their power.
+            // A real host cannot be powered off, so the process is killed instead.
             let note = if matches!(kind, "power-loss" | "crash-loop") { ", as a kill" } else { "" };
             self.print_event("FAULT", &format!("{kind} {id}{note}"));
             match kind {
@@ -384,7 +385,7 @@ impl ScenarioRunner {
         Ok(())
     }
 
-    /// The ways that a fault of the network is about.
+    /// Returns the directed links that a network fault on node `id` affects.
     fn links(&self, active: &ActiveFault, id: i32) -> Vec<(i32, i32)> {
         let both = |a, b| [(a, b), (b, a)];
         let nodes = self.cluster.nodes.iter().map(|node| node.id);
@@ -401,13 +402,13 @@ impl ScenarioRunner {
         }
     }
 
-    /// Starts a node that is down; one that runs goes on.
+    /// Starts a node that is down, or resumes it if it is paused.
     async fn start(&self, id: i32) -> Result<(), String> {
         self.cluster.resume(id);
         self.cluster.start(id).await.map_err(|failure| failure.to_string())
     }
 
-    /// The nodes that a scenario's words name now; none if they name nobody.
+    /// Returns the nodes that a scenario's node selector currently matches, which may be none.
     async fn resolve(&self, selector: &str) -> Vec<i32> {
         let all = || self.cluster.nodes.iter().map(|node| node.id);
         if let Ok(id) = selector.parse::<i32>() {
@@ -424,7 +425,7 @@ impl ScenarioRunner {
         }
     }
 
-    /// `leader of TOPIC-PARTITION` and `replica N of TOPIC-PARTITION`.
+    /// Resolves the selectors `leader of TOPIC-PARTITION` and `replica N of TOPIC-PARTITION`.
     async fn resolve_replica(&self, selector: &str) -> Option<i32> {
         let (role, tp) = selector.split_once(" of ")?;
         let (topic, partition) = tp.rsplit_once('-')?;

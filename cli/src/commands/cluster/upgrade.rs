@@ -1,4 +1,4 @@
-//! `gregor cluster upgrade`: the last step of a rolling upgrade (KIP-778).
+//! `gregor cluster upgrade`: finalizes `metadata.version`, the last step of a rolling upgrade (KIP-778).
 
 use crate::{
     commands::{ADMIN_TIMEOUT, BootstrapArgs},
@@ -12,7 +12,7 @@ use client::{
 use metadata::image::METADATA_VERSION;
 use std::path::Path;
 
-/// The options of the command.
+/// The arguments of `gregor cluster upgrade`.
 #[derive(clap::Args)]
 #[command(
     after_help = "No older build can join the cluster afterwards. With --dir, it upgrades that local cluster and ignores GREGOR_BOOTSTRAP.\n\nExamples:\n  gregor cluster upgrade --dry-run\n  gregor cluster upgrade --bootstrap broker-1:9092"
@@ -20,19 +20,19 @@ use std::path::Path;
 pub struct UpgradeArgs {
     #[command(flatten)]
     bootstrap: BootstrapArgs,
-    /// The level; the highest of this build by default
+    /// Target metadata.version level; the default is the highest that this build supports
     #[arg(long, value_name = "LEVEL", default_value_t = metadata::image::METADATA_VERSION_RANGE.max)]
     to: i16,
-    /// Only checks that every node supports the level
+    /// Only check that every node supports the level
     #[arg(long)]
     dry_run: bool,
-    /// How to print the result
+    /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: OutputFormat,
 }
 
 impl UpgradeArgs {
-    /// Runs the command, on the local cluster in `dir` if the command line names one.
+    /// Upgrades the local cluster in `dir` if one is given, and otherwise the cluster at the bootstrap servers.
     pub async fn run(self, dir: Option<&Path>) -> Result<(), CliError> {
         if dir.is_some() && has_bootstrap_argument() {
             return Err(CliError::usage("--dir and --bootstrap both name a cluster: write only one of them"));
@@ -54,7 +54,8 @@ impl UpgradeArgs {
     }
 }
 
-/// Whether the command line has `--bootstrap`. The parsed option does not distinguish it from `GREGOR_BOOTSTRAP`.
+/// Returns whether `--bootstrap` is on the command line. The parsed option does not distinguish it from
+/// `GREGOR_BOOTSTRAP`.
 fn has_bootstrap_argument() -> bool {
     let is_bootstrap = |argument: &[u8]| argument.starts_with(b"--bootstrap") || argument.starts_with(b"-b");
     std::env::args_os().skip(1).any(|argument| is_bootstrap(argument.as_encoded_bytes()))

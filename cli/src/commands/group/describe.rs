@@ -1,4 +1,4 @@
-//! `gregor group describe`: how far groups have come, who is in them, what they are doing.
+//! `gregor group describe`: the offsets, consumer lag, members and state of groups.
 
 use super::group_failure;
 use crate::{
@@ -15,29 +15,29 @@ use std::{
     time::Duration,
 };
 
-/// Shows how far groups have come in each partition, and who reads it
+/// Show the committed offset, lag and assigned consumer of each partition
 ///
-/// LAG is how many offsets lie between what is committed and the end of the log; where records were compacted or belong to
-/// transactions, fewer records than that are unread. LAG-SECONDS is how old the first unread record is: the time from its
-/// timestamp until now, 0 where nothing is unread. A group that keeps up stays below the time that its records take to be
-/// read, however many there are; one that has stopped grows by a second each second. The record is fetched for it, and the
-/// timestamp is its producer's unless the topic has message.timestamp.type=LogAppendTime. A dash is what is not known, or not
-/// there: nothing committed, no leader, no member.
+/// LAG is the log end offset minus the committed offset. With compaction or transactions, the number of unread records
+/// can be lower. LAG-SECONDS is the age of the first unread record, or 0 if there is none. For a group that keeps up,
+/// it stays below the time that a record takes to be consumed, regardless of throughput; for a stalled group, it grows
+/// by one every second. The age is computed by fetching that record, whose timestamp is set by the producer unless the
+/// topic has message.timestamp.type=LogAppendTime. A dash marks a value that is unknown or absent: no committed offset,
+/// no leader, or no assigned member.
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor group describe billing\n  gregor group describe --all --state\n  gregor group describe billing --members -o json\n\n  A copy of what is committed, for reset-offsets --from-file:\n  gregor group describe billing -o json | jq -r '.[] | select(.current_offset) | [.topic, .partition, .current_offset] | @csv'"
 )]
 pub struct DescribeGroupsArgs {
-    /// Names
+    /// Groups to describe
     #[arg(required_unless_present = "all")]
     names: Vec<String>,
-    /// Every group of consumers
+    /// Describe all consumer groups
     #[arg(long, conflicts_with = "names")]
     all: bool,
-    /// Who is in the group, and what each member reads
+    /// Show the members and their assigned partitions
     #[arg(long, conflicts_with = "state")]
     members: bool,
-    /// What the group is doing, and who coordinates it
+    /// Show the group's state and coordinator
     #[arg(long)]
     state: bool,
 }
@@ -45,7 +45,7 @@ pub struct DescribeGroupsArgs {
 type GroupDescriptions = BTreeMap<String, GroupDescription>;
 
 impl DescribeGroupsArgs {
-    /// Runs the command.
+    /// Prints the groups that could be described, and fails if any could not.
     pub async fn run(self, groups: &ConsumerGroupService, format: OutputFormat) -> Result<(), CliError> {
         let names: BTreeSet<String> = match self.all {
             true => {
@@ -63,7 +63,7 @@ impl DescribeGroupsArgs {
         }
         let last = failures.pop();
         failures.iter().for_each(|failure| eprintln!("gregor: {failure}"));
-        // Where nothing is found at all, a heading over nothing says nothing.
+        // If every lookup failed, do not print an empty table.
         if !described.is_empty() || last.is_none() {
             match (self.members, self.state) {
                 (true, _) => print_members(&described, format)?,
@@ -125,7 +125,7 @@ fn row(group: &str, lag: &PartitionLag, age: Option<&Duration>) -> Vec<Value> {
     ]
 }
 
-/// Whole seconds, but for what is younger than ten of them.
+/// Returns an age in seconds: with one decimal below ten seconds, and as an integer otherwise.
 fn seconds(age: Duration) -> Value {
     let tenths = age.as_millis() / 100;
     if tenths >= 100 || tenths == 0 && age.is_zero() { json!(age.as_secs()) } else { json!(tenths as f64 / 10.0) }

@@ -1,4 +1,4 @@
-//! `gregor group reset-offsets`: puts a group where it is to go on.
+//! `gregor group reset-offsets`: resets the committed offsets of a consumer group.
 
 use crate::{
     consumer_groups::{
@@ -12,26 +12,27 @@ use runtime::time;
 use serde_json::Value;
 use std::path::PathBuf;
 
-/// Puts a group where it is to go on: shows what that would come to, and with --execute does it
+/// Reset a group's offsets; prints the plan, and applies it only with --execute
 ///
-/// Only while the group has no members: they would commit over it. A group that is not there yet is made, so that its first
-/// members begin where you say. An offset before the first record, or beyond the last, becomes the nearest one in the log; a
-/// time that no record reaches becomes the end of the log; the table says where that is so.
+/// The group must have no active members, because they would overwrite the new offsets. A group that does not exist is
+/// created, so that its first members start at the given offsets. An offset outside the log is clamped to the log start
+/// or log end offset, and a time later than every record resolves to the log end offset. The REMARK column shows these
+/// adjustments.
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor group reset-offsets billing --all-topics --to-earliest\n  gregor group reset-offsets billing --topic orders:0,1 --shift-by -100 --execute\n  gregor group reset-offsets billing --topic orders --to-datetime 2026-11-29T08:30:00.000 --execute\n  gregor group reset-offsets billing --from-file offsets.csv --execute"
 )]
 pub struct ResetOffsetsArgs {
-    /// The group
+    /// Group ID
     group: String,
     #[command(flatten)]
     whose: ResetScopeArgs,
     #[command(flatten)]
     where_to: ResetTargetArgs,
-    /// Shows what would be done, and does nothing: so it is without --execute, too
+    /// Print the plan without applying it (the default)
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
-    /// Does it
+    /// Apply the new offsets
     #[arg(long)]
     execute: bool,
 }
@@ -39,10 +40,10 @@ pub struct ResetOffsetsArgs {
 #[derive(clap::Args)]
 #[group(multiple = false)]
 struct ResetScopeArgs {
-    /// A topic, or some of its partitions; may stand more than once
+    /// Topic, optionally with a list of partitions; can be repeated
     #[arg(long = "topic", value_name = "TOPIC[:PARTITION,..]", value_parser = TopicScope::parse)]
     topics: Vec<TopicScope>,
-    /// Every partition of which the group has committed something
+    /// Reset every partition for which the group has a committed offset
     #[arg(long)]
     all_topics: bool,
 }
@@ -50,28 +51,30 @@ struct ResetScopeArgs {
 #[derive(clap::Args)]
 #[group(required = true, multiple = false)]
 struct ResetTargetArgs {
-    /// At the first record that is left
+    /// Reset to the earliest offset
     #[arg(long)]
     to_earliest: bool,
-    /// Behind the last record
+    /// Reset to the latest offset
     #[arg(long)]
     to_latest: bool,
-    /// At this offset of each partition
+    /// Reset every partition to this offset
     #[arg(long, value_name = "OFFSET", allow_negative_numbers = true)]
     to_offset: Option<i64>,
-    /// So many offsets further on, or back if below zero
+    /// Shift the committed offsets by this number; a negative number moves them back
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     shift_by: Option<i64>,
-    /// At the first record of this time or later: 2026-11-29T08:30:00.000, UTC unless it ends in an offset as +01:00
+    /// Reset to the first record at or after this time, such as 2026-11-29T08:30:00.000 (UTC unless it ends in an
+    /// offset such as +01:00)
     #[arg(long, value_name = "TIME", value_parser = iso8601::time)]
     to_datetime: Option<WallMillis>,
-    /// At the first record that is not older than this: P1D, PT2H30M, PT45S
+    /// Reset to the first record that is no older than this ISO 8601 duration, such as P1D, PT2H30M or PT45S
     #[arg(long, value_name = "DURATION", value_parser = iso8601::duration_ms)]
     by_duration: Option<i64>,
-    /// Where it is: the offsets are kept for longer, and partitions without one get the end of their log
+    /// Commit the current offsets again, which extends their retention; partitions without one get the latest offset
     #[arg(long)]
     to_current: bool,
-    /// At the offsets in a file: TOPIC,PARTITION,OFFSET a line, as kafka-consumer-groups --export writes them
+    /// Reset to the offsets in a CSV file with TOPIC,PARTITION,OFFSET lines, as written by kafka-consumer-groups
+    /// --export
     #[arg(long, value_name = "FILE", conflicts_with_all = ["topics", "all_topics"])]
     from_file: Option<PathBuf>,
 }
@@ -96,14 +99,14 @@ impl ResetTargetArgs {
             (.., Some(at)) => ResetTarget::Time(at),
             _ if to_latest => ResetTarget::Latest,
             _ if to_current => ResetTarget::Current,
-            // One of them is there.
+            // The argument group requires one option, and only `--to-earliest` remains.
             _ => ResetTarget::Earliest,
         })
     }
 }
 
 impl ResetOffsetsArgs {
-    /// Runs the command.
+    /// Prints the reset plan, and with `--execute` commits it first.
     pub async fn run(self, groups: &ConsumerGroupService, format: OutputFormat) -> Result<(), CliError> {
         let target = self.where_to.target(&self.group)?;
         let scope = match (&target, self.whose.all_topics, self.whose.topics) {

@@ -1,5 +1,5 @@
-//! `gregor log dump`: what `kafka-dump-log` prints, line for line (`DumpLogSegments`). Control records of Kafka's own
-//! metadata log are named and not decoded.
+//! `gregor log dump`: prints the same lines as `kafka-dump-log` (`DumpLogSegments`). For the control records of Kafka's
+//! metadata log, it prints the type but does not decode the value.
 
 use super::{DumpArgs, indexes};
 use crate::output::CliError;
@@ -15,42 +15,42 @@ use std::{
     process::ExitCode,
 };
 
-/// What the records of one batch may grow to in memory.
+/// The maximum decompressed size of one batch, in bytes.
 const BATCH_BYTES_MAX: usize = 100 << 20;
-/// Bytes before a batch's length counts: the base offset and the length itself.
+/// The bytes that a batch's length field does not count: the base offset and the length itself.
 const LOG_OVERHEAD: usize = 12;
-/// The attribute that says that the base timestamp is a delete horizon (KAFKA-8522).
+/// The attribute bit that marks the base timestamp as a delete horizon (KAFKA-8522).
 const DELETE_HORIZON: i16 = 0x40;
 
-/// Files that belong to one segment: their folder, and the offset in their names.
+/// The files of one log segment, identified by their directory and base offset.
 pub struct SegmentFiles {
-    /// Where they are.
+    /// The directory that holds the files.
     pub disk: Disk,
-    /// The first part of their names.
+    /// The file name without its extension.
     pub stem: String,
-    /// The offset that it says.
+    /// The base offset, parsed from the file name.
     pub base_offset: Offset,
 }
 
 impl SegmentFiles {
-    /// Opens the file of this kind.
+    /// Opens the segment's file with this extension.
     pub fn open(&self, suffix: &str) -> io::Result<File> {
         self.disk.open(&format!("{}.{suffix}", self.stem), OpenMode::Existing)
     }
 }
 
-/// What is wrong with files, to be told at the end.
+/// The problems found in the files, which are printed at the end.
 pub type DumpProblems = Vec<String>;
 
 impl DumpArgs {
-    /// Runs the command: exit code 1 when something is wrong with a file.
+    /// Dumps the files. Exits with code 1 if any of them has a problem.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let mut out = io::BufWriter::new(io::stdout().lock());
         let mut problems = DumpProblems::new();
         for path in &self.files {
             match self.dump(path, &mut out, &mut problems) {
                 Ok(()) => {}
-                // Whoever reads has seen enough.
+                // A reader that closes the pipe early is not an error.
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(ExitCode::SUCCESS),
                 Err(error) => return Err(CliError::new(format!("{}: {error}", path.display()))),
             }
@@ -123,7 +123,7 @@ impl DumpArgs {
                 problems.push(format!("Checksum mismatch in {display_path} at position {position}"));
             }
             if self.deep_iteration || self.print_data_log {
-                // What cannot be decoded cannot be printed: the batch's line has said that it is not valid.
+                // The records of a batch that cannot be decoded are skipped. A checksum mismatch was reported above.
                 for record in records(&batch, BATCH_BYTES_MAX).unwrap_or_default() {
                     if let Some(last) = last.filter(|last: &Offset| last.plus(1) != record.offset) {
                         gaps.push(format!("  {last} is followed by {}", record.offset));
@@ -142,7 +142,7 @@ impl DumpArgs {
         if !gaps.is_empty() {
             gaps.insert(0, format!("Non-consecutive offsets in {display_path}"));
             if is_ascending {
-                // Log compaction leaves gaps: Kafka prints them, and they are no error.
+                // Log compaction leaves offset gaps. Kafka prints them, but they are not an error.
                 out.flush()?;
                 eprintln!("{}", gaps.join("\n"));
             } else {
@@ -182,7 +182,7 @@ impl DumpArgs {
     }
 }
 
-/// The batch at this position, if a whole one is there.
+/// Reads the batch at `position`. Returns `None` if there is no complete batch before `length`.
 pub fn batch_at(file: &File, position: u64, length: u64) -> io::Result<Option<Vec<u8>>> {
     if position + HEADER_BYTES as u64 > length {
         return Ok(None);
@@ -254,7 +254,8 @@ fn codec_name(codec: Option<Compression>) -> &'static str {
     }
 }
 
-/// What a control record says: its key is a version and a type (`ControlRecordType`), its value depends on the type.
+/// Formats a control record. Its key holds a version and a type (`ControlRecordType`), and its value depends on the
+/// type.
 fn control_record_text(record: &Record) -> String {
     let int = |bytes: &Option<bytes::Bytes>, at: usize, size: usize| {
         let bytes = bytes.as_ref()?.get(at..at + size)?;

@@ -1,4 +1,4 @@
-//! Indexes and producer snapshots of a segment, as `kafka-dump-log` prints and checks them.
+//! Prints and verifies the indexes and producer snapshots of a segment, as `kafka-dump-log` does.
 
 use super::dump::{DumpProblems, SegmentFiles, batch_at};
 use protocol::{
@@ -12,21 +12,21 @@ use storage::ProducerState;
 const OFFSET_ENTRY_BYTES: usize = 8;
 const TIME_ENTRY_BYTES: usize = 12;
 const ABORTED_ENTRY_BYTES: usize = 34;
-/// What the records of one batch may grow to in memory.
+/// The maximum decompressed size of one batch, in bytes.
 const BATCH_BYTES_MAX: usize = 100 << 20;
 
-/// What is printed of an index.
+/// How an index is checked and printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IndexDumpMode {
-    /// Every entry, and what is wrong.
+    /// Print every entry, and report mismatches with the segment.
     Entries,
-    /// Only what is wrong with it when it is compared with the segment.
+    /// Only report mismatches with the segment.
     VerifyOnly,
-    /// Whether a server would take it at its start.
+    /// Only check that the file size is a multiple of the entry size.
     SanityCheck,
 }
 
-/// An offset index: each entry must name the last offset of the batch at its position.
+/// Dumps an offset index. Each entry must hold the last offset of the batch at its position.
 pub fn dump_offset_index(
     segment: &SegmentFiles,
     display_path: &str,
@@ -47,7 +47,7 @@ pub fn dump_offset_index(
     for (number, entry) in entries.iter().enumerate() {
         let offset = Offset(segment.base_offset.0 + i64::from(int(&entry[..4])));
         let position = int(&entry[4..]);
-        // A file that was not closed ends in entries of nothing.
+        // An index that was not closed cleanly ends in zero-filled entries.
         if offset == segment.base_offset && number > 0 {
             break;
         }
@@ -64,7 +64,8 @@ pub fn dump_offset_index(
     Ok(())
 }
 
-/// A time index: each entry must name the largest timestamp up to the last offset of a batch, and they must rise.
+/// Dumps a time index. Each entry must hold the last offset and the largest timestamp of a batch, and the timestamps
+/// must increase.
 pub fn dump_time_index(
     segment: &SegmentFiles,
     display_path: &str,
@@ -110,7 +111,7 @@ pub fn dump_time_index(
     Ok(())
 }
 
-/// The aborted transactions of a segment (`AbortedTxn`).
+/// Dumps a transaction index, which lists the aborted transactions of a segment (`AbortedTxn`).
 pub fn dump_txn_index(segment: &SegmentFiles, out: &mut impl Write) -> io::Result<()> {
     for entry in entries(segment, "txnindex", ABORTED_ENTRY_BYTES)? {
         let long = |at: usize| i64::from_be_bytes(entry[at..at + 8].try_into().expect("eight bytes"));
@@ -127,14 +128,14 @@ pub fn dump_txn_index(segment: &SegmentFiles, out: &mut impl Write) -> io::Resul
     Ok(())
 }
 
-/// The producers of a snapshot.
+/// Dumps a producer state snapshot.
 pub fn dump_producer_snapshot(
     segment: &SegmentFiles,
     out: &mut impl Write,
     problems: &mut DumpProblems,
 ) -> io::Result<()> {
     let bytes = segment.disk.read(&format!("{}.snapshot", segment.stem))?;
-    // None of them is too old to be printed.
+    // Disable expiration, so that every producer is printed.
     let state = match ProducerState::decode_snapshot(&bytes, segment.base_offset, WallMillis(0), i64::MAX) {
         Ok(state) => state,
         Err(error) => {
@@ -173,7 +174,8 @@ fn add_problems(problems: &mut DumpProblems, heading: String, mismatches: DumpPr
     }
 }
 
-/// The entries of an index file. A length that is no multiple of an entry's is what a server refuses at its start.
+/// Reads the entries of an index file. Fails if the file size is not a multiple of the entry size, which a server also
+/// rejects at startup.
 fn entries(segment: &SegmentFiles, suffix: &str, entry_bytes: usize) -> io::Result<Vec<Vec<u8>>> {
     let bytes = segment.disk.read(&format!("{}.{suffix}", segment.stem))?;
     if bytes.len() % entry_bytes != 0 {
@@ -192,7 +194,7 @@ fn last_offset_at(log: &File, position: u64, length: u64) -> io::Result<Option<O
     Ok(batch.and_then(|batch| BatchHeader::parse(&batch).ok()).map(|header| header.last_offset()))
 }
 
-/// Goes through a segment once, for offsets that rise.
+/// Scans a segment forward once, to look up increasing offsets.
 struct BatchCursor<'a> {
     log: &'a File,
     length: u64,
@@ -205,8 +207,8 @@ impl<'a> BatchCursor<'a> {
         Ok(Self { log, length: log.len()?, next: 0, batch: None })
     }
 
-    /// The first batch that ends at or behind an offset: its last offset, and its records' largest timestamp if it ends
-    /// just there.
+    /// Advances to the first batch that ends at or after `offset`. Returns its last offset and, if that equals
+    /// `offset`, the largest timestamp of its records.
     fn find(&mut self, offset: Offset) -> io::Result<(Option<Offset>, Option<i64>)> {
         while self.batch.as_ref().is_none_or(|(header, _)| header.last_offset() < offset) {
             let Some(bytes) = batch_at(self.log, self.next, self.length)? else { return Ok((None, None)) };

@@ -1,4 +1,5 @@
-//! `gregor sim bench`: how fast the simulator is, in virtual seconds a CPU second, and what its checks cost.
+//! `gregor sim bench`: measures the simulator's speed in virtual seconds per CPU second, and the overhead of invariant
+//! checks.
 
 use super::cpu_seconds;
 use crate::{
@@ -13,13 +14,13 @@ use sim::{
 use std::process::ExitCode;
 
 const IDLE: &str = "title = \"idle\"\nlasts = \"600s\"\n[[topic]]\nname = \"orders\"\n";
-/// So many seeds are run of a load.
+/// The number of seeds for each generated workload.
 const SEEDS: u64 = 5;
-/// So often is each run with its checks, and without them; the fastest counts, for a machine that others use too is now and then
-/// slower than it is, and never faster.
+/// How often each scenario runs with and without checks. The fastest round counts, because noise on a shared host only
+/// ever slows a run down.
 const ROUNDS: u32 = 4;
 
-/// What several runs took together.
+/// The totals of several runs.
 #[derive(Default)]
 struct BenchTotals {
     virtual_seconds: f64,
@@ -28,7 +29,8 @@ struct BenchTotals {
     events: u64,
 }
 
-/// Runs an idle cluster, swarm seeds and the load in this process, and divides virtual seconds by CPU seconds.
+/// Runs an idle cluster, swarm seeds and the load scenario in this process, and prints virtual seconds per CPU second
+/// for each.
 pub(super) fn run(format: OutputFormat) -> Result<ExitCode, CliError> {
     let idle = Scenario::parse(IDLE).map_err(CliError::new)?;
     let loads: [(&str, Vec<Scenario>); 3] = [

@@ -1,4 +1,5 @@
-//! A run's folder: what it came to, what happened in it, its story as text and as a page, and its scenario.
+//! The output directory of a run: its summary, its timeline, its event log as text and as an HTML report, and its
+//! scenario.
 
 use crate::output::{CliError, table};
 use runtime::{disk::Disk, task::block_on_real};
@@ -23,7 +24,7 @@ const EVENT_LOG: &str = "story.txt";
 const REPORT: &str = "report.html";
 const SCENARIO: &str = "scenario.toml";
 
-/// The name of a run's folder among others.
+/// Returns the directory name for a run, made from its source, seed and mutant.
 pub fn name(job: &SimJob) -> String {
     let source = job.source.trim_end_matches(".toml");
     let source = if job.source.ends_with(".toml") { source.rsplit('/').next().unwrap_or(source) } else { source };
@@ -31,7 +32,7 @@ pub fn name(job: &SimJob) -> String {
     format!("{}-{:x}{mutant}", source.replace('/', "-"), job.seed)
 }
 
-/// Writes a file, whole or not at all.
+/// Writes a file atomically.
 pub async fn write(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
     let path = std::path::absolute(path)?;
     let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else {
@@ -41,14 +42,14 @@ pub async fn write(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Removes a file.
+/// Removes the file at `path`.
 pub fn remove(path: &str) -> Result<(), CliError> {
     let path = Path::new(path);
     let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
     Ok(Disk::real(folder)?.remove_file(&name.to_string_lossy())?)
 }
 
-/// Writes the folder of a run that was recorded.
+/// Writes the output directory of a recorded run.
 pub fn record(folder: &Path, job: &SimJob, outcome: &RunOutcome) -> Result<(), CliError> {
     let scenario = driver::scenario(job).map_err(CliError::usage)?;
     let summary = RunSummary::of(job, &scenario.title, outcome);
@@ -75,24 +76,24 @@ pub fn record(folder: &Path, job: &SimJob, outcome: &RunOutcome) -> Result<(), C
     })
 }
 
-/// See [`super::Command`].
+/// The arguments of `gregor sim show`.
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor sim show gregor-runs/swarm-5bd1e9\n  gregor sim show gregor-runs/swarm-5bd1e9 --node 2 --partition orders-0"
 )]
 pub struct ShowArgs {
-    /// A run's folder
+    /// Output directory of a run
     folder: PathBuf,
-    /// Only what happened to this node
+    /// Show only the events of this node
     #[arg(long)]
     node: Option<i32>,
-    /// Only what is about this partition: orders-0
+    /// Show only the events of this partition, such as orders-0
     #[arg(long)]
     partition: Option<String>,
 }
 
 impl ShowArgs {
-    /// Runs the command.
+    /// Prints the event log and the summary of a recorded run.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let path = |name| self.folder.join(name);
         if !path(RUN).is_file() {

@@ -1,4 +1,5 @@
-//! `gregor sim sweep --guided`: every other run is a changed schedule of an earlier one that reached what few had.
+//! `gregor sim sweep --guided`: coverage-guided search. Every second run mutates the fault schedule of an earlier run
+//! that reached rare coverage points.
 
 use super::{folder, sweep};
 use crate::output::CliError;
@@ -10,27 +11,28 @@ use sim::{
 };
 use std::path::PathBuf;
 
-/// What is learned in one round guides the next; the number of cores does not count, so that the sweep can be repeated.
+/// The number of runs per round. Each round's coverage guides the next. The size is independent of the core count, so
+/// that a sweep is reproducible.
 const ROUND_RUNS: u64 = 32;
 
-/// What a guided search is told.
+/// The parameters of a guided search.
 pub(super) struct GuidedSearch {
     /// The first seed.
     pub from: u64,
-    /// How many runs.
+    /// The maximum number of runs.
     pub count: u64,
-    /// Where the files of changed schedules go.
+    /// The directory for the scenario files of mutated schedules.
     pub folder: PathBuf,
-    /// How many processes at a time.
+    /// The number of concurrent processes.
     pub parallel: usize,
-    /// Each twice.
+    /// Whether each job runs twice to check determinism.
     pub twice: bool,
-    /// No round is begun after.
+    /// The deadline after which no further round starts.
     pub deadline: Option<time::Instant>,
 }
 
 impl GuidedSearch {
-    /// Runs it. Schedules that held are not kept as files.
+    /// Runs the search and calls `on_result` for each result. The scenario files of runs that pass are deleted.
     pub async fn run(self, mut on_result: impl FnMut(&JobProgress, &JobResult)) -> Result<Vec<JobResult>, CliError> {
         let (mut guide, mut results, mut total) = (SearchGuide::default(), Vec::new(), JobProgress::default());
         let mut number = 0;

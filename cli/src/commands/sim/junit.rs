@@ -1,9 +1,9 @@
-//! Pure. The result of many runs as JUnit XML, which CI systems read.
+//! Pure. Formats the results of simulation runs as JUnit XML for CI systems.
 
 use sim::{driver::JobResult, token::ReplayToken};
 use std::fmt::Write;
 
-/// A suite with a case for each run.
+/// Returns a test suite with one test case per run.
 pub fn xml(suite: &str, results: &[JobResult], seconds: f64) -> String {
     let has_failed = |done: &&JobResult| done.outcome.failure.is_some() || done.other_hash.is_some();
     let (tests, failures) = (results.len(), results.iter().filter(has_failed).count());
@@ -46,7 +46,8 @@ pub fn xml(suite: &str, results: &[JobResult], seconds: f64) -> String {
     text
 }
 
-/// Text as it may stand in XML, inside of quotes too. XML has no way to write most control characters: they are left out.
+/// Escapes text for XML content and attribute values. Drops control characters other than newline, because XML cannot
+/// represent most of them.
 fn escaped(text: &str) -> String {
     let mut output = String::with_capacity(text.len());
     for symbol in text.chars() {

@@ -1,6 +1,7 @@
-//! `gregor sim selftest`: does the search find bugs that are known to be there, and the check for determinism leaks?
+//! `gregor sim selftest`: mutation testing of the simulator. Checks that the search catches every mutant, and that the
+//! determinism check detects leaks of nondeterminism.
 //!
-//! Injected bugs are in the code for this, and all must be found.
+//! The mutants and canaries are compiled into the code for this purpose. Missing any of them fails the command.
 
 use super::{EXIT_COVERAGE_MISSED, parallel};
 use crate::output::{self, CliError, OutputFormat};
@@ -15,32 +16,32 @@ use sim::{
 };
 use std::process::ExitCode;
 
-/// What stands for all canaries.
+/// The argument that selects all canaries.
 const CANARIES: &str = "canaries";
-/// The seed into whose run leaks are let.
+/// The seed of the run into which canaries are injected.
 const CANARY_SEED: u64 = 1;
 
-/// See [`super::Command`].
+/// The arguments of `gregor sim selftest`.
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor sim selftest\n  gregor sim selftest Z04 S01\n  gregor sim selftest canaries\n  gregor sim selftest Z04 --rate 200"
 )]
 pub struct SelftestArgs {
-    /// Ids or names of mutants, names of canaries, or `canaries`; all if none is named
+    /// Mutant IDs or names, canary names, or `canaries` for all canaries (default: all mutants and canaries)
     names: Vec<String>,
-    /// Runs so many seeds of each mutant, caught or not, and tells how many catch it
+    /// Run exactly this many seeds for each mutant, and report how many of them catch it
     #[arg(long, value_name = "SEEDS")]
     rate: Option<u64>,
-    /// How many processes at a time
+    /// Number of parallel processes (default: the number of CPU cores)
     #[arg(long)]
     jobs: Option<usize>,
-    /// How to print the result
+    /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: OutputFormat,
 }
 
 impl SelftestArgs {
-    /// Runs the command.
+    /// Tests the selected mutants and canaries. Exits with code 6 if any result is not the expected one.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let Selection { mutants, canaries } = selection(&self.names)?;
         let mut missed = 0;
@@ -68,7 +69,8 @@ impl SelftestArgs {
         Ok(ExitCode::from(if missed > 0 { EXIT_COVERAGE_MISSED } else { 0 }))
     }
 
-    /// Searches for a mutant until it is caught or its seeds are used up, and then by the scenarios that are kept for it.
+    /// Runs swarm seeds until one catches the mutant or its seed limit is reached, and then the scenarios that pin it.
+    /// Returns the table row, and whether the mutant was caught.
     fn test_mutant(&self, mutant: &'static Mutant) -> Result<(Vec<String>, bool), CliError> {
         let job = |seed| SimJob { source: SWARM.into(), seed, mutant: Some(mutant.id.to_string()) };
         let seeds = 1..=self.rate.unwrap_or(mutant.seeds_max);
@@ -81,7 +83,7 @@ impl SelftestArgs {
         let caught = results.iter().filter(|done| done.outcome.failure.is_some()).count();
         let rate = self.rate.map_or(String::new(), |total| format!("{caught} of {total}"));
         if caught == 0 {
-            // What no seed reaches soon, a kept scenario may be there for.
+            // A mutant that random seeds rarely reach may be pinned by a built-in scenario.
             let plan = JobPlan { stop_at_failure: true, ..JobPlan::new(pinning_jobs(mutant.id)?, 1) };
             results.extend(block_on_real(driver::execute(plan, |_, _| {}))?);
         }
@@ -106,7 +108,7 @@ impl SelftestArgs {
     }
 }
 
-/// What names stand for.
+/// The mutants and canaries that the arguments select.
 #[derive(Default)]
 struct Selection {
     mutants: Vec<&'static Mutant>,
@@ -134,7 +136,7 @@ fn selection(names: &[String]) -> Result<Selection, CliError> {
     Ok(selection)
 }
 
-/// The runs of the kept scenarios that must catch this mutant.
+/// Returns the jobs of the built-in scenarios that pin this mutant.
 fn pinning_jobs(mutant: &str) -> Result<Vec<SimJob>, CliError> {
     let mut jobs = Vec::new();
     for (name, text) in SCENARIOS {
@@ -147,7 +149,8 @@ fn pinning_jobs(mutant: &str) -> Result<Vec<SimJob>, CliError> {
     Ok(jobs)
 }
 
-/// Lets a leak into two runs of one seed, in different surroundings, and compares.
+/// Injects a canary into two runs of one seed in different process environments, and compares them. Returns the table
+/// row, and whether the result is the expected one.
 async fn test_canary(canary: &Canary) -> Result<(Vec<String>, bool), CliError> {
     let job = SimJob { source: SWARM.into(), seed: CANARY_SEED, mutant: None };
     let leaking = ProcessOptions { canary: Some(canary.name), ..ProcessOptions::default() };
@@ -166,7 +169,8 @@ async fn test_canary(canary: &Canary) -> Result<(Vec<String>, bool), CliError> {
     Ok((row, found != canary.contained))
 }
 
-/// The first event that differs: it must be the leak, for nothing else may follow from it sooner.
+/// Returns the first event that differs between two runs. It must be the leak itself, because a leak precedes all of
+/// its effects.
 async fn first_difference(job: &SimJob, canary: &Canary) -> Result<String, CliError> {
     let difference = driver::find_divergence(job, Some(canary.name)).await?;
     let first = difference.and_then(|difference| difference.after[0].first().cloned());

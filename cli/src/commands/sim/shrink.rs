@@ -1,4 +1,4 @@
-//! `gregor sim shrink` and `gregor sim pin`: from a run that fails to a small scenario that is kept.
+//! `gregor sim shrink` and `gregor sim pin`: minimize a failing run, and save it as a regression scenario.
 
 use super::{EXIT_VERSION_MISMATCH, folder, parallel};
 use crate::output::{CliError, table};
@@ -17,43 +17,43 @@ use std::{
     time::Duration,
 };
 
-/// The run does not fail, or not as it did.
+/// The exit code when the run does not fail, or fails differently.
 const EXIT_NOT_REPRODUCED: u8 = 5;
-/// How often the result must fail again.
+/// How many times the minimized scenario must reproduce the failure.
 const CONFIRMATION_RUNS: usize = 3;
-/// Where kept scenarios are that were once failures.
+/// The directory of the regression scenarios.
 const REGRESSIONS: &str = "scenarios/regressions";
 
-/// See [`super::Command`].
+/// The arguments of `gregor sim shrink`.
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor sim shrink swarm:5bd1e9+Z04@3f2a9c1b\n  gregor sim pin shrunk.toml:5bd1e9+Z04@3f2a9c1b --name late-joiner"
 )]
 pub struct ShrinkArgs {
-    /// What a failure printed
+    /// Replay token of the failed run
     token: String,
-    /// Where the smallest scenario goes
+    /// Output file for the minimized scenario
     #[arg(long, value_name = "FILE", default_value = "shrunk.toml")]
     out: PathBuf,
-    /// When to stop looking, in minutes
+    /// Time limit, in minutes
     #[arg(long, default_value_t = 5)]
     minutes: u64,
-    /// How many processes at a time; as many as there are cores if not said
+    /// Number of parallel processes (default: the number of CPU cores)
     #[arg(long)]
     jobs: Option<usize>,
 }
 
-/// See [`super::Command`].
+/// The arguments of `gregor sim pin`.
 #[derive(clap::Args)]
 pub struct PinArgs {
-    /// What a failure, or `shrink`, printed
+    /// Replay token printed by a failed run or by `gregor sim shrink`
     token: String,
-    /// Its name among the kept scenarios
+    /// Name of the new regression scenario
     #[arg(long)]
     name: String,
 }
 
-/// The run of a token, which must be of this build.
+/// Parses a replay token into its job. Returns an exit code instead if the token is from another code version.
 fn job(token: &str) -> Result<Result<SimJob, ExitCode>, CliError> {
     let token = ReplayToken::parse(token).map_err(CliError::usage)?;
     if token.code_version != CODE_VERSION {
@@ -67,7 +67,7 @@ fn job(token: &str) -> Result<Result<SimJob, ExitCode>, CliError> {
     Ok(Ok(job))
 }
 
-/// Runs jobs, and answers in their order.
+/// Runs the jobs, and returns their outcomes in the same order.
 async fn outcomes(jobs: Vec<SimJob>, parallel: usize) -> Result<Vec<RunOutcome>, CliError> {
     let mut done = driver::execute(JobPlan::new(jobs.clone(), parallel), |_, _| {}).await?;
     let at = |job: &SimJob| jobs.iter().position(|one| one == job);
@@ -79,7 +79,7 @@ fn violated_invariant(outcome: &RunOutcome) -> Option<&str> {
     outcome.failure.as_ref().map(|failure| &*failure.invariant)
 }
 
-/// Candidates as files, run with the seed and the mutant of the first one.
+/// Writes candidate scenarios to temporary files, and runs them with the seed and mutant of the original job.
 struct CandidateRunner {
     folder: PathBuf,
     disk: Disk,
@@ -109,13 +109,13 @@ impl CandidateRunner {
 
 impl Drop for CandidateRunner {
     fn drop(&mut self) {
-        // What is left of it lies among the temporary files.
+        // Best effort: any leftovers stay in the system's temporary directory.
         let _ = self.disk.remove_directory("");
     }
 }
 
 impl ShrinkArgs {
-    /// Runs the command.
+    /// Minimizes the failing run, and writes the resulting scenario file.
     pub fn run(self) -> Result<ExitCode, CliError> {
         match job(&self.token)? {
             Ok(job) => block_on_real(self.shrink(job)),
@@ -181,7 +181,7 @@ impl ShrinkArgs {
     }
 }
 
-/// Lets steps wait for a fact instead of for a time, each where the run still fails as it did.
+/// Replaces the fixed time of each step with a `when` condition, wherever the run still fails in the same way.
 async fn replace_times_with_conditions(
     runner: &mut CandidateRunner,
     mut best: Scenario,
@@ -210,7 +210,7 @@ fn show_progress(shrinker: &shrink::Shrinker) {
     }
 }
 
-/// Before and after, as a table.
+/// Returns a table that compares the original scenario with the minimized one.
 fn comparison_table(before: (&Scenario, &RunOutcome), after: (&Scenario, &RunOutcome)) -> String {
     let row = |label: &str, measure: &dyn Fn(&Scenario, &RunOutcome) -> String| {
         vec![label.to_owned(), measure(before.0, before.1), measure(after.0, after.1)]
@@ -229,7 +229,8 @@ fn comparison_table(before: (&Scenario, &RunOutcome), after: (&Scenario, &RunOut
 }
 
 impl PinArgs {
-    /// Runs the command.
+    /// Saves the run's scenario as a regression scenario, provided that it passes without a mutant and catches the
+    /// token's mutant, if any.
     pub fn run(self) -> Result<ExitCode, CliError> {
         if !Path::new("scenarios").is_dir() {
             return Err(CliError::usage("there is no folder 'scenarios' here: run this where gregor's source is"));

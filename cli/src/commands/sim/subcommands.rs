@@ -1,4 +1,4 @@
-//! `gregor sim` in a build that has the world in it.
+//! The subcommands of `gregor sim`, compiled only in builds that include the simulator.
 
 use crate::output::{self, CliError, OutputFormat};
 use clap::Subcommand;
@@ -28,32 +28,33 @@ const EXIT_NOT_DETERMINISTIC: u8 = 3;
 const EXIT_VERSION_MISMATCH: u8 = 4;
 const EXIT_COVERAGE_MISSED: u8 = 6;
 
-/// See [`super::Sim`].
+/// The subcommands of `gregor sim`.
 #[derive(Subcommand)]
 pub enum SimCommand {
-    /// Runs kept scenarios by name, folder or file; all of them without a name
+    /// Run built-in scenarios or scenario files
     Run(sweep::SimRunArgs),
-    /// Runs scenarios that are drawn from their seeds
+    /// Search for bugs by running random scenarios, each generated from a seed
     Sweep(sweep::SweepArgs),
-    /// Runs one run again and tells its whole story
+    /// Replay one run and print its event log
     Replay(ReplayArgs),
-    /// Tells the story of a run from its folder, or of one node or partition in it
+    /// Print the event log from a run's output directory, optionally for one node or partition
     Show(folder::ShowArgs),
-    /// Looks for the smallest scenario that fails as a run did: fewer and milder faults, clients and nodes
+    /// Minimize a failing scenario: use fewer and milder faults, fewer clients and fewer nodes
     Shrink(shrink::ShrinkArgs),
-    /// Keeps the scenario of a run as a file, with its seed and the planted bug that it catches
+    /// Save a run as a regression scenario, with its seed and the mutant that it catches
     Pin(shrink::PinArgs),
-    /// Lists scenarios, faults, invariants, canaries and mutants
+    /// List the scenarios, faults, invariants, canaries and mutants
     List {
-        /// How to print it
+        /// Output format
         #[arg(short, long, value_enum, default_value = "table")]
         output: OutputFormat,
     },
-    /// Looks for each bug of the zoo: is it caught, by what, after how many seeds; and for each planted leak
+    /// Test the simulator itself: check that it catches every mutant (injected bug) and canary (injected
+    /// nondeterminism)
     Selftest(selftest::SelftestArgs),
-    /// Measures the simulator: virtual seconds a CPU second, idle and under load
+    /// Measure the simulator's speed in virtual seconds per CPU second, idle and under load
     Bench {
-        /// How to print the result
+        /// Output format
         #[arg(short, long, value_enum, default_value = "table")]
         output: OutputFormat,
     },
@@ -61,26 +62,26 @@ pub enum SimCommand {
     One(SingleRunArgs),
 }
 
-/// See [`Command`].
+/// The arguments of `gregor sim replay`.
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor sim replay swarm:5bd1e9@3f2a9c1b\n  gregor sim replay swarm:5bd1e9@3f2a9c1b --out run && xdg-open run/report.html\n  gregor sim replay my.toml --trace --at 12.3s"
 )]
 pub struct ReplayArgs {
-    /// What a failure printed, or a scenario file
+    /// Replay token printed by a failed run, or a scenario file to run with seed 1
     token: String,
-    /// Prints every event too
+    /// Also print the full event trace
     #[arg(long)]
     trace: bool,
-    /// With --trace: only the events from a second before this virtual time to a second after it
+    /// With --trace, print only the events within one second of this virtual time
     #[arg(long, value_name = "TIME", requires = "trace", value_parser = seconds)]
     at: Option<f64>,
-    /// Writes the run's folder too: its story, its report, its scenario
+    /// Also write the run's event log, report and scenario to this directory
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 }
 
-/// One run in this process, reported to a file.
+/// Internal: execute one run in this process, and write its outcome to a file.
 #[derive(clap::Args)]
 pub struct SingleRunArgs {
     source: String,
@@ -110,7 +111,7 @@ fn seconds(text: &str) -> Result<f64, String> {
 }
 
 impl SimCommand {
-    /// Runs the command.
+    /// Runs the selected `gregor sim` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
         match self {
             Self::Run(run) => run.run(),
@@ -143,7 +144,7 @@ impl SingleRunArgs {
             folder::record(path, &job, &outcome)?;
         }
         runtime::task::block_on_real(folder::write(&self.report, &serde_json::to_vec(&outcome)?))?;
-        // Whatever the run left behind (a stuck thread, leaked tasks) ends with the process.
+        // Exit directly, so that a stuck thread or leaked tasks of the run end with the process.
         std::process::exit(0)
     }
 }
@@ -175,12 +176,12 @@ impl ReplayArgs {
             (Some(_), true) => 1,
             (None, true) => 0,
         };
-        // A run that failed leaves its tasks where they were.
+        // Exit directly, because a failed run does not clean up its tasks.
         std::process::exit(i32::from(code))
     }
 }
 
-/// Whether a line of the trace is within a second of a time. Its second word is its own.
+/// Returns whether a trace line is within one second of `at`. The second word of a line is its time.
 fn is_near(line: &str, at: Option<f64>) -> bool {
     let line_time = || line.split(' ').nth(1).and_then(|word| word.parse::<f64>().ok());
     at.is_none_or(|at| line_time().is_some_and(|line_time| (line_time - at).abs() <= 1.0))

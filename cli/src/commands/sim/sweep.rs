@@ -1,4 +1,5 @@
-//! `gregor sim run` and `gregor sim sweep`: many runs, each in a process of its own, and what was found.
+//! `gregor sim run` and `gregor sim sweep`: executes many simulation runs, each in its own process, and reports the
+//! results.
 
 use super::{EXIT_COVERAGE_MISSED, EXIT_NOT_DETERMINISTIC, folder, guided, hexadecimal, junit, parallel};
 use crate::output::{self, CliError, OutputFormat};
@@ -17,94 +18,94 @@ use std::{
     process::ExitCode,
 };
 
-/// Fewer runs than were asked for.
+/// The exit code when fewer runs finished than were requested.
 const EXIT_TOO_FEW_RUNS: u8 = 7;
-/// A run's process ended without a word.
+/// The exit code when a run's process exited without a report.
 const EXIT_INTERNAL_ERROR: u8 = 8;
-/// What `git bisect run` takes for a commit that cannot be judged.
+/// The exit code with which `git bisect run` skips a commit.
 const EXIT_BISECT_SKIP: u8 = 125;
-/// How many seeds a sweep has where neither seeds nor a time are given.
+/// The number of seeds in a sweep if neither `--seeds` nor `--for` is given.
 const DEFAULT_SEEDS: u64 = 100;
-/// So many failures get a folder each; more would be more of the same.
+/// The maximum number of failed runs that get an output directory. Further ones rarely add information.
 const FOLDERS_MAX: usize = 20;
-/// So many of the marks that the fewest runs have reached are named.
+/// How many of the least often reached coverage points are printed.
 const RAREST_SHOWN: usize = 5;
-/// The claim of a run whose process ended without a report.
+/// The failure name of a run whose process exited without a report.
 const PROCESS_FAILURE: &str = "process";
 
-/// See [`super::Command`].
+/// The arguments of `gregor sim run`.
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor sim run\n  gregor sim run isr --seeds 20 --twice\n  gregor sim run my.toml --junit junit.xml"
 )]
 pub struct SimRunArgs {
-    /// Names, folders or files
+    /// Built-in scenarios, scenario groups such as isr, or scenario files (default: all built-in scenarios)
     names: Vec<String>,
-    /// Seeds for each, from 1, instead of the scenario's own
+    /// Run each scenario with seeds 1 to SEEDS instead of its own seeds
     #[arg(long)]
     seeds: Option<u64>,
-    /// Checks only that each scenario still catches the mutants that it pins
+    /// Only check that each scenario still catches its pinned mutants
     #[arg(long, conflicts_with_all = ["junit", "output", "twice", "hashes"])]
     pins_only: bool,
     #[command(flatten)]
     how: BatchArgs,
 }
 
-/// See [`super::Command`].
+/// The arguments of `gregor sim sweep`.
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor sim sweep --seeds 500 --twice\n  gregor sim sweep --for 10m --junit junit.xml\n  gregor sim sweep --seeds 8000 --shard 3/8"
 )]
 pub struct SweepArgs {
-    /// How many seeds: 100, if nothing else ends the sweep
+    /// Number of seeds to run (default: 100, or unlimited with --for)
     #[arg(long)]
     seeds: Option<u64>,
-    /// For how long; with --seeds, fewer seeds than those are exit code 7
+    /// Time limit; with --seeds, exit with code 7 if it expires before all seeds have run
     #[arg(long = "for", value_name = "TIME", value_parser = TimeSpan::parse)]
     lasts: Option<TimeSpan>,
-    /// The first seed, in hexadecimal
+    /// First seed, in hexadecimal
     #[arg(long, default_value = "1", value_parser = hexadecimal)]
     from: u64,
-    /// One part of so many of the seeds: 3/8
+    /// Run only shard K of N of the seeds, such as 3/8
     #[arg(long, value_name = "K/N", value_parser = Shard::parse)]
     shard: Option<Shard>,
-    /// A mutant to switch on
+    /// Enable this mutant (an injected bug)
     #[arg(long)]
     mutant: Option<String>,
-    /// Every other run is a changed schedule of an earlier one that reached what few had
+    /// Use coverage-guided search: every second run mutates an earlier schedule that reached rare coverage points
     #[arg(long, conflicts_with_all = ["mutant", "shard"])]
     guided: bool,
     #[command(flatten)]
     how: BatchArgs,
 }
 
-/// How several runs are run.
+/// The options that `gregor sim run` and `gregor sim sweep` share.
 #[derive(clap::Args)]
 struct BatchArgs {
-    /// Each run twice, in different surroundings, with the hashes compared
+    /// Check determinism: execute each run twice in different process environments, and compare the trace hashes
     #[arg(long)]
     twice: bool,
-    /// How many processes at a time; as many as there are cores if not said
+    /// Number of parallel processes (default: the number of CPU cores)
     #[arg(long)]
     jobs: Option<usize>,
-    /// Prints the hash of every run
+    /// Print the trace hash of every run
     #[arg(long)]
     hashes: bool,
-    /// Where a folder for each run that fails goes: its story, its report, its scenario
+    /// Directory in which each failed run gets a subdirectory with its event log, report and scenario
     #[arg(long, value_name = "DIR", default_value = "gregor-runs")]
     out: PathBuf,
-    /// Writes the result as JUnit XML too
+    /// Also write the results to this file as JUnit XML
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
-    /// Exit code 125 for everything but held (0) and broken (1): for `git bisect run`
+    /// Exit with code 125 for any result other than pass (0) or fail (1), for use with `git bisect run`
     #[arg(long)]
     bisect: bool,
-    /// How to print the result: `json` is one document, with every failure and its replay line
+    /// Output format; `json` prints one document that lists every failure with its replay token
     #[arg(short, long, value_enum, default_value = "table")]
     output: OutputFormat,
 }
 
-/// One part of a sweep.
+/// One of several disjoint subsets of a sweep's seeds, counted from one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Shard {
     number: u64,
@@ -126,7 +127,7 @@ impl Shard {
 }
 
 impl SimRunArgs {
-    /// Runs the command.
+    /// Runs the selected scenarios, and then checks that they catch their pinned mutants.
     pub fn run(self) -> Result<ExitCode, CliError> {
         map_for_bisect(self.how.bisect, self.run_scenarios())
     }
@@ -143,7 +144,7 @@ impl SimRunArgs {
 }
 
 impl SweepArgs {
-    /// Runs the command.
+    /// Runs the sweep, and returns its exit code.
     pub fn run(self) -> Result<ExitCode, CliError> {
         map_for_bisect(self.how.bisect, self.search())
     }
@@ -177,7 +178,7 @@ fn plan(jobs: impl IntoIterator<Item = SimJob> + 'static, args: &BatchArgs) -> J
     JobPlan { twice: args.twice, ..JobPlan::new(jobs, parallel(args.jobs)) }
 }
 
-/// With `bisect`, what is neither held nor broken cannot be judged.
+/// With `bisect`, maps every result other than pass or fail to the exit code that skips the commit.
 fn map_for_bisect(bisect: bool, result: Result<ExitCode, CliError>) -> Result<ExitCode, CliError> {
     match result {
         result if !bisect => result,
@@ -190,7 +191,7 @@ fn map_for_bisect(bisect: bool, result: Result<ExitCode, CliError>) -> Result<Ex
     }
 }
 
-/// The jobs that names stand for.
+/// Expands scenario names, groups and files into one job per seed.
 fn select_jobs(names: &[String], seeds: Option<u64>) -> Result<Vec<SimJob>, CliError> {
     let mut sources: Vec<String> = Vec::new();
     for name in names {
@@ -224,8 +225,8 @@ fn select_jobs(names: &[String], seeds: Option<u64>) -> Result<Vec<SimJob>, CliE
     Ok(jobs)
 }
 
-/// Runs jobs, shows progress, and prints what was found. `asked` is how many must have run; a `search` must have reached
-/// everything, if it was long enough.
+/// Runs the jobs, shows progress and prints the results. `required_runs` is the number of runs that must finish. With
+/// `checks_coverage`, a sufficiently long sweep must also reach every coverage point.
 fn run_jobs(
     plan: JobPlan,
     args: &BatchArgs,
@@ -238,7 +239,7 @@ fn run_jobs(
     })
 }
 
-/// As [`many`], of whatever runs them and tells of each.
+/// Like [`run_jobs`], but `execute` runs the jobs and reports each result through its callback.
 fn run_and_report(
     args: &BatchArgs,
     label: &str,
@@ -295,8 +296,8 @@ pub(super) fn has_failed(done: &JobResult) -> bool {
     done.outcome.failure.is_some() || done.other_hash.is_some()
 }
 
-/// Runs what failed once more in a process of its own, which writes its folder; and what was not the same twice, to find the
-/// first event that differs. Answers with the folders.
+/// Reruns each failed job in a new process, which writes its output directory. For a nondeterministic job, also finds
+/// the first event that differs. Returns the directories.
 async fn record_failures(all: &mut [JobResult], args: &BatchArgs) -> Result<BTreeMap<SimJob, PathBuf>, CliError> {
     let mut folders = BTreeMap::new();
     for done in all.iter_mut().filter(|done| has_failed(done)).take(FOLDERS_MAX) {
@@ -328,12 +329,12 @@ async fn print_divergence(done: &JobResult, args: &BatchArgs) -> Result<(), CliE
     Ok(())
 }
 
-/// Runs each scenario with each mutant that it is to catch, says by what each is caught, and returns how many are not: such
-/// a scenario is stale.
+/// Runs each scenario with each of its pinned mutants, and prints the invariant that catches it. Returns the number of
+/// pins that are no longer caught, which means that the scenario is stale.
 fn check_pins(jobs: &[SimJob], args: &BatchArgs) -> Result<usize, CliError> {
     let mut seeds: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     jobs.iter().for_each(|job| seeds.entry(&job.source).or_default().push(job.seed));
-    // The seeds that each pin has not tried yet. A round runs the next one of every pin that is not caught, so all cores have work.
+    // The untried seeds of each pin. A round runs the next seed of every uncaught pin, which keeps all cores busy.
     let mut uncaught = BTreeMap::new();
     for (source, seeds) in &seeds {
         for pin in driver::load_scenario(source).map_err(CliError::usage)?.pins {
@@ -370,7 +371,7 @@ fn check_pins(jobs: &[SimJob], args: &BatchArgs) -> Result<usize, CliError> {
     Ok(uncaught.len())
 }
 
-/// Says a line beside the result: where that is JSON, on standard error.
+/// Prints a status line. With JSON output it goes to standard error, so that standard output stays valid JSON.
 fn print_status(args: &BatchArgs, line: String) {
     match args.output {
         OutputFormat::Table => println!("{line}"),
@@ -378,7 +379,7 @@ fn print_status(args: &BatchArgs, line: String) {
     }
 }
 
-/// How often each kind of fault was injected.
+/// Returns how often each kind of fault was injected.
 fn injected_faults(all: &[JobResult]) -> BTreeMap<&str, u64> {
     let mut injected_faults: BTreeMap<&str, u64> = faults::all().iter().map(|kind| (kind.name, 0)).collect();
     for (kind, count) in all.iter().flat_map(|done| &done.outcome.faults) {
@@ -387,7 +388,7 @@ fn injected_faults(all: &[JobResult]) -> BTreeMap<&str, u64> {
     injected_faults
 }
 
-/// What was found, as one JSON value.
+/// Returns the results as one JSON document.
 fn document(
     all: &[JobResult],
     args: &BatchArgs,
@@ -495,7 +496,7 @@ fn print_summary(all: &[JobResult], label: &str, twice: bool, seconds: f64) {
     println!("wall clock {seconds:.1} s, {minutes:.1} CPU minutes");
 }
 
-/// How much of what a search must reach was reached.
+/// Prints the coverage of a sweep, with the missed and the rarest coverage points.
 fn print_coverage(coverage: &Coverage) {
     let missing = coverage.missing();
     println!("reached {} of {} marks and faults", coverage.names.len() - missing.len(), coverage.names.len());

@@ -1,5 +1,5 @@
-//! What `gregor verify` does to a local cluster while it writes: one break at a time, and the next one only once every
-//! partition has all of its replicas in sync again.
+//! Fault injection for `gregor verify`. Injects one fault at a time into a local cluster, and waits until all replicas
+//! are in sync again before the next.
 
 use super::Ledger;
 use crate::{local_cluster::LocalCluster, output::CliError};
@@ -11,25 +11,26 @@ use runtime::{
 };
 use std::{sync::Arc, time::Duration};
 
-/// Longer than a session lasts: a frozen leader is fenced, and finds out when it goes on.
+/// The length of a pause. It exceeds the broker session timeout, so the paused leader is fenced and discovers that when
+/// it resumes.
 const PAUSE: Duration = Duration::from_secs(5);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What is done to the nodes.
+/// The kind of fault to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeFault {
-    /// One process ends without warning: the leader's of the first partition, and each fourth time the active controller's.
+    /// Kills the leader of the first partition, or every fourth time the active controller.
     Kill,
-    /// The leader's process of the first partition stands still.
+    /// Pauses the process of the first partition's leader.
     Pause,
-    /// All processes end without warning at once.
+    /// Kills all nodes at once.
     Blackout,
-    /// One node after another stops in good order and starts again.
+    /// Restarts the nodes gracefully, one at a time.
     RollingRestart,
 }
 
 impl NodeFault {
-    /// What several of them are called.
+    /// Returns the plural name of the fault, for the summary line.
     pub fn plural_name(self) -> &'static str {
         match self {
             Self::Kill => "kills",
@@ -40,14 +41,14 @@ impl NodeFault {
     }
 }
 
-/// The task that breaks nodes.
+/// A handle to the background task that injects the faults.
 pub struct FaultInjector {
     stop: runtime::sync::ShutdownTrigger,
     task: task::JoinHandle<Result<u64, CliError>>,
 }
 
 impl FaultInjector {
-    /// Breaks nodes this often from now on.
+    /// Starts injecting the fault at about the interval `interval`.
     pub fn start(
         fault: NodeFault,
         interval: Duration,
@@ -81,10 +82,10 @@ impl FaultInjector {
         Self { stop, task }
     }
 
-    /// Waits until everything is whole again. Returns how often nodes were broken.
+    /// Stops injecting faults, and waits until the cluster has recovered. Returns the number of faults injected.
     ///
     /// # Errors
-    /// A node that does not come back.
+    /// Fails if a node does not restart, or if its replicas do not rejoin the ISR in time.
     pub async fn finish(self) -> Result<u64, CliError> {
         self.stop.request();
         self.task.await?
@@ -146,7 +147,7 @@ impl FaultTarget {
         Ok("restarted all nodes in turn".into())
     }
 
-    /// The leader of the first partition; if it has none, any broker.
+    /// Returns the leader of the first partition, or any broker if it has none.
     async fn leader(&self, count: u64) -> i32 {
         let described = self.admin.describe_topics(std::slice::from_ref(&self.topic)).await;
         let topic = described.ok().and_then(|mut topics| topics.remove(&self.topic)?.ok());

@@ -1,10 +1,11 @@
-//! `kafka-configs --describe` of users, clients and IP addresses.
+//! `kafka-configs --describe` for the client quotas of users, clients and IP addresses.
 
 use super::command_error;
 use crate::output::CliError;
 use client::admin::{Admin, ClientQuota, QuotaMatch};
 
-/// Prints the quotas, and for users the SCRAM credentials (`ConfigCommand.describeClientQuotaAndUserScramCredentialConfigs`).
+/// Prints the quotas, and for users the SCRAM credentials
+/// (`ConfigCommand.describeClientQuotaAndUserScramCredentialConfigs`).
 pub(super) async fn describe(admin: &Admin, entity_type: &str, selected: &QuotaMatch) -> Result<(), CliError> {
     for quota in admin.describe_client_quotas(entity_type, selected).await.map_err(|error| command_error(&error))? {
         println!("{}", format_quota(&quota));
@@ -26,7 +27,7 @@ pub(super) async fn describe(admin: &Admin, entity_type: &str, selected: &QuotaM
     Ok(())
 }
 
-/// `ConfigCommand.describeQuotaConfigs`
+/// Formats the quotas of one entity as `ConfigCommand.describeQuotaConfigs` does.
 fn format_quota(quota: &ClientQuota) -> String {
     let part = |(entity_type, name): (&String, &Option<String>)| {
         let kind = if entity_type == "user" { "user-principal" } else { entity_type.as_str() };

@@ -1,10 +1,10 @@
-//! Pure. How a record is printed (`org.apache.kafka.tools.consumer.DefaultMessageFormatter`).
+//! Pure. Record formatting for the console consumer (`org.apache.kafka.tools.consumer.DefaultMessageFormatter`).
 
 use client::consumer::ConsumerRecord;
 use protocol::record_batch::{RecordHeader, TimestampType};
 use std::io::{self, Write};
 
-/// What bytes stand for (`org.apache.kafka.common.serialization`).
+/// The deserializer of a key or value (`org.apache.kafka.common.serialization`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Deserializer {
     Text,
@@ -15,7 +15,7 @@ enum Deserializer {
     Double,
 }
 
-/// What is printed of a record, in which order and with what between.
+/// The formatter properties: which fields of a record are printed, their separators and their deserializers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageFormatter {
     timestamp: bool,
@@ -53,13 +53,13 @@ impl Default for MessageFormatter {
     }
 }
 
-/// A property that no formatter has, or a value that it does not take.
+/// An unknown formatter property or an unsupported value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatterError {
-    /// No such property.
+    /// The property is unknown.
     #[error("{0} is no property of the formatter")]
     UnknownProperty(String),
-    /// A class that is not here.
+    /// The deserializer class is not supported.
     #[error(
         "there is no deserializer {0}: write StringDeserializer, ByteArrayDeserializer, or one of Short, Integer, Long, Float, Double"
     )]
@@ -67,10 +67,10 @@ pub enum FormatterError {
 }
 
 impl MessageFormatter {
-    /// Sets a property.
+    /// Sets a formatter property.
     ///
     /// # Errors
-    /// There is no such property or class.
+    /// The property is unknown, or the deserializer class is not supported.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), FormatterError> {
         let is_true = value.trim().eq_ignore_ascii_case("true");
         let bytes = value.as_bytes().to_vec();
@@ -93,10 +93,10 @@ impl MessageFormatter {
         Ok(())
     }
 
-    /// Prints a record.
+    /// Writes the selected fields of a record to `out`, followed by the line separator.
     ///
     /// # Errors
-    /// It cannot be written.
+    /// The write fails.
     pub fn write(&self, record: &ConsumerRecord, out: &mut impl Write) -> io::Result<()> {
         let mut parts: Vec<Vec<u8>> = Vec::new();
         if self.timestamp {
@@ -140,7 +140,7 @@ impl MessageFormatter {
         headers.iter().map(header).collect::<Vec<_>>().join(&self.headers_separator[..])
     }
 
-    /// Bytes of another length than their kind has are printed as they are.
+    /// Deserializes a key or value. Bytes of the wrong length for a numeric type are returned unchanged.
     fn deserialize(&self, bytes: Option<&[u8]>, deserializer: Deserializer) -> Vec<u8> {
         let Some(bytes) = bytes else { return self.null_literal.clone() };
         let number = match deserializer {

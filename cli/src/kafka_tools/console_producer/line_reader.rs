@@ -1,10 +1,10 @@
-//! Pure. How a line becomes a record (`org.apache.kafka.tools.LineMessageReader`).
+//! Pure. Parses input lines into records for the console producer (`org.apache.kafka.tools.LineMessageReader`).
 
 use bytes::Bytes;
 use client::producer::ProducerRecord;
 use protocol::record_batch::RecordHeader;
 
-/// What is cut from a line, and by what.
+/// The line reader properties: whether headers and a key are parsed, and the separators between them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LineReader {
     parse_key: bool,
@@ -32,43 +32,43 @@ impl Default for LineReader {
     }
 }
 
-/// Why a line is no record, or a property none of a reader's.
+/// An input line that cannot be parsed, or an invalid line reader property.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LineReaderError {
-    /// What should part two pieces is not there.
+    /// The line has no headers delimiter or no key separator.
     #[error("No {name} found on line number {number}: '{line}'")]
     MissingSeparator {
-        /// What is missing.
+        /// The name of the missing separator.
         name: &'static str,
-        /// The line's number, from 1.
+        /// The line number, counted from 1.
         number: u64,
-        /// The line.
+        /// The text of the line.
         line: String,
     },
-    /// A header without a value.
+    /// A header has no separator between its key and its value.
     #[error("No header key separator found in pair '{pair}' on line number {number}")]
     MissingHeaderValue {
-        /// The header.
+        /// The text of the header.
         pair: String,
-        /// The line's number, from 1.
+        /// The line number, counted from 1.
         number: u64,
     },
-    /// A header without a name.
+    /// A header key equals the null marker.
     #[error("Header keys should not be equal to the null marker '{marker}' as they can't be null")]
     NullHeaderKey {
-        /// The marker.
+        /// The value of `null.marker`.
         marker: String,
     },
-    /// A property that no reader has, or an empty separator.
+    /// The property is unknown, or it sets an empty separator.
     #[error("'{0}' is no property of the line reader, or is empty")]
     InvalidProperty(String),
 }
 
 impl LineReader {
-    /// Sets a property of the reader.
+    /// Sets a line reader property.
     ///
     /// # Errors
-    /// There is no such property, or a separator is empty.
+    /// The property is unknown, or a separator is empty.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), LineReaderError> {
         let is_true = value.trim().eq_ignore_ascii_case("true");
         let (is_empty, text) = (value.is_empty(), value.to_owned());
@@ -86,10 +86,10 @@ impl LineReader {
         Ok(())
     }
 
-    /// The record that a line stands for: `headers<delimiter>key<separator>value`, as far as they are asked for.
+    /// Parses `headers<delimiter>key<separator>value` into a record. Headers and key are parsed only if enabled.
     ///
     /// # Errors
-    /// A separator that is missing, unless `ignore.error` is set.
+    /// A separator is missing and `ignore.error` is not set, or a header key equals the null marker.
     pub fn record(&self, line: &[u8], number: u64) -> Result<ProducerRecord, LineReaderError> {
         let take_field = |enabled: bool, rest: &mut &[u8], separator: &str, name: &'static str| {
             if !enabled {

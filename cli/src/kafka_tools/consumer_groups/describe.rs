@@ -1,4 +1,4 @@
-//! `kafka-consumer-groups --describe`: offsets, members or states, in Kafka's columns.
+//! `kafka-consumer-groups --describe`: prints the offsets, members or state of groups in Kafka's table layout.
 
 use super::{COLUMN_MIN, MISSING, client_error, column_width, format_row, selected_groups};
 use crate::{
@@ -39,7 +39,7 @@ pub(super) async fn run(groups: &ConsumerGroupService, options: &ToolOptions) ->
     Ok(())
 }
 
-/// What is to be said of a group before it is shown (`shouldPrintMemberState`).
+/// Prints Kafka's notice if the group is empty or rebalancing (`shouldPrintMemberState`).
 fn print_state_notice(group: &str, description: &GroupDescription) {
     match description.state {
         GroupState::Empty => eprintln!("\nConsumer group '{group}' has no active members."),
@@ -55,7 +55,7 @@ fn or_missing<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())
 }
 
-/// Lines under a heading, each as wide as its column.
+/// Formats a blank line, the headings and the rows, with each cell padded to its column's width.
 fn table(headings: &[&str], widths: &[usize], rows: &[Vec<String>]) -> String {
     let mut text = format!("\n{}\n", format_row(headings, widths));
     for row in rows {
@@ -65,7 +65,7 @@ fn table(headings: &[&str], widths: &[usize], rows: &[Vec<String>]) -> String {
     text
 }
 
-/// The width of a column of some rows.
+/// Returns the width of column `at`: that of its longest cell, and at least `min`.
 fn width_of(rows: &[Vec<String>], at: usize, min: usize) -> usize {
     column_width(rows.iter().map(|row| row[at].as_str()), min)
 }
@@ -113,7 +113,7 @@ fn offsets(group: &str, rows: &[PartitionLag], is_verbose: bool) -> String {
     table(&headings, &widths, &rows)
 }
 
-/// `orders:0,1;payments:2`, or a dash.
+/// Formats an assignment as `orders:0,1;payments:2`, or as a dash if it is empty.
 fn assignment(partitions: &BTreeSet<PartitionName>) -> String {
     let topic = |(topic, indexes): (&str, Vec<i32>)| {
         let indexes: Vec<String> = indexes.iter().map(ToString::to_string).collect();

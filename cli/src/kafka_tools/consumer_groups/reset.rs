@@ -1,4 +1,4 @@
-//! `kafka-consumer-groups --reset-offsets`.
+//! `kafka-consumer-groups --reset-offsets`: plans, commits and prints an offset reset.
 
 use super::{COLUMN_MIN, client_error, column_width, command_error, format_row, selected_groups, topics};
 use crate::{
@@ -14,7 +14,7 @@ use protocol::ids::{Offset, WallMillis};
 use runtime::time;
 use std::path::Path;
 
-/// Where a group can be put.
+/// The options that select the target of a reset. Exactly one is required.
 const TARGET_OPTIONS: [&str; 8] = [
     "--to-offset",
     "--to-datetime",
@@ -27,7 +27,7 @@ const TARGET_OPTIONS: [&str; 8] = [
 ];
 const NO_EXECUTE: &str = "WARN: No action will be performed as the --execute option is missing. You should add the --dry-run option explicitly if \
      you are scripting this command and want to keep the current default behavior without prompting.";
-/// A CSV field that is longer stands in quotes, as Kafka's writer has it.
+/// The maximum length of an unquoted CSV field, as in Kafka's CSV writer.
 const UNQUOTED_LEN_MAX: usize = 24;
 
 pub(super) async fn run(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<(), CliError> {
@@ -51,7 +51,7 @@ pub(super) async fn run(groups: &ConsumerGroupService, options: &ToolOptions) ->
                 "\nError: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
             )),
             Err(error) => {
-                // The groups before this one are reset, and the table must show them.
+                // Do not return yet: the table must show the groups that were already reset.
                 errors.push(reset_error(&error).message);
                 break;
             }
@@ -76,7 +76,7 @@ async fn reset(
 ) -> Result<Vec<PartitionReset>, ResetError> {
     groups.check_empty(group).await?;
     let plan = match groups.plan(group, scope, target).await {
-        // Nothing is what all that it has committed comes to.
+        // With --all-topics, a group without committed offsets has an empty plan.
         Err(ResetError::NoCommittedOffsets(_)) => Vec::new(),
         planned => planned?,
     };
@@ -96,7 +96,7 @@ fn scope(options: &ToolOptions) -> Result<ResetScope, CliError> {
     }
 }
 
-/// The one goal that is asked for.
+/// Returns the one option of [`TARGET_OPTIONS`] that is given.
 fn target_option(options: &ToolOptions) -> Result<&'static str, CliError> {
     let target_option: Vec<&str> = TARGET_OPTIONS.into_iter().filter(|target| options.has(target)).collect();
     let bare = |name: &str| name.trim_start_matches('-').to_owned();
@@ -159,7 +159,7 @@ fn reset_error(error: &ResetError) -> CliError {
     }
 }
 
-/// What is said where an offset is another one than was asked for.
+/// Prints Kafka's warning if the new offset differs from the requested one.
 fn print_warning(reset: &PartitionReset) {
     let (partition, to) = (&reset.partition, reset.new_offset);
     match reset.adjustment {
