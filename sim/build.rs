@@ -1,7 +1,7 @@
 //! Embeds two things in the crate: the scenario files, so that a scenario name resolves identically on every host, and
 //! a digest of the source, which replay commands carry as the code version.
 
-#![allow(clippy::disallowed_methods, reason = "a build script runs on the builder's machine")]
+#![allow(clippy::disallowed_methods, reason = "a build script runs on the build host")]
 
 use std::{
     env, fs,
@@ -12,7 +12,7 @@ const CRATES: [&str; 9] =
     ["protocol", "runtime", "metadata", "storage", "client", "controller", "broker", "sim", "cli"];
 
 fn main() {
-    let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR").expect("cargo sets it")).join("..");
+    let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR").expect("cargo sets this variable")).join("..");
     let mut sources = vec![root.join("Cargo.lock")];
     for name in CRATES {
         println!("cargo:rerun-if-changed=../{name}/src");
@@ -30,13 +30,13 @@ fn main() {
     let entries: String = scenarios
         .iter()
         .map(|path| {
-            let relative = path.strip_prefix(root.join("scenarios")).expect("found below it");
+            let relative = path.strip_prefix(root.join("scenarios")).expect("the path is under scenarios/");
             let name = relative.with_extension("").to_string_lossy().replace('\\', "/");
-            format!("    ({name:?}, {:?}),\n", fs::read_to_string(path).expect("a scenario is readable"))
+            format!("    ({name:?}, {:?}),\n", fs::read_to_string(path).expect("scenario file is readable"))
         })
         .collect();
-    let target = Path::new(&env::var("OUT_DIR").expect("cargo sets it")).join("scenarios.rs");
-    fs::write(target, format!("&[\n{entries}]")).expect("cargo's output folder is writable");
+    let target = Path::new(&env::var("OUT_DIR").expect("cargo sets this variable")).join("scenarios.rs");
+    fs::write(target, format!("&[\n{entries}]")).expect("OUT_DIR is writable");
 }
 
 /// Recursively collects the files under `dir` that have the extension `extension`, sorted by name.

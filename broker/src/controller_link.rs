@@ -65,13 +65,13 @@ controller_responses!(
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ControllerLinkError {
     /// No controller reported itself or another controller as active.
-    #[error("no active controller was found among {known} known in time")]
+    #[error("timed out discovering the active controller among {known} configured controllers")]
     NoActiveController {
         /// The number of configured controllers.
         known: usize,
     },
     /// The call to the active controller failed. The request may have taken effect.
-    #[error("the active controller {controller} gave no answer")]
+    #[error("the active controller {controller} did not respond")]
     NoResponse {
         /// The controller that the last attempt was sent to.
         controller: BrokerId,
@@ -80,7 +80,7 @@ pub enum ControllerLinkError {
         cause: ClientError,
     },
     /// The link abandoned the controller while the call waited for a response. The request may have taken effect.
-    #[error("controller {controller} gave no answer and may not be the active one any more")]
+    #[error("controller {controller} did not respond and may no longer be the active controller")]
     Replaced {
         /// The controller that the last attempt was sent to.
         controller: BrokerId,
@@ -370,7 +370,7 @@ impl ControllerLink {
         match Connection::connect(address, options).await {
             Ok(connection) => Some(connection),
             Err(error) => {
-                tracing::debug!(controller = id.0, %error, "cannot reach a controller");
+                tracing::debug!(controller = id.0, %error, "connection to controller failed");
                 None
             }
         }

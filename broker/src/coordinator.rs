@@ -213,7 +213,7 @@ impl GroupCoordinator {
 /// partition count (`GroupCoordinatorService.partitionFor`, `Utils.abs`).
 pub fn partition_for(image: &Image, group: &str, partitions: usize) -> PartitionIndex {
     let hash = group.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
-    let count = i32::try_from(partitions).expect("as many partitions as there are").max(1);
+    let count = i32::try_from(partitions).expect("the partition count fits an i32").max(1);
     let unsigned =
         if image.features.has_legacy_group_hash() { hash & i32::MAX } else { hash.checked_abs().unwrap_or(0) };
     PartitionIndex(unsigned % count)

@@ -41,10 +41,11 @@ impl ExpiryClock {
             return wall;
         }
         if self.jumped.is_none_or(|(to, _)| !is_near(to)) {
-            runtime::reachable!("a wall clock jumped ahead, and nothing expires for it");
+            runtime::reachable!("expiry clock ignores a forward jump of the wall clock");
             tracing::warn!(
                 ahead_ms = offset_ms.saturating_sub(accepted),
-                "the wall clock has jumped ahead: for an hour nothing is deleted on its account; set it right if it is wrong"
+                "wall clock jumped forward: retention and expiration ignore the jump for one hour; correct the \
+                 clock if it is wrong"
             );
             self.jumped = Some((offset_ms, monotonic));
         }

@@ -9,7 +9,7 @@ pub(crate) const METADATA_CHECKPOINT: &str = "metadata-checkpoint";
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BrokerFailure {
     /// All log directories are offline (KIP-112).
-    #[error("every log directory has failed: see the log for the first error of each")]
+    #[error("all log directories have failed: see the log for the first error of each")]
     LogDirectories,
     /// The controllers have lost records that the broker has applied. The broker must be restarted, which needs no
     /// operator.
@@ -23,10 +23,10 @@ pub enum BrokerFailure {
     #[error("this broker cannot apply the metadata log: {0}")]
     UnknownMetadata(String),
     /// The metadata task or the heartbeat task panicked.
-    #[error("a task that the broker cannot do without has panicked: see the log")]
+    #[error("a critical broker task panicked: see the log")]
     Panicked,
     /// The controller has rejected the registration for two session timeouts.
-    #[error("the controller refuses the registration of broker {broker_id} with {code}: {}", advice(*code))]
+    #[error("the controller rejected the registration of broker {broker_id} with {code}: {}", advice(*code))]
     RegistrationRejected {
         /// `node.id`.
         broker_id: BrokerId,
@@ -44,12 +44,12 @@ fn advice(code: ErrorCode) -> String {
             "this broker does not support the cluster's metadata.version; upgrade it".into()
         }
         ErrorCode::InconsistentClusterId => format!(
-            "the controllers belong to another cluster, or started with empty metadata. Check controller.quorum.voters, or restore \
-             their metadata; to join them anyway, and set aside every log that they do not know, delete the file \
-             {METADATA_CHECKPOINT} in each log directory"
+            "the controllers belong to another cluster, or started with empty metadata. Check \
+             controller.quorum.voters, or restore their metadata; to join them anyway, and quarantine every log \
+             that is unknown to them, delete the file {METADATA_CHECKPOINT} in each log directory"
         ),
         ErrorCode::InvalidRegistration => {
-            "a log directory has the directory.id of another one, or two listeners have one name".into()
+            "two log directories have the same directory.id, or two listeners have the same name".into()
         }
         other => other.message().into(),
     }

@@ -137,7 +137,7 @@ impl Session {
 
     fn move_to_end(&mut self, tp: &SessionPartition) {
         let Some(position) = self.positions.get_mut(tp) else { return };
-        let cached = self.partitions.remove(position).expect("every place is taken by a partition");
+        let cached = self.partitions.remove(position).expect("every position maps to a partition");
         *position = self.next_position;
         self.next_position += 1;
         self.partitions.insert(*position, cached);

@@ -259,7 +259,7 @@ pub(crate) fn handle(
 ) -> Result<HandlerResult, FrameError> {
     let handler = handler(head.api_key.0).ok_or(FrameError::UnknownApi(head.api_key))?;
     if !authorize(&context) {
-        return Ok(HandlerResult::Done(ResponseAction::Close("its principal may not use this listener")));
+        return Ok(HandlerResult::Done(ResponseAction::Close("the principal is not authorized on this listener")));
     }
     services.metrics.request(context.api);
     context.throttle = throttle(&context);

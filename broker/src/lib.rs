@@ -117,7 +117,7 @@ impl Broker {
         if config.properties.node_id().is_none() {
             // The broker's dynamic configuration is looked up by the `node.id` in its static configuration.
             let (properties, id) = (Arc::make_mut(&mut config.properties), config.node_id.to_string());
-            properties.set("node.id", &id, PropertyOrigin::CommandLine).expect("a broker's id is not negative");
+            properties.set("node.id", &id, PropertyOrigin::CommandLine).expect("the broker id is not negative");
         }
         if config.controllers.is_empty() {
             return Err(BrokerError::NoControllers);
@@ -247,7 +247,7 @@ impl Broker {
         let task_failure = async { failure.wait_for(Option::is_some).await.ok().and_then(|failure| failure.clone()) };
         runtime::select! {
             () = self.services.partitions.all_directories_failed() => BrokerFailure::LogDirectories,
-            failure = task_failure => failure.expect("the sender lives in self, and a failure was waited for"),
+            failure = task_failure => failure.expect("self owns the sender, and the wait ends only with a failure"),
         }
     }
 
@@ -262,7 +262,7 @@ impl Broker {
             && server_config.controlled_shutdown
             && !lifecycle.controlled_shutdown(CONTROLLED_SHUTDOWN_TIMEOUT, CONTROLLER_RESPONSE_TIMEOUT).await
         {
-            tracing::warn!("the controller did not let the broker go in time");
+            tracing::warn!("controlled shutdown timed out: stopping without the controller's approval");
         }
         self.stop_tasks.request();
         server.stop().await;
@@ -347,7 +347,7 @@ async fn serve_when_unfenced(
     }
     server.serve(client);
     serving.send_replace(true);
-    tracing::info!(%node_id, "clients are served");
+    tracing::info!(%node_id, "broker unfenced: serving clients");
 }
 
 fn partitions_config(config: &BrokerConfig, incarnation_id: IncarnationId) -> ReplicaManagerConfig {

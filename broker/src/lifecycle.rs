@@ -89,7 +89,7 @@ impl BrokerLifecycle {
         registered
             .ok()
             .and_then(|state| state.broker_epoch())
-            .expect("the sender lives in self, and waited for an epoch")
+            .expect("self owns the sender, and the awaited state has a broker epoch")
     }
 
     /// Starts to request unfencing. Call it once the logs are recovered and the metadata contains this registration.
@@ -152,7 +152,7 @@ impl BrokerLifecycle {
         loop {
             let step = self.state.borrow().next();
             let attempt = async {
-                if buggify!("a heartbeat is late") {
+                if buggify!("broker heartbeat is delayed") {
                     time::sleep(interval * rand::range(1..500) as u32 / 250).await;
                 }
                 match step {
@@ -166,7 +166,7 @@ impl BrokerLifecycle {
                         Some(self.register(&registration, previous_broker_epoch, &link, config).await)
                     }
                     LifecycleStep::Heartbeat { broker_epoch, want_fence, want_shut_down } => {
-                        let is_late = buggify!("a failed log directory is reported late");
+                        let is_late = buggify!("log directory failure is reported late");
                         let failed = if is_late { Vec::new() } else { failed_directories() };
                         let request = BrokerHeartbeatRequest::default()
                             .with_broker_id(registration.node_id.into())
@@ -218,7 +218,7 @@ impl BrokerLifecycle {
                         return Err(BrokerFailure::RegistrationRejected { broker_id: registration.node_id, code });
                     }
                     if state.is_first_rejection() {
-                        tracing::warn!(%code, "the controller refuses the registration; retrying");
+                        tracing::warn!(%code, "controller rejected broker registration; retrying");
                     }
                     self.update(LifecycleState::on_registration_rejected)
                 }
@@ -234,7 +234,7 @@ impl BrokerLifecycle {
                     self.update(|state| state.on_heartbeat(response.is_fenced, response.should_shut_down, interval))
                 }
                 code => {
-                    tracing::info!(%code, "the controller refuses a heartbeat");
+                    tracing::info!(%code, "controller rejected broker heartbeat");
                     self.update(|state| state.on_heartbeat_rejected(code, interval))
                 }
             },
@@ -288,6 +288,6 @@ impl RegistrationInfo {
 
 /// Logs a failed call and returns the retry delay, which is short because the call itself has already waited.
 fn on_call_failure(error: &ControllerLinkError, interval: Duration) -> Duration {
-    tracing::debug!(%error, "no answer from the controller");
+    tracing::debug!(%error, "controller did not respond");
     interval.min(Duration::from_millis(100))
 }

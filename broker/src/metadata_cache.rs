@@ -60,7 +60,7 @@ pub struct MetadataSource {
 enum MetadataFetchError {
     #[error(transparent)]
     Call(#[from] ClientError),
-    #[error("the controller refuses: {0}")]
+    #[error("the controller rejected the metadata fetch: {0}")]
     Rejected(ErrorCode),
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
@@ -68,7 +68,7 @@ enum MetadataFetchError {
     Record(#[from] RecordError),
     #[error(transparent)]
     Unsupported(#[from] UnsupportedMetadataVersion),
-    #[error("the controller sent records from {first}, and {expected} was asked for")]
+    #[error("the controller sent records from offset {first}, but offset {expected} was requested")]
     Gap { first: MetadataOffset, expected: MetadataOffset },
 }
 
@@ -99,7 +99,7 @@ impl MetadataCache {
     fn replace(&self, image: Image) {
         let before = self.image.send_replace(Arc::new(image));
         let now = self.image.borrow().offset();
-        assert!(before.offset() <= now, "metadata went back from {} to {now}", before.offset());
+        assert!(before.offset() <= now, "metadata offset regressed from {} to {now}", before.offset());
     }
 
     /// Fetches and applies the metadata log until shutdown is requested.
@@ -128,7 +128,7 @@ impl MetadataCache {
                 response = self.fetch(&source, &mut connections, target, round_trip) => response,
                 () = shutdown.requested() => break,
             };
-            if buggify!("metadata is applied late") {
+            if buggify!("metadata is applied after a delay") {
                 time::sleep(Duration::from_millis(rand::range(1..500))).await;
             }
             match response.and_then(|response| self.apply(response, source.metadata_versions, &mut publish)) {
@@ -136,7 +136,7 @@ impl MetadataCache {
                     selector.on_response(leader, has_changes, monotonic_now());
                 }
                 Err(MetadataFetchError::Rejected(ErrorCode::OffsetOutOfRange)) => {
-                    runtime::reachable!("a running broker has metadata that the quorum has lost");
+                    runtime::reachable!("running broker has metadata that the quorum lost");
                     return Err(BrokerFailure::MetadataDiverged(self.image().history().position()));
                 }
                 Err(
@@ -149,7 +149,7 @@ impl MetadataCache {
                 Err(error) => {
                     connections.remove(&target);
                     let wait = selector.on_failure();
-                    tracing::debug!(controller = target.0, %error, ?wait, "no metadata from a controller");
+                    tracing::debug!(controller = target.0, %error, ?wait, "metadata fetch failed");
                     if !wait.is_zero() {
                         round_trip = source.heartbeats.round_trip();
                         let _ = time::timeout(wait, shutdown.requested()).await;
@@ -187,8 +187,8 @@ impl MetadataCache {
             broker_id: source.node_id,
             from: position.offset,
             term_id: position.term_id,
-            max_wait_ms: i32::try_from(MAX_WAIT.as_millis()).expect("a constant below 2^31"),
-            max_bytes: if buggify!("metadata is fetched record by record") { 1 } else { BYTES_MAX },
+            max_wait_ms: i32::try_from(MAX_WAIT.as_millis()).expect("MAX_WAIT in milliseconds fits in an i32"),
+            max_bytes: if buggify!("metadata is fetched one record at a time") { 1 } else { BYTES_MAX },
         };
         Ok(connections[&target].call_while_receiving(&request).await?)
     }
@@ -247,7 +247,7 @@ fn from_records(
     if first > expected {
         return Err(MetadataFetchError::Gap { first, expected });
     }
-    let known = usize::try_from(expected.0 - first.0).expect("not negative: the first record is not past the image");
+    let known = usize::try_from(expected.0 - first.0).expect("the first record is at or before the image's offset");
     let mut delta = Delta::new(before);
     // Mutant S10: one record of a multi-record response is skipped.
     let lost = usize::from(runtime::mutant!("S10") && records.len() > known + 1);

@@ -167,7 +167,7 @@ impl Partition {
         } else {
             clamped
         };
-        sometimes!(checkpoint > end, "a checkpointed high watermark is past the end of the recovered log");
+        sometimes!(checkpoint > end, "checkpointed high watermark exceeds the recovered log end offset");
         let join_floor = if mutant!("Z04") { IsrJoinRule::HighWatermark } else { IsrJoinRule::EpochStart };
         let state = PartitionState::new(context.local, context.lag_max, join_floor, (start, end), high_watermark);
         let (delayed_produces, delayed_fetches) = (DelayedProduces::default(), DelayedFetches::default());
@@ -253,7 +253,7 @@ impl Partition {
         if is_local_leader && replica.log.latest_epoch().is_some_and(|latest| latest > update.leader_epoch) {
             tracing::warn!(
                 partition = %self.id, leader_epoch = update.leader_epoch.0,
-                "the log has a later leader epoch than the metadata; asking the controller to raise it"
+                "log has a later leader epoch than the metadata; requesting a leader epoch bump"
             );
             return UpdateResult::BehindLog;
         }
@@ -540,7 +540,7 @@ impl Partition {
                 mutant_diverged!("Z04");
             }
         }
-        tracing::debug!(partition = %self.id, isr = ?proposal.members, "proposes another ISR");
+        tracing::debug!(partition = %self.id, isr = ?proposal.members, "leader proposed an ISR change");
         observe::emit(|| ReplicaEvent::IsrProposed {
             partition: self.id,
             leader_epoch: proposal.leader_epoch,
@@ -565,7 +565,7 @@ impl Replica {
 impl PendingElection {
     /// Waits until the epoch's start offset is durable, then becomes the leader unless the epoch has ended.
     pub async fn finish(self) {
-        if buggify!("an election takes its time") {
+        if buggify!("transition to leader is delayed") {
             time::sleep(Duration::from_millis(rand::range(1..300))).await;
         }
         let durable = self.durable.await;

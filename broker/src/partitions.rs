@@ -315,9 +315,9 @@ impl ReplicaManager {
         }
         self.resume_moves(image);
         let stray: Vec<_> = self.replicas.lock().unclaimed.values().cloned().collect();
-        sometimes!(!stray.is_empty(), "a log was found that the metadata does not assign to this broker");
+        sometimes!(!stray.is_empty(), "broker found a log that is not assigned to it");
         for partition in stray {
-            tracing::warn!(partition = %partition.id(), topic = %partition.topic(), "a stray log is set aside");
+            tracing::warn!(partition = %partition.id(), topic = %partition.topic(), "quarantining stray log: replica is not assigned to this broker");
             partition.stop();
             if !mutant!("Z12") {
                 self.quarantine(partition.directory(), &partition.directory_name());
@@ -336,8 +336,8 @@ impl ReplicaManager {
             && own.value != all
         {
             tracing::warn!(
-                "{name}={} in this node's settings has no effect: the cluster has {all}; change it for all nodes with \
-                 `kafka-configs --alter --entity-type brokers --entity-default --add-config {name}=N`",
+                "{name}={} in this node's configuration has no effect: the cluster has {all}; change it for all \
+                 nodes with `kafka-configs --alter --entity-type brokers --entity-default --add-config {name}=N`",
                 own.value
             );
         }
@@ -459,7 +459,7 @@ impl ReplicaManager {
         let is_affected =
             |partition: &Arc<Partition>| reconfigured.affects(partition) && !except.contains(&partition.id());
         for partition in self.all().into_iter().filter(is_affected) {
-            reachable!("the settings of a replica changed");
+            reachable!("replica configuration changed");
             partition.set_config(self.replica_config(image, &partition));
         }
     }
@@ -488,7 +488,7 @@ impl ReplicaManager {
         if directory.failed.swap(true, Ordering::AcqRel) {
             return;
         }
-        tracing::error!(directory = %directory.disk.root(), "a log directory failed");
+        tracing::error!(directory = %directory.disk.root(), "log directory failed");
         reachable!("a log directory failed");
         for partition in self.all().iter().filter(|partition| partition.directory() == failed) {
             partition.go_offline();

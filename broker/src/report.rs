@@ -115,23 +115,25 @@ fn requests(services: &Services) -> Vec<Sample> {
 type TopicCount = (&'static str, &'static str, fn(&ReplicaTraffic) -> &Counter);
 
 const TOPIC_COUNTS: [TopicCount; 7] = [
-    ("kafka_server_brokertopicmetrics_messagesin_total", "Records that producers wrote", |traffic| {
+    ("kafka_server_brokertopicmetrics_messagesin_total", "Records written by producers", |traffic| {
         &traffic.messages_in
     }),
-    ("kafka_server_brokertopicmetrics_bytesin_total", "Bytes that producers wrote", |traffic| &traffic.bytes_in),
-    ("kafka_server_brokertopicmetrics_bytesout_total", "Bytes that consumers were sent", |traffic| &traffic.bytes_out),
-    ("kafka_server_brokertopicmetrics_replicationbytesin_total", "Bytes copied from leaders", |traffic| {
+    ("kafka_server_brokertopicmetrics_bytesin_total", "Bytes written by producers", |traffic| &traffic.bytes_in),
+    ("kafka_server_brokertopicmetrics_bytesout_total", "Bytes sent to consumers", |traffic| &traffic.bytes_out),
+    ("kafka_server_brokertopicmetrics_replicationbytesin_total", "Bytes replicated from leaders", |traffic| {
         &traffic.replication_bytes_in
     }),
-    ("kafka_server_brokertopicmetrics_replicationbytesout_total", "Bytes that followers were sent", |traffic| {
+    ("kafka_server_brokertopicmetrics_replicationbytesout_total", "Bytes sent to followers", |traffic| {
         &traffic.replication_bytes_out
     }),
-    ("kafka_server_brokertopicmetrics_failedproducerequests_total", "Batches that were refused", |traffic| {
+    ("kafka_server_brokertopicmetrics_failedproducerequests_total", "Rejected produce batches", |traffic| {
         &traffic.failed_produces
     }),
-    ("kafka_server_brokertopicmetrics_failedfetchrequests_total", "Reads that were refused", |traffic| {
-        &traffic.failed_fetches
-    }),
+    (
+        "kafka_server_brokertopicmetrics_failedfetchrequests_total",
+        "Partition reads by consumers that were rejected",
+        |traffic| &traffic.failed_fetches,
+    ),
 ];
 
 fn topics(replicas: &BTreeMap<TopicPartition, LocalReplica>) -> Vec<Sample> {
@@ -154,29 +156,25 @@ fn replica_manager(node_id: BrokerId, image: &Image, replicas: &BTreeMap<TopicPa
     let unclean = image.partitions().filter(|(_, state)| state.elr.is_empty() && state.isr.is_empty()).count();
     vec![
         Sample::gauge("kafka_server_replicamanager_partitioncount", "Replicas on this broker", count(replicas.len())),
-        Sample::gauge(
-            "kafka_server_replicamanager_leadercount",
-            "Partitions that this broker leads",
-            count(led().count()),
-        ),
+        Sample::gauge("kafka_server_replicamanager_leadercount", "Partitions led by this broker", count(led().count())),
         Sample::gauge(
             "kafka_server_replicamanager_underreplicatedpartitions",
-            "Partitions led here of which a replica is not in sync",
+            "Partitions led by this broker with a replica outside the ISR",
             count(led().filter(|(_, state)| is_under_replicated(state)).count()),
         ),
         Sample::gauge(
             "kafka_controller_kafkacontroller_offlinepartitionscount",
-            "Partitions without a leader, as this broker knows the metadata",
+            "Partitions without a leader, according to this broker's metadata",
             count(without_leader),
         ),
         Sample::gauge(
             "gregor_partitions_without_candidate",
-            "Partitions that no replica may be elected for without a declared loss",
+            "Partitions with an empty ISR and ELR, where an election may lose data",
             count(unclean),
         ),
         Sample::gauge(
             "gregor_metadata_offset",
-            "The next metadata record that this broker waits for",
+            "Offset of the next metadata record that this broker will apply",
             image.offset().0 as f64,
         ),
     ]
@@ -188,20 +186,20 @@ pub(crate) fn cleaner(partitions: &ReplicaManager) -> Vec<Sample> {
     let status = partitions.cleaner();
     let mut samples = vec![Sample::gauge(
         "kafka_log_logcleanermanager_max_dirty_percent",
-        "How much is dirty of the dirtiest log that was due when the cleaner last looked",
+        "Dirty percentage of the dirtiest cleanable log at the cleaner's last check",
         100.0 * status.max_dirty_ratio,
     )];
     if let Some(checked_at) = status.checked_at {
         let since = monotonic_now().since(checked_at) as f64;
-        let help = "Milliseconds since the cleaner last looked for logs that are due";
+        let help = "Milliseconds since the cleaner last checked for cleanable logs";
         samples.push(Sample::gauge("kafka_log_logcleanermanager_time_since_last_run_ms", help, since));
     }
     if let Some(last) = status.last {
         let recopied =
             if last.bytes_read == 0 { 0.0 } else { 100.0 * last.bytes_written as f64 / last.bytes_read as f64 };
-        let help = "Bytes that the last cleaning kept of each hundred that it wrote anew";
+        let help = "Bytes written by the last compaction, as a percentage of the bytes that it read";
         samples.push(Sample::gauge("kafka_log_logcleaner_cleaner_recopy_percent", help, recopied));
-        let help = "How long the last cleaning took";
+        let help = "Duration of the last compaction, in seconds";
         samples.push(Sample::gauge("kafka_log_logcleaner_max_clean_time_secs", help, last.duration.as_secs_f64()));
     }
     let uncleanable = partitions.all().into_iter().filter(|partition| status.is_uncleanable(partition));
@@ -212,10 +210,10 @@ pub(crate) fn cleaner(partitions: &ReplicaManager) -> Vec<Sample> {
         let gauges: [(&'static str, &'static str, f64); 2] = [
             (
                 "kafka_log_logcleanermanager_uncleanable_partitions_count",
-                "Compacted logs that are not cleaned any more: their compaction failed",
+                "Partitions marked uncleanable because their compaction failed",
                 inside().count() as f64,
             ),
-            ("kafka_log_logcleanermanager_uncleanable_bytes", "Bytes that wait in them to be cleaned", bytes as f64),
+            ("kafka_log_logcleanermanager_uncleanable_bytes", "Dirty bytes in uncleanable partitions", bytes as f64),
         ];
         let root = directory.disk.root();
         samples.extend(gauges.map(|(name, help, value)| Sample::gauge(name, help, value).with("logDirectory", &root)));
@@ -226,7 +224,7 @@ pub(crate) fn cleaner(partitions: &ReplicaManager) -> Vec<Sample> {
 /// Returns the number of quarantined (`-stray`) logs in each log directory.
 fn strays(partitions: &ReplicaManager) -> impl Iterator<Item = Sample> {
     partitions.describe_directories().into_iter().map(|directory| {
-        let help = "Logs and parts of logs that were set aside, for an operator to look at or remove";
+        let help = "Logs and parts of logs quarantined as stray, for an operator to inspect or delete";
         Sample::gauge("gregor_log_strays", help, directory.strays as f64).with("logDirectory", directory.disk.root())
     })
 }
@@ -240,20 +238,28 @@ fn is_under_replicated(state: &PartitionImage) -> bool {
 fn partitions(node_id: BrokerId, image: &Image, replicas: &BTreeMap<TopicPartition, LocalReplica>) -> Vec<Sample> {
     let mut samples = Vec::new();
     for (tp, replica) in replicas {
-        let size = Sample::gauge("kafka_log_log_size", "Bytes of a replica's segments", replica.status.size as f64);
+        let size = Sample::gauge(
+            "kafka_log_log_size",
+            "Total size of a replica's segments, in bytes",
+            replica.status.size as f64,
+        );
         samples.push(size.with("topic", &replica.topic).with("partition", replica.partition));
         let Some(state) = image.partition(*tp).filter(|state| state.leader == Some(node_id)) else { continue };
         let flag = |holds: bool| f64::from(u8::from(holds));
         let is_preferred = state.replicas.first() == Some(&node_id);
         let gauges: [(&'static str, &'static str, f64); 6] = [
-            ("kafka_topic_partition_current_offset", "The high watermark", replica.status.high_watermark.0 as f64),
-            ("kafka_topic_partition_oldest_offset", "The first offset kept", replica.status.log_start_offset.0 as f64),
+            ("kafka_topic_partition_current_offset", "High watermark", replica.status.high_watermark.0 as f64),
+            ("kafka_topic_partition_oldest_offset", "Log start offset", replica.status.log_start_offset.0 as f64),
             ("kafka_topic_partition_replicas", "Replicas", state.replicas.len() as f64),
-            ("kafka_topic_partition_in_sync_replica", "Replicas in sync", state.isr.len() as f64),
-            ("kafka_topic_partition_leader_is_preferred", "Whether the first replica leads", flag(is_preferred)),
+            ("kafka_topic_partition_in_sync_replica", "Number of in-sync replicas", state.isr.len() as f64),
+            (
+                "kafka_topic_partition_leader_is_preferred",
+                "1 if the preferred replica is the leader",
+                flag(is_preferred),
+            ),
             (
                 "kafka_topic_partition_under_replicated_partition",
-                "Whether a replica is not in sync",
+                "1 if a replica is outside the ISR",
                 flag(is_under_replicated(state)),
             ),
         ];

@@ -177,7 +177,7 @@ async fn accept(shared: Arc<Shared>, bound: BoundListener, stop: Shutdown) {
             Ok((slot, stream, peer)) => {
                 is_refusing = false;
                 let Some(entry) = ConnectionEntry::register(&shared, peer.ip(), slot) else {
-                    tracing::debug!(%peer, listener = &*name, "too many connections from one address");
+                    tracing::debug!(%peer, listener = &*name, "connection rejected: max.connections.per.ip reached");
                     continue;
                 };
                 let info = ConnectionInfo {
@@ -190,7 +190,7 @@ async fn accept(shared: Arc<Shared>, bound: BoundListener, stop: Shutdown) {
                 task::spawn(serve(entry, stream, info, budget.clone()));
             }
             Err(error) => {
-                tracing::warn!(listener = &*name, %error, "cannot accept a connection");
+                tracing::warn!(listener = &*name, %error, "failed to accept connection");
                 time::sleep(ACCEPT_RETRY).await;
             }
         }
@@ -207,7 +207,7 @@ async fn accept_next(
     let slot = match bound.plane {
         Plane::Client => {
             let slot = shared.slots.clone().acquire_owned().await;
-            Some(slot.expect("the semaphore of connections is never closed"))
+            Some(slot.expect("the connection semaphore is never closed"))
         }
         Plane::InterBroker | Plane::Controller => None,
     };
@@ -245,7 +245,7 @@ impl Drop for ConnectionEntry {
         {
             let mut open = self.shared.open.lock();
             open.connections.remove(&self.id);
-            let from_ip = open.by_ip.get_mut(&self.ip).expect("it was counted when the place was taken");
+            let from_ip = open.by_ip.get_mut(&self.ip).expect("the address was counted at registration");
             *from_ip -= 1;
             if *from_ip == 0 {
                 open.by_ip.remove(&self.ip);

@@ -161,7 +161,7 @@ fn split_addresses(text: &str) -> Vec<String> {
 pub fn duration(text: &str) -> Result<std::time::Duration, String> {
     let digits = text.len() - text.trim_start_matches(|symbol: char| symbol.is_ascii_digit()).len();
     let (number, unit) = text.split_at(digits);
-    let invalid = || format!("'{text}' is not a duration: write it as 300ms, 10s or 2m");
+    let invalid = || format!("invalid duration '{text}': expected a value such as 300ms, 10s or 2m");
     let number: u64 = number.parse().map_err(|_| invalid())?;
     match unit {
         "ms" => Ok(std::time::Duration::from_millis(number)),

@@ -30,7 +30,7 @@ impl OffsetCommitter {
         match consumer.commit_offsets(offsets.clone(), COMMIT_TIMEOUT).await {
             Ok(()) => self.committed.extend(offsets),
             // After a rebalance, the new owner prints the same records again.
-            Err(error) => eprintln!("not committed: {error}"),
+            Err(error) => eprintln!("offset commit failed: {error}"),
         }
     }
 

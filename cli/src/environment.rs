@@ -122,7 +122,7 @@ mod tests {
     fn variables_map_to_same_properties_as_in_kafka_image() {
         let mut seen = 0;
         for line in VECTORS.lines() {
-            let (variable, expected) = line.split_once('\t').expect("two columns");
+            let (variable, expected) = line.split_once('\t').expect("each line has two columns");
             let actual = property(variable).map_or_else(String::new, |name| format!("{name}=v"));
             assert_eq!(format!("List({actual})"), expected, "{variable}");
             seen += 1;

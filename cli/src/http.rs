@@ -56,10 +56,11 @@ pub async fn bind(properties: &Properties) -> Result<Option<Listener>, CliError>
     match Listener::bind(address).await {
         Ok(listener) => Ok(Some(listener)),
         Err(error) if properties.get(LISTENER_KEY).is_some() => {
-            Err(CliError::new(format!("{LISTENER_KEY} is {address}, where nothing can listen: {error}")))
+            Err(CliError::new(format!("cannot bind {LISTENER_KEY} to {address}: {error}")))
         }
         Err(error) => {
-            tracing::warn!(address, %error, "no metrics and no health over HTTP: set {LISTENER_KEY} to another address");
+            tracing::warn!(address, %error, "HTTP listener failed to bind, metrics and health checks are disabled: set {LISTENER_KEY} to \
+                 another address");
             Ok(None)
         }
     }
@@ -119,8 +120,8 @@ async fn serve_connection(mut stream: Stream, health: &OnceLock<NodeHealth>) {
                     _ => return,
                 }
             }
-            Ok(httparse::Status::Partial) => (Response::new(431, TEXT, "the request is too long\n"), 0, false),
-            Err(_) => (Response::new(400, TEXT, "this is not HTTP\n"), 0, false),
+            Ok(httparse::Status::Partial) => (Response::new(431, TEXT, "request too large\n"), 0, false),
+            Err(_) => (Response::new(400, TEXT, "malformed HTTP request\n"), 0, false),
         };
         let _request = received.split_to(length);
         let bytes = response.encode(keep_alive);
@@ -174,12 +175,12 @@ fn respond(method: &str, path: &str, health: &NodeHealth) -> Response {
             Some(reason) => Response::new(503, TEXT, format!("{reason}\n")),
         },
         "/" => Response::new(200, TEXT, "/metrics\n/metrics/full\n/livez\n/readyz\n"),
-        other => Response::new(404, TEXT, format!("{other} is not served: see /\n")),
+        other => Response::new(404, TEXT, format!("{other} not found: see / for the available paths\n")),
     };
     match method {
         "GET" => response,
         "HEAD" => Response { headers_only: true, ..response },
-        _ => Response::new(405, TEXT, "only GET and HEAD are served\n"),
+        _ => Response::new(405, TEXT, "only GET and HEAD are supported\n"),
     }
 }
 
@@ -191,7 +192,7 @@ impl NodeHealth {
         }
         let has_leader = |controller: Arc<Controller>| controller.leadership().leader.is_some();
         if self.controller.as_ref().is_some_and(|controller| !controller.upgrade().is_some_and(has_leader)) {
-            return Some("the controllers have no leader");
+            return Some("the controller quorum has no leader");
         }
         if self
             .controller
@@ -218,7 +219,7 @@ impl NodeHealth {
         let dropped = crate::logging::dropped_lines();
         samples.push(Sample::counter("gregor_log_lines_dropped_total", "Log lines that could not be written", dropped));
         let version = if cfg!(madsim) { "simulator" } else { "release" };
-        let build = Sample::gauge("gregor_build_info", "Which build runs: always 1", 1.0);
+        let build = Sample::gauge("gregor_build_info", "Build information in the labels; the value is always 1", 1.0);
         samples.push(build.with("version", env!("CARGO_PKG_VERSION")).with("flavour", version));
         samples
     }
@@ -234,14 +235,26 @@ fn quorum_samples(controller: &Controller) -> Vec<Sample> {
     vec![
         Sample::gauge(
             "kafka_controller_kafkacontroller_activecontrollercount",
-            "Whether this node's controller is the active one",
+            "1 if this node is the active controller, otherwise 0",
             active,
         ),
-        Sample::gauge("kafka_server_raftmetrics_current_leader", "The leader's id, or -1", f64::from(leader)),
-        Sample::gauge("kafka_server_raftmetrics_current_epoch", "The term of the quorum", leadership.term as f64),
-        Sample::gauge("kafka_server_raftmetrics_current_state", "This node's part, as a label", 1.0)
-            .with("state", state),
-        Sample::gauge("kafka_server_raftmetrics_high_watermark", "The next metadata record to be committed", end),
+        Sample::gauge(
+            "kafka_server_raftmetrics_current_leader",
+            "ID of the current quorum leader, or -1 if unknown",
+            f64::from(leader),
+        ),
+        Sample::gauge(
+            "kafka_server_raftmetrics_current_epoch",
+            "Current epoch (Raft term) of the quorum",
+            leadership.term as f64,
+        ),
+        Sample::gauge(
+            "kafka_server_raftmetrics_current_state",
+            "Role of this node in the quorum, in the state label",
+            1.0,
+        )
+        .with("state", state),
+        Sample::gauge("kafka_server_raftmetrics_high_watermark", "High watermark of the metadata log", end),
     ]
 }
 

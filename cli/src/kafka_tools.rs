@@ -59,11 +59,11 @@ const HELP: OptionSpec = OptionSpec::flag(&["--help", "-h"], "Print usage inform
 const VERSION: OptionSpec = OptionSpec::flag(&["--version"], "Display gregor's version.");
 /// The options of the tools that connect to a cluster.
 const BOOTSTRAP: OptionSpec =
-    OptionSpec::value(&["--bootstrap-server", "--broker-list"], "HOST:PORT,..", "The brokers to ask first.");
+    OptionSpec::value(&["--bootstrap-server", "--broker-list"], "HOST:PORT,..", "The Kafka servers to connect to.");
 const COMMAND_CONFIG: OptionSpec =
-    OptionSpec::value(&["--command-config"], "FILE", "Properties of the client: client.id and its timeouts.");
+    OptionSpec::value(&["--command-config"], "FILE", "Property file with client configs: client.id and timeouts.");
 /// The ZooKeeper connection option, which Kafka 4 no longer has.
-const ZOOKEEPER: (&str, &str) = ("--zookeeper", "write --bootstrap-server HOST:PORT, there is no ZooKeeper");
+const ZOOKEEPER: (&str, &str) = ("--zookeeper", "ZooKeeper is not supported, use --bootstrap-server HOST:PORT");
 
 /// Returns the names of all tools, without `.sh`.
 pub fn names() -> impl Iterator<Item = &'static str> {
@@ -153,10 +153,10 @@ impl ToolClientConfig {
             "default.api.timeout.ms" => self.timeout = milliseconds(key, value)?,
             "bootstrap.servers" => {}
             "security.protocol" if value != "PLAINTEXT" => {
-                return Err(CliError::new(format!("security.protocol {value} is not spoken here: only PLAINTEXT is")));
+                return Err(CliError::new(format!("security.protocol {value} is not supported: use PLAINTEXT")));
             }
             "security.protocol" => {}
-            other => eprintln!("WARNING: the client property {other} has no effect here"),
+            other => eprintln!("WARNING: the client property {other} has no effect in gregor"),
         }
         Ok(())
     }
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn topic_filter_matches_regex_against_whole_name() {
-        let filter = |text: &str| TopicFilter::new(Some(text), true).expect("a regular expression");
+        let filter = |text: &str| TopicFilter::new(Some(text), true).expect("the regular expression is valid");
         assert!(filter("or.*").allows("orders", false));
         assert!(!filter("order").allows("orders", false));
         assert!(filter("a, orders").allows("orders", false));
@@ -249,12 +249,9 @@ mod tests {
             [&topics::TOOL, &configs::TOOL, &console_producer::TOOL, &console_consumer::TOOL, &consumer_groups::TOOL];
         for tool in clients {
             let usage_error =
-                tool.call(["--zookeeper".to_owned(), "x:2181".to_owned()]).expect_err("there is no ZooKeeper");
+                tool.call(["--zookeeper".to_owned(), "x:2181".to_owned()]).expect_err("--zookeeper is rejected");
             let message = usage_error.message;
-            assert!(
-                message.contains("write --bootstrap-server HOST:PORT") && message.lines().count() == 1,
-                "{message}"
-            );
+            assert!(message.contains("use --bootstrap-server HOST:PORT") && message.lines().count() == 1, "{message}");
         }
     }
 

@@ -198,12 +198,12 @@ impl LocalCluster {
             if cluster.size() != size {
                 let (path, size) = (folder.display(), cluster.size());
                 return Err(CliError::new(format!(
-                    "{path} holds a cluster of {size}: remove it, or name another with --dir"
+                    "{path} contains a cluster of {size}: remove it, or choose another directory with --dir"
                 )));
             }
             return Ok(cluster);
         }
-        let nodes = size.nodes(base_port).map_err(|_| CliError::usage("the ports end above 65535"))?;
+        let nodes = size.nodes(base_port).map_err(|_| CliError::usage("the highest port would exceed 65535"))?;
         let cluster = Self { cluster_id: random_cluster_id(), nodes, folder: canonical(folder)? };
         for node in &cluster.nodes {
             let disk = Disk::real(cluster.node_folder(node.id))?;
@@ -225,7 +225,7 @@ impl LocalCluster {
         base_port: u16,
         properties: &std::collections::BTreeMap<String, String>,
     ) -> Result<Self, CliError> {
-        let mut nodes = size.nodes(base_port).map_err(|_| CliError::usage("the ports end above 65535"))?;
+        let mut nodes = size.nodes(base_port).map_err(|_| CliError::usage("the highest port would exceed 65535"))?;
         nodes.iter_mut().for_each(|node| node.behind = PROXY_PORT_OFFSET);
         let cluster = Self { cluster_id: random_cluster_id(), nodes, folder: canonical(folder)? };
         let overrides: String = properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
@@ -335,7 +335,7 @@ impl LocalCluster {
             let log = self.node_folder(id).join("server.log");
             if time::now() > deadline {
                 return Err(CliError::new(format!(
-                    "node {id} does not serve after {START_SECONDS_MAX} s: see {}",
+                    "node {id} is not ready after {START_SECONDS_MAX} s: see {}",
                     log.display()
                 )));
             }
@@ -343,7 +343,7 @@ impl LocalCluster {
             if self.pid(id).is_some() {
                 seen_at = time::now();
             } else if seen_at.elapsed() > Duration::from_secs(1) {
-                return Err(CliError::new(format!("node {id} has ended: see {}", log.display())));
+                return Err(CliError::new(format!("node {id} exited: see {}", log.display())));
             }
             time::sleep(Duration::from_millis(20)).await;
         }
@@ -391,7 +391,7 @@ impl LocalCluster {
         let deadline = time::now() + Duration::from_secs(STOP_SECONDS_MAX);
         while self.pid(id).is_some() {
             if time::now() > deadline {
-                return Err(CliError::new(format!("node {id} does not stop within {STOP_SECONDS_MAX} s")));
+                return Err(CliError::new(format!("node {id} did not stop within {STOP_SECONDS_MAX} s")));
             }
             time::sleep(Duration::from_millis(20)).await;
         }
@@ -465,7 +465,7 @@ mod tests {
     #[test]
     fn node_defaults_to_combined_when_state_file_has_no_roles() {
         let node = r#"{"id":1,"kafka_port":9092,"replication_port":9091,"controller_port":9093}"#;
-        let node: LocalNode = serde_json::from_str(node).expect("a node");
+        let node: LocalNode = serde_json::from_str(node).expect("the node deserializes");
         assert!(node.is_broker() && node.is_controller());
     }
 }

@@ -253,7 +253,7 @@ mod tests {
 
     impl Write for SharedBuffer {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0.lock().expect("no test fails while it holds this").extend(bytes);
+            self.0.lock().expect("the lock is not poisoned").extend(bytes);
             Ok(bytes.len())
         }
 
@@ -271,11 +271,12 @@ mod tests {
             let span = tracing::info_span!("request", api = "Produce");
             let _inside = span.enter();
             tracing::info!(count = 3, is_late = true, "two\nlines \"quoted\"");
-            tracing::warn!(level = "mine", topic = %"orders", "named as the head is");
+            tracing::warn!(level = "mine", topic = %"orders", "field name collides");
         });
-        let bytes = buffer.0.lock().expect("no test fails while it holds this").clone();
+        let bytes = buffer.0.lock().expect("the lock is not poisoned").clone();
         let text = String::from_utf8(bytes).expect("text");
-        let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).expect("an object")).collect();
+        let lines: Vec<Value> =
+            text.lines().map(|line| serde_json::from_str(line).expect("the line is JSON")).collect();
         assert_eq!(lines.len(), 2, "{text}");
         assert_eq!(lines[0]["message"], "two\nlines \"quoted\"");
         assert_eq!((&lines[0]["count"], &lines[0]["is_late"]), (&Value::from(3), &Value::from(true)));

@@ -72,7 +72,10 @@ impl Node {
             get("process.roles").ok_or_else(|| invalid("process.roles", "is missing: write broker,controller"))?;
         let roles: BTreeSet<&str> = roles.split(',').map(str::trim).collect();
         if let Some(role) = roles.iter().find(|role| !["broker", "controller"].contains(role)) {
-            return Err(invalid("process.roles", &format!("has '{role}': a role is broker or controller")));
+            return Err(invalid(
+                "process.roles",
+                &format!("has the unknown role '{role}': use broker, controller or both"),
+            ));
         }
         let listeners = endpoints("listeners", &get("listeners").unwrap_or_else(|| "PLAINTEXT://:9092".into()))?;
         let advertised = match get("advertised.listeners") {
@@ -94,7 +97,7 @@ impl Node {
         let voters = voters(voter_list.as_deref(), id, local_controller)?;
         let controller_bind = if roles.contains("controller") {
             let listener = local_controller.ok_or_else(|| {
-                invalid("controller.listener.names", "names no listener: a controller needs one of 'listeners'")
+                invalid("controller.listener.names", "matches no listener: a controller needs an entry in 'listeners'")
             })?;
             Some(format!("{}:{}", bind_host(&listener.host), listener.port))
         } else {
@@ -172,7 +175,7 @@ impl Node {
                 if !ignore_formatted {
                     let path = directory.display();
                     return Err(CliError::new(format!(
-                        "{path} is formatted already: write --ignore-formatted to leave it so"
+                        "{path} is already formatted: use --ignore-formatted to skip it"
                     )));
                 }
                 continue;
@@ -181,7 +184,7 @@ impl Node {
                 unformatted.push(directory);
             } else if !ignore_formatted {
                 return Err(CliError::new(format!(
-                    "{} is listed twice in log.dirs: write it once",
+                    "{} is listed twice in log.dirs: remove the duplicate",
                     directory.display()
                 )));
             }
@@ -198,7 +201,7 @@ impl Node {
             return Ok(());
         }
         let path = directory.display();
-        Err(CliError::new(format!("{path} belongs to node {}, and node.id is {}", meta.node_id, self.id)))
+        Err(CliError::new(format!("{path} belongs to node {}, but node.id is {}", meta.node_id, self.id)))
     }
 
     /// Runs the node until SIGINT or SIGTERM arrives. Calls `ready` once the node is serving.
@@ -265,7 +268,7 @@ impl Node {
         drop(on_failure); // releases the broker and the controller for `stop`
         match &failure {
             Some(diverged @ BrokerFailure::MetadataDiverged(_)) => {
-                announce(tracing::Level::ERROR, &format!("{diverged}: the node restarts"))
+                announce(tracing::Level::ERROR, &format!("{diverged}: restarting the node"))
             }
             _ => drop(sd_notify::notify(&[NotifyState::Stopping])),
         }
@@ -426,7 +429,7 @@ fn log_directories(list: Option<&str>) -> Result<Vec<PathBuf>, CliError> {
     let names = list.unwrap_or("/tmp/kafka-logs").split(',').map(str::trim);
     let directories: Vec<PathBuf> = names.filter(|name| !name.is_empty()).map(PathBuf::from).collect();
     if directories.is_empty() {
-        return Err(invalid("log.dirs", "names no directory: write /var/lib/gregor"));
+        return Err(invalid("log.dirs", "is empty: specify a directory, such as /var/lib/gregor"));
     }
     Ok(directories)
 }
@@ -472,7 +475,7 @@ fn check_plaintext(listeners: &[Endpoint], map: Option<&str>) -> Result<(), CliE
         if ["SSL", "SASL_PLAINTEXT", "SASL_SSL"].contains(&protocol.as_str()) {
             return Err(invalid(
                 "listeners",
-                &format!("has {} with {protocol}: only PLAINTEXT is served", listener.name),
+                &format!("has {} with {protocol}: only PLAINTEXT is supported", listener.name),
             ));
         }
     }
@@ -540,11 +543,12 @@ fn broker_listeners(
         non_controller.iter().filter(|listener| non_controller.len() == 1 || Some(**listener) != named).collect();
     let client = match for_clients[..] {
         [one] => config(one),
-        [] => return Err(invalid("listeners", "has none for clients: write PLAINTEXT://:9092")),
+        [] => return Err(invalid("listeners", "has no client listener: add PLAINTEXT://:9092")),
         _ => {
             return Err(invalid(
                 "listeners",
-                "has several for clients: one beside those for brokers and controllers is served",
+                "has several client listeners: only one is supported besides the inter-broker and controller \
+                 listeners",
             ));
         }
     };
@@ -570,11 +574,11 @@ mod tests {
 
     #[test]
     fn single_listener_serves_clients_and_brokers() {
-        let (client, inter_broker) = node(COMBINED).expect("valid").broker.expect("a broker");
+        let (client, inter_broker) = node(COMBINED).expect("valid").broker.expect("the node is a broker");
         assert_eq!((client.bind.as_str(), client.advertised_host.as_str()), ("0.0.0.0:9092", "host.example"));
         assert_eq!(inter_broker, client);
         let named = format!("{COMBINED}\ninter.broker.listener.name=PLAINTEXT");
-        assert_eq!(node(&named).expect("valid").broker.expect("a broker"), (client.clone(), client));
+        assert_eq!(node(&named).expect("valid").broker.expect("the node is a broker"), (client.clone(), client));
     }
 
     #[test]
@@ -584,7 +588,7 @@ mod tests {
             "{text}\ninter.broker.listener.name=INTERNAL\nadvertised.listeners=PLAINTEXT://a:9092,INTERNAL://a:9091\n\
              listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT"
         );
-        let (client, inter_broker) = node(&text).expect("valid").broker.expect("a broker");
+        let (client, inter_broker) = node(&text).expect("valid").broker.expect("the node is a broker");
         assert_eq!((client.name.as_str(), inter_broker.bind.as_str()), ("PLAINTEXT", "0.0.0.0:9091"));
     }
 
@@ -608,7 +612,7 @@ mod tests {
     fn broker_advertises_host_name_when_quorum_spans_hosts() {
         let advertised = |voters: &str| {
             let text = format!("{}\ncontroller.quorum.voters={voters}", COMBINED.replace("host.example", ""));
-            node(&text).expect("valid").broker.expect("a broker").1.advertised_host
+            node(&text).expect("valid").broker.expect("the node is a broker").1.advertised_host
         };
         assert_eq!(advertised("1@a:9093,2@b:9093"), procfs::host_name().unwrap_or_else(|| "localhost".into()));
         assert_eq!(advertised("1@a:9093"), "localhost");
@@ -618,7 +622,7 @@ mod tests {
     #[test]
     fn node_accepts_broker_id_as_node_id() {
         assert_eq!(node(&COMBINED.replace("node.id", "broker.id")).expect("valid").id, BrokerId(1));
-        let without_id = node(&COMBINED.replace("node.id=1\n", "")).expect_err("no id");
+        let without_id = node(&COMBINED.replace("node.id=1\n", "")).expect_err("node.id is missing");
         assert_eq!(without_id, "node.id is missing: write node.id=1");
     }
 
@@ -652,7 +656,7 @@ mod tests {
             ("listeners=PLAINTEXT://0.0.0.0:1,CONTROLLER://:2", "set advertised.listeners to PLAINTEXT://HOST:1"),
             ("advertised.listeners=PLAINTEXT://a:1,OTHER://a:2", "has OTHER, which is not in 'listeners'"),
             ("advertised.listeners=PLAINTEXT://a:1,PLAINTEXT://b:1", "has PLAINTEXT twice"),
-            ("advertised.listeners=CONTROLLER://a:2", "lacks the inter-broker listener"),
+            ("advertised.listeners=CONTROLLER://a:2", "is missing the inter-broker listener"),
             ("listeners=PLAINTEXT://:1,CONTROLLER://:2,CONTROLLER://:3", "has CONTROLLER twice"),
             ("listeners=PLAINTEXT://:1,CONTROLLER://:1", "has port 1 twice"),
             ("listeners=A://:1,CONTROLLER://:2", "set inter.broker.listener.name"),
@@ -668,7 +672,7 @@ mod tests {
             ("process.roles=broker listeners=PLAINTEXT://:1 controller.quorum.voters=1@a:2", "use another id"),
             (
                 "process.roles=controller listeners=CONTROLLER://:2 inter.broker.listener.name=CONTROLLER",
-                "name a broker's",
+                "use a broker listener",
             ),
             ("broker.id=2", "broker.id is 2, and node.id is 1"),
             ("log.segment.bytes=1024", "Value must be at least 1048576"),
@@ -676,7 +680,8 @@ mod tests {
             let failure = node_with(overrides).expect_err(overrides);
             assert!(failure.contains(expected) && !failure.contains('\n'), "{overrides}: {failure}");
         }
-        let unnamed = node("process.roles=broker\nnode.id=1\ncontroller.quorum.voters=2@a:2").expect_err("no names");
+        let unnamed = node("process.roles=broker\nnode.id=1\ncontroller.quorum.voters=2@a:2")
+            .expect_err("controller.listener.names is missing");
         assert!(unnamed.starts_with("controller.listener.names is missing"), "{unnamed}");
     }
 
@@ -697,8 +702,8 @@ mod tests {
     #[test]
     fn config_error_names_variable_when_value_is_from_environment() {
         let mut properties = Properties::new();
-        properties.set_from_variable("log.retention.ms", "0", "KAFKA_LOG_RETENTION_MS").expect("a number");
-        let failure = Node::new(properties).expect_err("no retention").message;
+        properties.set_from_variable("log.retention.ms", "0", "KAFKA_LOG_RETENTION_MS").expect("the value is a number");
+        let failure = Node::new(properties).expect_err("a retention of 0 is invalid").message;
         assert!(failure.starts_with("KAFKA_LOG_RETENTION_MS in the environment: Invalid value 0"), "{failure}");
     }
 }

@@ -23,7 +23,7 @@ pub fn read_text(path: &Path) -> Result<String, CliError> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let name = path.file_name().ok_or_else(|| CliError::usage(format!("{location} is not a file")))?.to_string_lossy();
     if !path.is_file() {
-        return Err(CliError::usage(format!("{location} is not there")));
+        return Err(CliError::usage(format!("{location} does not exist or is not a file")));
     }
     let bytes = Disk::real(folder).and_then(|disk| disk.read(&name)).map_err(unreadable)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
@@ -92,7 +92,7 @@ fn unescape(text: &str) -> Result<String, String> {
             Some('u') => {
                 let digits: String = symbols.by_ref().take(4).collect();
                 let code = u32::from_str_radix(&digits, 16).ok().filter(|_| digits.len() == 4).and_then(char::from_u32);
-                plain.push(code.ok_or_else(|| format!("'\\u{digits}' is not a character"))?);
+                plain.push(code.ok_or_else(|| format!("invalid Unicode escape '\\u{digits}'"))?);
             }
             Some(other) => plain.push(other),
             None => {}
@@ -139,6 +139,6 @@ mod tests {
     #[test]
     fn parser_decodes_valid_escapes_and_rejects_invalid_ones() {
         assert_eq!(pairs("a\\=b=\\u0041\\t"), pair("a=b", "A\t"));
-        assert!(parse("\na=\\u00zz").expect_err("not a character").contains("line 2"));
+        assert!(parse("\na=\\u00zz").expect_err("the escape is invalid").contains("line 2"));
     }
 }

@@ -1,6 +1,6 @@
 //! End-to-end tests of the `gregor` binary: help, error messages, configuration, Kafka's tools and the simulator.
 
-#![allow(clippy::disallowed_methods, reason = "these tests run in the real world")]
+#![allow(clippy::disallowed_methods, reason = "these tests use the real runtime")]
 
 use protocol::{
     compression::Compression,
@@ -56,7 +56,7 @@ fn random_uuid_prints_unique_valid_cluster_ids() {
 #[test]
 fn invalid_command_prints_one_line_error() {
     for (arguments, expected) in [
-        (&["server", "--config", "nowhere.properties"][..], "nowhere.properties is not there"),
+        (&["server", "--config", "nowhere.properties"][..], "nowhere.properties does not exist"),
         (&["sim", "replay", "nonsense"], "is not a run"),
         (&["sim", "run", "no-such-scenario"], "there is no scenario"),
         (&["cluster", "--dir", "nowhere", "status"], "there is no cluster in nowhere"),
@@ -90,19 +90,19 @@ fn log_dump_matches_kafka_dump_log_output() {
     builder.push(WallMillis(1_001), None, None, &[]);
     let mut batch = builder.finish(ProducerId(3), ProducerEpoch(1), Sequence(7)).to_vec();
     patch(&mut batch, Offset(5), LeaderEpoch(4));
-    let parsed = BatchHeader::parse(&batch).expect("a batch");
+    let parsed = BatchHeader::parse(&batch).expect("the batch is valid");
     let folder = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("gregor-dump-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).expect("a folder");
+    std::fs::create_dir_all(&folder).expect("the directory is created");
     let file = folder.join("00000000000000000005.log");
-    std::fs::write(&file, [&batch[..], b"end"].concat()).expect("a file");
+    std::fs::write(&file, [&batch[..], b"end"].concat()).expect("the file is written");
     let path = file.to_string_lossy();
     let out = gregor(&["log", "dump", "--print-data-log", &path]);
     let exit_code = |bytes: &[u8]| {
-        std::fs::write(&file, bytes).expect("a file");
+        std::fs::write(&file, bytes).expect("the file is written");
         gregor(&["log", "dump", &path]).status.code()
     };
     let mut corrupt = batch.clone();
-    *corrupt.last_mut().expect("a byte") ^= 1;
+    *corrupt.last_mut().expect("the batch is not empty") ^= 1;
     assert_eq!([exit_code(&batch), exit_code(&corrupt), out.status.code()], [Some(0), Some(1), Some(1)]);
     let _ = std::fs::remove_dir_all(&folder);
     let expected = DUMPED.replace("FILE", &path).replace("SIZE", &parsed.size().to_string());
@@ -114,7 +114,7 @@ fn properties_file(name: &str, extra: &str) -> String {
     let path = std::path::Path::new(env!("CARGO_TARGET_TMPDIR"))
         .join(format!("gregor-{}-{name}.properties", std::process::id()));
     let text = format!("node.id=1\nprocess.roles=broker,controller\nlog.retention.hours=2\n{extra}");
-    std::fs::write(&path, text).expect("a writable folder");
+    std::fs::write(&path, text).expect("the file is written");
     path.to_string_lossy().into_owned()
 }
 
@@ -130,8 +130,8 @@ fn config_show_prints_value_and_origin_of_each_key() {
     let environment = [("KAFKA_NUM_PARTITIONS", "4"), ("KAFKA_MESSAGE_MAX_BYTES", "5000"), ("KAFKA_OPTS", "-Xmx1g")];
     let out = config_show(&file, &["--effective", "-o", "json", "--override", "message.max.bytes=6000"], &environment);
     assert!(out.status.success(), "{}", text(&out.stderr));
-    let rows: serde_json::Value = serde_json::from_slice(&out.stdout).expect("one JSON document");
-    let rows = rows.as_array().expect("a list");
+    let rows: serde_json::Value = serde_json::from_slice(&out.stdout).expect("the output is one JSON document");
+    let rows = rows.as_array().expect("the document is a list");
     let origin_of = |key: &str| {
         let row = rows.iter().find(|row| row["key"] == key).unwrap_or_else(|| panic!("{key} is not shown"));
         format!("{} {}", row["value"].as_str().expect("text"), row["origin"].as_str().expect("text"))
@@ -166,10 +166,10 @@ fn config_show_suggests_key_for_typo_and_names_key_of_invalid_value() {
 #[test]
 fn server_logs_each_ignored_config_once() {
     let directory =
-        std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("gregor-{}-told", std::process::id()));
+        std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("gregor-{}-ignored", std::process::id()));
     let extra = format!("log.dirs={}\nnum.io.threads=16\nbackground.threads=4\nmy.plugin=on\n", directory.display());
     let listeners = "listeners=PLAINTEXT://:0,CONTROLLER://:0\ncontroller.listener.names=CONTROLLER\n";
-    let file = properties_file("told", &format!("{extra}{listeners}"));
+    let file = properties_file("ignored", &format!("{extra}{listeners}"));
     let output = text(&gregor(&["server", "--log", "info", "--config", &file]).stderr);
     for (level, key) in [("INFO", "num.io.threads"), ("WARN", "background.threads"), ("WARN", "my.plugin")] {
         let lines: Vec<&str> = output.lines().filter(|line| line.contains(key)).collect();
@@ -208,7 +208,7 @@ impl TempDir {
     fn new(name: &str) -> Self {
         let folder =
             std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("gregor-{}-{name}", std::process::id()));
-        std::fs::create_dir_all(&folder).expect("a folder");
+        std::fs::create_dir_all(&folder).expect("the directory is created");
         Self(folder)
     }
 
@@ -231,20 +231,20 @@ fn binary_runs_kafka_tool_when_invoked_by_script_name() {
     // A second run replaces the links.
     assert!(gregor(&["install-tools", &folder.path("bin")]).status.success());
     let run = |tool: &str, arguments: &[&str]| {
-        Command::new(folder.path(&format!("bin/{tool}"))).args(arguments).output().expect("the link runs")
+        Command::new(folder.path(&format!("bin/{tool}"))).args(arguments).output().expect("the tool runs")
     };
     let config = folder.path("server.properties");
     let data = folder.path("data");
     let properties = "process.roles=broker,controller\nnode.id=7\nlisteners=PLAINTEXT://:0,CONTROLLER://:0\n\
                       controller.listener.names=CONTROLLER";
-    std::fs::write(&config, format!("{properties}\nlog.dirs={data}\n")).expect("a file");
+    std::fs::write(&config, format!("{properties}\nlog.dirs={data}\n")).expect("the file is written");
     let empty = run("kafka-storage.sh", &["info", "-c", &config]);
     assert!(
         text(&empty.stdout).contains(&format!("Found problem:\n  {data} is not formatted.")),
         "{}",
         text(&empty.stdout)
     );
-    assert!(!std::path::Path::new(&data).exists(), "looking makes no folder");
+    assert!(!std::path::Path::new(&data).exists(), "info must not create the directory");
     let id = text(&run("kafka-storage.sh", &["random-uuid"]).stdout).trim().to_string();
     let format = ["format", "--standalone", "-t", &id, "-c", &config];
     let formatted = run("kafka-storage.sh", &format);
@@ -267,7 +267,7 @@ fn storage_format_writes_nothing_when_validation_fails() {
     let format = |node_id: i32, directories: &str, cluster_id: &str| {
         let listeners = "listeners=CONTROLLER://:0\ncontroller.listener.names=CONTROLLER";
         let properties = format!("process.roles=controller\nnode.id={node_id}\n{listeners}\nlog.dirs={directories}\n");
-        std::fs::write(folder.path("server.properties"), properties).expect("a file");
+        std::fs::write(folder.path("server.properties"), properties).expect("the file is written");
         let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
         command.args(["storage", "format", "-g", "-t", cluster_id, "-c", "server.properties"]).current_dir(&folder.0);
         command.output().expect("the binary runs").status.success()
@@ -291,10 +291,10 @@ fn cluster_upgrade_fails_when_both_dir_and_bootstrap_are_given() {
 #[test]
 fn install_tools_does_not_overwrite_regular_file() {
     let folder = TempDir::new("no-link");
-    std::fs::write(folder.path("kafka-topics.sh"), "mine").expect("a file");
+    std::fs::write(folder.path("kafka-topics.sh"), "mine").expect("the file is written");
     let output = text(&gregor(&["install-tools", &folder.path("")]).stderr);
     assert!(output.contains("is there and is no link"), "{output}");
-    assert_eq!(std::fs::read(folder.path("kafka-topics.sh")).expect("a file"), b"mine");
+    assert_eq!(std::fs::read(folder.path("kafka-topics.sh")).expect("the file is readable"), b"mine");
 }
 
 #[test]
@@ -324,7 +324,7 @@ fn services(compose: &str) -> std::collections::BTreeMap<String, Vec<(String, St
             (_, name) if name == "CLUSTER_ID" || name.starts_with("KAFKA_") => {
                 let variable = (name.to_owned(), value.trim().trim_matches('"').to_owned());
                 match &owner {
-                    Some(owner) => found.get_mut(owner).expect("it was met").push(variable),
+                    Some(owner) => found.get_mut(owner).expect("the service was inserted").push(variable),
                     None => shared.push(variable),
                 }
             }
@@ -336,14 +336,14 @@ fn services(compose: &str) -> std::collections::BTreeMap<String, Vec<(String, St
 
 fn packaged(name: &str) -> String {
     let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging").join(name);
-    std::fs::read_to_string(path).expect("a packaged file")
+    std::fs::read_to_string(path).expect("the packaging file is readable")
 }
 
 #[test]
 fn compose_files_set_only_effective_configs() {
     let folder = TempDir::new("compose");
     let file = folder.path("empty.properties");
-    std::fs::write(&file, "").expect("a file");
+    std::fs::write(&file, "").expect("the file is written");
     for (compose, size) in [("compose/single.yml", 1), ("compose/three.yml", 3)] {
         let services = services(&packaged(compose));
         assert_eq!(services.len(), size, "{compose}");
@@ -376,10 +376,12 @@ impl Drop for NodeProcess {
 fn container_mode_formats_and_starts_from_environment_with_json_logs() {
     use std::io::{BufRead, BufReader};
     let folder = TempDir::new("container");
-    let free = || std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let free = || std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let listeners = [free(), free(), free()];
-    let ports: Vec<String> =
-        listeners.iter().map(|listener| listener.local_addr().expect("an address").port().to_string()).collect();
+    let ports: Vec<String> = listeners
+        .iter()
+        .map(|listener| listener.local_addr().expect("the listener is bound").port().to_string())
+        .collect();
     drop(listeners);
     let mut compose = packaged("compose/single.yml").replace("/var/lib/gregor", &folder.path("data"));
     for (from, to) in [
@@ -391,12 +393,12 @@ fn container_mode_formats_and_starts_from_environment_with_json_logs() {
     ] {
         compose = compose.replace(from, to);
     }
-    let variables = services(&compose).remove("broker").expect("the service");
+    let variables = services(&compose).remove("broker").expect("the broker service exists");
     let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
     command.args(["--log", "info", "server", "--container"]).env_clear().envs(variables);
     command.env("GREGOR_LOG_FORMAT", "json").env("KAFKA_GREGOR_HTTP_LISTENER", "").stderr(std::process::Stdio::piped());
     let mut node = NodeProcess(command.spawn().expect("the binary runs"));
-    let lines = BufReader::new(node.0.stderr.take().expect("it is piped")).lines();
+    let lines = BufReader::new(node.0.stderr.take().expect("stderr is piped")).lines();
     let mut seen = Vec::new();
     for line in lines {
         let line = line.expect("text");
@@ -407,14 +409,14 @@ fn container_mode_formats_and_starts_from_environment_with_json_logs() {
             break;
         }
     }
-    let formatted = std::fs::read_to_string(folder.path("data/meta.properties")).expect("a formatted directory");
+    let formatted = std::fs::read_to_string(folder.path("data/meta.properties")).expect("the directory is formatted");
     assert!(formatted.contains("cluster.id=4L6g3nShT-eMCtK--X86sw"), "{formatted}");
     assert!(seen.last().is_some_and(|message| message.contains("node 1 is ready")), "{seen:?}");
 }
 
 #[test]
 fn binary_exits_silently_on_broken_pipe() {
-    let (reader, writer) = std::io::pipe().expect("a pipe");
+    let (reader, writer) = std::io::pipe().expect("the pipe is created");
     drop(reader);
     let printing = Command::new(env!("CARGO_BIN_EXE_gregor"))
         .args(["storage", "random-uuid"])
@@ -422,7 +424,7 @@ fn binary_exits_silently_on_broken_pipe() {
         .stderr(std::process::Stdio::piped())
         .spawn()
         .expect("the binary runs");
-    let out = printing.wait_with_output().expect("it ends");
+    let out = printing.wait_with_output().expect("the process exits");
     assert_eq!(out.status.code(), Some(141), "{}", text(&out.stderr));
     assert_eq!(text(&out.stderr), "");
 }
@@ -445,8 +447,11 @@ mod simulated {
         let found = gregor(&["sim", "sweep", "--seeds", "3", "--mutant", "S01", "--out", folder]);
         let output = text(&found.stdout);
         assert_eq!(found.status.code(), Some(1), "{output}");
-        let token =
-            output.split("gregor sim replay ").nth(1).and_then(|rest| rest.lines().next()).expect("a replay line");
+        let token = output
+            .split("gregor sim replay ")
+            .nth(1)
+            .and_then(|rest| rest.lines().next())
+            .expect("the output has a replay command");
         let replayed = Command::new(env!("CARGO_BIN_EXE_gregor"))
             .args(["sim", "replay", token])
             .current_dir("/")

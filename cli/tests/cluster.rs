@@ -1,7 +1,7 @@
 //! Integration tests with real processes and sockets: leader failover under load, malformed requests, Kafka's tools and
 //! metrics.
 
-#![allow(clippy::disallowed_methods, reason = "these tests run in the real world")]
+#![allow(clippy::disallowed_methods, reason = "these tests use the real runtime")]
 
 use enemy::RequestFuzzer;
 use std::{
@@ -14,10 +14,10 @@ use std::{
     time::Duration,
 };
 
-#[allow(dead_code, reason = "shared with whoever sends more of them")]
+#[allow(dead_code, reason = "shared with the fuzzer in fuzz/")]
 #[path = "../../protocol/tests/fuzz/enemy.rs"]
 mod enemy;
-#[allow(dead_code, reason = "shared with the tests of the parsers")]
+#[allow(dead_code, reason = "shared with the parser tests")]
 #[path = "../../protocol/tests/golden/files.rs"]
 mod files;
 #[path = "cluster/flood.rs"]
@@ -26,7 +26,7 @@ mod flood;
 mod foreign_logs;
 #[path = "cluster/groups.rs"]
 mod groups;
-#[allow(dead_code, reason = "shared with the tests of the parsers")]
+#[allow(dead_code, reason = "shared with the parser tests")]
 #[path = "../../protocol/tests/fuzz/mutation.rs"]
 mod mutation;
 #[path = "cluster/process.rs"]
@@ -112,7 +112,7 @@ fn free_ports(nodes: u16) -> u16 {
         (0..nodes)
             .all(|node| offsets.iter().all(|offset| is_free((base + 1_000 * node).saturating_add_signed(*offset))))
     };
-    let mut next = NEXT_PORT.lock().expect("no test fails while it holds this");
+    let mut next = NEXT_PORT.lock().expect("the lock is not poisoned");
     let from = next.unwrap_or(12_000 + (std::process::id() % 6_000) as u16 * 3);
     let mut candidates = (0..3_000).map(|at| 12_000 + (from - 12_000 + at * 3) % 18_000);
     let found = candidates.find(all_free).expect("some ports are free");
@@ -128,7 +128,7 @@ fn cluster_loses_no_acknowledged_records_when_leaders_are_killed() {
     let out = nodes.gregor(&verify).output().expect("the binary runs");
     let output = String::from_utf8_lossy(&out.stdout);
     assert!(out.status.success(), "{output}{}", String::from_utf8_lossy(&out.stderr));
-    let report: serde_json::Value = serde_json::from_str(&output).expect("a report");
+    let report: serde_json::Value = serde_json::from_str(&output).expect("the report is JSON");
     let count = |field: &str| report[field].as_u64().unwrap_or_else(|| panic!("{field}: {output}"));
     assert!(count("breaks") > 0 && count("acknowledged") > 0, "{output}");
     assert_eq!(count("lost") + count("duplicated") + count("reordered"), 0, "{output}");
@@ -136,7 +136,7 @@ fn cluster_loses_no_acknowledged_records_when_leaders_are_killed() {
 
 #[cfg(madsim)]
 const SCENARIO: &str = r#"
-title = "A leader is killed, and its successor cut off"
+title = "A leader is killed and its successor is isolated"
 lasts = "9s"
 timeline = [
   { at = "1s", fault = "kill", node = "leader of orders-0", lasts = "1s" },
@@ -155,7 +155,7 @@ topic = "orders"
 #[cfg(madsim)]
 #[test]
 fn cluster_run_executes_scenario_on_real_processes() {
-    let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("story.toml");
+    let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("scenario.toml");
     let run = |scenario: &str| {
         std::fs::write(&file, scenario).expect("the file is written");
         let port = free_ports(3).to_string();
@@ -190,15 +190,15 @@ fn node_bounds_memory_and_serves_clients_under_malformed_requests() {
             scope.spawn(move || attack(address, seed));
         }
     });
-    let client = client.wait_with_output().expect("the binary ends");
+    let client = client.wait_with_output().expect("the process exits");
     let report = String::from_utf8_lossy(&client.stdout);
     assert!(client.status.success(), "{report}");
     drop(partial_requests);
     let (log, peak_kib) = nodes.log_and_peak_rss();
     assert!(!log.contains("panicked"), "{log}");
-    let peak_kib = peak_kib.expect("the node runs");
-    println!("largest resident size: {peak_kib} KiB");
-    assert!(peak_kib < RESIDENT_MAX_KIB, "{peak_kib} KiB at most");
+    let peak_kib = peak_kib.expect("the node is running");
+    println!("peak resident memory: {peak_kib} KiB");
+    assert!(peak_kib < RESIDENT_MAX_KIB, "peak resident memory: {peak_kib} KiB");
 }
 
 /// Runs one of Kafka's tools against the cluster. Returns its stdout and stderr, and whether it succeeded.
@@ -206,9 +206,9 @@ fn run_tool(nodes: &TestCluster, name: &str, arguments: &[&str], input: &str) ->
     let mut command = Command::new(nodes.folder.join("bin").join(name));
     command.args(["--bootstrap-server", &format!("localhost:{}", nodes.base_port)]).args(arguments);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().expect("the link runs");
-    child.stdin.take().expect("it is piped").write_all(input.as_bytes()).expect("it reads");
-    let out = child.wait_with_output().expect("the script ends");
+    let mut child = command.spawn().expect("the tool runs");
+    child.stdin.take().expect("stdin is piped").write_all(input.as_bytes()).expect("the input is written");
+    let out = child.wait_with_output().expect("the tool exits");
     let output = String::from_utf8_lossy(&out.stdout).into_owned() + &String::from_utf8_lossy(&out.stderr);
     (output, out.status.success())
 }
@@ -228,7 +228,7 @@ fn kafka_tools_work_on_cluster_with_dedicated_controllers() {
     assert_eq!((again.as_str(), ok), ("Error while executing topic command : Topic 'orders' already exists.\n", false));
     assert!(run("kafka-topics.sh", &format!("{create} --if-not-exists"), "").1);
     let (described, _) = run("kafka-topics.sh", "--describe --topic or.*", "");
-    let heading = described.lines().next().expect("a line");
+    let heading = described.lines().next().expect("the output is not empty");
     assert!(heading.starts_with("Topic: orders\tTopicId: "), "{described}");
     assert!(
         heading.ends_with(
@@ -273,8 +273,8 @@ fn kafka_tools_work_on_cluster_with_dedicated_controllers() {
 fn write_lines(nodes: &TestCluster, lines: &str) -> String {
     let mut command = nodes.gregor(&["produce", "orders"]);
     let mut child = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs");
-    child.stdin.take().expect("it is piped").write_all(lines.as_bytes()).expect("it reads");
-    String::from_utf8_lossy(&child.wait_with_output().expect("the binary ends").stderr).into_owned()
+    child.stdin.take().expect("stdin is piped").write_all(lines.as_bytes()).expect("the input is written");
+    String::from_utf8_lossy(&child.wait_with_output().expect("the process exits").stderr).into_owned()
 }
 
 /// Returns the metric names that a dashboard's queries use.
@@ -282,17 +282,17 @@ fn metrics_of(dashboard: &serde_json::Value) -> BTreeSet<String> {
     let panels = dashboard["panels"].as_array().expect("panels");
     let targets = panels.iter().flat_map(|panel| panel["targets"].as_array().expect("targets"));
     let words = targets.flat_map(|target| {
-        let expression = target["expr"].as_str().expect("an expression");
+        let expression = target["expr"].as_str().expect("the target has an expression");
         expression.split(|symbol: char| !symbol.is_ascii_alphanumeric() && symbol != '_').map(String::from)
     });
     words.filter(|word| ["kafka_", "gregor_", "process_"].iter().any(|prefix| word.starts_with(prefix))).collect()
 }
 
 fn http_get(port: u16, path: &str) -> String {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").expect("a request");
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node accepts the connection");
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").expect("the request is sent");
     let mut response = String::new();
-    stream.read_to_string(&mut response).expect("an answer");
+    stream.read_to_string(&mut response).expect("the response is read");
     response
 }
 
@@ -309,7 +309,7 @@ fn node_serves_health_checks_and_all_dashboard_metrics() {
     assert!(http_get(port, "/readyz").starts_with("HTTP/1.1 200 OK"));
     let scrape = http_get(port, "/metrics");
     let dashboard = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/grafana/gregor.json");
-    let dashboard = std::fs::read_to_string(dashboard).expect("the dashboard");
+    let dashboard = std::fs::read_to_string(dashboard).expect("the dashboard is readable");
     let shown = metrics_of(&serde_json::from_str(&dashboard).expect("JSON"));
     assert!(shown.len() > 10, "{shown:?}");
     for metric in shown {
@@ -320,9 +320,9 @@ fn node_serves_health_checks_and_all_dashboard_metrics() {
 
 /// Opens a connection that announces a request of 100 MiB and sends only a few bytes of it.
 fn send_partial_request(address: SocketAddr, at: usize) -> TcpStream {
-    let mut stream = TcpStream::connect(address).expect("a connection");
-    stream.write_all(&(100i32 << 20).to_be_bytes()).expect("a few bytes");
-    stream.write_all(&vec![0; 64 * at]).expect("a few bytes");
+    let mut stream = TcpStream::connect(address).expect("the node accepts the connection");
+    stream.write_all(&(100i32 << 20).to_be_bytes()).expect("the length is sent");
+    stream.write_all(&vec![0; 64 * at]).expect("the partial body is sent");
     stream
 }
 
@@ -334,7 +334,7 @@ fn attack(address: SocketAddr, seed: u64) {
         let frame = enemy.next();
         let open = stream.take().map_or_else(|| TcpStream::connect(address), Ok);
         let Ok(mut open) = open else { continue };
-        open.set_read_timeout(Some(Duration::from_millis(20))).expect("a timeout");
+        open.set_read_timeout(Some(Duration::from_millis(20))).expect("the timeout is set");
         let sent = open.write_all(&frame);
         // Any outcome is acceptable: a response, a closed connection, or a timeout for a delayed request.
         let closed = matches!(open.read(&mut [0; 4_096]), Ok(0));

@@ -22,7 +22,7 @@ const EXCLUDED_PATHS: &[&str] = &[
 ];
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a crate lies in the workspace").to_path_buf()
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is inside the workspace").to_path_buf()
 }
 
 /// Returns the source files of [`READERS`] without their tests, keyed by path.
@@ -32,7 +32,7 @@ fn sources() -> BTreeMap<String, String> {
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).expect("a source folder is readable") {
             let path = entry.expect("a source folder is readable").path();
-            let name = path.strip_prefix(root()).expect("below the root").to_string_lossy().into_owned();
+            let name = path.strip_prefix(root()).expect("the path is under the root").to_string_lossy().into_owned();
             let is_test = name.ends_with("tests.rs") || name.contains("/tests/");
             if path.is_dir() {
                 folders.push(path);
@@ -81,7 +81,7 @@ fn every_honoured_key_is_read() {
     }
     for key in honoured(ConfigScope::Broker) {
         let through_topics = keys::topic_keys_for(key.name).any(|topic_key| {
-            let key = keys::find(ConfigScope::Topic, topic_key).expect("a stand-in is for a topic key");
+            let key = keys::find(ConfigScope::Topic, topic_key).expect("a broker default maps to a topic key");
             key.treatment == KeyTreatment::Honoured && (has_literal(topic_key) || field(topic_key))
         });
         if !has_literal(key.name) && !field(key.name) && !through_topics {
@@ -89,7 +89,7 @@ fn every_honoured_key_is_read() {
         }
     }
     unread.extend(honoured(ConfigScope::Group).map(|key| key.name).filter(|name| !has_literal(name)));
-    assert!(unread.is_empty(), "called honoured, and nobody reads them: {unread:#?}");
+    assert!(unread.is_empty(), "keys marked as honoured are never read: {unread:#?}");
 }
 
 #[test]
@@ -98,5 +98,5 @@ fn no_ignored_key_is_read() {
     let ignored = keys::all(ConfigScope::Broker).filter(|key| key.treatment == KeyTreatment::Ignored);
     let named = |name: &str| sources.iter().find(|(_, text)| text.contains(&format!("\"{name}\"")));
     let read: Vec<_> = ignored.filter_map(|key| Some((key.name, named(key.name)?.0))).collect();
-    assert!(read.is_empty(), "called ignored, and read: {read:#?}");
+    assert!(read.is_empty(), "keys marked as ignored are read: {read:#?}");
 }

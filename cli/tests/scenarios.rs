@@ -23,7 +23,7 @@ fn scenarios_pass_and_event_logs_match_snapshots() {
     let event_logs: Mutex<BTreeMap<&str, String>> = Mutex::default();
     let worker = || {
         while let Some((name, text)) = SCENARIOS.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let scenario = Scenario::parse(text).expect("a kept scenario is valid");
+            let scenario = Scenario::parse(text).expect("a checked-in scenario is valid");
             let seed = scenario.seeds[0];
             let outcome = run::run(&scenario, seed, RunOptions::default());
             assert!(outcome.failure.is_none(), "{name}: {:?}", outcome.failure);
@@ -32,7 +32,7 @@ fn scenarios_pass_and_event_logs_match_snapshots() {
                 assert!(failure.is_none(), "{name}, seed {other}: {failure:?}");
             }
             let event_log = format!("{name}  seed {seed}\n{}", outcome.event_log.join("\n"));
-            event_logs.lock().expect("nobody panicked").insert(name, event_log);
+            event_logs.lock().expect("the lock is not poisoned").insert(name, event_log);
         }
     };
     thread::scope(|scope| {
@@ -40,7 +40,7 @@ fn scenarios_pass_and_event_logs_match_snapshots() {
             scope.spawn(worker);
         }
     });
-    for (name, event_log) in event_logs.into_inner().expect("nobody panicked") {
+    for (name, event_log) in event_logs.into_inner().expect("the lock is not poisoned") {
         let mut settings = insta::Settings::clone_current();
         settings.set_snapshot_path("../../scenarios/snapshots");
         settings.set_prepend_module_to_snapshot(false);

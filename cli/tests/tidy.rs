@@ -77,7 +77,7 @@ const LONGER_FILES: &[(&str, usize)] = &[];
 const LONGER_FUNCTIONS: &[(&str, usize)] = &[];
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a crate lies in the workspace").to_path_buf()
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is inside the workspace").to_path_buf()
 }
 
 fn crates() -> Vec<&'static str> {
@@ -99,7 +99,7 @@ fn collect(folder: &Path, into: &mut BTreeMap<String, String>) {
         if path.is_dir() {
             collect(&path, into);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let name = path.strip_prefix(root()).expect("below the root").to_string_lossy().into_owned();
+            let name = path.strip_prefix(root()).expect("the path is under the root").to_string_lossy().into_owned();
             into.insert(name, fs::read_to_string(&path).expect("a source file is UTF-8"));
         }
     }
@@ -112,7 +112,7 @@ fn without_tests(text: &str) -> &str {
 
 /// Returns whether a file contains only tests or test fixtures.
 fn is_test(name: &str) -> bool {
-    name.ends_with("tests.rs") || name.contains("/tests/") || name.ends_with("stories.rs")
+    name.ends_with("tests.rs") || name.contains("/tests/") || name.ends_with("fixture.rs")
 }
 
 /// Returns the names in a manifest's `[dependencies]` tables, excluding dev and build dependencies.
@@ -134,7 +134,7 @@ fn crates_depend_only_on_allowed_lower_layers() {
     for (name, allowed) in ALLOWED_DEPENDENCIES {
         let manifest = fs::read_to_string(root().join(name).join("Cargo.toml")).expect("a crate has a manifest");
         for dependency in dependencies(&manifest).iter().filter(|dependency| crates().contains(&dependency.as_str())) {
-            assert!(allowed.contains(&dependency.as_str()), "{name} may not import {dependency}");
+            assert!(allowed.contains(&dependency.as_str()), "crate {name} may not depend on {dependency}");
         }
     }
 }
@@ -145,7 +145,10 @@ fn restricted_crates_are_used_only_by_their_owners() {
         let manifest = fs::read_to_string(root().join(name).join("Cargo.toml")).expect("a crate has a manifest");
         let named = dependencies(&manifest);
         for (dependency, owners) in RESTRICTED_CRATES {
-            assert!(owners.contains(&name) || !named.contains(*dependency), "{name} may not name {dependency}");
+            assert!(
+                owners.contains(&name) || !named.contains(*dependency),
+                "crate {name} may not depend on {dependency}"
+            );
         }
     }
 }
@@ -168,7 +171,7 @@ fn pure_files_use_no_io_clock_async_or_hash_collections() {
                 continue;
             }
             for impure in IMPURE {
-                assert!(!line.contains(impure), "{name}:{} is pure and names {impure}", number + 1);
+                assert!(!line.contains(impure), "{name}:{} is in a pure file and uses {impure}", number + 1);
             }
         }
     }
@@ -179,15 +182,15 @@ fn broker_modules_do_not_depend_on_higher_layers() {
     let layer = |module: &str| BROKER_LAYERS.iter().find(|(name, _)| *name == module).map(|(_, layer)| *layer);
     for (name, text) in sources().iter().filter(|(name, _)| name.starts_with("broker/src/") && !is_test(name)) {
         let inside = name.trim_start_matches("broker/src/").trim_end_matches(".rs");
-        let module = inside.split('/').next().expect("a path has a first part");
-        let own = layer(module).unwrap_or_else(|| panic!("{name}: the floor table does not know '{module}'"));
+        let module = inside.split('/').next().expect("a path has a first component");
+        let own = layer(module).unwrap_or_else(|| panic!("{name}: module '{module}' is missing from the layer table"));
         for (number, line) in without_tests(text).lines().enumerate() {
             for named in line
                 .match_indices("crate::")
                 .filter_map(|(at, _)| line[at + 7..].split([':', ';', ' ', ',', '(']).next())
             {
                 let Some(other) = layer(named) else { continue };
-                assert!(other <= own, "{name}:{} is on floor {own} and names {named} on floor {other}", number + 1);
+                assert!(other <= own, "{name}:{} is in layer {own} and refers to {named} in layer {other}", number + 1);
             }
         }
     }
@@ -198,7 +201,7 @@ fn files_stay_within_line_limit() {
     for (name, text) in sources().iter().filter(|(name, _)| !is_test(name)) {
         let lines = without_tests(text).lines().count();
         let cap = LONGER_FILES.iter().find(|(known, _)| known == name).map_or(FILE_LINES_MAX, |(_, cap)| *cap);
-        assert!(lines <= cap, "{name} has {lines} lines, {cap} are allowed: split it by noun");
+        assert!(lines <= cap, "{name} has {lines} lines, the limit is {cap}: split it into modules");
     }
 }
 
@@ -233,7 +236,7 @@ fn functions_stay_within_line_limit() {
                     .iter()
                     .find(|(known, _)| *known == location)
                     .map_or(FUNCTION_LINES_MAX, |(_, cap)| *cap);
-                assert!(length <= cap, "{location} has {length} lines, {cap} are allowed");
+                assert!(length <= cap, "{location} has {length} lines, the limit is {cap}");
                 open = None;
             }
         }
@@ -244,7 +247,7 @@ fn functions_stay_within_line_limit() {
 fn sources_contain_no_unfinished_work_markers() {
     for (name, text) in sources() {
         for pattern in ["todo!(", "unimplemented!(", "dbg!(", "FIXME", "XXX", "for now", "#[ignore"] {
-            assert!(!text.contains(pattern), "{name} holds '{pattern}'");
+            assert!(!text.contains(pattern), "{name} contains '{pattern}'");
         }
     }
 }

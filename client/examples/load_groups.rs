@@ -58,12 +58,12 @@ fn main() {
             let heartbeat = Duration::from_millis(number(heartbeat_ms));
             block_on_real(rebalances(address, topic, number(members), heartbeat));
         }
-        _ => panic!("see the head of this file: what is wanted is commits, members or answers"),
+        _ => panic!("expected the command commits, members or answers: see the usage at the top of this file"),
     }
 }
 
 fn number<T: FromStr>(text: &str) -> T {
-    text.parse().unwrap_or_else(|_| panic!("{text} is not a number that fits"))
+    text.parse().unwrap_or_else(|_| panic!("{text} is not a number in the valid range"))
 }
 
 /// A commit workload: the number of groups, the partitions per group, and the total number of commits.
@@ -91,13 +91,13 @@ impl Load {
             (0..self.groups).map(|group| task::spawn(self.clone().commit_one(group, start, interval))).collect();
         let mut latencies = Vec::new();
         for group in groups {
-            latencies.extend(group.await.expect("a group commits"));
+            latencies.extend(group.await.expect("the commit task succeeds"));
         }
         let seconds = start.elapsed().as_secs_f64();
         latencies.sort_unstable();
         let at = |quantile: f64| latencies[((latencies.len() - 1) as f64 * quantile) as usize].as_secs_f64() * 1000.0;
         println!(
-            "{} commits in {seconds:.2} s, {:.0} a second; p50 {:.2} ms, p99 {:.2} ms, the longest {:.1} ms",
+            "{} commits in {seconds:.2} s, {:.0} per second; p50 {:.2} ms, p99 {:.2} ms, max {:.1} ms",
             latencies.len(),
             latencies.len() as f64 / seconds,
             at(0.5),
@@ -108,10 +108,10 @@ impl Load {
 
     async fn commit_one(self, group: u64, start: Instant, interval: Option<Duration>) -> Vec<Duration> {
         let connection =
-            Connection::connect(&self.address, ConnectionOptions::default()).await.expect("the node is there");
+            Connection::connect(&self.address, ConnectionOptions::default()).await.expect("the node is reachable");
         // FindCoordinator triggers the creation of `__consumer_offsets`.
         let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![group_id(group).0]);
-        connection.call(&find).await.expect("a node tells who coordinates");
+        connection.call(&find).await.expect("the node responds to FindCoordinator");
         let mut latencies = Vec::new();
         for nth in 0..self.count / self.groups {
             let mut due = time::now();
@@ -122,7 +122,8 @@ impl Load {
             }
             let request = self.request(group, nth);
             loop {
-                let response = connection.call_at(COMMIT_VERSION, &request).await.expect("a commit is answered");
+                let response =
+                    connection.call_at(COMMIT_VERSION, &request).await.expect("the node responds to OffsetCommit");
                 match ErrorCode::from_wire(response.topics[0].partitions[0].error_code) {
                     ErrorCode::None => break,
                     code => assert!(code.is_retriable(), "commit {nth} of group {group}: {code}"),
@@ -137,8 +138,8 @@ impl Load {
     /// Builds the group's Nth commit: offset N, for the next partition in round-robin order.
     fn request(&self, group: u64, nth: u64) -> OffsetCommitRequest {
         let partition = OffsetCommitRequestPartition::default()
-            .with_partition_index(i32::try_from(nth % self.partitions).expect("so many partitions do not exist"))
-            .with_committed_offset(i64::try_from(nth).expect("so many commits take too long"));
+            .with_partition_index(i32::try_from(nth % self.partitions).expect("the partition index fits in an i32"))
+            .with_committed_offset(i64::try_from(nth).expect("the commit count fits in an i64"));
         let topic = topic_name(&self.topic);
         OffsetCommitRequest::default()
             .with_group_id(group_id(group))
@@ -151,7 +152,7 @@ impl Load {
         let start = time::now();
         let mut groups = (0..self.groups).collect::<BTreeSet<u64>>();
         while !groups.is_empty() {
-            assert!(start.elapsed() < TIMEOUT, "{} groups have not answered", groups.len());
+            assert!(start.elapsed() < TIMEOUT, "{} groups did not return their offsets", groups.len());
             if let Ok(connection) = Connection::connect(&self.address, ConnectionOptions::default()).await {
                 for group in groups.clone() {
                     if self.has_offsets(&connection, group).await {
@@ -161,7 +162,7 @@ impl Load {
             }
             time::sleep(RETRY_BACKOFF).await;
         }
-        println!("{} keys of {} groups are as they were committed last", self.groups * self.partitions, self.groups);
+        println!("{} keys of {} groups match their last committed offsets", self.groups * self.partitions, self.groups);
     }
 
     async fn has_offsets(&self, connection: &Connection, group: u64) -> bool {
@@ -174,14 +175,18 @@ impl Load {
         }
         let commits = self.count / self.groups;
         let partitions: Vec<_> = fetched.topics.iter().flat_map(|topic| &topic.partitions).collect();
-        assert!(partitions.len() as u64 == self.partitions, "group {group} knows {} partitions", partitions.len());
+        assert!(
+            partitions.len() as u64 == self.partitions,
+            "group {group} has offsets for {} partitions",
+            partitions.len()
+        );
         for partition in partitions {
             let (index, offset) = (i64::from(partition.partition_index), partition.committed_offset);
             let last = commits as i64 - self.partitions as i64..commits as i64;
             let matches_partition = (offset - index) % self.partitions as i64 == 0;
             assert!(
                 last.contains(&offset) && matches_partition,
-                "group {group} stands at {offset} of partition {index}"
+                "group {group} has unexpected offset {offset} for partition {index}"
             );
         }
         true
@@ -207,7 +212,7 @@ impl RebalanceListener for AssignmentRecorder {
         consumer: &'a Consumer,
         partitions: &'a BTreeSet<PartitionName>,
     ) -> ListenerFuture<'a> {
-        let generation = consumer.group_metadata().expect("it has a group").generation;
+        let generation = consumer.group_metadata().expect("the consumer has a group").generation;
         self.table.lock().insert(self.member, (generation, time::now(), partitions.clone()));
         Box::pin(ready(()))
     }
@@ -220,16 +225,16 @@ async fn rebalances(address: &str, topic: &str, count: usize, heartbeat: Duratio
     let member = |member| Member::start(address, topic, heartbeat, member, &table);
     let start = time::now();
     let mut members: Vec<Member> = (0..count).map(member).collect();
-    await_stable(&format!("{count} members come"), start, &table, count).await;
+    await_stable(&format!("{count} members join"), start, &table, count).await;
 
     let start = time::now();
     members.push(member(count));
-    await_stable("one more comes", start, &table, count + 1).await;
+    await_stable("one more member joins", start, &table, count + 1).await;
 
     let start = time::now();
-    members.pop().expect("it has just come").leave().await;
+    members.pop().expect("a member was just added").leave().await;
     table.lock().remove(&count);
-    await_stable("it leaves", start, &table, count).await;
+    await_stable("one member leaves", start, &table, count).await;
 }
 
 /// A consumer with separate connections that polls until it leaves the group.
@@ -252,12 +257,12 @@ impl Member {
         let consumer = Arc::new(Consumer::new(Cluster::new(ClusterOptions::new([address])), options));
         consumer
             .set_rebalance_listener(Arc::new(AssignmentRecorder { member, table: table.clone() }))
-            .expect("it has a group");
-        consumer.subscribe([topic]).expect("it has a group");
+            .expect("the consumer has a group");
+        consumer.subscribe([topic]).expect("the consumer has a group");
         let polled = consumer.clone();
         let polling = task::spawn(async move {
             loop {
-                polled.poll(TIMEOUT).await.expect("a member polls");
+                polled.poll(TIMEOUT).await.expect("poll succeeds");
             }
         });
         Self { consumer, polling }
@@ -273,17 +278,17 @@ impl Member {
 /// time.
 async fn await_stable(what: &str, start: Instant, table: &AssignmentTable, count: usize) {
     loop {
-        assert!(start.elapsed() < TIMEOUT, "{what}: not in {TIMEOUT:?}");
+        assert!(start.elapsed() < TIMEOUT, "{what}: rebalance did not complete within {TIMEOUT:?}");
         {
             let table = table.lock();
             let generations: BTreeSet<Generation> = table.values().map(|(generation, ..)| *generation).collect();
             if table.len() == count && generations.len() == 1 && table.values().all(|(_, at, _)| *at > start) {
                 let assigned: BTreeSet<&PartitionName> =
                     table.values().flat_map(|(_, _, partitions)| partitions).collect();
-                let last = table.values().map(|(_, at, _)| *at).max().expect("there are members");
-                let generation = generations.first().expect("there is one").0;
+                let last = table.values().map(|(_, at, _)| *at).max().expect("the group has members");
+                let generation = generations.first().expect("there is exactly one generation").0;
                 println!(
-                    "{what}: {} partitions are shared anew after {:.3} s, in generation {generation}",
+                    "{what}: {} partitions assigned after {:.3} s, in generation {generation}",
                     assigned.len(),
                     (last - start).as_secs_f64()
                 );

@@ -358,7 +358,7 @@ impl Admin {
             let result = self.call_once(&make, deadline, &connect).await;
             match result {
                 Err(error) if error.is_retriable() => {
-                    tracing::debug!(%error, failures, "asking again");
+                    tracing::debug!(%error, failures, "retrying admin request");
                     if !back_off(deadline, &mut failures).await {
                         return Err(error);
                     }
@@ -380,7 +380,7 @@ impl Admin {
     {
         let connection = match time::timeout_at(deadline, connect(deadline - time::now())).await {
             Ok(connected) => connected?,
-            Err(_) => return Err(ClientError::NoBroker { last: "no connection in time".to_owned() }),
+            Err(_) => return Err(ClientError::NoBroker { last: "timed out waiting for a connection".to_owned() }),
         };
         let version = connection.version_of::<R>()?;
         let timeout = (deadline - time::now()).min(ATTEMPT_TIMEOUT);

@@ -332,7 +332,7 @@ impl Cluster {
                     Ok(Err(ClientError::Stopped)) => return Err(ClientError::Stopped),
                     Ok(Err(_)) if time::now() < deadline => continue,
                     Ok(Err(error)) => return Err(error),
-                    Err(_) => return Err(ClientError::NoBroker { last: "no answer in time".to_owned() }),
+                    Err(_) => return Err(ClientError::NoBroker { last: "timed out waiting for metadata".to_owned() }),
                 }
             }
             let from = rand::range(0..brokers.len() as u64) as usize;
@@ -343,7 +343,7 @@ impl Cluster {
                 return Ok(connection);
             }
             if time::timeout_at(deadline, changes.changed()).await.is_err() {
-                return Err(ClientError::NoBroker { last: "no connection in time".to_owned() });
+                return Err(ClientError::NoBroker { last: "timed out waiting for a connection".to_owned() });
             }
         }
     }
@@ -413,9 +413,9 @@ async fn run_connection(
             }
             shared.changed();
             let cause = closed.await;
-            tracing::debug!(%broker, endpoint, %cause, "lost a broker's connection");
+            tracing::debug!(%broker, endpoint, %cause, "broker connection lost");
         }
-        Err(error) => tracing::debug!(%broker, %error, "cannot reach a broker"),
+        Err(error) => tracing::debug!(%broker, %error, "connecting to broker failed"),
     }
     let ended = shared.state.lock().pool.ended(broker, purpose, attempt, now());
     drop(ended);
@@ -454,8 +454,8 @@ fn connection(
                     return Err(ClientError::Stopped);
                 }
                 let endpoint = state.view.brokers().get(&broker).map(BrokerAddress::endpoint);
-                let endpoint =
-                    endpoint.ok_or_else(|| ClientError::NoBroker { last: format!("broker {broker} is not known") })?;
+                let endpoint = endpoint
+                    .ok_or_else(|| ClientError::NoBroker { last: format!("broker {broker} is not in the metadata") })?;
                 match state.pool.find(broker, purpose, &endpoint, rand::next()) {
                     PoolLookup::Open(connection) => return Ok(connection),
                     PoolLookup::Opening => None,
@@ -466,7 +466,7 @@ fn connection(
                 task::spawn(run_connection(shared.clone(), broker, purpose, endpoint, attempt, wait));
             }
             if time::timeout_at(deadline, changes.changed()).await.is_err() {
-                return Err(ClientError::NoBroker { last: format!("no connection to broker {broker} in time") });
+                return Err(ClientError::NoBroker { last: format!("timed out connecting to broker {broker}") });
             }
         }
     }

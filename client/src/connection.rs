@@ -504,9 +504,9 @@ impl Shared {
             // The caller may have stopped waiting.
             Some((_, sender)) => drop(sender.send(Ok(frame))),
             None if correlation_id < 0 || correlation_id >= newest => {
-                return Err(format!("an answer to request {correlation_id}, which nobody asked"));
+                return Err(format!("response has unknown correlation id {correlation_id}"));
             }
-            None => tracing::debug!(address = self.address, correlation_id, "late answer dropped"),
+            None => tracing::debug!(address = self.address, correlation_id, "late response dropped"),
         }
         Ok(())
     }
@@ -516,7 +516,7 @@ impl Shared {
 const CORRELATION_AT: usize = 8;
 
 fn api_name<R: Request>() -> &'static str {
-    api::find(ApiKey(R::KEY)).map_or("an API that is not in the table", |api| api.name)
+    api::find(ApiKey(R::KEY)).map_or("unknown API", |api| api.name)
 }
 
 /// Writes the queued frames unless a writer is active: inline until the socket blocks, then in a spawned task.
@@ -541,7 +541,7 @@ async fn write_queued(shared: Arc<Shared>, mut writer: WriteHalf) {
             }
             WriteStep::Idle | WriteStep::Closed(_) => return,
         };
-        let (head, rest) = frames.split_first().expect("a turn to write has at least one frame");
+        let (head, rest) = frames.split_first().expect("a write step has at least one frame");
         let rest: Vec<BodySlice> = rest.iter().cloned().map(BodySlice::Bytes).collect();
         let written = runtime::select! {
             written = writer.send(head, &rest) => written,

@@ -150,7 +150,7 @@ pub enum ConsumerError {
         cause: PositionError,
     },
     /// A batch is corrupt. The position stays before it, so the next poll fetches it again.
-    #[error("{partition}: the batch at offset {offset} is damaged: {cause}")]
+    #[error("{partition}: the batch at offset {offset} is corrupt: {cause}")]
     CorruptBatch {
         /// The affected partition.
         partition: PartitionName,
@@ -166,10 +166,10 @@ pub enum ConsumerError {
     #[error("the consumer has no group")]
     NoGroup,
     /// The pattern is not a valid regular expression.
-    #[error("not a pattern: {0}")]
+    #[error("invalid subscription pattern: {0}")]
     InvalidPattern(String),
     /// Server-side pattern subscription requires `group.protocol=consumer` (KIP-848).
-    #[error("a coordinator of the classic protocol takes no pattern")]
+    #[error("server-side pattern subscription requires group.protocol=consumer")]
     RemotePatternUnsupported,
     /// The client has been closed.
     #[error(transparent)]
@@ -262,7 +262,7 @@ impl Consumer {
         match &state.group {
             None => state.positions.assign(partitions),
             Some(group) => {
-                assert!(!group.is_subscribed(), "the partitions of a subscribed consumer are its group's to assign");
+                assert!(!group.is_subscribed(), "cannot assign partitions manually while subscribed");
                 state.positions.assign_committed(partitions);
             }
         }
@@ -470,7 +470,7 @@ impl Consumer {
                 Ok(Some(error)) => error,
                 Err(_) => return Err(timeout_error(&pending, timeout)),
             };
-            tracing::debug!(%error, "asking for offsets again");
+            tracing::debug!(%error, "ListOffsets request failed, retrying");
             failures = failures.saturating_add(1);
             shared.cluster.request_refresh();
             time::sleep_until(deadline.min(time::now() + shared.options.retry_backoff.after(failures, rand::next())))

@@ -20,7 +20,7 @@ pub enum ClientError {
         cause: String,
     },
     /// Connecting or negotiating API versions timed out.
-    #[error("cannot connect to {address}: no answer within {after:?}")]
+    #[error("cannot connect to {address}: timed out after {after:?}")]
     ConnectTimedOut {
         /// The peer's address, as `host:port`.
         address: String,
@@ -38,7 +38,7 @@ pub enum ClientError {
         sent: bool,
     },
     /// The request timed out. The connection stays open, and a late response is discarded.
-    #[error("no answer from {address} to {api} within {after:?}")]
+    #[error("{api} request to {address} timed out after {after:?}")]
     Timeout {
         /// The peer's address, as `host:port`.
         address: String,
@@ -50,7 +50,7 @@ pub enum ClientError {
         sent: bool,
     },
     /// The peer sent bytes that are not a valid response to the request.
-    #[error("{address} broke the protocol: {cause}")]
+    #[error("{address} violated the protocol: {cause}")]
     Protocol {
         /// The peer's address, as `host:port`.
         address: String,
@@ -69,7 +69,7 @@ pub enum ClientError {
         cause: String,
     },
     /// The client and the peer have no version of this API in common.
-    #[error("{address} does not serve {api} in versions {min} to {max}")]
+    #[error("{address} does not support {api} in versions {min} to {max}")]
     UnsupportedVersion {
         /// The peer's address, as `host:port`.
         address: String,
@@ -103,7 +103,7 @@ pub enum ClientError {
         topic: String,
     },
     /// No bootstrap server or discovered broker responds.
-    #[error("no broker answers; the last error: {last}")]
+    #[error("no broker is available; last error: {last}")]
     NoBroker {
         /// The error message of the last attempt.
         last: String,
@@ -120,16 +120,16 @@ pub enum CloseCause {
     #[error("the peer closed it")]
     Peer,
     /// The client closed the connection, with `Connection::close` or by dropping the last handle.
-    #[error("this side closed it")]
+    #[error("closed locally")]
     Local,
     /// A socket read or write failed.
     #[error("{0}")]
     Io(String),
     /// A request got no response within its own timeout or the connection's request timeout. The peer may have crashed.
-    #[error("the peer is silent")]
+    #[error("the peer is unresponsive")]
     Unresponsive,
     /// The peer violated the protocol, so its later responses cannot be trusted.
-    #[error("the peer broke the protocol: {0}")]
+    #[error("the peer violated the protocol: {0}")]
     Protocol(String),
 }
 

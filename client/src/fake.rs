@@ -106,7 +106,7 @@ impl FakeCluster {
     }
 
     pub(crate) async fn start_broker(&self, broker: BrokerId) {
-        let listener = Listener::bind("127.0.0.1:0").await.expect("the system has a port");
+        let listener = Listener::bind("127.0.0.1:0").await.expect("a free port is available");
         let port = listener.local_address().port();
         let (stop, stopped) = shutdown();
         self.shared.state.lock().brokers.insert(broker, RunningBroker { port, stop });
@@ -115,7 +115,7 @@ impl FakeCluster {
 
     /// Stops a broker. Its connections close, and new connections are refused.
     pub(crate) fn stop_broker(&self, broker: BrokerId) {
-        let running = self.shared.state.lock().brokers.remove(&broker).expect("it runs");
+        let running = self.shared.state.lock().brokers.remove(&broker).expect("the broker is running");
         running.stop.request();
     }
 
@@ -180,7 +180,7 @@ impl FakeCluster {
     /// Appends a batch directly to the log, and wakes waiting fetches.
     pub(crate) fn append(&self, partition: PartitionIndex, batch: &Bytes) -> Offset {
         let offset =
-            self.with_partition(partition, |partition| partition.append(batch)).expect("the batch is in order");
+            self.with_partition(partition, |partition| partition.append(batch)).expect("the batch is in sequence");
         self.shared.appended.notify_waiters();
         offset
     }
@@ -217,8 +217,8 @@ async fn serve(cluster: FakeCluster, broker: BrokerId, stream: Stream) {
     let frames = FrameReader::new(8 << 20);
     let mut buffer = BytesMut::new();
     loop {
-        while let Some(frame) = frames.next(&mut buffer).expect("our own frames are sound") {
-            let head = parse_request_head(frame, Plane::Client).expect("our own requests are sound");
+        while let Some(frame) = frames.next(&mut buffer).expect("the client sends valid frames") {
+            let head = parse_request_head(frame, Plane::Client).expect("the client sends valid requests");
             let fault = {
                 let mut state = cluster.shared.state.lock();
                 state.requests.push((broker, head.api_key, head.api_version));
@@ -268,7 +268,7 @@ where
 pub(crate) async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = time::now() + Duration::from_secs(20);
     while !condition() {
-        assert!(time::now() < deadline, "waited in vain until {what}");
+        assert!(time::now() < deadline, "timed out waiting until {what}");
         time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -358,7 +358,7 @@ impl Shared {
             }
             return Ok(PartitionName::new(topic, partition));
         }
-        let partitions = i32::try_from(known.partitions.len()).expect("Kafka counts partitions in 31 bits");
+        let partitions = i32::try_from(known.partitions.len()).expect("a partition count fits in an i32");
         if partitions == 0 {
             return Err(ClientError::UnknownTopic { topic: topic.to_owned() });
         }
@@ -391,7 +391,7 @@ impl Shared {
             Ok(Err(_)) => Err(ClientError::Stopped),
             Err(_) => Err(ClientError::Timeout {
                 address: "the producer's buffer".to_owned(),
-                api: "room for a record",
+                api: "memory allocation",
                 after: self.options.block_max,
                 sent: false,
             }),
@@ -405,7 +405,7 @@ impl Shared {
         }
         for batch in finished {
             if let Err(error) = &batch.result {
-                tracing::debug!(partition = %batch.partition, %error, "gave up a batch");
+                tracing::debug!(partition = %batch.partition, %error, "batch delivery failed");
             }
             for (waiter, delta) in batch.records.into_iter().zip(0i64..) {
                 let result = batch.result.clone().map(|(base_offset, log_append_time)| RecordMetadata {

@@ -23,7 +23,7 @@ impl Backoff {
     /// # Panics
     /// If `initial` is greater than `max`.
     pub const fn new(initial: Duration, max: Duration) -> Self {
-        assert!(initial.as_nanos() <= max.as_nanos(), "the first wait is not longer than the longest");
+        assert!(initial.as_nanos() <= max.as_nanos(), "the initial backoff must not exceed the maximum");
         Self { initial, max }
     }
 
@@ -61,7 +61,7 @@ mod tests {
         fn jitter_stays_within_twenty_percent(failures in 1u32..100, random: u64) {
             let wait = BACKOFF.after(failures, random);
             let step = BACKOFF.after(failures, 200);
-            prop_assert!(wait >= step.mul_f64(0.8) && wait <= step.mul_f64(1.2), "{wait:?} around {step:?}");
+            prop_assert!(wait >= step.mul_f64(0.8) && wait <= step.mul_f64(1.2), "{wait:?} is not within 20% of {step:?}");
         }
     }
 }

@@ -37,7 +37,7 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 pub enum ControllerError {
     /// This node is not listed in `controller.quorum.voters`.
-    #[error("node {0} is not among controller.quorum.voters")]
+    #[error("node {0} is not in controller.quorum.voters")]
     NotAVoter(BrokerId),
     /// The listener address is in use or is not an address of this host.
     #[error("cannot listen on {address}")]
@@ -183,11 +183,11 @@ impl Controller {
             let is_leader = leadership.current().is_leader;
             if was_leader && !is_leader && runtime::mutant!("S36") {
                 runtime::mutant_diverged!("S36");
-                return "it is not the active controller any more".to_owned();
+                return "this node is no longer the active controller".to_owned();
             }
             was_leader = is_leader;
         }
-        self.raft.failure().unwrap_or_else(|| "it was stopped".to_owned())
+        self.raft.failure().unwrap_or_else(|| "the controller was stopped".to_owned())
     }
 
     /// Shuts down gracefully: stops processing requests, transfers leadership to another controller and flushes the
@@ -217,7 +217,7 @@ fn lock(disk: &Disk) -> Result<DirectoryLock, ControllerError> {
 /// and keep reporting the last known leader.
 async fn run_event_loop(active_controller: ActiveController, stop_serving: Arc<ShutdownTrigger>) {
     if let Err(failure) = active_controller.run().await {
-        tracing::error!(failure, "Raft has stopped by itself: this controller takes no further part");
+        tracing::error!(failure, "Raft has stopped unexpectedly: controller no longer serves requests");
         stop_serving.request();
     }
 }

@@ -126,19 +126,20 @@ impl QuorumConfig {
 #[derive(Debug, Error)]
 pub enum RaftStartError {
     /// The Raft log cannot be opened.
-    #[error("the metadata log cannot be opened")]
+    #[error("cannot open the metadata log")]
     Log(#[from] LogOpenError),
     /// The snapshot cannot be read.
-    #[error("the metadata snapshot cannot be read")]
+    #[error("cannot read the metadata snapshot")]
     Snapshot(#[source] io::Error),
     /// The `voters` file cannot be read or written.
-    #[error("{DIRECTORY}/voters cannot be used")]
+    #[error("cannot read or write {DIRECTORY}/voters")]
     VotersFile(#[source] io::Error),
     /// The configuration removes a majority of the voters.
     #[error(
-        "controller.quorum.voters has the ids {configured}, and the quorum has {stored}: the removed controllers are a majority, and \
-         may hold committed metadata alone. Remove at most {} at a time; if they are lost, start this controller with the old \
-         voters, and after it the others with empty directories",
+        "controller.quorum.voters has the ids {configured}, but the quorum has {stored}: the removed \
+         controllers are a majority and may hold the only copies of committed metadata. Remove at most {} at a \
+         time; if they are lost, start this controller with the old voters, then start the others with empty \
+         directories",
         stored.majority() - 1
     )]
     VotersRemoved {
@@ -149,7 +150,8 @@ pub enum RaftStartError {
     },
     /// The configuration removes a voter that may hold entries that this controller is still missing.
     #[error(
-        "this controller has not caught up with the voters {stored}: start it with those, and remove one once /readyz says ok"
+        "this controller has not caught up with the voters {stored}: start it with those voters, and remove one \
+         only after /readyz returns ok"
     )]
     VotersRemovedEarly {
         /// The voter set stored on disk.
@@ -165,10 +167,10 @@ pub enum RaftStartError {
         stored: VoterSet,
     },
     /// The quorum options are inconsistent.
-    #[error("the quorum's options: {0}")]
+    #[error("invalid quorum options: {0}")]
     Options(String),
     /// openraft cannot start from the state on disk.
-    #[error("Raft cannot start: {0}")]
+    #[error("cannot start Raft: {0}")]
     Raft(String),
 }
 
@@ -182,13 +184,13 @@ pub enum CommitError {
         term: u64,
     },
     /// Leadership was lost during the commit. The next leader may still commit the records.
-    #[error("the leader of term {term} lost its leadership; whether the records are committed is not known")]
+    #[error("the leader of term {term} lost leadership; the outcome of the commit is unknown")]
     Unknown {
         /// The term in which the records were generated.
         term: u64,
     },
     /// The records were generated against a stale image. None of them was applied.
-    #[error("the decision was for offset {expected}, where the image no longer is")]
+    #[error("the records were generated for offset {expected}, but the image has changed")]
     Stale {
         /// The offset that the first record was expected to get.
         expected: MetadataOffset,
@@ -389,7 +391,7 @@ impl Raft {
         let (responder, outcome) = ProgressResponder::complete_only();
         let write = self.raft.write(MetadataBatch { term, first, records }).with_leader(leader).responder(responder);
         write.await.map_err(stopped)?;
-        let outcome = outcome.await.map_err(|_| CommitError::Stopped("it dropped what was proposed".to_owned()))?;
+        let outcome = outcome.await.map_err(|_| CommitError::Stopped("the proposal was dropped".to_owned()))?;
         match outcome.map_err(|error| commit_error(error, term))?.data {
             ApplyResult::Applied(first) => Ok(first),
             ApplyResult::Stale => Err(CommitError::Stale { expected: first }),
@@ -476,7 +478,7 @@ impl Raft {
         let Some((successor, _)) = others.max_by_key(|(_, matched)| matched.as_ref().map(|log_id| log_id.index)) else {
             return;
         };
-        tracing::info!(%successor, "handing leadership over");
+        tracing::info!(%successor, "transferring Raft leadership");
         if self.raft.trigger().transfer_leader(successor).await.is_err() {
             return;
         }
@@ -489,10 +491,10 @@ impl Raft {
     pub async fn stop(&self) {
         self.voter.stop.request();
         if self.raft.shutdown().await.is_err() {
-            tracing::warn!("Raft had stopped by itself");
+            tracing::warn!("Raft failed before shutdown");
         }
         if let Err(error) = self.log.flush().await {
-            tracing::warn!(%error, "the metadata log could not be flushed");
+            tracing::warn!(%error, "metadata log flush failed");
         }
     }
 }
@@ -545,14 +547,14 @@ fn commit_error(error: ClientWriteError<RaftTypes>, term: u64) -> CommitError {
 
 fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ErrorCode> {
     postcard::from_bytes(body).map_err(|error| {
-        tracing::warn!(%error, "a controller's message cannot be read");
+        tracing::warn!(%error, "cannot decode Raft message");
         ErrorCode::InvalidRequest
     })
 }
 
 fn response<A: Serialize, E: std::fmt::Display>(response: Result<A, E>) -> Result<Bytes, ErrorCode> {
     match response {
-        Ok(response) => Ok(postcard::to_stdvec(&response).expect("openraft's answers have a form").into()),
+        Ok(response) => Ok(postcard::to_stdvec(&response).expect("openraft responses are serializable").into()),
         Err(error) => {
             tracing::warn!(%error, "Raft has stopped");
             Err(ErrorCode::BrokerNotAvailable)

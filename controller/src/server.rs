@@ -51,7 +51,7 @@ pub(crate) async fn serve(
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "a connection cannot be accepted");
+                tracing::warn!(%error, "failed to accept connection");
                 let until: Instant = time::now() + ACCEPT_BACKOFF;
                 let _ = time::timeout_at(until, shutdown.requested()).await;
             }

@@ -322,7 +322,7 @@ impl ClassicGroup {
 
     /// Marks an empty group as dead and returns its tombstone. Asserts that [`Self::check_delete`] passes.
     pub fn delete(&mut self, wall: WallMillis) -> Record {
-        assert_eq!(self.check_delete(), Ok(()), "group {} is {}", self.group, self.state);
+        assert_eq!(self.check_delete(), Ok(()), "cannot delete group {} in state {}", self.group, self.state);
         self.transition(ClassicGroupState::Dead, wall);
         self.members = Members::default();
         Record::ClassicGroup { group: self.group.clone(), value: None }
@@ -351,12 +351,12 @@ impl ClassicGroup {
 
     /// Changes the state. Asserts that the transition is valid.
     fn transition(&mut self, to: ClassicGroupState, wall: WallMillis) {
-        assert!(to.may_follow(self.state), "group {}: {} -> {to}", self.group, self.state);
+        assert!(to.may_follow(self.state), "group {}: invalid transition {} -> {to}", self.group, self.state);
         match to {
-            ClassicGroupState::Empty => runtime::reachable!("a classic group is left by its last member"),
-            ClassicGroupState::PreparingRebalance => runtime::reachable!("a classic group waits for its members"),
-            ClassicGroupState::CompletingRebalance => runtime::reachable!("a classic group waits for its leader"),
-            ClassicGroupState::Stable => runtime::reachable!("a classic group is stable"),
+            ClassicGroupState::Empty => runtime::reachable!("classic group becomes Empty"),
+            ClassicGroupState::PreparingRebalance => runtime::reachable!("classic group enters PreparingRebalance"),
+            ClassicGroupState::CompletingRebalance => runtime::reachable!("classic group enters CompletingRebalance"),
+            ClassicGroupState::Stable => runtime::reachable!("classic group becomes Stable"),
             ClassicGroupState::Dead => {}
         }
         self.state = to;
@@ -422,29 +422,29 @@ impl ClassicGroup {
         assert_eq!(
             leader.is_some(),
             !members.is_empty(),
-            "group {group}: leader {leader:?} of {} members",
+            "group {group}: leader is {leader:?} with {} members",
             members.len()
         );
         assert!(
             leader.as_ref().is_none_or(|leader| members.get(leader).is_some()),
-            "group {group}: leader {leader:?} is no member"
+            "group {group}: leader {leader:?} is not a member"
         );
         assert_eq!(
             self.join_phase.is_some(),
             *state == ClassicGroupState::PreparingRebalance,
-            "group {group}: {state}, {:?}",
+            "group {group}: state {state} with join phase {:?}",
             self.join_phase
         );
         assert_eq!(
             self.sync_deadline.is_some(),
             !self.pending_sync.is_empty(),
-            "group {group}: {:?} have not synced",
+            "group {group}: sync deadline does not match pending syncs {:?}",
             self.pending_sync
         );
         let joins = members.joining();
         assert!(
             joins == 0 || *state == ClassicGroupState::PreparingRebalance,
-            "group {group}: {joins} joins wait in {state}"
+            "group {group}: {joins} pending joins in state {state}"
         );
         let members_fit = match state {
             ClassicGroupState::Empty | ClassicGroupState::Dead => members.is_empty(),
@@ -453,7 +453,7 @@ impl ClassicGroup {
                 !members.is_empty() && self.protocol.is_some()
             }
         };
-        assert!(members_fit, "group {group}: {} members in {state}", members.len());
+        assert!(members_fit, "group {group}: {} members in state {state}", members.len());
     }
 }
 

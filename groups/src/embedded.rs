@@ -171,13 +171,13 @@ mod tests {
 
     #[test]
     fn subscription_parses_only_fields_of_its_version() {
-        let parsed = subscription(SUBSCRIPTION, &OneTopic).expect("it is sound");
+        let parsed = subscription(SUBSCRIPTION, &OneTopic).expect("the subscription is valid");
         assert_eq!((&parsed.owned, parsed.rack.as_deref()), (&partition_of_t(2), Some("r")));
         assert_eq!(parsed.topics, BTreeSet::from(["t".into()]));
         let with_version = |version: u8| {
             let mut bytes = SUBSCRIPTION.to_vec();
             bytes[1] = version;
-            subscription(&bytes, &OneTopic).expect("it is sound")
+            subscription(&bytes, &OneTopic).expect("the subscription is valid")
         };
         assert_eq!(with_version(9), parsed);
         assert_eq!((with_version(2).owned, with_version(2).rack), (partition_of_t(2), None));

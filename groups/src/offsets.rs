@@ -234,6 +234,6 @@ mod tests {
         offsets.apply(&"h".into(), &"b".into(), PartitionIndex(3), Some(&committed(1, 0, None)));
         assert_eq!(offsets.topic_tombstones(&BTreeSet::from(["b".into()]), |_| None).len(), 2);
         assert_eq!(offsets.group_tombstones("g").len(), 3);
-        assert_eq!(offsets.group_tombstones("nobody").len(), 0);
+        assert_eq!(offsets.group_tombstones("unknown").len(), 0);
     }
 }

@@ -235,7 +235,7 @@ impl GroupShard {
             }
             None | Some(Group::Classic(_)) => {}
         }
-        let joining = self.get_or_create(group, clock.wall).classic_mut().expect("any other was given up above");
+        let joining = self.get_or_create(group, clock.wall).classic_mut().expect("a consumer group was replaced above");
         effects.extend(joining.join(request, ticket, random, clock.now, clock.wall));
         // A rejected join must not replace the consumer group.
         if let Some(replaced) = replaced.filter(|_| joining.size() + joining.pending() == 0) {

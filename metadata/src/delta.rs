@@ -55,7 +55,7 @@ impl MetadataChanges {
                     let to_tp = |partition| TopicPartition { topic_id, partition };
                     changes.partitions.extend(partitions.into_iter().map(to_tp));
                 }
-                (None, None) => unreachable!("topic {topic_id} differs, so one side has it"),
+                (None, None) => unreachable!("topic {topic_id} changed, so one of the images must contain it"),
             }
         }
         changes
@@ -106,7 +106,7 @@ impl Delta {
 /// # Panics
 /// If the record is out of order or inconsistent with the image.
 pub fn apply(image: &mut Image, offset: MetadataOffset, record: &Record) {
-    assert_eq!(offset, image.offset, "record {} is not the image's next", record.name());
+    assert_eq!(offset, image.offset, "record {} is applied out of order", record.name());
     match record {
         Record::RegisterBroker { .. } => register_broker(image, offset, record),
         Record::FenceBroker { broker_id, broker_epoch } => {
@@ -125,13 +125,13 @@ pub fn apply(image: &mut Image, offset: MetadataOffset, record: &Record) {
             image.brokers.remove(*broker_id);
         }
         Record::Topic { name, topic_id } => {
-            assert!(image.topic(*topic_id).is_none(), "topic {topic_id} exists already");
-            assert!(image.topic_by_name(name).is_none(), "topic {name} exists already");
+            assert!(image.topic(*topic_id).is_none(), "topic {topic_id} already exists");
+            assert!(image.topic_by_name(name).is_none(), "topic {name} already exists");
             image.topics.insert(TopicImage::new(*topic_id, name));
         }
         Record::RemoveTopic { topic_id } => {
             let topic = image.topics.remove(*topic_id);
-            let topic = topic.unwrap_or_else(|| panic!("RemoveTopic names topic {topic_id}, which does not exist"));
+            let topic = topic.unwrap_or_else(|| panic!("RemoveTopic refers to unknown topic {topic_id}"));
             image.configs.clear(&ConfigResource::Topic(topic.name.to_string()));
         }
         Record::Partition { .. } => create_partition(image, record),
@@ -139,7 +139,7 @@ pub fn apply(image: &mut Image, offset: MetadataOffset, record: &Record) {
         Record::ReplicaDirectory { topic_id, partition, broker_id, directory } => {
             let state = bump_partition_epoch(image, *topic_id, *partition, record);
             let at = state.replicas.iter().position(|replica| replica == broker_id);
-            let at = at.unwrap_or_else(|| panic!("broker {broker_id} keeps no replica of {topic_id}-{partition}"));
+            let at = at.unwrap_or_else(|| panic!("broker {broker_id} is not a replica of {topic_id}-{partition}"));
             state.directories.resize(state.replicas.len(), DirectoryId::ZERO);
             state.directories[at] = *directory;
         }
@@ -151,7 +151,7 @@ pub fn apply(image: &mut Image, offset: MetadataOffset, record: &Record) {
             let allocated = image.producer_ids.next_producer_id;
             assert!(
                 *next_producer_id > allocated,
-                "producer ids up to {allocated} are given away, not {next_producer_id}"
+                "producer ids below {allocated} are already allocated, but the new block ends at {next_producer_id}"
             );
             image.producer_ids.next_producer_id = *next_producer_id;
         }
@@ -161,7 +161,7 @@ pub fn apply(image: &mut Image, offset: MetadataOffset, record: &Record) {
             let state = bump_partition_epoch(image, *topic_id, *partition, record);
             assert!(
                 *leader_epoch > state.leader_epoch,
-                "leader epoch {} goes back to {leader_epoch}",
+                "leader epoch must increase from {}, got {leader_epoch}",
                 state.leader_epoch
             );
             state.leader_epoch = *leader_epoch;
@@ -180,8 +180,8 @@ fn registration<'a>(
 ) -> &'a mut BrokerImage {
     let name = record.name();
     let broker = image.brokers.get_mut(broker_id);
-    let broker = broker.unwrap_or_else(|| panic!("{name} names broker {broker_id}, which is not registered"));
-    assert_eq!(broker.epoch, broker_epoch, "{name} names another registration of broker {broker_id}");
+    let broker = broker.unwrap_or_else(|| panic!("{name} refers to unregistered broker {broker_id}"));
+    assert_eq!(broker.epoch, broker_epoch, "{name} has the wrong broker epoch for broker {broker_id}");
     broker
 }
 
@@ -199,7 +199,7 @@ fn register_broker(image: &mut Image, offset: MetadataOffset, record: &Record) {
         features,
     } = record
     else {
-        unreachable!("called with a registration only")
+        unreachable!("expected a RegisterBroker record")
     };
     let before = image.broker(*broker_id).filter(|before| before.incarnation_id == *incarnation_id);
     let epoch = before.map_or(BrokerEpoch(offset.0), |before| before.epoch);
@@ -233,7 +233,7 @@ fn create_partition(image: &mut Image, record: &Record) {
         leader_recovery_state,
     } = record
     else {
-        unreachable!("called with a new partition only")
+        unreachable!("expected a Partition record")
     };
     let state = PartitionImage {
         replicas: replicas.clone(),
@@ -250,9 +250,9 @@ fn create_partition(image: &mut Image, record: &Record) {
         unclean_epoch: None,
     };
     let topic = image.topics.get_mut(*topic_id);
-    let topic = topic.unwrap_or_else(|| panic!("Partition names topic {topic_id}, which does not exist"));
+    let topic = topic.unwrap_or_else(|| panic!("Partition refers to unknown topic {topic_id}"));
     let before = topic.partitions.insert(*partition, Arc::new(state));
-    assert!(before.is_none(), "partition {topic_id}-{partition} exists already");
+    assert!(before.is_none(), "partition {topic_id}-{partition} already exists");
 }
 
 /// Increments the partition epoch of the partition that a record changes, and returns the partition.
@@ -264,7 +264,7 @@ fn bump_partition_epoch<'a>(
 ) -> &'a mut PartitionImage {
     let state = image.topics.get_mut(topic_id).and_then(|topic| topic.partitions.get_mut(&partition));
     let name = record.name();
-    let state = state.unwrap_or_else(|| panic!("{name} names {topic_id}-{partition}, which does not exist"));
+    let state = state.unwrap_or_else(|| panic!("{name} refers to unknown partition {topic_id}-{partition}"));
     let state = Arc::make_mut(state);
     state.partition_epoch = state.partition_epoch.next();
     state
@@ -286,7 +286,7 @@ fn change_partition(image: &mut Image, record: &Record) {
         removing_replicas,
     } = record
     else {
-        unreachable!("called with a changed partition only")
+        unreachable!("expected a PartitionChange record")
     };
     let state = bump_partition_epoch(image, *topic_id, *partition, record);
     let is_complete = |replica: &BrokerId| state.isr.contains(replica) || state.elr.contains(replica);

@@ -157,7 +157,7 @@ impl fmt::Display for ConfigResource {
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
     /// The input is shorter than the four-byte header of type and version.
-    #[error("a metadata record of {length} bytes is too short to name its type and version")]
+    #[error("metadata record of {length} bytes is too short to contain a type and version")]
     TooShort {
         /// The input length in bytes.
         length: usize,
@@ -193,7 +193,7 @@ pub enum RecordError {
         cause: postcard::Error,
     },
     /// The input has trailing bytes after the last field.
-    #[error("metadata record {name} version {version} is followed by {extra} bytes that belong to nothing")]
+    #[error("metadata record {name} version {version} has {extra} trailing bytes")]
     TrailingBytes {
         /// The name of the record type.
         name: &'static str,
@@ -439,7 +439,7 @@ fn write<T: Serialize>(record_type: u16, version: u16, fields: &T) -> Bytes {
     let mut bytes = Vec::with_capacity(64);
     bytes.extend_from_slice(&record_type.to_be_bytes());
     bytes.extend_from_slice(&version.to_be_bytes());
-    let bytes = postcard::to_extend(fields, bytes).expect("a growing buffer takes every field, and each has a length");
+    let bytes = postcard::to_extend(fields, bytes).expect("serializing sized fields into a Vec cannot fail");
     Bytes::from(bytes)
 }
 

@@ -97,7 +97,7 @@ pub fn compress(codec: Compression, bytes: &[u8]) -> Vec<u8> {
 
 /// Like [`compress`], with a compression level: 1 to 9 for gzip, any level for zstd. Other codecs ignore the level.
 pub fn compress_at(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Vec<u8> {
-    const MEMORY: &str = "a codec that writes to memory does not fail";
+    const MEMORY: &str = "compression into memory cannot fail";
     match codec {
         Compression::None => bytes.to_vec(),
         Compression::Gzip => {
@@ -201,7 +201,7 @@ fn xerial_compress(bytes: &[u8]) -> Vec<u8> {
     let mut out = XERIAL_HEADER.to_vec();
     let mut encoder = snap::raw::Encoder::new();
     for block in bytes.chunks(XERIAL_BLOCK_BYTES) {
-        let compressed = encoder.compress_vec(block).expect("a block of 32 KiB is not too long for snappy");
+        let compressed = encoder.compress_vec(block).expect("a 32 KiB block is within snappy's size limit");
         out.extend_from_slice(&(compressed.len() as u32).to_be_bytes());
         out.extend_from_slice(&compressed);
     }

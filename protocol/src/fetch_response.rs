@@ -129,7 +129,7 @@ impl FetchResponseEncoder {
         response: FetchResponseData<S>,
         len: impl Fn(&S) -> usize,
     ) -> Vec<ResponseChunk<S>> {
-        assert!((4..=18).contains(&version), "Fetch version {version} is not served");
+        assert!((4..=18).contains(&version), "unsupported Fetch version {version}");
         let mut writer = Writer::new(version);
         writer.out.put_i32(0);
         writer.out.put_i32(correlation_id);
@@ -156,7 +156,7 @@ impl<S> Writer<S> {
     fn finish(mut self, len: &impl Fn(&S) -> usize) -> Vec<ResponseChunk<S>> {
         let records: usize = self.slices.iter().map(|(_, slice)| len(slice)).sum();
         let length =
-            i32::try_from(self.out.len() - LENGTH_BYTES + records).expect("a fetch is bounded far below 2 GiB");
+            i32::try_from(self.out.len() - LENGTH_BYTES + records).expect("fetch size limits are far below 2 GiB");
         self.out[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
         let mut rest = self.out.freeze();
         let mut chunks = Vec::with_capacity(2 * self.slices.len() + 1);
@@ -348,7 +348,7 @@ mod tests {
                 ResponseChunk::Slice(length) => *length,
             })
             .collect();
-        assert_eq!(shape, [0, 5, 7, 0, 3], "an empty slice is left out, two slices may follow one another");
+        assert_eq!(shape, [0, 5, 7, 0, 3], "empty slices are omitted, and slices may be adjacent");
     }
 
     #[test]
@@ -376,14 +376,14 @@ mod tests {
             let mut after_bytes = false;
             for chunk in &chunks {
                 let is_bytes = matches!(chunk, ResponseChunk::Bytes(_));
-                prop_assert!(!(is_bytes && after_bytes), "two pieces of fields follow one another");
+                prop_assert!(!(is_bytes && after_bytes), "two chunks of encoded fields are adjacent");
                 after_bytes = is_bytes;
                 total += match chunk {
                     ResponseChunk::Bytes(bytes) => bytes.len(),
                     ResponseChunk::Slice(length) => *length,
                 };
             }
-            let Some(ResponseChunk::Bytes(first)) = chunks.first() else { panic!("a frame begins with its length") };
+            let Some(ResponseChunk::Bytes(first)) = chunks.first() else { panic!("a frame starts with its length") };
             prop_assert_eq!(&first[..4], (total as i32 - 4).to_be_bytes());
         }
     }

@@ -22,7 +22,7 @@ const REWRITTEN_BYTES_MAX: usize = 4 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
     /// The declared length is negative or exceeds the listener's limit.
-    #[error("a frame of {declared} bytes is outside 0 to {limit}")]
+    #[error("invalid frame length {declared}: must be between 0 and {limit} bytes")]
     BadLength {
         /// The value of the length prefix.
         declared: i32,
@@ -30,13 +30,13 @@ pub enum FrameError {
         limit: usize,
     },
     /// The header is truncated, or its client id is too long.
-    #[error("the header of the frame is malformed")]
+    #[error("malformed request or response header")]
     BadHeader,
     /// This listener does not serve the API key.
-    #[error("api key {0} does not exist here")]
+    #[error("API key {0} is not supported on this listener")]
     UnknownApi(ApiKey),
     /// This listener serves the API, but not the requested version.
-    #[error("{name} version {version} is not served")]
+    #[error("{name} version {version} is not supported")]
     UnsupportedVersion {
         /// The name of the API.
         name: &'static str,
@@ -54,7 +54,7 @@ pub enum FrameError {
         cause: GuardError,
     },
     /// The message passed the guard, but the codec failed to decode it.
-    #[error("{name} version {version} does not decode: {cause}")]
+    #[error("failed to decode {name} version {version}: {cause}")]
     Undecodable {
         /// The name of the API.
         name: &'static str,
@@ -64,7 +64,7 @@ pub enum FrameError {
         cause: String,
     },
     /// An outgoing message cannot be represented in its API version.
-    #[error("a message does not encode in version {version}: {cause}")]
+    #[error("failed to encode message in version {version}: {cause}")]
     Unencodable {
         /// The target API version.
         version: i16,
@@ -199,7 +199,7 @@ fn take_client_id(body: &mut Bytes) -> Result<Option<StrBytes>, FrameError> {
 /// # Panics
 /// If `T` is not the request type of the header's API key.
 pub fn decode_body<T: Request>(head: &RequestHead) -> Result<T, FrameError> {
-    assert_eq!(T::KEY, head.api_key.0, "a request is decoded as what its key says");
+    assert_eq!(T::KEY, head.api_key.0, "the request type must match the API key");
     let version = head.api_version;
     if !head.api.serves(version) {
         return Err(FrameError::UnsupportedVersion { name: head.api.name, version });
@@ -277,7 +277,7 @@ pub fn encode_response<T: Encodable + HeaderVersion>(
 /// version 0 format.
 pub fn encode_unsupported_api_versions(correlation_id: i32) -> BytesMut {
     encode_response(correlation_id, 0, &api::unsupported_api_versions_response())
-        .expect("an error code and one range fit version 0")
+        .expect("version 0 can encode an error code and one version range")
 }
 
 fn encode_frame<T: Encodable>(
@@ -291,7 +291,8 @@ fn encode_frame<T: Encodable>(
     frame.put_i32(0);
     header(&mut frame);
     message.encode(&mut frame, version).map_err(|error| unencodable(error.to_string()))?;
-    let length = i32::try_from(frame.len() - LENGTH_BYTES).map_err(|_| unencodable("it is too long".to_owned()))?;
+    let length =
+        i32::try_from(frame.len() - LENGTH_BYTES).map_err(|_| unencodable("the frame exceeds 2 GiB".to_owned()))?;
     frame[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
     Ok(frame)
 }

@@ -36,13 +36,13 @@ impl MessageLimits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GuardError {
     /// The message ends in the middle of a field.
-    #[error("the message ends inside {field}")]
+    #[error("the message is truncated in {field}")]
     Truncated {
         /// The name of the truncated field.
         field: &'static str,
     },
     /// A length or an element count is invalid.
-    #[error("{field} has a length that cannot be")]
+    #[error("{field} has an invalid length")]
     BadLength {
         /// The name of the invalid field.
         field: &'static str,
@@ -54,13 +54,13 @@ pub enum GuardError {
         field: &'static str,
     },
     /// A string is not valid UTF-8.
-    #[error("{field} is not UTF-8")]
+    #[error("{field} is not valid UTF-8")]
     NotUtf8 {
         /// The name of the string field.
         field: &'static str,
     },
     /// The message has more array elements than the limit allows.
-    #[error("{field} announces {count} elements, which is too many")]
+    #[error("{field} declares {count} elements, which exceeds the limit for one message")]
     TooManyElements {
         /// The name of the array that exceeded the limit.
         field: &'static str,
@@ -68,19 +68,19 @@ pub enum GuardError {
         count: usize,
     },
     /// A struct has more tagged fields than the limit allows.
-    #[error("{count} tagged fields are too many")]
+    #[error("too many tagged fields: {count}")]
     TooManyTags {
         /// The declared number of tagged fields.
         count: usize,
     },
     /// The value of a tagged field is shorter than its declared length.
-    #[error("the tagged field {field} is not as long as it says")]
+    #[error("tagged field {field} does not match its declared length")]
     BadTag {
         /// The name of the tagged field.
         field: &'static str,
     },
     /// Unexpected bytes follow the end of the message.
-    #[error("{count} bytes follow the message")]
+    #[error("{count} trailing bytes after the message")]
     TrailingBytes {
         /// The number of trailing bytes.
         count: usize,
@@ -111,7 +111,7 @@ pub fn replace_invalid_utf8(
     let mut validator = Validator::new(bytes, version, version >= schema.flexible_since, limits);
     validator.rewrite = Some(Rewrite { copied: Vec::new(), uncopied: bytes });
     validator.fields(schema.fields)?;
-    let mut rewrite = validator.rewrite.expect("it was set above");
+    let mut rewrite = validator.rewrite.expect("the rewrite state was set above");
     rewrite.copy_until(validator.rest);
     Ok(rewrite.copied)
 }

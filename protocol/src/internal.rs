@@ -192,7 +192,7 @@ fn check_version<M: Message>(version: i16) -> anyhow::Result<()> {
     if (0..=M::VERSIONS.max).contains(&version) {
         Ok(())
     } else {
-        bail!("version {version} of an internal call is not known")
+        bail!("unsupported version {version} of an internal message")
     }
 }
 
@@ -254,7 +254,7 @@ impl Decodable for RaftRequest {
         let request = Self {
             principal: take_string(buf)?,
             cluster_id: take_string(buf)?,
-            kind: RaftMessageType::from_wire(buf.try_get_i8()?).context("not a call of the consensus protocol")?,
+            kind: RaftMessageType::from_wire(buf.try_get_i8()?).context("unknown Raft message type")?,
             target: BrokerId(buf.try_get_i32()?),
             body: take_bytes(buf)?,
         };
@@ -366,7 +366,7 @@ impl Decodable for MetadataFetchResponse {
                 skip_tagged_fields(buf)?;
                 Some(snapshot)
             }
-            other => bail!("{other} says neither that a snapshot follows nor that none does"),
+            other => bail!("invalid snapshot presence marker {other}: expected 1 or -1"),
         };
         let first = MetadataOffset(buf.try_get_i64()?);
         let mut records = Vec::new();

@@ -101,7 +101,7 @@ pub struct BatchHeader {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// The buffer ends before the end of the batch.
-    #[error("a batch of {need} bytes ends after {have}")]
+    #[error("record batch is truncated: expected {need} bytes, found {have}")]
     Truncated {
         /// The number of bytes available.
         have: usize,
@@ -121,7 +121,7 @@ pub enum BatchError {
         magic: i8,
     },
     /// The stored checksum does not match the batch's contents.
-    #[error("stored CRC {stored:#010x} is not the computed {computed:#010x}")]
+    #[error("checksum mismatch: stored CRC {stored:#010x}, computed {computed:#010x}")]
     BadCrc {
         /// The CRC in the header.
         stored: u32,
@@ -436,7 +436,7 @@ pub fn check_crc(header: &BatchHeader, batch: &[u8]) -> Result<(), BatchError> {
 /// # Panics
 /// If `batch` is shorter than a header. Validate the batch first.
 pub fn patch(batch: &mut [u8], base_offset: Offset, leader_epoch: LeaderEpoch) {
-    assert!(batch.len() >= HEADER_BYTES, "{} bytes are no batch", batch.len());
+    assert!(batch.len() >= HEADER_BYTES, "{} bytes cannot hold a batch header", batch.len());
     batch[0..8].copy_from_slice(&base_offset.0.to_be_bytes());
     batch[12..16].copy_from_slice(&leader_epoch.0.to_be_bytes());
 }
@@ -448,7 +448,7 @@ pub fn patch(batch: &mut [u8], base_offset: Offset, leader_epoch: LeaderEpoch) {
 /// # Panics
 /// If `batch` is shorter than a header. Validate the batch first.
 pub fn patch_log_append_time(batch: &mut [u8], now: WallMillis) {
-    assert!(batch.len() >= HEADER_BYTES, "{} bytes are no batch", batch.len());
+    assert!(batch.len() >= HEADER_BYTES, "{} bytes cannot hold a batch header", batch.len());
     let attributes = i16::from_be_bytes(field(batch, ATTRIBUTES_AT)) | LOG_APPEND_TIME_BIT;
     batch[ATTRIBUTES_AT..23].copy_from_slice(&attributes.to_be_bytes());
     patch_max_timestamp(batch, now);

@@ -1,6 +1,6 @@
 //! Record batch compatibility with the Java client (kafka-clients 4.3.1). A Java-written batch in each codec must
 //! decode to the original records, and gregor's builder must produce identical bytes for an uncompressed batch.
-#![allow(clippy::disallowed_methods, reason = "reads fixtures from the disk, outside any simulation")]
+#![allow(clippy::disallowed_methods, reason = "reads fixture files outside the simulator")]
 
 use protocol::compression::Compression;
 use protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMillis};
@@ -38,7 +38,7 @@ fn expected_record(at: usize) -> ExpectedRecord {
 
 fn written_by_java(codec: Compression) -> Vec<u8> {
     let name = format!("tests/batches/{}.batch.bin", codec.name());
-    fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(name)).expect("a batch of each codec")
+    fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(name)).expect("a fixture batch exists for each codec")
 }
 
 fn written_by_gregor(codec: Compression) -> Vec<u8> {
@@ -80,11 +80,14 @@ fn java_batches_decode_with_every_codec() {
 
 #[test]
 fn builder_output_matches_java() {
-    assert!(written_by_gregor(Compression::None) == written_by_java(Compression::None), "byte for byte");
+    assert!(
+        written_by_gregor(Compression::None) == written_by_java(Compression::None),
+        "uncompressed batches must be identical"
+    );
     for codec in Compression::ALL {
         let (ours, java) = (written_by_gregor(codec), written_by_java(codec));
         let header = |batch: &[u8]| {
-            let parsed = BatchHeader::parse(batch).expect("a header");
+            let parsed = BatchHeader::parse(batch).expect("the header is valid");
             // Compressed bytes differ between implementations, so ignore the CRC and length.
             BatchHeader { crc: 0, batch_length: 0, ..parsed }
         };

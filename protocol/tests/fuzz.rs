@@ -3,7 +3,7 @@
 //!
 //! The seed and the number of cases are fixed, so a failure prints its case and reproduces on every run. The open-ended
 //! fuzz targets are in `fuzz/` at the repository root.
-#![allow(clippy::disallowed_methods, reason = "reads fixtures from the disk, outside any simulation")]
+#![allow(clippy::disallowed_methods, reason = "reads fixture files outside the simulator")]
 
 #[path = "fuzz/allocation.rs"]
 mod allocation;
@@ -56,7 +56,7 @@ fn decode(golden: &GoldenFrame, bytes: &[u8]) {
 fn decode_within_bounds(golden: &GoldenFrame, bytes: &[u8], what: &str) {
     let allocated = allocated_by(|| decode(golden, bytes));
     let bound = GROWTH_MAX * bytes.len() + OVERHEAD;
-    assert!(allocated <= bound, "{} {what}: {allocated} bytes for {} that arrived", golden.path, bytes.len());
+    assert!(allocated <= bound, "{} {what}: allocated {allocated} bytes for {} input bytes", golden.path, bytes.len());
 }
 
 /// Returns the golden frames under 10,000 bytes. Larger frames consist mostly of records, which frame decoding does not
@@ -109,7 +109,7 @@ fn frame_reader_has_bounded_allocation_on_random_stream() {
             buffer.extend_from_slice(&mutator.random_bytes(40));
             let before = buffer.len();
             let allocated = allocated_by(|| while let Ok(Some(_)) = reader.next(&mut buffer) {});
-            assert!(allocated <= before + 1_024, "{allocated} for {before}");
+            assert!(allocated <= before + 1_024, "allocated {allocated} bytes for {before} buffered bytes");
         }
     }
 }

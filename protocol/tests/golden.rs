@@ -4,7 +4,7 @@
 //! captured client sent.
 //!
 //! Each file, `golden/SOURCE/KEY-vVERSION-N.req.bin` or `.resp.bin`, holds one frame without its length prefix.
-#![allow(clippy::disallowed_methods, reason = "reads fixtures from the disk, outside any simulation")]
+#![allow(clippy::disallowed_methods, reason = "reads fixture files outside the simulator")]
 
 #[path = "golden/dispatch.rs"]
 mod dispatch;
@@ -123,7 +123,7 @@ fn fetched_partition(data: PartitionData, version: i16) -> FetchedPartition<Byte
     let leader = data.current_leader;
     FetchedPartition {
         partition: PartitionIndex(data.partition_index),
-        error_code: ErrorCode::from_code(data.error_code).expect("a code of Kafka's"),
+        error_code: ErrorCode::from_code(data.error_code).expect("a known error code"),
         high_watermark: Offset(data.high_watermark),
         last_stable_offset: Offset(data.last_stable_offset),
         log_start_offset: Offset(data.log_start_offset),
@@ -142,7 +142,7 @@ fn fetched_partition(data: PartitionData, version: i16) -> FetchedPartition<Byte
 fn response_data(response: FetchResponse, version: i16) -> FetchResponseData<Bytes> {
     FetchResponseData {
         throttle_time_ms: response.throttle_time_ms,
-        error_code: ErrorCode::from_code(response.error_code).expect("a code of Kafka's"),
+        error_code: ErrorCode::from_code(response.error_code).expect("a known error code"),
         session_id: response.session_id,
         topics: response
             .responses

@@ -1,5 +1,5 @@
 //! Checks that `docs/wire.md` matches `API_TABLE`. Run with `GREGOR_BLESS=1` to regenerate the page.
-#![allow(clippy::disallowed_methods, reason = "compares a page of the documentation, outside any simulation")]
+#![allow(clippy::disallowed_methods, reason = "reads and writes a documentation file outside the simulator")]
 
 use protocol::api::{API_TABLE, Api, Plane};
 use std::fmt::Write as _;
@@ -28,31 +28,31 @@ fn table(out: &mut String, rows: impl Iterator<Item = &'static Api>) {
 
 fn page() -> String {
     let mut out = String::from(
-        "# What gregor speaks\n\n\
-         This page is written by a test from `protocol/src/api.rs`; change the table there, then `make bless`.\n\n\
-         A key or version that is not here closes the connection, as in Kafka, but for ApiVersions: a version that is too new\n\
-         is answered in the layout of version 0 with error 35. Versions 0 to 2 of Produce are advertised and not served, as in\n\
-         Kafka 4, because librdkafka turns compression off when the lowest version is above 0 (KAFKA-18659).\n\n",
+        "# Supported Kafka APIs\n\n\
+         A test generates this page from `protocol/src/api.rs`. To change it, edit the table there and run `make bless`.\n\n\
+         A request with an unlisted key or version closes the connection, as in Kafka. The exception is ApiVersions: an unsupported\n\
+         version gets UNSUPPORTED_VERSION (35) in the version 0 format. As in Kafka 4, Produce versions 0 to 2 are advertised but not\n\
+         supported, because librdkafka disables compression if the minimum version is above 0 (KAFKA-18659).\n\n",
     );
     let planes = [
-        (Plane::Client, "For clients"),
-        (Plane::InterBroker, "Between brokers"),
-        (Plane::Controller, "For brokers and controllers, on a controller"),
+        (Plane::Client, "Client listeners"),
+        (Plane::InterBroker, "Inter-broker listener"),
+        (Plane::Controller, "Controller listener"),
     ];
     for (plane, title) in planes {
         writeln!(out, "## {title}\n").expect("memory");
         table(&mut out, API_TABLE.iter().filter(|api| api.is_on(plane)));
     }
     out.push_str(
-        "Keys from 20000 are gregor's own and documented in `protocol/src/internal.rs`; all others are Kafka's.\n\n\
-         ## Limits of a request\n\n\
-         | what | at most |\n|---|---:|\n",
+        "Keys from 20000 are internal to gregor and documented in `protocol/src/internal.rs`. All others are Kafka's.\n\n\
+         ## Request limits\n\n\
+         | limit | maximum |\n|---|---:|\n",
     );
     let limits = API_TABLE[0].limits;
-    assert!(API_TABLE.iter().all(|api| api.limits == limits), "the page shows one set of caps");
+    assert!(API_TABLE.iter().all(|api| api.limits == limits), "the page assumes that all APIs have the same limits");
     for (what, most) in [
-        ("elements of all arrays (topic-partitions)", limits.total_elements_max),
-        ("tagged fields of one struct", limits.tagged_fields_max),
+        ("elements in all arrays combined (topic-partitions)", limits.total_elements_max),
+        ("tagged fields per struct", limits.tagged_fields_max),
     ] {
         writeln!(out, "| {what} | {most} |").expect("memory");
     }
@@ -66,5 +66,5 @@ fn wire_documentation_matches_api_table() {
         fs::write(&path, page()).expect("docs/wire.md is writable");
     }
     let written = fs::read_to_string(&path).unwrap_or_default();
-    assert!(written == page(), "docs/wire.md is not what the table says: read the change, then `make bless`");
+    assert!(written == page(), "docs/wire.md does not match API_TABLE: review the change, then run `make bless`");
 }

@@ -106,7 +106,7 @@ pub struct DirectoryLock {
 }
 
 #[derive(Debug)]
-#[expect(dead_code, reason = "kept only to be dropped")]
+#[expect(dead_code, reason = "held only to release the lock on drop")]
 enum LockHandle {
     Real(fs::File),
     #[cfg(madsim)]
@@ -230,7 +230,7 @@ impl Disk {
     /// # Errors
     /// `NotFound` if `from` does not exist.
     pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        assert_eq!(parent(from), parent(to), "a rename stays in its directory: {from:?} to {to:?}");
+        assert_eq!(parent(from), parent(to), "cannot rename across directories: {from:?} to {to:?}");
         match &self.0 {
             Backend::Real(real) => descriptors::rename(&real.resolve(from), &real.resolve(to)),
             #[cfg(madsim)]
@@ -519,7 +519,7 @@ impl File {
             match handle {
                 Handle::Real(real) => real.disk.clone().run(DiskWork::Sync, move || real.sync()).await?,
                 #[cfg(madsim)]
-                Handle::Simulated(file) => file.sync(token.expect("taken above for a simulated file")).await,
+                Handle::Simulated(file) => file.sync(token.expect("a simulated file has a sync token")).await,
             }
         }
     }
@@ -573,7 +573,7 @@ mod tests {
     impl TempDir {
         fn new(name: &str) -> (Self, Disk) {
             let path = std::env::temp_dir().join(format!("gregor-disk-{name}-{}", std::process::id()));
-            let disk = Disk::real(&path).expect("a temporary directory");
+            let disk = Disk::real(&path).expect("temporary directory is created");
             (Self(path), disk)
         }
     }
@@ -608,7 +608,7 @@ mod tests {
     fn real_directory_lists_renames_and_removes() {
         let (_temporary, disk) = TempDir::new("directory");
         disk.create_directory("a/b").expect("created");
-        disk.create_directory("a/b").expect("there already");
+        disk.create_directory("a/b").expect("an existing directory is not an error");
         block_on_real(disk.write_atomically("a/f", b"x")).expect("written");
         let entry = |name: &str, is_directory| DirEntry { name: name.to_owned(), is_directory };
         assert_eq!(disk.list("a").expect("listed"), [entry("b", true), entry("f", false)]);
@@ -637,18 +637,18 @@ mod tests {
                 waiting.push(work);
             }
             let written = crate::time::timeout(Duration::from_secs(60), healthy.write_atomically("f", b"x")).await;
-            written.expect("it gets a thread").expect("written");
+            written.expect("the write gets a thread").expect("written");
         });
     }
 
     #[test]
     fn real_lock_is_held_until_dropped() {
         let (_temporary, disk) = TempDir::new("lock");
-        let space = disk.space().expect("a file system has a size");
+        let space = disk.space().expect("disk space is reported");
         assert!(space.total_bytes > 0 && space.usable_bytes <= space.total_bytes);
         let lock = disk.lock(".lock").expect("free");
         assert_eq!(disk.lock(".lock").expect_err("held").kind(), io::ErrorKind::WouldBlock);
         drop(lock);
-        disk.lock(".lock").expect("free again");
+        disk.lock(".lock").expect("lock is released");
     }
 }

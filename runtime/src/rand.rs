@@ -38,7 +38,7 @@ pub fn next() -> u64 {
 /// # Panics
 /// Panics if the range is empty.
 pub fn range(range: Range<u64>) -> u64 {
-    assert!(range.start < range.end, "an empty range {range:?} holds no number");
+    assert!(range.start < range.end, "cannot draw from the empty range {range:?}");
     let size = u128::from(range.end - range.start);
     range.start + ((u128::from(next()) * size) >> 64) as u64
 }

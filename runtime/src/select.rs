@@ -33,7 +33,7 @@ macro_rules! select {
         $crate::select!(@build ($($done)*) $handler)
     };
     (@normalize ($($done:tt)*)) => {
-        $crate::select!(@build ($($done)*) panic!("every branch was given up, and there is no else branch"))
+        $crate::select!(@build ($($done)*) panic!("all branches are disabled and there is no else branch"))
     };
     (@normalize ($($done:tt)*) $pattern:pat = $future:expr, if $enabled:expr => $handler:block, $($rest:tt)*) => {
         $crate::select!(@normalize ($($done)* ($pattern, $future, $enabled, $handler)) $($rest)*)
@@ -90,7 +90,7 @@ macro_rules! select {
         match $selected {
             $crate::__private::Either::First($pattern) => $handler,
             #[allow(unreachable_patterns)]
-            $crate::__private::Either::First(_) => unreachable!("only what matches is accepted"),
+            $crate::__private::Either::First(_) => unreachable!("the output already matched the pattern"),
             $crate::__private::Either::Later(selected) => $crate::select!(@take selected $($rest)*),
         }
     };

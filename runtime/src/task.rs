@@ -175,14 +175,14 @@ pub async fn paced<F: Future + Unpin>(mut job: F) -> F::Output {
 /// Panics if called from a simulated task, or if the runtime's threads cannot be created.
 pub fn block_on_real<F: Future>(future: F) -> F::Output {
     #[cfg(madsim)]
-    assert!(crate::simulation::current_process().is_none(), "a simulated node has no real runtime");
+    assert!(crate::simulation::current_process().is_none(), "cannot start a real runtime from a simulated task");
     block_on_boxed(Box::pin(future))
 }
 
 fn block_on_boxed<T>(future: Pin<Box<dyn Future<Output = T> + '_>>) -> T {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().max_blocking_threads(BLOCKING_THREADS_MAX).enable_all().build();
-    let runtime = runtime.expect("the operating system gives threads and an event queue");
+    let runtime = runtime.expect("the tokio runtime starts");
     let output = runtime.block_on(future);
     // Abandoned I/O on a hung disk must not prevent the process from exiting.
     runtime.shutdown_timeout(std::time::Duration::from_secs(2));

@@ -40,8 +40,8 @@ impl Drop for Scratch {
 async fn pair() -> (Stream, Stream) {
     let listener = Listener::bind("127.0.0.1:0").await.expect("a port is free");
     let address = listener.local_address().to_string();
-    let client = Stream::connect(&address).await.expect("somebody listens");
-    let server = listener.accept().await.expect("somebody connected");
+    let client = Stream::connect(&address).await.expect("the connect succeeds");
+    let server = listener.accept().await.expect("the accept succeeds");
     assert_eq!(client.local_address().ok(), Some(server.1));
     assert_eq!(client.peer_address().ok(), Some(listener.local_address()));
     (client, server.0)
@@ -199,9 +199,9 @@ impl Event for Counted {
 #[test]
 fn emit_builds_events_only_after_subscription() {
     static SUM: AtomicU64 = AtomicU64::new(0);
-    emit(|| -> Counted { panic!("nobody listens, so nothing is made") });
+    emit(|| -> Counted { panic!("the event must not be built without a subscriber") });
     observe::subscribe_process(Box::new(|envelope: &EventEnvelope, event: &dyn Event| {
-        let counted = (event as &dyn Any).downcast_ref::<Counted>().expect("the only kind of this program");
+        let counted = (event as &dyn Any).downcast_ref::<Counted>().expect("this test binary emits only Counted");
         assert_eq!((envelope.incarnation, event.kind()), (0, "counted"));
         SUM.fetch_add(counted.0, Ordering::Relaxed);
     }));
@@ -253,6 +253,6 @@ fn paced_limits_starts_and_proceeds_when_earlier_jobs_hang() {
         assert!(started.load(Ordering::SeqCst) < count / 2);
         hanging.into_iter().for_each(|job| drop(task::spawn(job)));
         let last = time::timeout(Duration::from_secs(60), task::paced(std::future::ready(()))).await;
-        last.expect("a job that hangs gives up its turn");
+        last.expect("a hung job releases its permit");
     });
 }

@@ -49,7 +49,7 @@ fn node(name: &str, last: u8) -> NodeId {
 async fn echo() {
     let listener = Listener::bind("0.0.0.0:80").await.expect("the port is free");
     loop {
-        let (mut stream, _) = listener.accept().await.expect("the node lives");
+        let (mut stream, _) = listener.accept().await.expect("the node is running");
         runtime::task::spawn(async move {
             let mut buffer = BytesMut::new();
             while let Ok(1..) = stream.read(&mut buffer).await {
@@ -75,7 +75,7 @@ async fn accept_without_reading() {
     let listener = Listener::bind("0.0.0.0:80").await.expect("the port is free");
     let mut held = Vec::new();
     loop {
-        held.push(listener.accept().await.expect("the node lives"));
+        held.push(listener.accept().await.expect("the node is running"));
     }
 }
 

@@ -12,10 +12,10 @@ pub const MIN_RUNS: usize = 2_000;
 const ONE_IN: u64 = 500;
 
 /// The ledger models only one log per partition on each broker.
-const NO_DIRECTORY_MOVES: &str = "no operator moves replicas between log directories";
+const NO_DIRECTORY_MOVES: &str = "no workload moves replicas between log directories";
 
 /// The reason for code that handles a legal interleaving in which two events are microseconds apart.
-const RARE_INTERLEAVING: &str = "a guard, and no search of thousands of runs has produced its order of events";
+const RARE_INTERLEAVING: &str = "defensive code for an interleaving that thousands of runs have not produced";
 
 /// The coverage points that no swarm run can reach, each with the reason.
 const EXEMPT: &[(&str, &str)] = &[
@@ -24,8 +24,8 @@ const EXEMPT: &[(&str, &str)] = &[
     ("a replica moved to another directory", NO_DIRECTORY_MOVES),
     ("controller: a decision's outcome is unknown", RARE_INTERLEAVING),
     ("controller: a stale decision is not applied", RARE_INTERLEAVING),
-    ("a leader that had lost its leadership sent what it was writing", RARE_INTERLEAVING),
-    ("a fetch names an epoch that its session has not", "gregor's own clients never do"),
+    ("deposed leader sent a batch of a later leader epoch", RARE_INTERLEAVING),
+    ("fetch request has an invalid session epoch", "gregor's own clients never send such a fetch"),
 ];
 
 /// The number of runs that reached each required coverage point, including the points that no run reached.
@@ -107,18 +107,23 @@ mod tests {
         let reached = Coverage::with_required(required, &runs);
         assert_eq!(reached.missing(), ["c"]);
         let many = Coverage { runs: ONE_IN + 1, ..reached.clone() };
-        assert_eq!(many.missing(), ["b", "c", "fault: kill"], "one run of so many is not enough");
+        assert_eq!(many.missing(), ["b", "c", "fault: kill"], "one hit in this many runs is not enough");
         assert_eq!(reached.rarest(2), [("b", 1), ("fault: kill", 1)]);
     }
 
     #[test]
     fn required_points_include_every_crate_and_exemptions_exist() {
         let required = required();
-        for name in ["the ISR shrank", "roll before an append", "recovery cut a torn tail", "fault: power-loss"] {
+        for name in
+            ["the ISR shrank", "roll before an append", "log recovery truncated a torn tail", "fault: power-loss"]
+        {
             assert!(required.contains(name), "{name}");
         }
         for (name, reason) in EXEMPT {
-            assert!(!reason.is_empty() && sites().iter().any(|site| site.name == *name), "{name} is no mark");
+            assert!(
+                !reason.is_empty() && sites().iter().any(|site| site.name == *name),
+                "{name} is not a coverage point"
+            );
         }
     }
 }

@@ -68,7 +68,7 @@ impl DeliveryStats {
 
 impl fmt::Display for DeliveryStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "processed again {}  left out {}", self.reprocessed, self.skipped())
+        write!(f, "reprocessed {}  skipped {}", self.reprocessed, self.skipped())
     }
 }
 
@@ -99,6 +99,6 @@ mod tests {
         polled(&mut delivery, member(1).reader, 1);
         polled(&mut delivery, member(2).reader, 1);
         (0..5).for_each(|offset| polled(&mut delivery, ClientEvent::DRAIN, offset));
-        assert_eq!(delivery.to_string(), "processed again 1  left out 2");
+        assert_eq!(delivery.to_string(), "reprocessed 1  skipped 2");
     }
 }

@@ -304,13 +304,13 @@ fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &Repo
 }
 
 fn read_report(disk: &Disk, report: &Path) -> RunOutcome {
-    let name = report.file_name().expect("it has a name").to_string_lossy();
+    let name = report.file_name().expect("report path has a file name").to_string_lossy();
     let read = disk.read(&name).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
     disk.remove_file(&name).ok();
     read.unwrap_or_else(|| RunOutcome {
         failure: Some(run::RunFailure {
             invariant: "process".into(),
-            what: "the run's process ended without a report".into(),
+            what: "the run's process exited without a report".into(),
             at_seconds: 0.0,
             after_faults: 0,
         }),
@@ -327,9 +327,9 @@ mod tests {
         let trace = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
         let diverge = |one: &str, other: &str| TraceDivergence::first(&trace(one), &trace(other));
         assert_eq!(diverge("a b c", "a b c"), None);
-        let found = diverge("a b c d e f g h i j k", "a b c d e X").expect("they differ");
+        let found = diverge("a b c d e f g h i j k", "a b c d e X").expect("traces differ");
         assert_eq!(found.before, ["b", "c", "d", "e"]);
         assert_eq!(found.after, [trace("f g h i"), trace("X")]);
-        assert_eq!(diverge("a b", "a").expect("one is longer").after, [trace("b"), Vec::new()]);
+        assert_eq!(diverge("a b", "a").expect("one trace is longer").after, [trace("b"), Vec::new()]);
     }
 }

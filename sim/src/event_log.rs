@@ -37,7 +37,7 @@ pub fn format_event_log(entries: &[RecordingEntry], filter: &EventLogFilter) -> 
     let columns: Vec<i32> = nodes.into_iter().chain([SIMULATOR]).collect();
     let width = (PAGE_WIDTH / columns.len()).max(COLUMN_WIDTH_MIN);
     let headers = columns.iter().map(|node| match *node {
-        SIMULATOR => "clients and the world".to_owned(),
+        SIMULATOR => "clients and simulator".to_owned(),
         node => format!("node {node}"),
     });
     let mut text = row(&format!("{:>TIME_WIDTH$}", "seconds"), &headers.collect::<Vec<_>>(), width);
@@ -82,21 +82,21 @@ fn description(entry: &RecordingEntry, filter: &EventLogFilter) -> Option<String
     let is_selected = |partition: &str| filter.partition.as_deref().is_none_or(|only| only == partition);
     match &entry.what {
         RecordedEvent::Fault { what, .. } => Some(format!("FAULT: {what}")),
-        RecordedEvent::FaultEnd { fault, .. } => Some(format!("{fault} is over")),
+        RecordedEvent::FaultEnd { fault, .. } => Some(format!("{fault} ended")),
         RecordedEvent::Process { state } => Some(
             match state {
                 ProcessState::Started => "starts",
-                ProcessState::Killed => "IS KILLED",
-                ProcessState::LostPower => "LOSES POWER",
-                ProcessState::EndedItself => "ENDS ITSELF",
-                ProcessState::Stopped => "has stopped",
+                ProcessState::Killed => "KILLED",
+                ProcessState::LostPower => "LOST POWER",
+                ProcessState::EndedItself => "EXITED",
+                ProcessState::Stopped => "stopped",
             }
             .to_owned(),
         ),
         RecordedEvent::Committed { partition, leader, leader_epoch, isr } if is_selected(partition) => {
-            let leader = leader.map_or("nobody".to_owned(), |leader| leader.to_string());
+            let leader = leader.map_or("none".to_owned(), |leader| leader.to_string());
             let isr: Vec<String> = isr.iter().map(ToString::to_string).collect();
-            Some(format!("{partition}: {leader} leads in epoch {leader_epoch}, isr {}", isr.join(",")))
+            Some(format!("{partition}: leader {leader}, epoch {leader_epoch}, isr {}", isr.join(",")))
         }
         RecordedEvent::Observed { partition, what, notable: true, .. } => match partition {
             Some(partition) if !is_selected(partition) => None,
@@ -104,9 +104,9 @@ fn description(entry: &RecordingEntry, filter: &EventLogFilter) -> Option<String
             None => Some(what.clone()),
         },
         RecordedEvent::Phase { phase: RunPhase::Timeline } => Some("the timeline begins".into()),
-        RecordedEvent::Phase { phase: RunPhase::Healed } => Some("EVERYTHING IS HEALED".into()),
-        RecordedEvent::Phase { phase: RunPhase::Settled } => Some("every partition is whole".into()),
-        RecordedEvent::Violation { invariant, what } => Some(format!("BROKEN {invariant}: {what}")),
+        RecordedEvent::Phase { phase: RunPhase::Healed } => Some("ALL FAULTS HEALED".into()),
+        RecordedEvent::Phase { phase: RunPhase::Settled } => Some("all partitions recovered".into()),
+        RecordedEvent::Violation { invariant, what } => Some(format!("VIOLATED {invariant}: {what}")),
         _ => None,
     }
 }
@@ -115,7 +115,7 @@ fn description(entry: &RecordingEntry, filter: &EventLogFilter) -> Option<String
 fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split(' ') {
-        let line = lines.last_mut().expect("there is always a line");
+        let line = lines.last_mut().expect("`lines` is never empty");
         if line.is_empty() {
             line.push_str(word);
         } else if line.chars().count() + 1 + word.chars().count() <= width {
@@ -146,11 +146,12 @@ mod tests {
         let killed = RecordedEvent::Process { state: ProcessState::Killed };
         let (partition, isr) = ("orders-0".into(), vec![1, 2]);
         let committed = RecordedEvent::Committed { partition, leader: Some(1), leader_epoch: 0, isr };
-        let violation = RecordedEvent::Violation { invariant: "acked_is_kept".into(), what: "it is gone".into() };
+        let violation =
+            RecordedEvent::Violation { invariant: "acked_is_kept".into(), what: "the record is missing".into() };
         let mut entries = vec![
             started(1),
             started(2),
-            event(900, 1, None, "is before the story"),
+            event(900, 1, None, "precedes the timeline"),
             RecordingEntry { at: 950_000_000, node: SIMULATOR, what: committed },
             RecordingEntry {
                 at: 1_000_000_000,
@@ -163,10 +164,10 @@ mod tests {
                 2_600,
                 1,
                 Some("orders-0"),
-                "asks for isr 1 instead of 1,2, for the other one has not fetched for long",
+                "requests isr 1 instead of 1,2, because the follower has not fetched recently",
             ),
             event(2_700, 1, Some("orders-1"), "leads"),
-            event(2_800, 1_002, None, "deletes everything"),
+            event(2_800, 1_002, None, "deletes all records"),
         ];
         entries.push(RecordingEntry { at: 3_000_000_000, node: SIMULATOR, what: violation });
         entries
@@ -180,14 +181,11 @@ mod tests {
     #[test]
     fn filter_keeps_selected_entries_faults_and_violations() {
         let of_node = format_event_log(&entries(), &EventLogFilter { node: Some(2), partition: None });
-        assert!(
-            of_node.contains("IS KILLED") && of_node.contains("FAULT") && !of_node.contains("orders-1"),
-            "{of_node}"
-        );
+        assert!(of_node.contains("KILLED") && of_node.contains("FAULT") && !of_node.contains("orders-1"), "{of_node}");
         let of_partition =
             format_event_log(&entries(), &EventLogFilter { node: None, partition: Some("orders-1".into()) });
-        assert!(of_partition.contains("orders-1: leads") && !of_partition.contains("asks for isr"), "{of_partition}");
-        assert!(of_partition.contains("BROKEN acked_is_kept"));
+        assert!(of_partition.contains("orders-1: leads") && !of_partition.contains("requests isr"), "{of_partition}");
+        assert!(of_partition.contains("VIOLATED acked_is_kept"));
     }
 
     #[test]

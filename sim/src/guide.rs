@@ -148,6 +148,6 @@ mod tests {
         }
         let unchanged = |child: &Scenario| guide.corpus.iter().any(|(parent, _)| parent.timeline == child.timeline);
         assert!(children.iter().filter(|(child, _)| unchanged(child)).count() < 20);
-        assert_eq!(guide.child(7), guide.child(7), "a child is a function of its number");
+        assert_eq!(guide.child(7), guide.child(7), "the same number yields the same child");
     }
 }

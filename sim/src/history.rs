@@ -45,7 +45,8 @@ impl fmt::Display for HistoryStats {
         let Self { sent, acknowledged, rejected, unknown, polled, drained } = self;
         write!(
             f,
-            "sent {sent}  acknowledged {acknowledged}  refused {rejected}  unknown {unknown}  polled {polled}  drained {drained}"
+            "sent {sent}  acknowledged {acknowledged}  rejected {rejected}  unknown {unknown}  polled {polled}  \
+             drained {drained}"
         )
     }
 }

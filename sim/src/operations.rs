@@ -196,7 +196,7 @@ mod tests {
             "unregister 3",
             "finalize 28",
         ] {
-            assert_eq!(AdminOperation::parse(words).expect("an operation").to_string(), words);
+            assert_eq!(AdminOperation::parse(words).expect("the operation parses").to_string(), words);
         }
         for invalid in [
             "",

@@ -299,7 +299,7 @@ impl Recording {
                 self.add(at, SIMULATOR, RecordedEvent::FaultEnd { id: *id, fault: (*kind).into() });
             }
             ClusterEvent::Operation { what } => {
-                let what = format!("an operator asks for: {what}");
+                let what = format!("admin operation: {what}");
                 self.add(
                     at,
                     SIMULATOR,
@@ -307,7 +307,7 @@ impl Recording {
                 );
             }
             ClusterEvent::Corrupted { broker, partition, offset } => {
-                let what = format!("the batch at offset {offset} is damaged on the disk");
+                let what = format!("the batch at offset {offset} is corrupted on disk");
                 let partition = Some(self.name(*partition, ledger));
                 self.add(
                     at,
@@ -320,7 +320,7 @@ impl Recording {
                 self.add(at, *broker, RecordedEvent::Process { state });
             }
             ClusterEvent::DiskReplaced { broker } => {
-                let what = "the disk with its partitions is gone; it has an empty one now".to_owned();
+                let what = "loses its data disk and gets an empty one".to_owned();
                 let event = "disk-replaced".to_owned();
                 self.add(at, *broker, RecordedEvent::Observed { event, partition: None, what, notable: true });
             }
@@ -329,7 +329,7 @@ impl Recording {
                 self.add(at, *broker, RecordedEvent::Observed { event, partition: None, what, notable: true });
             }
             ClusterEvent::NodeLost { broker } => {
-                let (event, what) = ("node-lost".to_owned(), "it will never come back".to_owned());
+                let (event, what) = ("node-lost".to_owned(), "is permanently lost".to_owned());
                 self.add(at, *broker, RecordedEvent::Observed { event, partition: None, what, notable: true });
             }
             ClusterEvent::Exited { broker, .. } => {
@@ -357,7 +357,7 @@ impl Recording {
         };
         match record {
             Record::FenceBroker { broker_id, .. } => fenced(broker_id, "fenced", "is fenced"),
-            Record::UnfenceBroker { broker_id, .. } => fenced(broker_id, "unfenced", "is no longer fenced"),
+            Record::UnfenceBroker { broker_id, .. } => fenced(broker_id, "unfenced", "is unfenced"),
             Record::Partition { topic_id, partition, .. } | Record::PartitionChange { topic_id, partition, .. } => {
                 let partition = TopicPartition { topic_id: *topic_id, partition: *partition };
                 let Some(state) = ledger.image.partition(partition) else { return };
@@ -407,9 +407,9 @@ mod tests {
             [message(Some(7)), message(None), described, RecordedEvent::Process { state: ProcessState::LostPower }]
         {
             let entry = RecordingEntry { at: 5, node: 1, what };
-            let line = serde_json::to_string(&entry).expect("it is JSON");
+            let line = serde_json::to_string(&entry).expect("the entry serializes");
             assert!(!line.contains('\n') && line.contains("\"kind\":"), "{line}");
-            assert_eq!(serde_json::from_str::<RecordingEntry>(&line).expect("it is read"), entry);
+            assert_eq!(serde_json::from_str::<RecordingEntry>(&line).expect("the entry deserializes"), entry);
         }
     }
 
@@ -420,8 +420,8 @@ mod tests {
         let line = RecordedEvent::Log { level: "warn".into(), target: "broker".into(), message: "oh".into() };
         recording.log(15, NodeId(7), line.clone());
         recording.log(16, NodeId(8), line);
-        recording.record_violation(17, "settles", "it does not");
-        recording.record_failure(18, "settles", "it does not");
+        recording.record_violation(17, "settles", "no leader");
+        recording.record_failure(18, "settles", "no leader");
         assert_eq!(recording.entries.iter().map(|entry| entry.node).collect::<Vec<_>>(), [101, SIMULATOR, SIMULATOR]);
     }
 }

@@ -88,8 +88,8 @@ fn data(summary: &RunSummary, entries: &[RecordingEntry]) -> Value {
 fn phase_label(phase: RunPhase) -> &'static str {
     match phase {
         RunPhase::Timeline => "the timeline begins",
-        RunPhase::Healed => "everything is healed",
-        RunPhase::Settled => "every partition is whole",
+        RunPhase::Healed => "all faults have ended",
+        RunPhase::Settled => "every partition has recovered",
     }
 }
 
@@ -102,7 +102,7 @@ mod tests {
         let what = RecordedEvent::Violation { invariant: "acked_is_kept".into(), what: "</script><b>".into() };
         let page = html(&RunSummary::default(), &[RecordingEntry { at: 3_000, node: 0, what }]);
         assert!(!page.contains(DATA) && page.contains("\"claim\":\"acked_is_kept\""));
-        assert!(!page.contains("</script><b>"), "what a run says cannot end the script");
+        assert!(!page.contains("</script><b>"), "recorded text must not close the script element");
         assert!(!page.contains("http://") && !page.contains("https://") && !page.contains("src="));
     }
 

@@ -189,7 +189,7 @@ impl RunFailure {
     fn from_violation(violation: &Violation, after_faults: u64) -> Self {
         Self {
             invariant: violation.invariant.into(),
-            what: format!("{} (no. {})", violation.message, violation.description),
+            what: format!("{} (invariant {})", violation.message, violation.description),
             at_seconds: violation.at as f64 / 1e9,
             after_faults,
         }
@@ -332,7 +332,7 @@ impl Runner {
 
     fn execute_step(&mut self, step: &TimelineStep) {
         if let Some(text) = &step.operation {
-            let operation = AdminOperation::parse(text).expect("the scenario was checked");
+            let operation = AdminOperation::parse(text).expect("the scenario was validated");
             observe::emit(|| ClusterEvent::Operation { what: operation.to_string() });
             return workloads::operate(&mut self.cluster, operation);
         }
@@ -344,7 +344,7 @@ impl Runner {
             }
             return;
         }
-        let kind = step.fault.as_deref().and_then(faults::find).expect("the scenario was checked");
+        let kind = step.fault.as_deref().and_then(faults::find).expect("the scenario was validated");
         let text = step.node.as_deref().unwrap_or("1");
         let Ok(nodes) = self.cluster.resolve(text) else { return };
         let other =
@@ -408,7 +408,7 @@ impl Runner {
                 break;
             }
             if let Some(active) = self.active.first().filter(|_| now_ns() >= deadline) {
-                return Err(format!("the fault {} does not end", active.kind));
+                return Err(format!("fault {} did not end in time", active.kind));
             }
             sleep_until_ns(now_ns() + TICK_NS).await;
         }
@@ -480,7 +480,7 @@ fn unmet_expectation(
     ];
     for (what, count, least) in counted {
         if let Some(least) = least.filter(|least| count < *least) {
-            return Some(format!("{count} records were {what}, {least} expected"));
+            return Some(format!("{count} records were {what}, expected at least {least}"));
         }
     }
     let bounds = expect.leader_changes.unwrap_or_default();
@@ -499,7 +499,8 @@ struct PendingStep {
 
 impl PendingStep {
     fn new(step: &TimelineStep) -> Self {
-        let condition = step.when.as_deref().map(|text| StepCondition::parse(text).expect("the scenario was checked"));
+        let condition =
+            step.when.as_deref().map(|text| StepCondition::parse(text).expect("the scenario was validated"));
         let next_at = step.at.filter(|_| condition.is_none()).map(TimeSpan::nanos);
         Self { step: step.clone(), next_at, condition }
     }

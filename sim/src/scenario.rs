@@ -481,7 +481,7 @@ impl Scenario {
 
     /// Serializes the scenario as a TOML file.
     pub fn to_toml(&self) -> String {
-        toml::to_string(self).expect("a scenario is plain data")
+        toml::to_string(self).expect("a scenario serializes to TOML")
     }
 
     fn check(&self) -> Result<(), String> {
@@ -491,23 +491,23 @@ impl Scenario {
                 && !known.iter().any(|kind| kind.name == fault)
             {
                 let names: Vec<_> = known.iter().map(|kind| kind.name).collect();
-                return Err(format!("there is no fault '{fault}': it is one of {}", names.join(", ")));
+                return Err(format!("unknown fault '{fault}': expected one of {}", names.join(", ")));
             }
             if step.at.is_none() && step.when.is_none() {
-                return Err("a step of the timeline has 'at' or 'when'".into());
+                return Err("a timeline step needs 'at' or 'when'".into());
             }
             for condition in step.when.iter().chain(&step.until) {
                 StepCondition::parse(condition)?;
             }
             if step.until.is_some() && step.fault.is_none() {
-                return Err("'until' belongs to a 'fault'".into());
+                return Err("'until' requires 'fault'".into());
             }
             let actions = [&step.fault, &step.restart, &step.operation];
             if actions.into_iter().flatten().count() != 1 {
-                return Err("a step of the timeline has one of 'fault', 'restart' and 'operation'".into());
+                return Err("a timeline step needs exactly one of 'fault', 'restart' and 'operation'".into());
             }
             if step.after.is_some() && step.when.is_none() {
-                return Err("'after' belongs to 'when'".into());
+                return Err("'after' requires 'when'".into());
             }
             if let Some(operation) = &step.operation {
                 AdminOperation::parse(operation)?;
@@ -516,7 +516,7 @@ impl Scenario {
             step.check_client()?;
         }
         if let Some(unknown) = self.pins.iter().find(|pin| crate::mutants::find(pin).is_none()) {
-            return Err(format!("there is no mutant '{unknown}' to catch"));
+            return Err(format!("unknown mutant '{unknown}' in 'pins'"));
         }
         let mut properties = metadata::config::Properties::new();
         let per_node = self.cluster.node_properties.iter();
@@ -528,7 +528,7 @@ impl Scenario {
         }
         for workload in &self.workloads {
             if !self.topics.iter().any(|topic| topic.name == workload.topic) {
-                return Err(format!("a workload wants topic '{}', which the scenario does not have", workload.topic));
+                return Err(format!("a workload uses topic '{}', which the scenario does not define", workload.topic));
             }
         }
         Ok(())
@@ -541,7 +541,7 @@ impl TimelineStep {
         let names_client = self.node.as_deref().is_some_and(|node| node.starts_with("client "));
         match &self.fault {
             Some(fault) if names_client && !fault.starts_with("client-") && !fault.starts_with("hold-") => {
-                Err(format!("'{fault}' cannot hit a client"))
+                Err(format!("fault '{fault}' cannot target a client"))
             }
             _ => Ok(()),
         }
@@ -552,9 +552,9 @@ impl TimelineStep {
         let held = self.fault.as_deref().is_some_and(|fault| fault.starts_with("hold-"));
         match &self.api {
             Some(api) if held && hold::key(api).is_some() => Ok(()),
-            Some(api) if held => Err(format!("there is no API '{api}'")),
-            None if held => Err("a fault that holds messages back says of which 'api'".into()),
-            Some(_) => Err("only a fault that holds messages back has an 'api'".into()),
+            Some(api) if held => Err(format!("unknown API '{api}'")),
+            None if held => Err("a 'hold-' fault requires 'api'".into()),
+            Some(_) => Err("'api' is valid only for a 'hold-' fault".into()),
             None => Ok(()),
         }
     }
@@ -582,17 +582,19 @@ mod tests {
 
     #[test]
     fn scenario_round_trips_through_toml() {
-        let scenario = Scenario::parse(FILE).expect("a valid file");
+        let scenario = Scenario::parse(FILE).expect("the scenario is valid");
         assert_eq!(scenario.lasts, TimeSpan::millis(60_000));
         assert_eq!(scenario.topics[0].replicas, 3);
-        assert_eq!(Scenario::parse(&scenario.to_toml()).expect("its own output"), scenario);
+        assert_eq!(Scenario::parse(&scenario.to_toml()).expect("the serialized scenario parses"), scenario);
     }
 
     #[test]
     fn parse_rejects_unknown_key_unknown_fault_and_invalid_duration() {
         assert!(Scenario::parse(&FILE.replace("acks", "ack")).is_err());
         assert!(
-            Scenario::parse(&FILE.replace("power-loss", "meteor")).expect_err("no such fault").contains("power-loss")
+            Scenario::parse(&FILE.replace("power-loss", "meteor"))
+                .expect_err("the fault is unknown")
+                .contains("power-loss")
         );
         assert!(Scenario::parse(&FILE.replace("60s", "60 seconds")).is_err());
     }

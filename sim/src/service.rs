@@ -103,14 +103,15 @@ mod tests {
 
     #[test]
     fn run_fails_when_program_returns_error() {
-        let outcome = run(THREE_BROKERS, 1, |_| async { Err("the till is empty".to_owned()) }).expect("a good file");
-        let failure = outcome.failure.expect("it complains");
-        assert_eq!((failure.invariant.as_str(), failure.what.as_str()), ("service", "the till is empty"));
+        let outcome =
+            run(THREE_BROKERS, 1, |_| async { Err("the order failed".to_owned()) }).expect("the scenario is valid");
+        let failure = outcome.failure.expect("the run fails");
+        assert_eq!((failure.invariant.as_str(), failure.what.as_str()), ("service", "the order failed"));
     }
 
     #[test]
     fn run_fails_when_program_does_not_finish() {
-        let outcome = run(THREE_BROKERS, 1, |_| std::future::pending()).expect("a good file");
-        assert_eq!(outcome.failure.expect("it hangs").invariant, "settles");
+        let outcome = run(THREE_BROKERS, 1, |_| std::future::pending()).expect("the scenario is valid");
+        assert_eq!(outcome.failure.expect("the run fails").invariant, "settles");
     }
 }

@@ -260,7 +260,7 @@ mod tests {
             }
             let results: Vec<bool> = candidates.iter().map(&fails).collect();
             search.record_results(candidates, &results);
-            assert!(search.evaluated < 5_000, "it does not end: {}", search.best.to_toml());
+            assert!(search.evaluated < 5_000, "minimization does not terminate: {}", search.best.to_toml());
         }
     }
 
@@ -272,7 +272,7 @@ mod tests {
     fn shrinker_removes_everything_irrelevant_to_failure() {
         let busy = (0..).map(swarm::scenario).find(|one| one.timeline.len() > 12 && faults_of(one).contains(&"loss"));
         let fails = |one: &Scenario| faults_of(one).contains(&"loss") && !one.workloads.is_empty();
-        let small = shrunk(busy.expect("the swarm draws one"), fails).best;
+        let small = shrunk(busy.expect("some seed generates a matching scenario"), fails).best;
         assert_eq!((faults_of(&small), small.workloads.len()), (vec!["loss"], 1));
         assert_eq!((small.workloads[0].clients, small.topics.len(), small.cluster.brokers), (1, 1, 3));
         assert!(small.cluster.properties.is_empty() && small.lasts <= TimeSpan::millis(2_000), "{}", small.to_toml());
@@ -285,10 +285,10 @@ mod tests {
             let kills = faults.iter().filter(|fault| ["kill", "restart"].contains(fault)).count();
             kills >= 2 && faults.contains(&"pause")
         };
-        let busy = (0..).map(swarm::scenario).find(|one| both(one)).expect("the swarm draws one");
+        let busy = (0..).map(swarm::scenario).find(|one| both(one)).expect("some seed generates a matching scenario");
         let small = shrunk(busy, both).best;
         assert_eq!(faults_of(&small).len(), 3, "{}", small.to_toml());
-        assert!(!faults_of(&small).contains(&"kill"), "a milder fault does it too");
+        assert!(!faults_of(&small).contains(&"kill"), "the milder restart also reproduces the failure");
     }
 
     #[test]
@@ -311,7 +311,10 @@ mod tests {
         for (candidate, condition) in candidates.iter().zip(&conditions) {
             assert_eq!((candidate.timeline[0].at, candidate.timeline[0].when.as_ref()), (None, Some(condition)));
             assert_eq!(Scenario::parse(&candidate.to_toml()).as_ref(), Ok(candidate));
-            assert!(conditional_candidates(candidate, 0, &conditions).is_empty(), "it waits already");
+            assert!(
+                conditional_candidates(candidate, 0, &conditions).is_empty(),
+                "the step already waits for a condition"
+            );
         }
     }
 

@@ -115,7 +115,7 @@ fn drawn(draws: &KeyedRng) -> Scenario {
         });
     }
     Scenario {
-        title: format!("what the swarm drew from seed {seed:x}"),
+        title: format!("swarm scenario for seed {seed:x}"),
         seeds: vec![seed],
         pins: Vec::new(),
         lasts: TimeSpan::millis(DURATION_MS),
@@ -200,7 +200,7 @@ pub fn benchmark(seed: u64) -> Scenario {
         configs: BTreeMap::new(),
     };
     Scenario {
-        title: format!("500 records a second under what the swarm drew from seed {seed:x}"),
+        title: format!("500 records per second under the swarm's faults for seed {seed:x}"),
         seeds: vec![seed],
         pins: Vec::new(),
         lasts: TimeSpan::millis(DURATION_MS),
@@ -344,7 +344,7 @@ fn timeline(draws: &KeyedRng, brokers: i32, has_group: bool) -> Vec<TimelineStep
         let failover = on.iter().find(|kind| step == 0 && FAILOVER_FAULTS.contains(&kind.name));
         // The kind with the highest score gets the step, so adding a kind changes only the steps that it wins.
         let most = on.iter().max_by_key(|kind| draws.draw(kind.name, FIRST_SCORE + step));
-        let kind = failover.or(most).expect("one of the deposing kinds is on");
+        let kind = failover.or(most).expect("a fault that causes a failover is enabled");
         let least = if failover.is_some() { 4_500 } else { 200 };
         let lasts = draws.log_between("lasts", step, least, kind.max_duration_ms);
         // Half of the faults target the partition leader or the group coordinator; the rest target other nodes.
@@ -427,7 +427,7 @@ mod tests {
     fn generated_scenario_round_trips_through_toml() {
         for seed in 0..50 {
             let drawn = scenario(seed);
-            assert_eq!(Scenario::parse(&drawn.to_toml()).expect("the swarm's own file"), drawn);
+            assert_eq!(Scenario::parse(&drawn.to_toml()).expect("a generated scenario parses"), drawn);
         }
     }
 
@@ -440,7 +440,7 @@ mod tests {
 
     #[test]
     fn coordinator_selector_matches_offsets_partition_of_group() {
-        let partitions = crate::world::OFFSETS_PARTITIONS.parse().expect("a number");
+        let partitions = crate::world::OFFSETS_PARTITIONS.parse().expect("the partition count is a number");
         let at = broker::coordinator::partition_for(
             &metadata::image::Image::default(),
             &benchmark(1).workloads[0].group(),

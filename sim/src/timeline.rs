@@ -75,20 +75,20 @@ impl Timeline {
             AnyEvent::Simulator(ClusterEvent::FaultEnded { kind, .. }) => self.log(at, "END", kind),
             AnyEvent::Simulator(ClusterEvent::Operation { what }) => self.log(at, "OPERATOR", what),
             AnyEvent::Simulator(ClusterEvent::DiskReplaced { broker }) => {
-                self.log(at, &format!("broker {broker}"), "has an empty disk now");
+                self.log(at, &format!("broker {broker}"), "disk replaced with an empty one");
             }
             AnyEvent::Simulator(ClusterEvent::DiskChanged { broker, change }) => {
                 self.log(at, &format!("broker {broker}"), &change.to_string());
             }
             AnyEvent::Simulator(ClusterEvent::NodeLost { broker }) => {
-                self.log(at, "GONE", &format!("node {broker}, for good"))
+                self.log(at, "GONE", &format!("node {broker}, permanently lost"))
             }
             AnyEvent::Simulator(ClusterEvent::Exited { broker, .. }) => {
-                self.log(at, &format!("broker {broker}"), "ended itself")
+                self.log(at, &format!("broker {broker}"), "exited")
             }
             AnyEvent::Replica(ReplicaEvent::CorruptionFound { partition }) => {
                 let topic = ledger.image.topic(partition.topic_id).map_or("?", |topic| &*topic.name);
-                let detail = format!("finds its {topic}-{} damaged", partition.partition);
+                let detail = format!("detected corruption in {topic}-{}", partition.partition);
                 self.log(at, &format!("broker {}", observed.broker), &detail);
             }
             AnyEvent::Simulator(ClusterEvent::Healed) => self.log(at, "HEAL", "everything"),

@@ -43,7 +43,7 @@ impl ReplayToken {
     /// # Errors
     /// Returns a message with an example of the format if `text` is malformed.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let invalid = || format!("'{text}' is not a run: write it as swarm:5bd1e9@{CODE_VERSION}");
+        let invalid = || format!("'{text}' is not a run token: write it as swarm:5bd1e9@{CODE_VERSION}");
         let (run, code_version) = text.rsplit_once('@').ok_or_else(invalid)?;
         let (source, seed) = run.rsplit_once(':').ok_or_else(invalid)?;
         let (seed, mutant) =
@@ -74,10 +74,10 @@ pub fn builtin_scenario(name: &str) -> Result<(&'static str, &'static str), Stri
     let found: Vec<_> = SCENARIOS.iter().filter(matching).collect();
     match found[..] {
         [one] => Ok(*one),
-        [] => Err(format!("there is no scenario '{name}'; `gregor sim list` shows them")),
+        [] => Err(format!("there is no scenario '{name}'; `gregor sim list` shows the available scenarios")),
         _ => {
             let names: Vec<_> = found.iter().map(|(full, _)| *full).collect();
-            Err(format!("'{name}' may be {}", names.join(" or ")))
+            Err(format!("scenario name '{name}' is ambiguous: write {}", names.join(" or ")))
         }
     }
 }

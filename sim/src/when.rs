@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn parse_accepts_valid_and_rejects_malformed_conditions() {
-        let condition = StepCondition::parse("high_watermark(my-topic-3) >= 400").expect("a condition");
+        let condition = StepCondition::parse("high_watermark(my-topic-3) >= 400").expect("the condition is valid");
         assert_eq!((condition.topic.as_str(), condition.partition), ("my-topic", PartitionIndex(3)));
         assert!(
             StepCondition::parse("partition_epoch(orders-0) changes")

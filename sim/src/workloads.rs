@@ -147,7 +147,7 @@ impl RunningClients {
             let _ = done.await;
         }
         if let Some(application) = self.application {
-            application.await.unwrap_or_else(|_| Err("it ended without a word".into()))?;
+            application.await.unwrap_or_else(|_| Err("the application exited without a result".into()))?;
         }
         Ok(())
     }
@@ -185,7 +185,7 @@ pub async fn prepare(world: &mut SimCluster, scenario: &Scenario, deadline: u64)
             return Ok(());
         }
         if now_ns() >= deadline {
-            return Err("the topics did not become whole".into());
+            return Err("the topics did not get a leader and a full ISR for every partition".into());
         }
         sleep_until_ns(now_ns() + TICK_NS).await;
     }
@@ -230,7 +230,7 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
     let numbers = Arc::new(AtomicU32::new(1));
     for workload in &scenario.workloads {
         let topic =
-            scenario.topics.iter().find(|topic| topic.name == workload.topic).expect("the scenario was checked");
+            scenario.topics.iter().find(|topic| topic.name == workload.topic).expect("the scenario was validated");
         let progress = member::new_progress(&topic.name, hosts.bootstrap());
         for _ in 0..workload.clients {
             let stopping = match workload.kind {
@@ -381,7 +381,7 @@ pub fn probe_brokers(world: &mut SimCluster) -> impl Future<Output = Result<(), 
     async move {
         for (id, result) in probes {
             if !result.await.unwrap_or(false) {
-                return Err(format!("broker {id} does not answer a new client"));
+                return Err(format!("broker {id} does not respond to a new client"));
             }
         }
         Ok(())

@@ -154,7 +154,7 @@ impl SimCluster {
         world.subscribe();
         let (controllers, budget) = (world.cluster.controllers, world.cluster.budget);
         let lags = world.properties.values().map(|properties| properties.unsigned("replica.lag.time.max.ms"));
-        let replica_lag_ms = lags.max().expect("there are nodes");
+        let replica_lag_ms = lags.max().expect("the cluster has at least one node");
         observe::emit(|| ClusterEvent::Built { controllers, budget, replica_lag_ms });
         world
     }
@@ -257,7 +257,7 @@ impl SimCluster {
             });
             let broker = is_broker.then_some((config, log_disks));
             if let Err(why) = serve(controller, broker, shutdown, &restarts).await {
-                tracing::error!(why, "node {id} ended");
+                tracing::error!(why, "node {id} exited with an error");
                 exited.notify_one();
             }
         });
@@ -387,12 +387,12 @@ impl SimCluster {
     /// Fails if the selector currently matches no node.
     pub fn resolve(&self, selector: &str) -> Result<Vec<i32>, String> {
         if let Ok(id) = selector.parse() {
-            return if self.hosts.contains_key(&id) { Ok(vec![id]) } else { Err(format!("there is no node {id}")) };
+            return if self.hosts.contains_key(&id) { Ok(vec![id]) } else { Err(format!("node {id} does not exist")) };
         }
         if let Some(number) = selector.strip_prefix("client ") {
             let id = number.parse().ok().and_then(|number: i32| FIRST_CLIENT.checked_add(number));
             let known = id.filter(|id| self.clients.contains_key(id));
-            return known.map(|id| vec![id]).ok_or_else(|| format!("there is no {selector}"));
+            return known.map(|id| vec![id]).ok_or_else(|| format!("{selector} does not exist"));
         }
         let shared = self.shared.borrow();
         match selector {
@@ -416,7 +416,7 @@ impl SimCluster {
                         None => state.leader.filter(|_| which == "leader"),
                     }
                 });
-                named.map(|id| vec![id.0]).ok_or_else(|| format!("'{selector}' names no node now"))
+                named.map(|id| vec![id.0]).ok_or_else(|| format!("'{selector}' currently matches no node"))
             }
         }
     }
@@ -544,7 +544,7 @@ fn properties(cluster: &ClusterSpec, id: i32) -> Properties {
     let of_node = cluster.node_properties.get(&id.to_string()).into_iter().flatten();
     let given = cluster.properties.iter().chain(of_node).map(|(name, value)| (name.as_str(), value.as_str()));
     for (name, value) in defaults.into_iter().chain(GROUP_PROPERTIES).chain(given) {
-        properties.set(name, value, PropertyOrigin::File).expect("the scenario was checked");
+        properties.set(name, value, PropertyOrigin::File).expect("the scenario was validated");
     }
     properties
 }

@@ -29,12 +29,12 @@ impl BatchReader {
     pub fn header(&mut self, position: u64) -> io::Result<Result<BatchHeader, String>> {
         let left = self.size - position;
         if left < HEADER_BYTES as u64 {
-            return Ok(Err(format!("{left} bytes are no batch")));
+            return Ok(Err(format!("{left} bytes are too few for a batch header")));
         }
         self.fill(position, HEADER_BYTES)?;
         let header = BatchHeader::parse(&self.bytes[(position - self.at) as usize..]);
         Ok(header.map_err(|error| error.to_string()).and_then(|header| match header.size() {
-            size if size as u64 > left => Err(format!("a batch of {size} bytes is cut off after {left}")),
+            size if size as u64 > left => Err(format!("a batch of {size} bytes is truncated after {left} bytes")),
             _ => Ok(header),
         }))
     }

@@ -44,7 +44,7 @@ impl Checkpoint {
     pub fn encode(&self) -> String {
         let mut text = format!("0\n{}\n", self.offsets.len());
         for (topic, partition, offset) in self.iter() {
-            writeln!(text, "{topic} {partition} {offset}").expect("a string takes every line");
+            writeln!(text, "{topic} {partition} {offset}").expect("writing to a string cannot fail");
         }
         text
     }
@@ -58,21 +58,21 @@ impl Checkpoint {
         let mut lines = text.lines();
         let Some(version) = lines.next() else { return Ok(checkpoint) };
         if version != "0" {
-            return Err(format!("version {version:?} is not 0"));
+            return Err(format!("unsupported version {version:?}, expected 0"));
         }
         let Some(count) = lines.next() else { return Ok(checkpoint) };
-        let count: usize = count.parse().map_err(|_| format!("{count:?} is not a count"))?;
+        let count: usize = count.parse().map_err(|_| format!("invalid entry count {count:?}"))?;
         for line in lines {
             let mut words = line.split(' ');
             let (topic, partition, offset) = (words.next(), words.next(), words.next());
             let numbers = partition.and_then(|word| word.parse().ok()).zip(offset.and_then(|word| word.parse().ok()));
             let (Some(topic), Some((partition, offset)), None) = (topic, numbers, words.next()) else {
-                return Err(format!("{line:?} is not a topic, a partition and an offset"));
+                return Err(format!("malformed line {line:?}, expected a topic, a partition and an offset"));
             };
             checkpoint.set(topic, PartitionIndex(partition), Offset(offset));
         }
         let read = checkpoint.offsets.len();
-        if read == count { Ok(checkpoint) } else { Err(format!("{read} entries where {count} were announced")) }
+        if read == count { Ok(checkpoint) } else { Err(format!("found {read} entries, expected {count}")) }
     }
 
     /// Reads the checkpoint file `name` at the disk's root. A missing file has no entries.

@@ -77,7 +77,7 @@ impl Default for CleanerConfig {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CleanError {
     /// The log was truncated, closed or moved during the compaction. It is compacted again later.
-    #[error("the log changed while it was cleaned")]
+    #[error("the log changed during compaction")]
     Changed,
     /// Reading the log or writing a cleaned segment failed.
     #[error(transparent)]
@@ -207,7 +207,7 @@ impl LogCompaction {
     /// # Panics
     /// If called before [`Self::prepare`].
     pub fn end(&self) -> Offset {
-        self.prepared.as_ref().expect("it is prepared").map.latest().plus(1)
+        self.prepared.as_ref().expect("prepare() was called").map.latest().plus(1)
     }
 
     /// Finds aborted transactions up to the high watermark, because the marker of a transaction in the cleanable range
@@ -292,7 +292,7 @@ impl LogCompaction {
     /// # Errors
     /// `Changed` if the log changed; `Log` on corruption or an I/O error.
     pub fn clean_next(&mut self) -> Result<Option<CleanedSegment>, CleanError> {
-        let mut prepared = self.prepared.take().expect("it is prepared");
+        let mut prepared = self.prepared.take().expect("prepare() was called");
         let cleaned = loop {
             let Some(count) = prepared.groups.pop_front() else { break Ok(None) };
             let group = prepared.next..prepared.next + count;

@@ -63,13 +63,13 @@ impl MetaProperties {
         let get = |wanted: &str| properties.iter().find(|(key, _)| *key == wanted).map(|(_, value)| value.as_str());
         match get("version") {
             Some("1") => {}
-            other => return Err(format!("version is {other:?}, not 1")),
+            other => return Err(format!("unsupported version {other:?}, expected 1")),
         }
         let cluster_id = get("cluster.id").ok_or("cluster.id is missing")?.to_owned();
         let node_id = get("node.id").ok_or("node.id is missing")?;
         let node_id = node_id.parse().map_err(|_| format!("node.id {node_id:?} is not a number"))?;
         let directory_id = match get("directory.id") {
-            Some(id) => Some(DirectoryId::parse(id).ok_or_else(|| format!("directory.id {id:?} is not an id"))?),
+            Some(id) => Some(DirectoryId::parse(id).ok_or_else(|| format!("directory.id {id:?} is not a valid id"))?),
             None => None,
         };
         Ok(Self { cluster_id, node_id: BrokerId(node_id), directory_id })
@@ -309,7 +309,7 @@ pub fn remove_old_strays(disk: &Disk, before: WallMillis) -> Result<usize, LogEr
             continue;
         }
         if quarantined_at(&name).is_some_and(|at| at < before) {
-            tracing::info!(directory = name, "a stray log is removed");
+            tracing::info!(directory = name, "deleting expired stray log");
             remove(disk, &name)?;
         } else {
             left += 1;
@@ -410,7 +410,7 @@ mod tests {
     fn meta_properties_parses_file_written_by_kafka() {
         let text = "#\n#Sat Nov 21 09:05:57 UTC 2026\nnode.id=1\ndirectory.id=fZRmnnrR51vqY1EW4Ta7nA\nversion=1\n\
                     cluster.id=HLdS4WhQSxKJZoeqei4mHQ\n";
-        let read = MetaProperties::parse(text).expect("it is Kafka's");
+        let read = MetaProperties::parse(text).expect("Kafka's file parses");
         assert_eq!((read.node_id, read.cluster_id.as_str()), (BrokerId(1), "HLdS4WhQSxKJZoeqei4mHQ"));
         assert_eq!(read.directory_id.map(|id| id.to_string()).as_deref(), Some("fZRmnnrR51vqY1EW4Ta7nA"));
         assert_eq!(MetaProperties::parse(&read.encode()), Ok(read));

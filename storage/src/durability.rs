@@ -231,7 +231,7 @@ impl Durability {
         if self.offline.swap(true, Ordering::AcqRel) {
             return;
         }
-        tracing::error!(directory = self.directory, %error, "a log goes offline");
+        tracing::error!(directory = self.directory, %error, "log is offline after an I/O error");
         let partition = self.partition;
         runtime::observe::emit(|| LogEvent::Failed { partition, writing });
     }
@@ -550,24 +550,24 @@ mod tests {
             let epochs = LeaderEpochs::default();
             let shared = Durability::new(&disk, "", partition, Offset::ZERO, Offset::ZERO, &epochs);
             let write = |name: &str| {
-                let file = disk.open(name, OpenMode::CreateNew).expect("a healthy disk");
-                file.append(b"index").expect("a healthy disk");
+                let file = disk.open(name, OpenMode::CreateNew).expect("the disk has no faults");
+                file.append(b"index").expect("the disk has no faults");
                 file
             };
             let flush = || shared.task(SyncPlan { aux_files: true, target: Some(Offset(9)), ..SyncPlan::default() });
             shared.register_aux_file(Offset(3), write("first"));
             let in_flight = flush();
             shared.register_aux_file(Offset(5), write("second"));
-            assert_eq!(shared.aux_files(), 2, "nothing is synced yet");
-            in_flight.await.expect("a healthy disk");
+            assert_eq!(shared.aux_files(), 2, "no file is synced yet");
+            in_flight.await.expect("the disk has no faults");
             assert_eq!(shared.aux_files(), 1, "the second file was written after the flush began");
             device.set_faults(DiskFaults { sync_error: 1000, ..DiskFaults::default() });
             let failed = shared.task(SyncPlan { aux_files: true, target: Some(Offset(12)), ..SyncPlan::default() });
             assert!(failed.await.is_err());
-            assert_eq!(shared.aux_files(), 1, "a flush that failed syncs nothing");
+            assert_eq!(shared.aux_files(), 1, "a failed flush leaves the file pending");
             assert!(shared.is_offline());
         });
-        run.result.expect("the scenario holds");
+        run.result.expect("the simulation succeeds");
     }
 
     #[test]
@@ -580,8 +580,8 @@ mod tests {
             let epochs = LeaderEpochs::default();
             let shared = Durability::new(&disk, "", partition, Offset::ZERO, Offset::ZERO, &epochs);
             let concurrent = shared.task(SyncPlan { target: Some(Offset(9)), ..SyncPlan::default() });
-            let file = disk.open("first", OpenMode::CreateNew).expect("a healthy disk");
-            file.append(b"index").expect("a healthy disk");
+            let file = disk.open("first", OpenMode::CreateNew).expect("the disk has no faults");
+            file.append(b"index").expect("the disk has no faults");
             shared.register_aux_file(Offset(3), file);
             device.set_faults(DiskFaults { sync_error: 1000, ..DiskFaults::default() });
             let failed = shared.task(SyncPlan { aux_files: true, target: Some(Offset(12)), ..SyncPlan::default() });
@@ -590,6 +590,6 @@ mod tests {
             assert!(concurrent.await.is_err());
             assert_eq!(shared.recovery_point(), Offset::ZERO);
         });
-        run.result.expect("the scenario holds");
+        run.result.expect("the simulation succeeds");
     }
 }

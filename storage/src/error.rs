@@ -52,7 +52,7 @@ pub enum LogError {
         reason: String,
     },
     /// The log is corrupt and the disk is too full to repair it. It can be opened once there is space.
-    #[error("{path} is damaged, and there is no space to repair it")]
+    #[error("{path} is corrupt, and there is no space to repair it")]
     NoSpaceToRepair {
         /// The corrupt file.
         path: String,

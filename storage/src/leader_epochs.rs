@@ -127,7 +127,7 @@ impl LeaderEpochs {
     pub fn encode(&self) -> String {
         let mut text = format!("0\n{}\n", self.entries.len());
         for EpochEntry { leader_epoch, start_offset } in &self.entries {
-            writeln!(text, "{leader_epoch} {start_offset}").expect("a string takes every line");
+            writeln!(text, "{leader_epoch} {start_offset}").expect("writing to a string cannot fail");
         }
         text
     }
@@ -142,21 +142,21 @@ impl LeaderEpochs {
         let mut lines = text.lines();
         let Some(version) = lines.next() else { return Ok(epochs) };
         if version != "0" {
-            return Err(format!("version {version:?} is not 0"));
+            return Err(format!("unsupported version {version:?}, expected 0"));
         }
         let Some(count) = lines.next() else { return Ok(epochs) };
-        let count: usize = count.parse().map_err(|_| format!("{count:?} is not a count"))?;
+        let count: usize = count.parse().map_err(|_| format!("invalid entry count {count:?}"))?;
         let mut read = 0;
         for line in lines {
             let numbers =
                 line.split_once(' ').and_then(|(epoch, start)| Some((epoch.parse().ok()?, start.parse().ok()?)));
             match numbers {
                 Some((epoch @ 0.., start @ 0..)) => epochs.assign(LeaderEpoch(epoch), Offset(start)),
-                Some(_) | None => return Err(format!("{line:?} is not an epoch and an offset")),
+                Some(_) | None => return Err(format!("malformed line {line:?}, expected an epoch and an offset")),
             };
             read += 1;
         }
-        if read == count { Ok(epochs) } else { Err(format!("{read} entries where {count} were announced")) }
+        if read == count { Ok(epochs) } else { Err(format!("found {read} entries, expected {count}")) }
     }
 }
 
@@ -186,12 +186,12 @@ mod tests {
     #[test]
     fn end_offset_for_matches_kafka_in_all_four_cases() {
         let known = [(2, 10), (4, 20), (7, 50)];
-        assert_eq!(end_for(&known, 7), Some((7, 100)), "the newest ends at the log's end");
-        assert_eq!(end_for(&known, 8), None, "a later one is not known");
-        assert_eq!(end_for(&known, -1), None, "no epoch has no end");
-        assert_eq!(end_for(&known, 1), Some((1, 10)), "an older one ends where the first begins");
+        assert_eq!(end_for(&known, 7), Some((7, 100)), "the latest epoch ends at the log end offset");
+        assert_eq!(end_for(&known, 8), None, "a higher epoch is unknown");
+        assert_eq!(end_for(&known, -1), None, "the undefined epoch has no end offset");
+        assert_eq!(end_for(&known, 1), Some((1, 10)), "an older epoch ends where the earliest starts");
         assert_eq!(end_for(&known, 2), Some((2, 20)));
-        assert_eq!(end_for(&known, 3), Some((2, 20)), "a gap answers with the epoch below");
+        assert_eq!(end_for(&known, 3), Some((2, 20)), "a skipped epoch resolves to the one below");
         assert_eq!(end_for(&known, 6), Some((4, 50)));
         assert_eq!(end_for(&[], 0), None);
     }
@@ -203,8 +203,8 @@ mod tests {
         assert_eq!(list(&known), [(2, 10), (8, 20)]);
         assert!(known.assign(LeaderEpoch(5), Offset(60)));
         assert_eq!(list(&known), [(2, 10), (5, 60)]);
-        assert!(!known.assign(LeaderEpoch(5), Offset(70)), "the same epoch further on is nothing new");
-        assert!(known.assign(LeaderEpoch(5), Offset(55)), "the same epoch earlier is");
+        assert!(!known.assign(LeaderEpoch(5), Offset(70)), "the same epoch at a higher offset is ignored");
+        assert!(known.assign(LeaderEpoch(5), Offset(55)), "a lower start offset replaces the entry");
         assert_eq!(list(&known), [(2, 10), (5, 55)]);
     }
 

@@ -264,11 +264,11 @@ impl Log {
     }
 
     pub(crate) fn active(&self) -> &Segment {
-        self.segments.last().expect("a log has a segment")
+        self.segments.last().expect("a log has at least one segment")
     }
 
     pub(crate) fn active_mut(&mut self) -> &mut Segment {
-        self.segments.last_mut().expect("a log has a segment")
+        self.segments.last_mut().expect("a log has at least one segment")
     }
 
     /// Takes the log offline if `result` is an error.
@@ -301,11 +301,11 @@ impl Log {
         debug_assert_eq!(
             headers.iter().map(BatchHeader::size).sum::<usize>(),
             batches.len(),
-            "headers are those of the batches"
+            "the headers match the batches"
         );
         assert!(self.latest_epoch() <= Some(leader_epoch), "{:?} <= {leader_epoch}", self.latest_epoch());
         if let AppendDecision::Duplicate(original) = self.producers.check(headers)? {
-            runtime::reachable!("a retried batch was recognised");
+            runtime::reachable!("the log detected a duplicate batch");
             return Ok(LogAppendInfo {
                 base_offset: original.first_offset(),
                 last_offset: original.last_offset,
@@ -334,7 +334,7 @@ impl Log {
         self.write(batches, offset)?;
         let mut at = 0;
         for header in headers {
-            let patched = BatchHeader::parse(&batches[at..]).expect("patching keeps a header sound");
+            let patched = BatchHeader::parse(&batches[at..]).expect("a patched header remains valid");
             self.on_batch_written(&patched, &batches[at..], AppendOrigin::Leader);
             at += header.size();
         }
@@ -444,7 +444,7 @@ impl Log {
         let active = self.active();
         let position = active.file.append(bytes).map_err(|error| LogError::io("append to", active.path("log"), error));
         let position = position.inspect_err(|error| self.durability.fail(error, end))?;
-        assert_eq!(position, active.size, "{} ends where its last batch does", active.path("log"));
+        assert_eq!(position, active.size, "{} ends with its last batch", active.path("log"));
         Ok(())
     }
 
@@ -551,7 +551,7 @@ impl Log {
     /// # Panics
     /// If `start` is not the log end offset.
     pub fn assign_epoch(&mut self, leader_epoch: LeaderEpoch, start: Offset) -> SyncTask {
-        assert_eq!(start, self.log_end_offset(), "an epoch begins at the log's end");
+        assert_eq!(start, self.log_end_offset(), "an epoch starts at the log end offset");
         if self.epochs.assign(leader_epoch, start) {
             self.durability.set_epochs(&self.epochs);
             self.emit_epochs();

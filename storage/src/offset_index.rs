@@ -85,11 +85,18 @@ impl OffsetIndex {
 
     /// Adds an entry for the batch that starts at `position` and ends with `last_offset`.
     pub fn append(&mut self, last_offset: Offset, position: u64) {
-        let relative_offset = u32::try_from(last_offset.0 - self.base_offset.0).expect("a segment is rolled before");
-        let entry =
-            OffsetEntry { relative_offset, position: u32::try_from(position).expect("a segment is rolled before") };
+        let relative_offset =
+            u32::try_from(last_offset.0 - self.base_offset.0).expect("a segment rolls before an offset overflows");
+        let entry = OffsetEntry {
+            relative_offset,
+            position: u32::try_from(position).expect("a segment rolls before a position overflows"),
+        };
         let entries = self.entries.entries_mut();
-        assert!(entries.last().is_none_or(|last| is_ordered(last, &entry)), "{:?} rises to {entry:?}", entries.last());
+        assert!(
+            entries.last().is_none_or(|last| is_ordered(last, &entry)),
+            "{:?} must precede {entry:?}",
+            entries.last()
+        );
         entries.push(entry);
     }
 
@@ -170,9 +177,9 @@ mod tests {
         fn lookup_returns_last_entry_not_above_target(entries in entries(), target in 0..4000u32, position in 0..300_000u64) {
             let index = index_of(&entries);
             let by_offset = entries.iter().rev().find(|entry| entry.0 <= target).map_or(0, |entry| entry.1);
-            prop_assert_eq!(index.lookup(Offset(100 + i64::from(target))).expect("in memory"), u64::from(by_offset));
+            prop_assert_eq!(index.lookup(Offset(100 + i64::from(target))).expect("the index is in memory"), u64::from(by_offset));
             let by_position = entries.iter().rev().find(|entry| u64::from(entry.1) <= position).map_or(0, |entry| entry.1);
-            prop_assert_eq!(index.floor_position(position).expect("in memory"), u64::from(by_position));
+            prop_assert_eq!(index.floor_position(position).expect("the index is in memory"), u64::from(by_position));
         }
 
         #[test]

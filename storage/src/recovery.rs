@@ -140,7 +140,7 @@ pub(crate) async fn open(
                 repair(disk, directory, partition, corruption).await?;
             }
             Err(LogError::Corrupt { path, position, reason }) if !scope.all => {
-                tracing::warn!(path, position, reason, "the whole log is checked");
+                tracing::warn!(path, position, reason, "log is corrupt: validating all segments");
                 scope = ScanScope { all: true, from: Offset::ZERO };
             }
             Err(error) => return Err(error),
@@ -156,7 +156,7 @@ pub(crate) async fn open(
         file.truncate(length).map_err(|error| LogError::io("truncate", directory, error))?;
         file.sync().await.map_err(|error| LogError::io("sync", directory, error))?;
     }
-    runtime::sometimes!(truncated_bytes > 0, "recovery cut a torn tail");
+    runtime::sometimes!(truncated_bytes > 0, "log recovery truncated a torn tail");
     emit_opened(&log, truncated_bytes);
     Ok(log)
 }
@@ -447,7 +447,7 @@ impl LogLoader {
             Ok(epochs) if epochs.entries().is_empty() => Ok(None),
             Ok(epochs) => Ok(Some(epochs)),
             Err(reason) => {
-                tracing::warn!(path, reason, "the leader epochs are read from the log");
+                tracing::warn!(path, reason, "leader epoch checkpoint is malformed: rebuilding it from the log");
                 Ok(None)
             }
         }
@@ -463,8 +463,8 @@ impl LogLoader {
             }
             let is_open = segment.open_indexes(&self.disk, end_offset, self.gaps)?;
             if !is_open || !self.is_contiguous(segment.end_offset, end_offset) {
-                runtime::reachable!("an index of a closed segment was built again");
-                tracing::warn!(path = segment.path("index"), "an index is missing or wrong, and built again");
+                runtime::reachable!("log recovery rebuilt an index of a closed segment");
+                tracing::warn!(path = segment.path("index"), "index is missing or corrupt: rebuilding it");
                 let size = segment.file.len().map_err(|error| LogError::io("measure", segment.path("log"), error))?;
                 segment.size = size;
                 match segment.rebuild_indexes(self.config.index_interval_bytes) {
@@ -520,7 +520,7 @@ impl LogLoader {
         } else {
             tracing::warn!(
                 path = segment.path("log"),
-                "a segment was not left as a clean stop leaves it, and is checked"
+                "active segment is inconsistent after a clean shutdown: recovering it"
             );
         }
         Ok(opened)
@@ -557,12 +557,12 @@ pub(crate) fn read_partition_metadata(disk: &Disk, directory: &str) -> Result<To
     let malformed = |reason: &str| LogError::Malformed { path: path.clone(), reason: reason.to_owned() };
     let mut lines = text.lines().map(|line| line.split_once(": "));
     if lines.next() != Some(Some(("version", "0"))) {
-        return Err(malformed("it does not begin with version: 0"));
+        return Err(malformed("the first line must be version: 0"));
     }
     let Some(Some(("topic_id", topic_id))) = lines.next() else { return Err(malformed("topic_id is missing")) };
-    let topic_id = TopicId::parse(topic_id).ok_or_else(|| malformed("topic_id is not an id"))?;
+    let topic_id = TopicId::parse(topic_id).ok_or_else(|| malformed("topic_id is not a valid id"))?;
     let (_, partition) =
-        directory::parse_name(directory).ok_or_else(|| malformed("the directory is not a partition's"))?;
+        directory::parse_name(directory).ok_or_else(|| malformed("the directory name must be <topic>-<partition>"))?;
     Ok(TopicPartition { topic_id, partition: PartitionIndex(partition.0) })
 }
 

@@ -85,7 +85,11 @@ mod tests {
         let segments = [candidate(5, 1000), candidate(9, 2000), candidate(12, 1000)];
         let expired_at = |now| deletable_count(&segments, &config(500, -1), Offset(12), WallMillis(now));
         assert_eq!([1500, 1501, 2500, 2501].map(expired_at), [0, 1, 1, 3]);
-        assert_eq!(deletable_count(&segments, &config(-1, -1), Offset(12), WallMillis(i64::MAX)), 0, "for ever");
+        assert_eq!(
+            deletable_count(&segments, &config(-1, -1), Offset(12), WallMillis(i64::MAX)),
+            0,
+            "retention.ms=-1 is unlimited"
+        );
     }
 
     #[test]

@@ -240,7 +240,12 @@ impl Segment {
             let gap = found.span.is_some_and(|span| span.base_offset > offset);
             return if gap && hint > 0 { self.look_up_after_gap(hint, offset) } else { Ok(found) };
         }
-        tracing::warn!(path = self.path("index"), hint, offset = offset.0, "an index does not agree with its log");
+        tracing::warn!(
+            path = self.path("index"),
+            hint,
+            offset = offset.0,
+            "offset index does not match the segment: scanning from the start"
+        );
         self.find_from(0, offset)
     }
 
@@ -265,7 +270,10 @@ impl Segment {
         while let Some((header, position)) = headers.next()? {
             let expected = previous.map_or(self.base_offset, |previous| previous.next_offset);
             if header.base_offset < expected {
-                return Err(self.corrupt(position, format!("offset {} follows {expected}", header.base_offset)));
+                return Err(self.corrupt(
+                    position,
+                    format!("base offset is {}, expected at least {expected}", header.base_offset),
+                ));
             }
             let span = BatchSpan::new(&header, position);
             if header.last_offset() >= offset {
@@ -433,12 +441,16 @@ impl Segment {
         while let Some((header, position)) = headers.next()? {
             gap_entries.check(&header, position).map_err(|reason| self.corrupt(position, reason))?;
             if header.base_offset < self.end_offset {
-                return Err(
-                    self.corrupt(position, format!("offset {} follows {}", header.base_offset, self.end_offset))
-                );
+                return Err(self.corrupt(
+                    position,
+                    format!("base offset is {}, expected at least {}", header.base_offset, self.end_offset),
+                ));
             }
             if header.last_offset().0 - self.base_offset.0 > i64::from(i32::MAX) {
-                return Err(self.corrupt(position, format!("offset {} is too far on", header.last_offset())));
+                return Err(self.corrupt(
+                    position,
+                    format!("last offset {} overflows the segment's 32-bit relative offset", header.last_offset()),
+                ));
             }
             self.index_batch(&header, interval_bytes);
         }
@@ -498,7 +510,10 @@ impl Segment {
             let indexed = indexed.is_none_or(|last| position != last.position || header.last_offset() == last.offset);
             let is_gap = header.base_offset > end_offset && (position == 0 || !tail.is_empty());
             if header.base_offset < end_offset || is_gap && !gaps || !indexed {
-                return Err(self.corrupt(position, format!("offset {} after {end_offset}", header.base_offset)));
+                return Err(self.corrupt(
+                    position,
+                    format!("unexpected base offset {} after end offset {end_offset}", header.base_offset),
+                ));
             }
             if tail.len() == RECENT_MAX {
                 tail.pop_front();
@@ -559,7 +574,7 @@ impl HeaderIterator {
         let header = header.map_err(|error| corrupt(&self.stem, position, error))?;
         let end = position + header.size() as u64;
         if end > self.end || header.last_offset_delta < 0 {
-            return Err(corrupt(&self.stem, position, format!("a batch of {} bytes is cut off", header.size())));
+            return Err(corrupt(&self.stem, position, format!("batch of {} bytes is incomplete", header.size())));
         }
         self.position = end;
         Ok(Some((header, position)))

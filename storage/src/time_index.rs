@@ -99,7 +99,8 @@ impl TimeIndex {
         if largest.timestamp.0 < 0 {
             return;
         }
-        let relative_offset = u32::try_from(largest.offset.0 - self.base_offset.0).expect("a segment is rolled before");
+        let relative_offset = u32::try_from(largest.offset.0 - self.base_offset.0)
+            .expect("segments roll before a relative offset overflows");
         let entry = TimeEntry { timestamp: largest.timestamp.0, relative_offset };
         let entries = self.entries.entries_mut();
         if entries.last().is_none_or(|last| is_increasing(last, &entry)) {
@@ -167,10 +168,10 @@ mod tests {
                     index.append(largest);
                 }
             }
-            let found = index.lookup(WallMillis(target)).expect("in memory").0 - 10;
+            let found = index.lookup(WallMillis(target)).expect("in-memory lookup cannot fail").0 - 10;
             prop_assert!(batches.iter().take(found as usize).all(|(timestamp, _)| *timestamp < target));
             index.append(largest);
-            prop_assert_eq!(index.last().expect("in memory"), Some(largest));
+            prop_assert_eq!(index.last().expect("in-memory lookup cannot fail"), Some(largest));
         }
     }
 }

@@ -66,7 +66,7 @@ pub(super) async fn load(
         offset = end;
     }
     while offset < end {
-        if buggify!("a group coordinator takes its time to load") {
+        if buggify!("group coordinator loads slowly") {
             time::sleep(Duration::from_millis(rand::range(1..300))).await;
         }
         replica.prefetch(DiskWork::InternalRead, offset..end, config.load_bytes).await;
@@ -75,7 +75,7 @@ pub(super) async fn load(
             Ok(None) => break,
             Err(FetchError::Rejected(_)) => return Err(ShardLoadError::NotLeader),
             Err(FetchError::Read(error)) => {
-                tracing::error!(partition = %tp, %error, "the groups of a partition cannot be read");
+                tracing::error!(partition = %tp, %error, "group coordinator loading failed: cannot read the log");
                 return Err(ShardLoadError::Unreadable);
             }
         };
@@ -96,23 +96,23 @@ pub(super) async fn load(
                 if !replica.on_read_error(&error, generation) {
                     return Err(ShardLoadError::NotLeader);
                 }
-                tracing::error!(partition = %tp, %error, "the groups of a partition are damaged");
+                tracing::error!(partition = %tp, %error, "group coordinator loading failed: the log is corrupt");
                 return Err(ShardLoadError::Unreadable);
             }
             Ok((_, Err(error))) | Err(error) => {
-                tracing::error!(partition = %tp, %error, "the groups of a partition cannot be read");
+                tracing::error!(partition = %tp, %error, "group coordinator loading failed: cannot read the log");
                 return Err(ShardLoadError::Unreadable);
             }
         }
         task::yield_now().await;
     }
     if state.skipped > 0 {
-        tracing::warn!(partition = %tp, skipped = state.skipped, "records of groups were skipped that cannot be read");
+        tracing::warn!(partition = %tp, skipped = state.skipped, "group coordinator skipped undecodable records");
     }
-    sometimes!(state.records > 0, "a group coordinator loads records");
-    sometimes!(state.orphan_tombstones > 0, "a group coordinator reads a deletion without what it deletes");
-    sometimes!(state.reads > 1, "a group coordinator loads records piece by piece");
-    tracing::debug!(partition = %tp, %leader_epoch, records = state.records, "groups are loaded");
+    sometimes!(state.records > 0, "group coordinator loads records");
+    sometimes!(state.orphan_tombstones > 0, "group coordinator loads a tombstone whose record was compacted away");
+    sometimes!(state.reads > 1, "group coordinator loads its log in several reads");
+    tracing::debug!(partition = %tp, %leader_epoch, records = state.records, "group coordinator finished loading");
     Ok(LoadedShard { replica, groups, end })
 }
 
@@ -145,7 +145,7 @@ impl ReplayState {
                 groups.load(record);
             }
             Err(error) => {
-                tracing::debug!(%error, "a record of a group cannot be read");
+                tracing::debug!(%error, "group coordinator failed to decode a record");
                 self.skipped += 1;
             }
         }

@@ -182,12 +182,12 @@ impl Shard {
         let effects = groups.loaded(self.clock());
         let tombstones = groups.remove_deleted_topics(&BTreeSet::new(), &self.topics());
         if !tombstones.is_empty() {
-            tracing::warn!(partition = %self.tp, offsets = tombstones.len(), "coordinator deletes offsets of deleted topics");
+            tracing::warn!(partition = %self.tp, offsets = tombstones.len(), "group coordinator deletes offsets of deleted topics");
         }
         let (waiting, wakeup_at) = (BTreeMap::new(), None);
         let mut active =
             Box::new(Active { replica, groups, written_end: end, waiting, tickets: 0, tombstones, wakeup_at });
-        reachable!("a group coordinator is loaded");
+        reachable!("group coordinator finishes loading");
         if self.apply_effects(&mut active, effects).is_err() {
             *state = ShardState::Failed;
             return false;
@@ -384,7 +384,7 @@ impl Shard {
     ) -> Result<Offset, ErrorCode> {
         replica.check_append_in_epoch(self.leader_epoch).map_err(error_code_for)?;
         let batch = batch.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
-        let header = BatchHeader::parse(&batch).expect("it was just built");
+        let header = BatchHeader::parse(&batch).expect("the batch was just built");
         let mut bytes = BytesMut::from(batch);
         match replica.append_as_leader(&mut bytes, &[header], Acks::All) {
             Ok(appended) if appended.leader_epoch == self.leader_epoch => {
@@ -401,7 +401,7 @@ impl Shard {
             Ok(_) => Err(ErrorCode::NotCoordinator),
             Err(AppendError::Rejected(rejection)) => Err(error_code_for(rejection)),
             Err(AppendError::Log(error)) => {
-                tracing::error!(partition = %self.tp, %error, "a group coordinator cannot append");
+                tracing::error!(partition = %self.tp, %error, "group coordinator failed to append records");
                 Err(ErrorCode::CoordinatorNotAvailable)
             }
         }
@@ -414,7 +414,7 @@ impl Shard {
     /// Marks the shard for reloading if an append failed: the in-memory state may no longer match the log.
     fn fail_on_error(&self, state: &mut ShardState, applied: Result<(), ErrorCode>) -> Result<(), ErrorCode> {
         if applied.is_err() {
-            reachable!("a group coordinator is loaded again after a failed append");
+            reachable!("group coordinator reloads after a failed append");
             *state = ShardState::Failed;
             self.changed.notify_one();
         }

@@ -92,7 +92,7 @@ mod tests {
         current.set(image(&["orders"]));
         assert!(topics.topic(&"orders".into()).is_some());
         current.set(image(&["orders", "bills"]));
-        assert!(topics.topic(&"bills".into()).is_none(), "one decision uses one image");
+        assert!(topics.topic(&"bills".into()).is_none(), "one operation uses one image");
     }
 
     #[test]

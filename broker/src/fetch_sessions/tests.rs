@@ -70,7 +70,7 @@ fn incremental_request_reads_all_session_partitions() {
 fn incremental_response_omits_unchanged_partitions() {
     let mut sessions = FetchSessionCache::new(10);
     let id = open_session(&mut sessions, false, 3, NOW);
-    incremental(&mut sessions, (id, 1), &[], &[]).expect("the epoch is next");
+    incremental(&mut sessions, (id, 1), &[], &[]).expect("the session epoch matches");
     let results = [(tp(0), no_records(0)), (tp(1), no_records(4)), (tp(2), records(0))];
     assert_eq!(sessions.filter_response(id, 2, results), Some(vec![false, true, true]));
     // Partition 2 returned records, so the others are read before it.
@@ -84,7 +84,7 @@ fn incremental_response_omits_unchanged_partitions() {
 fn response_includes_partition_when_log_start_offset_changes() {
     let mut sessions = FetchSessionCache::new(10);
     let id = open_session(&mut sessions, false, 1, NOW);
-    incremental(&mut sessions, (id, 1), &[], &[]).expect("the epoch is next");
+    incremental(&mut sessions, (id, 1), &[], &[]).expect("the session epoch matches");
     let moved = no_records(0).map(|result| LastSent { log_start_offset: Offset(2), ..result });
     assert_eq!(sessions.filter_response(id, 2, [(tp(0), moved)]), Some(vec![true]));
 }
@@ -99,7 +99,7 @@ fn response_includes_partition_on_each_error_and_once_after_it_clears() {
         (3, no_records(0), true),
         (4, no_records(0), false),
     ] {
-        incremental(&mut sessions, (id, epoch), &[], &[]).expect("the epoch is next");
+        incremental(&mut sessions, (id, epoch), &[], &[]).expect("the session epoch matches");
         assert_eq!(sessions.filter_response(id, epoch + 1, [(tp(0), result)]), Some(vec![sent]), "epoch {epoch}");
     }
 }
@@ -110,10 +110,10 @@ fn response_includes_partition_when_follower_high_watermark_lags() {
     let known = |high_watermark| PartitionFetchParams { high_watermark, ..fetch_from(9) };
     let id = sessions.open(Some(BrokerId(2)), BY_NAME, [(tp(0), known(9), no_records(9))], NOW, || 7);
     let mut requested = vec![(tp(0), known(5))];
-    sessions.new_context((id, 1), BY_NAME, &mut requested, &[], NOW).expect("the epoch is next");
+    sessions.new_context((id, 1), BY_NAME, &mut requested, &[], NOW).expect("the session epoch matches");
     assert_eq!(sessions.filter_response(id, 2, [(tp(0), no_records(9))]), Some(vec![true]));
     let mut requested = vec![(tp(0), known(9))];
-    sessions.new_context((id, 2), BY_NAME, &mut requested, &[], NOW).expect("the epoch is next");
+    sessions.new_context((id, 2), BY_NAME, &mut requested, &[], NOW).expect("the session epoch matches");
     assert_eq!(sessions.filter_response(id, 3, [(tp(0), no_records(9))]), Some(vec![false]));
 }
 
@@ -134,7 +134,7 @@ fn session_accepts_each_epoch_once() {
 fn session_epoch_wraps_to_one() {
     let mut sessions = FetchSessionCache::new(10);
     let id = open_session(&mut sessions, false, 1, NOW);
-    sessions.sessions.get_mut(&id).expect("it was opened").epoch = i32::MAX;
+    sessions.sessions.get_mut(&id).expect("the session exists").epoch = i32::MAX;
     assert!(incremental(&mut sessions, (id, i32::MAX), &[], &[]).is_ok());
     assert!(incremental(&mut sessions, (id, 1), &[], &[]).is_ok());
 }
@@ -185,13 +185,13 @@ fn full_cache_evicts_only_stale_or_lower_priority_sessions() {
     for (partitions, finds_room) in [(3, false), (4, true)] {
         let mut sessions = FetchSessionCache::new(1);
         let id = open_session(&mut sessions, false, 3, NOW);
-        sessions.new_context((id, 1), BY_NAME, &mut Vec::new(), &[], LATER).expect("the epoch is next");
+        sessions.new_context((id, 1), BY_NAME, &mut Vec::new(), &[], LATER).expect("the session epoch matches");
         assert_eq!(open_session(&mut sessions, false, partitions, LATER) != 0, finds_room, "{partitions} partitions");
     }
     // An active follower session is never evicted for a consumer session.
     let mut sessions = FetchSessionCache::new(1);
     let id = open_session(&mut sessions, true, 1, NOW);
-    sessions.new_context((id, 1), BY_NAME, &mut Vec::new(), &[], LATER).expect("the epoch is next");
+    sessions.new_context((id, 1), BY_NAME, &mut Vec::new(), &[], LATER).expect("the session epoch matches");
     assert_eq!(open_session(&mut sessions, false, 50, LATER), 0);
 }
 
@@ -221,7 +221,11 @@ fn cache_evicts_idle_sessions_or_consumers_for_follower_at_partition_limit() {
         let mut sessions = FetchSessionCache { partitions_max: 4, ..FetchSessionCache::new(10) };
         open_session(&mut sessions, false, 2, NOW);
         open_session(&mut sessions, false, 2, NOW);
-        assert_eq!((open_session(&mut sessions, privileged, 5, now), sessions.len()), (0, 2), "it can never fit");
+        assert_eq!(
+            (open_session(&mut sessions, privileged, 5, now), sessions.len()),
+            (0, 2),
+            "the session exceeds the partition limit"
+        );
         assert_eq!(open_session(&mut sessions, privileged, 2, now) != 0, evictions > 0);
         assert_eq!((sessions.evictions(), sessions.partitions()), (evictions, 4));
     }

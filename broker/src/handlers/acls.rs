@@ -5,7 +5,7 @@
 pub(super) const NO_AUTHORIZER: &str = "No Authorizer is configured.";
 
 /// The reason for closing the connection after a request for which [`has_unknown_element`] returns true.
-pub(super) const UNKNOWN_ELEMENT: &str = "its ACL request contains UNKNOWN elements";
+pub(super) const UNKNOWN_ELEMENT: &str = "the ACL request contains UNKNOWN elements";
 
 /// Returns whether the resource type, pattern type, operation or permission type is `UNKNOWN`. Kafka fails to parse
 /// such a request (`DescribeAclsRequest.normalizeAndValidate`).

@@ -94,7 +94,7 @@ async fn request(services: &Services, context: &RequestContext, names: &[String]
                     ErrorCode::None | ErrorCode::TopicAlreadyExists => {}
                     error => {
                         let message = topic.error_message.clone().unwrap_or_else(|| text(""));
-                        tracing::warn!(topic = topic.name.as_str(), %error, %message, "a topic was not created");
+                        tracing::warn!(topic = topic.name.as_str(), %error, %message, "automatic topic creation failed");
                         all_exist = false;
                     }
                 }
@@ -102,7 +102,7 @@ async fn request(services: &Services, context: &RequestContext, names: &[String]
             all_exist
         }
         Err(error) => {
-            tracing::warn!(topics = names.len(), %error, "topics were not created");
+            tracing::warn!(topics = names.len(), %error, "automatic topic creation request failed");
             false
         }
     }

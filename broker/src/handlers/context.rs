@@ -164,8 +164,8 @@ impl RequestContext {
         match encode_response(self.correlation_id, self.api_version, response) {
             Ok(bytes) => ResponseAction::Send { head: bytes.freeze(), body: Vec::new() },
             Err(error) => {
-                tracing::error!(api = self.api.name, version = self.api_version, %error, "a response cannot be encoded");
-                ResponseAction::Close("its response cannot be encoded")
+                tracing::error!(api = self.api.name, version = self.api_version, %error, "response encoding failed");
+                ResponseAction::Close("response encoding failed")
             }
         }
     }

@@ -134,14 +134,14 @@ fn fetch(services: &Arc<Services>, context: &RequestContext, request: FetchReque
     let (session, requested) = match resolve_session(services, context, &request) {
         Ok(resolved) => resolved,
         Err(error) => {
-            sometimes!(error == ErrorCode::InvalidFetchSessionEpoch, "a fetch names an epoch that its session has not");
+            sometimes!(error == ErrorCode::InvalidFetchSessionEpoch, "fetch request has an invalid session epoch");
             return HandlerResult::Done(encode(context, empty(context, error)));
         }
     };
     let fetch = Fetch::new(services, context, &request, session, requested);
     let results = fetch.read(FetchAttempt::First);
     let satisfied = results.is_final || results.available >= fetch.bytes_min;
-    let skip_wait = buggify!("a long poll is answered at once");
+    let skip_wait = buggify!("delayed fetch completes immediately");
     if satisfied || skip_wait || fetch.topics.is_empty() || fetch.deadline <= time::now() {
         return HandlerResult::done_or_running(fetch.complete(results));
     }
@@ -179,7 +179,7 @@ fn resolve_session(
         entries.clear();
     }
     // After an eviction the fetcher creates a new session.
-    if request.session_epoch > 0 && buggify!("a fetch session has made room for another") {
+    if request.session_epoch > 0 && buggify!("fetch session is evicted") {
         services.fetch_sessions.lock().remove(request.session_id);
         return Err(ErrorCode::FetchSessionIdNotFound);
     }
@@ -376,7 +376,7 @@ impl Fetch {
 
     /// Loads the data that a read missed in the page cache, up to the response size limit, and reads again.
     async fn prefetch(&self, mut results: ReadResults) -> ReadResults {
-        reachable!("a fetch waits for the page cache");
+        reachable!("fetch waits for the page cache");
         for arrival in
             [FetchAttempt::Prefetched, FetchAttempt::Prefetched, FetchAttempt::Prefetched, FetchAttempt::Blocking]
         {
@@ -514,7 +514,7 @@ impl Fetch {
             FetchContext::Full => {
                 let owner = self.follower.filter(|_| !self.is_unauthorized()).map(|(id, _)| id);
                 let mut sessions = self.services.fetch_sessions.lock();
-                let ids = || i32::try_from(rand::range(1..1 << 31)).expect("the range holds 31 bits");
+                let ids = || i32::try_from(rand::range(1..1 << 31)).expect("the range fits in 31 bits");
                 let id = sessions.open(owner, self.context.api_version >= TOPIC_IDS_SINCE, state, monotonic_now(), ids);
                 Some((id, vec![true; results.partitions.len()]))
             }
@@ -522,7 +522,7 @@ impl Fetch {
                 let state = state.map(|(tp, _, state)| (tp, state));
                 let sent = self.services.fetch_sessions.lock().filter_response(session_id, epoch, state)?;
                 if sent.contains(&false) {
-                    reachable!("an answer leaves out a partition of which nothing is new");
+                    reachable!("incremental fetch response omits an unchanged partition");
                 }
                 Some((session_id, sent))
             }
@@ -598,7 +598,7 @@ fn encode(context: &RequestContext, response: FetchResponseData<FileSlice>) -> R
     let mut chunks = chunks.into_iter();
     let head = match chunks.next() {
         Some(ResponseChunk::Bytes(head)) => head,
-        Some(ResponseChunk::Slice(_)) | None => unreachable!("a frame begins with its length"),
+        Some(ResponseChunk::Slice(_)) | None => unreachable!("a frame starts with its length"),
     };
     let slice = |chunk| match chunk {
         ResponseChunk::Bytes(bytes) => BodySlice::Bytes(bytes),

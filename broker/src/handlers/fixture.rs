@@ -78,7 +78,7 @@ impl MetadataFixture {
 
     /// Fences a broker but keeps its leaderships, as happens briefly in a real cluster.
     pub(super) fn fenced(self, broker_id: i32) -> Self {
-        let broker_epoch: BrokerEpoch = self.image.broker(BrokerId(broker_id)).expect("it is registered").epoch;
+        let broker_epoch: BrokerEpoch = self.image.broker(BrokerId(broker_id)).expect("the broker is registered").epoch;
         self.with(Record::FenceBroker { broker_id: BrokerId(broker_id), broker_epoch })
     }
 

@@ -29,7 +29,7 @@ pub(super) async fn to_controller<R: Request>(
 ) -> Result<R::Response, ErrorCode> {
     let client_id = context.client_id.as_deref();
     let inner = encode_request(context.correlation_id, client_id, version, request).map_err(|error| {
-        tracing::error!(version, %error, "a request cannot be forwarded");
+        tracing::error!(version, %error, "request forwarding failed: cannot encode the request");
         ErrorCode::UnknownServerError
     })?;
     let envelope = EnvelopeRequest::default()
@@ -40,12 +40,12 @@ pub(super) async fn to_controller<R: Request>(
             IpAddr::V6(ip) => Bytes::copy_from_slice(&ip.octets()),
         });
     let forwarded = controllers.call_once(&envelope, deadline).await.map_err(|error| {
-        tracing::info!(%error, "the controller did not answer a forwarded request");
+        tracing::info!(%error, "request forwarding failed: the controller did not respond");
         ErrorCode::RequestTimedOut
     })?;
     match (ErrorCode::from_wire(forwarded.error_code), forwarded.response_data) {
         (ErrorCode::None, Some(response)) => decode_response::<R>(version, response).map_err(|error| {
-            tracing::error!(%error, "the controller's answer cannot be read");
+            tracing::error!(%error, "request forwarding failed: cannot decode the controller's response");
             ErrorCode::UnknownServerError
         }),
         (ErrorCode::None, None) => Err(ErrorCode::UnknownServerError),

@@ -46,7 +46,7 @@ pub(super) fn handle(
         respond(
             &context,
             id.map_err(|error| {
-                tracing::warn!(%error, "no producer id to give");
+                tracing::warn!(%error, "producer id allocation failed");
                 match error {
                     ProducerIdError::NoController(_) | ProducerIdError::Rejected(_) | ProducerIdError::Reused => {
                         ErrorCode::CoordinatorLoadInProgress

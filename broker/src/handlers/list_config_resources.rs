@@ -90,7 +90,7 @@ mod tests {
             .config_resources
             .iter()
             .map(|entry| format!("{}:{}", entry.resource_type, entry.resource_name.as_str()));
-        let code = ErrorCode::from_code(response.error_code).expect("a code of Kafka's");
+        let code = ErrorCode::from_code(response.error_code).expect("the error code is a known Kafka code");
         format!("{code} {}", resources.collect::<Vec<_>>().join(" "))
     }
 

@@ -62,7 +62,7 @@ pub(super) fn when_ready<R: LeaderRequest>(
         let metadata_deadline = deadline.min(now + METADATA_WAIT_MAX);
         let was_found = services.metadata.wait_until(metadata_deadline, |image| is_known(&request, image)).await;
         let starting: Vec<_> = starting(&services, &services.metadata.image(), &request, version).collect();
-        runtime::sometimes!(!starting.is_empty(), "a request waits for the leader of a new partition");
+        runtime::sometimes!(!starting.is_empty(), "request waits for the leader of a new partition");
         for tp in starting {
             services.partitions.wait_until_started(tp, deadline).await;
         }

@@ -106,7 +106,7 @@ fn respond(
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
             let code = match exists(image, topic, partition.partition_index) {
-                true => codes.next().expect("one for each partition that is there"),
+                true => codes.next().expect("there is one code for each existing partition"),
                 false => ErrorCode::UnknownTopicOrPartition,
             };
             let partition = partition.partition_index;

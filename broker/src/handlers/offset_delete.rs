@@ -54,7 +54,7 @@ async fn delete(
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|entry| {
             let code = match exists(topic.name.as_str(), entry.partition_index) {
-                true => codes.next().expect("one for each partition that is there"),
+                true => codes.next().expect("there is one code for each existing partition"),
                 false => ErrorCode::UnknownTopicOrPartition,
             };
             OffsetDeleteResponsePartition::default()

@@ -220,7 +220,7 @@ async fn append_one(
 
 /// Waits for every pending batch, and returns the response position and error code of each one that failed.
 async fn await_acks(pending: Vec<PendingAck>, deadline: Instant) -> Vec<((usize, usize), ErrorCode)> {
-    if buggify!("a produce looks late whether its records are committed") {
+    if buggify!("delayed produce checks its completion late") {
         time::sleep(Duration::from_millis(rand::range(1..300))).await;
     }
     let await_one = |pending: PendingAck| async move {
@@ -285,8 +285,8 @@ fn finish(services: &Services, context: &RequestContext, mut response: ProduceRe
         return match failed.next() {
             Some((_, result)) => {
                 let error = ErrorCode::from_wire(result.error_code);
-                tracing::info!(peer = %context.connection.peer, %error, "a produce with acks=0 is refused");
-                ResponseAction::Close("a produce with acks=0 was refused")
+                tracing::info!(peer = %context.connection.peer, %error, "produce with acks=0 rejected: closing the connection");
+                ResponseAction::Close("a produce with acks=0 was rejected")
             }
             None => ResponseAction::NoOp,
         };

@@ -33,10 +33,10 @@ pub enum ProducerIdError {
     #[error(transparent)]
     NoController(#[from] ControllerLinkError),
     /// The controller rejected the request.
-    #[error("the controller gives no producer ids: {0}")]
+    #[error("the controller rejected the producer id allocation: {0}")]
     Rejected(ErrorCode),
     /// The controller was restored from a backup, and no broker has reported that yet.
-    #[error("the controller gives producer ids that were given before")]
+    #[error("the controller returned a producer id block that was already allocated")]
     Reused,
 }
 

@@ -34,7 +34,7 @@ impl ControllerSelector {
     /// If `controllers` is empty.
     pub(super) fn new(controllers: Vec<BrokerId>, start: u64, now: MonotonicMillis) -> Self {
         assert!(!controllers.is_empty(), "a broker has at least one controller");
-        let current = usize::try_from(start % controllers.len() as u64).expect("smaller than a length");
+        let current = usize::try_from(start % controllers.len() as u64).expect("the remainder is less than the length");
         Self { controllers, current, last_probed: current, failures: 0, idle_since: now }
     }
 
@@ -111,9 +111,9 @@ mod tests {
         selector.on_response(Some(BrokerId(1)), false, MonotonicMillis(3_000));
         assert_eq!(selector.target(), BrokerId(2));
         selector.on_response(Some(BrokerId(1)), false, MonotonicMillis(3_001));
-        assert_eq!(selector.target(), BrokerId(1), "it still leads");
+        assert_eq!(selector.target(), BrokerId(1), "controller 1 is still the leader");
         selector.on_response(Some(BrokerId(1)), false, MonotonicMillis(6_000));
-        assert_eq!(selector.target(), BrokerId(3), "the next look goes to the one after");
+        assert_eq!(selector.target(), BrokerId(3), "the next probe goes to the next controller");
     }
 
     #[test]

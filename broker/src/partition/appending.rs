@@ -258,7 +258,7 @@ impl Partition {
         }
         sometimes!(
             appended.duplicate && appended.last_offset < before,
-            "a producer sent a batch again that was appended"
+            "producer retried a batch that was already appended"
         );
         let delayed = match acks {
             Acks::All if acknowledged_early => None,
@@ -366,7 +366,7 @@ impl DelayedProduce {
             return self.await;
         }
         let outcome = time::timeout_at(deadline, self).await;
-        sometimes!(outcome.is_err(), "a produce with acks=all was not committed in time");
+        sometimes!(outcome.is_err(), "produce with acks=all timed out");
         outcome.unwrap_or(Err(AckError::TimedOut))
     }
 }
@@ -391,7 +391,7 @@ impl Future for DelayedProduce {
             }
         };
         let is_waiting = outcome.is_none();
-        assert!(!(is_waiting && self.is_complete), "a ticket is awaited once");
+        assert!(!(is_waiting && self.is_complete), "a delayed produce must not be polled after completion");
         match outcome {
             Some(outcome) => {
                 self.is_complete = true;

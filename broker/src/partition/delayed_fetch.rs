@@ -34,7 +34,7 @@ pub struct FetchNotifier(Arc<FetchSignal>);
 
 impl DelayedFetch {
     /// Creates a delayed fetch that has not been notified.
-    #[expect(clippy::new_without_default, reason = "a wait is not a value that something defaults to")]
+    #[expect(clippy::new_without_default, reason = "a delayed fetch has no meaningful default value")]
     pub fn new() -> Self {
         Self(Arc::new(FetchSignal { state: AtomicU8::new(0), wakeup: Notify::new() }))
     }

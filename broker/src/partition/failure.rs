@@ -58,8 +58,8 @@ impl Partition {
                 return;
             }
         }
-        tracing::error!(partition = %self.id, topic = %self.topic, %error, "a log failed and goes offline");
-        runtime::reachable!("a log went offline");
+        tracing::error!(partition = %self.id, topic = %self.topic, %error, "log failed and is now offline");
+        runtime::reachable!("log went offline");
         replica.state.go_offline();
         replica.delayed_produces.complete_all(Err(AckError::Offline));
         replica.wake_all_fetches();
@@ -80,8 +80,8 @@ impl Partition {
         match replica.log.accept_missing(Offset(i64::MAX)) {
             Ok(None) => {}
             Ok(Some(durable)) => {
-                runtime::reachable!("a replica leads without records that were in its log");
-                tracing::error!(partition = %self.id, topic = %self.topic, from, "the leader lacks records");
+                runtime::reachable!("replica became leader with gaps in its log");
+                tracing::error!(partition = %self.id, topic = %self.topic, from, "new leader is missing records");
                 drop(self.spawn_sync(replica, durable));
             }
             Err(error) => self.fail(replica, &error),
@@ -117,7 +117,7 @@ impl Partition {
             self.replica.lock().is_truncating = false;
             return;
         }
-        runtime::reachable!("a follower truncates its log to the first record that is missing");
+        runtime::reachable!("follower truncated its log to the first gap");
         loop {
             let step = {
                 let mut replica = self.replica.lock();
@@ -167,11 +167,11 @@ impl Partition {
             return;
         }
         if replica.corruption_reported_at.replace(now).is_none() {
-            tracing::error!(partition = %self.id, topic = %self.topic, %error, "a log is damaged");
-            runtime::reachable!("a log was found damaged");
+            tracing::error!(partition = %self.id, topic = %self.topic, %error, "log corruption detected");
+            runtime::reachable!("log corruption detected");
             observe::emit(|| ReplicaEvent::CorruptionFound { partition: self.id });
             if let Err(error) = replica.log.mark_corrupt() {
-                tracing::warn!(partition = %self.id, %error, "the next start does not check the whole log");
+                tracing::warn!(partition = %self.id, %error, "failed to mark log as corrupt; the next start will not verify the whole log");
             }
         }
         // Sent under the lock, so that it cannot arrive after the directory assignment of the replacement log.

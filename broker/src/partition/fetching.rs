@@ -244,7 +244,7 @@ impl Partition {
         let in_sync = || replica.state.follower_progress().is_some_and(|in_sync| in_sync.isr().contains(follower));
         let throttled =
             replica.throttled.leader && !in_sync() && self.context.throttles.leaders.is_exceeded(monotonic_now());
-        sometimes!(throttled, "a leader throttles a follower");
+        sometimes!(throttled, "leader throttled a follower");
         throttled
     }
 
@@ -277,7 +277,7 @@ impl Partition {
         attempt: FetchAttempt,
     ) -> Result<Result<Option<LogSlice>, ReadError>, CacheMiss> {
         let bytes_max =
-            if buggify!("a fetch gets one batch at most") { limits.bytes_max.min(1) } else { limits.bytes_max };
+            if buggify!("fetch returns at most one batch") { limits.bytes_max.min(1) } else { limits.bytes_max };
         let read = || replica.log.read(from, upto, bytes_max, limits.at_least_one);
         Ok(match if attempt == FetchAttempt::Blocking { read() } else { disk::cached_only(read)? } {
             Ok(found) => Ok((!found.slice.is_empty()).then_some(found)),
@@ -357,7 +357,7 @@ impl Partition {
             }
         };
         let stale = matches!(origin, LookupOrigin::Client(_)) && replica.state.has_stale_high_watermark();
-        sometimes!(stale, "a client asked a leader with a stale high watermark for an offset");
+        sometimes!(stale, "client listed offsets on a leader with a stale high watermark");
         match spec {
             OffsetSpec::Earliest => {
                 let offset = replica.log.log_start_offset();

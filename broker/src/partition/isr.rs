@@ -193,7 +193,7 @@ impl FollowerProgress {
     /// # Panics
     /// If the leader or an ISR member is not in `replicas`.
     pub fn assign(&mut self, replicas: &[BrokerId], isr: &[BrokerId], now: MonotonicMillis) {
-        assert!(replicas.contains(&self.local), "leader {} left the replicas {replicas:?}", self.local);
+        assert!(replicas.contains(&self.local), "leader {} is not in the replicas {replicas:?}", self.local);
         self.followers.retain(|follower| replicas.contains(&follower.broker_id));
         for replica in replicas.iter().filter(|replica| **replica != self.local) {
             if !self.is_follower(*replica) {
@@ -202,7 +202,10 @@ impl FollowerProgress {
         }
         self.followers.sort_by_key(|follower| follower.broker_id);
         self.isr = isr.iter().copied().collect();
-        assert!(self.isr.iter().all(|member| replicas.contains(member)), "ISR {isr:?} is among replicas {replicas:?}");
+        assert!(
+            self.isr.iter().all(|member| replicas.contains(member)),
+            "ISR {isr:?} is not a subset of replicas {replicas:?}"
+        );
     }
 
     /// Discards the in-flight proposal after newer metadata arrives. The proposal is based on an older partition epoch,
@@ -406,7 +409,7 @@ impl FollowerProgress {
 
     /// Sets the committed ISR and clears the in-flight proposal.
     pub fn commit(&mut self, isr: BTreeSet<BrokerId>) {
-        assert!(isr.contains(&self.local), "leader {} left {isr:?}", self.local);
+        assert!(isr.contains(&self.local), "leader {} is not in the ISR {isr:?}", self.local);
         self.isr = isr;
         self.in_flight = None;
     }
@@ -435,7 +438,12 @@ impl FollowerProgress {
             partition_epoch,
             members: proposed.into_iter().map(|member| (member, epoch_of(member))).collect(),
         };
-        assert!(proposal.contains(self.local), "leader {} left {:?}", self.local, proposal.members);
+        assert!(
+            proposal.contains(self.local),
+            "leader {} is not in the proposed ISR {:?}",
+            self.local,
+            proposal.members
+        );
         self.in_flight.insert(proposal).clone()
     }
 

@@ -42,7 +42,7 @@ impl Partition {
         offsets: Range<Offset>,
         bytes_max: usize,
     ) {
-        runtime::reachable!("a follower's fetch goes on without a partition that is not cached");
+        runtime::reachable!("follower fetch skipped a partition that is not in the page cache");
         replica.loads.insert(follower, FollowerPrefetch::Running);
         let partition = self.clone();
         task::spawn_critical(async move {

@@ -66,7 +66,7 @@ impl Partition {
         }
         let durable = replica.log.seed_producers(producers).inspect_err(|error| self.fail(&mut replica, error))?;
         replica.producers_seeded = Some(replica.truncations);
-        runtime::sometimes!(!durable.is_done(), "an empty log took over the producers of deleted records");
+        runtime::sometimes!(!durable.is_done(), "empty log was seeded with the producer state of deleted records");
         Ok((!durable.is_done()).then(|| self.spawn_sync(&mut replica, durable)))
     }
 }

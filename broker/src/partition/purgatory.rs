@@ -41,7 +41,7 @@ impl<W> ProduceQueue<W> {
     pub fn insert(&mut self, leader_epoch: LeaderEpoch, required: Offset, waiter: W) -> ProduceKey {
         assert!(
             self.queue.is_empty() || self.leader_epoch == leader_epoch,
-            "waiters of leader epoch {} are told before epoch {leader_epoch} begins",
+            "waiters of leader epoch {} must complete before epoch {leader_epoch} starts",
             self.leader_epoch
         );
         self.leader_epoch = leader_epoch;
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "waiters of leader epoch 4 are told before epoch 5 begins")]
+    #[should_panic(expected = "waiters of leader epoch 4 must complete before epoch 5 starts")]
     fn produce_queue_panics_when_leader_epochs_are_mixed() {
         let mut produces = ProduceQueue::default();
         produces.insert(EPOCH, Offset(3), ());
@@ -225,7 +225,7 @@ mod tests {
         let mut fetches = DelayedFetches::default();
         for at in 0..10_000 {
             fetches.add_follower(at, None, |earlier| *earlier < at - 3);
-            assert!(fetches.len() <= PURGE_THRESHOLD + 4, "{} fetches are parked", fetches.len());
+            assert!(fetches.len() <= PURGE_THRESHOLD + 4, "{} fetches are delayed", fetches.len());
         }
     }
 

@@ -40,7 +40,7 @@ pub(super) enum QuarantineState {
 /// The reason why records were not quarantined.
 #[derive(Debug, thiserror::Error)]
 enum QuarantineError {
-    #[error("the log changed")]
+    #[error("the log changed during the copy")]
     Changed,
     #[error(transparent)]
     Log(#[from] LogError),
@@ -132,7 +132,7 @@ impl Partition {
             Err(QuarantineError::Log(error)) if error.is_disk_full() && !may_be_last_copy => {
                 tracing::warn!(
                     partition = %self.id, topic = %self.topic, %from, %error,
-                    "records are not set aside before they are copied from the leader again"
+                    "no space to quarantine records; truncating and re-replicating them from the leader"
                 );
                 true
             }
@@ -148,7 +148,7 @@ impl Partition {
         let QuarantineError::Log(error) = error else { return };
         tracing::error!(
             partition = %self.id, topic = %self.topic, %from, %error,
-            "records cannot be set aside, and the replica does not follow its leader until they are"
+            "failed to quarantine records; replication is paused until the copy succeeds"
         );
         // An operator may remove the copy while it is written.
         if error.is_disk_failure() && !error.is_disk_full() {
@@ -172,10 +172,10 @@ impl Partition {
         let CopyStart { truncations, log_end_offset, .. } = start;
         let directory = copy.directory().to_owned();
         self.copy_to_stray(copy, from, start).await?;
-        reachable!("records were set aside before a follower truncated them");
+        reachable!("follower quarantined records before truncation");
         tracing::warn!(
             partition = %self.id, topic = %self.topic, %from, to = %log_end_offset, directory,
-            "records that the leader may lack are set aside before they are truncated"
+            "quarantined records before truncation: the leader may not have them"
         );
         observe::emit(|| ReplicaEvent::Quarantined { partition: self.id, from });
         Ok(QuarantineState::Copied { from, log_end_offset, truncations })

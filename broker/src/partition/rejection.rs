@@ -12,7 +12,7 @@ pub enum AppendRejection {
     #[error("this broker does not lead the partition")]
     NotLeader,
     /// The request has acks=all and the ISR is too small (`NOT_ENOUGH_REPLICAS`).
-    #[error("{in_sync} replicas are in sync, of {effective_min_isr} that are needed")]
+    #[error("the ISR has {in_sync} replicas, but {effective_min_isr} are required")]
     NotEnoughReplicas {
         /// The size of the ISR.
         in_sync: usize,
@@ -42,10 +42,10 @@ pub enum DeleteRecordsError {
     #[error("this broker does not lead the partition")]
     NotLeader,
     /// `cleanup.policy` does not contain `delete` (`POLICY_VIOLATION`).
-    #[error("the topic is only compacted")]
+    #[error("the topic's cleanup.policy does not include delete")]
     Compacted,
     /// The offset is negative or above the high watermark (`OFFSET_OUT_OF_RANGE`).
-    #[error("offset {offset} is not in 0 to the high watermark {high_watermark}")]
+    #[error("offset {offset} is not between 0 and the high watermark {high_watermark}")]
     OffsetOutOfRange {
         /// The requested offset.
         offset: Offset,
@@ -85,7 +85,7 @@ pub enum FetchRejection {
         current: LeaderEpoch,
     },
     /// The sender's leader epoch is newer than this replica's (`UNKNOWN_LEADER_EPOCH`).
-    #[error("leader epoch {requested} is not known yet, {current} is")]
+    #[error("leader epoch {requested} is newer than the current leader epoch {current}")]
     UnknownLeaderEpoch {
         /// The leader epoch in the request.
         requested: LeaderEpoch,
@@ -104,7 +104,7 @@ pub enum FetchRejection {
         has_leader_epoch: bool,
     },
     /// The fetch comes from an earlier incarnation of the follower (`NOT_LEADER_OR_FOLLOWER`, KIP-903).
-    #[error("broker {follower} has registered anew since")]
+    #[error("broker {follower} fetched with a stale broker epoch")]
     StaleBrokerEpoch {
         /// The id of the fetching broker.
         follower: BrokerId,
@@ -121,7 +121,7 @@ pub enum FetchRejection {
     },
     /// The offset may exist, but this replica's high watermark has not reached it (`OFFSET_NOT_AVAILABLE`, KIP-207,
     /// KIP-392).
-    #[error("offset {offset} cannot be told of yet, the high watermark is {high_watermark}")]
+    #[error("offset {offset} is not available yet: the high watermark is {high_watermark}")]
     OffsetNotAvailable {
         /// The requested offset.
         offset: Offset,

@@ -42,7 +42,7 @@ pub struct ReplicationResult {
 pub enum FollowerAppendError {
     /// The first batch has a later leader epoch than the fetch request. The sender lost leadership while it was reading
     /// the segment, and has since truncated and rewritten it (KAFKA-18723).
-    #[error("a batch of leader epoch {received} came in answer to a fetch in epoch {requested}")]
+    #[error("received a batch of leader epoch {received} for a fetch in leader epoch {requested}")]
     LaterEpoch {
         /// The leader epoch of the fetch request.
         requested: LeaderEpoch,
@@ -107,7 +107,8 @@ impl Partition {
         if let Some(last) = position.last_fetched_epoch.filter(|last| *last > position.leader_epoch)
             && !trusts_log_epochs()
         {
-            let what = format!("it ends in leader epoch {last}, and {} is led in", position.leader_epoch);
+            let what =
+                format!("log ends in leader epoch {last}, but the current leader epoch is {}", position.leader_epoch);
             self.on_failure(&corrupt_epoch_error(self, what));
         }
     }
@@ -125,7 +126,7 @@ impl Partition {
     ) -> Result<ReplicationResult, FollowerAppendError> {
         let mut replica = self.replica.lock();
         if !is_current(&replica, position) {
-            sometimes!(true, "what a leader sent came too late to be used");
+            sometimes!(true, "follower discarded a stale fetch response");
             return Ok(ReplicationResult::default());
         }
         if self.close_gap(&mut replica, data) {
@@ -239,13 +240,13 @@ impl Partition {
         let (start, truncated_to) = (replica.log.log_start_offset(), replica.log.log_end_offset());
         match truncation {
             Truncation::RestartAt(_) => {
-                runtime::reachable!("a follower began anew at its leader's log start");
+                runtime::reachable!("follower restarted its log at the leader's log start offset");
                 replica.state.on_restarted_at(truncated_to);
             }
             Truncation::To(_) | Truncation::None => replica.state.on_truncated(start, truncated_to),
         }
         if has_records && truncated_to < high_watermark {
-            tracing::warn!(partition = %self.id, %truncated_to, %high_watermark, "cut below the high watermark");
+            tracing::warn!(partition = %self.id, %truncated_to, %high_watermark, "follower truncated below the high watermark");
         }
         observe::emit(|| ReplicaEvent::Diverged {
             partition: self.id,
@@ -281,7 +282,7 @@ fn up_to_epoch(records: &[u8], requested: LeaderEpoch) -> Result<&[u8], Follower
         // Leave a malformed batch to the log, which reports the precise error.
         let Ok((header, _)) = batch else { break };
         if header.leader_epoch > requested {
-            runtime::reachable!("a leader that had lost its leadership sent what it was writing");
+            runtime::reachable!("deposed leader sent a batch of a later leader epoch");
             let received = header.leader_epoch;
             return if size > 0 {
                 Ok(&records[..size])

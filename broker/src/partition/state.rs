@@ -239,7 +239,7 @@ impl PartitionState {
         let progress = match &mut self.role {
             ReplicaRole::BecomingLeader(progress) | ReplicaRole::Leader(progress) => progress,
             ReplicaRole::Follower | ReplicaRole::Offline => {
-                panic!("leadership moved to {} within {}", self.local, self.leader_epoch)
+                panic!("broker {} became leader within leader epoch {}", self.local, self.leader_epoch)
             }
         };
         if newer {
@@ -303,7 +303,7 @@ impl PartitionState {
         now: MonotonicMillis,
         brokers: &impl BrokerLookup,
     ) -> Option<Offset> {
-        assert!(self.is_leader(), "only a leader appends, this is {:?}", self.role);
+        assert!(self.is_leader(), "leader append in role {:?}", self.role);
         assert!(log_end_offset >= self.log_end_offset, "{log_end_offset} >= {}", self.log_end_offset);
         self.log_end_offset = log_end_offset;
         self.advance_high_watermark(now, brokers)
@@ -458,7 +458,7 @@ impl PartitionState {
     ///
     /// The local high watermark never decreases here, even if a new leader initially reports a lower one.
     pub fn on_follower_append(&mut self, log_end_offset: Offset, high_watermark: Offset) -> Option<Offset> {
-        assert!(matches!(self.role, ReplicaRole::Follower), "only a follower copies, this is {:?}", self.role);
+        assert!(matches!(self.role, ReplicaRole::Follower), "follower append in role {:?}", self.role);
         assert!(log_end_offset >= self.log_end_offset, "{log_end_offset} >= {}", self.log_end_offset);
         self.log_end_offset = log_end_offset;
         self.raise_high_watermark(high_watermark.min(log_end_offset))
@@ -466,7 +466,7 @@ impl PartitionState {
 
     /// Records a truncation to `log_end_offset`. A truncation below the log start offset lowers that offset too.
     pub fn on_truncated(&mut self, log_start_offset: Offset, log_end_offset: Offset) {
-        assert!(matches!(self.role, ReplicaRole::Follower), "only a follower truncates, this is {:?}", self.role);
+        assert!(matches!(self.role, ReplicaRole::Follower), "truncation in role {:?}", self.role);
         assert!(log_end_offset <= self.log_end_offset, "{log_end_offset} <= {}", self.log_end_offset);
         assert!(log_start_offset <= log_end_offset, "{log_start_offset} <= {log_end_offset}");
         self.log_start_offset = log_start_offset;
@@ -476,7 +476,7 @@ impl PartitionState {
 
     /// Records a full truncation, after which the empty log starts at `offset`.
     pub fn on_restarted_at(&mut self, offset: Offset) {
-        assert!(matches!(self.role, ReplicaRole::Follower), "only a follower starts anew, this is {:?}", self.role);
+        assert!(matches!(self.role, ReplicaRole::Follower), "full truncation in role {:?}", self.role);
         self.log_start_offset = offset;
         self.log_end_offset = offset;
         self.high_watermark = offset;

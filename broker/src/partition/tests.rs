@@ -189,7 +189,7 @@ where
 }
 
 fn run<F: Future<Output = ()> + 'static>(test: impl FnOnce() -> F + Send + 'static) {
-    simulate(1, SimOptions::default(), test).result.expect("the story holds");
+    simulate(1, SimOptions::default(), test).result.expect("the test passes in the simulation");
 }
 
 fn soon() -> Instant {
@@ -200,7 +200,7 @@ fn soon() -> Instant {
 fn produce_waits_for_all_isr_members_with_acks_all() {
     run(|| async {
         let fixture = Fixture::leading(&[1, 2, 3]).await;
-        let mut delayed = fixture.append(Acks::All).unwrap().delayed.expect("nobody else has it");
+        let mut delayed = fixture.append(Acks::All).unwrap().delayed.expect("no follower has the batch yet");
         fixture.fetch(2, 1);
         assert!(futures_util::poll!(&mut delayed).is_pending());
         fixture.fetch(3, 1);
@@ -257,7 +257,7 @@ fn new_leader_serves_only_after_epoch_is_durable() {
         let rejected = fixture.append(Acks::Leader).map(|_| ()).map_err(|error| error.error_code());
         assert_eq!(rejected, Err(ErrorCode::NotLeaderOrFollower));
         election.finish().await;
-        let durable = fixture.sim_disk.durable("orders-0/leader-epoch-checkpoint").expect("the epoch is on the device");
+        let durable = fixture.sim_disk.durable("orders-0/leader-epoch-checkpoint").expect("the epoch is durable");
         assert_eq!(String::from_utf8(durable).unwrap(), "0\n1\n3 0\n");
         assert_eq!(fixture.append(Acks::Leader).unwrap().leader_epoch, LeaderEpoch(3));
     });
@@ -373,7 +373,7 @@ fn replica_goes_offline_and_fails_delayed_produces_on_disk_error() {
         assert_eq!(code(fixture.append(Acks::All)), Err(ErrorCode::KafkaStorageError));
         assert_eq!(delayed.wait_until(soon()).await, Err(AckError::Offline));
         fixture.sim_disk.set_faults(simulated::DiskFaults::default());
-        assert_eq!(code(fixture.append(Acks::Leader)), Err(ErrorCode::KafkaStorageError), "it stays offline");
+        assert_eq!(code(fixture.append(Acks::Leader)), Err(ErrorCode::KafkaStorageError), "the replica stays offline");
         let (position, reader) = consumer_at(0);
         let fetched = fixture.partition.fetch(&position, &reader, ALL, FetchAttempt::First).map(|_| ());
         assert_eq!(fetched.map_err(|error| error.error_code()), Err(ErrorCode::KafkaStorageError));
@@ -388,12 +388,12 @@ fn leader_throttles_out_of_sync_follower_when_quota_is_exceeded() {
         fixture.configure(1, throttled);
         fixture.append(Acks::Leader).unwrap();
         fixture.context.throttles.leaders.set_rate(1);
-        assert!(fixture.fetch(3, 0).records.is_some(), "nothing of the rate is used");
+        assert!(fixture.fetch(3, 0).records.is_some(), "the quota is unused");
         fixture.partition.on_sent_to_follower(100);
         assert!(fixture.fetch(3, 0).records.is_none());
-        assert!(fixture.fetch(2, 0).records.is_some(), "it is in sync, and is kept so");
+        assert!(fixture.fetch(2, 0).records.is_some(), "ISR members are not throttled");
         fixture.configure(1, ThrottledRoles::default());
-        assert!(fixture.fetch(3, 0).records.is_some(), "the topic does not name it any more");
+        assert!(fixture.fetch(3, 0).records.is_some(), "the replica is no longer throttled");
     });
 }
 
@@ -415,7 +415,7 @@ fn follower_reports_corruption_when_last_leader_epoch_is_corrupt() {
         assert!(append(&records).unwrap());
         assert!(follower.partition.replica.lock().corruption_reported_at.is_none());
         assert_eq!(append(&second).unwrap_err().error_code(), ErrorCode::CorruptMessage);
-        assert!(follower.partition.replica.lock().corruption_reported_at.is_some(), "it is to be copied anew");
+        assert!(follower.partition.replica.lock().corruption_reported_at.is_some(), "the corruption is reported");
     });
 }
 
@@ -446,15 +446,12 @@ fn follower_discards_fetch_response_when_offset_or_epoch_is_stale() {
         let data =
             replicating::LeaderData { records: &records, high_watermark: Offset(0), log_start_offset: Offset(0) };
         assert!(follower.partition.append_as_follower(&position, &data).unwrap().is_current);
-        assert!(!follower.partition.append_as_follower(&position, &data).unwrap().is_current, "the same answer again");
+        assert!(!follower.partition.append_as_follower(&position, &data).unwrap().is_current, "duplicate response");
         let position = follower.partition.follower_position(LeaderEpoch(0)).unwrap();
         assert_eq!(position.fetch_offset, Offset(1));
         follower.update(3, 1, 1, &[2, 3]);
         let late = replicating::LeaderData { records: &[], high_watermark: Offset(1), log_start_offset: Offset(0) };
-        assert!(
-            !follower.partition.append_as_follower(&position, &late).unwrap().is_current,
-            "of another leader epoch"
-        );
+        assert!(!follower.partition.append_as_follower(&position, &late).unwrap().is_current, "stale leader epoch");
         assert_eq!(follower.partition.status().high_watermark, Offset(0));
         assert_eq!(follower.partition.follower_position(LeaderEpoch(0)), None::<FollowerPosition>);
     });
@@ -517,13 +514,14 @@ fn record_commits_only_after_forced_flush() {
     run(|| async {
         let fixture = flushing(1).await;
         let high_watermark = || fixture.partition.status().high_watermark;
-        let produces: Vec<_> = (0..3).map(|_| fixture.append(Acks::All).unwrap().delayed.expect("it waits")).collect();
+        let produces: Vec<_> =
+            (0..3).map(|_| fixture.append(Acks::All).unwrap().delayed.expect("the produce is delayed")).collect();
         assert_eq!(high_watermark(), Offset(0));
         for (at, delayed) in produces.into_iter().enumerate() {
             delayed.wait_until(soon()).await.unwrap();
             assert!(high_watermark() > Offset(at as i64) && fixture.partition.recovery_point() >= high_watermark());
         }
-        fixture.append(Acks::Leader).unwrap().flush.expect("it waits").finish().await.unwrap();
+        fixture.append(Acks::Leader).unwrap().flush.expect("a flush is pending").finish().await.unwrap();
         assert_eq!(fixture.partition.recovery_point(), Offset(4));
     });
 }
@@ -533,7 +531,7 @@ fn produce_times_out_when_flush_hangs() {
     run(|| async {
         let fixture = flushing(1).await;
         fixture.sim_disk.set_faults(simulated::DiskFaults { stalled_sync: true, ..simulated::DiskFaults::default() });
-        let delayed = fixture.append(Acks::All).unwrap().delayed.expect("it waits");
+        let delayed = fixture.append(Acks::All).unwrap().delayed.expect("the produce is delayed");
         assert_eq!(delayed.wait_until(soon()).await, Err(AckError::TimedOut));
     });
 }
@@ -557,7 +555,7 @@ fn records_appended_during_flush_commit_when_below_flush_messages() {
         let flushes: Vec<_> = (0..5).map(|_| fixture.append(Acks::Leader).unwrap().flush).collect();
         assert_eq!(flushes.iter().map(Option::is_some).collect::<Vec<_>>(), [false, false, true, true, true]);
         for flush in flushes.into_iter().flatten() {
-            time::timeout_at(soon(), flush.finish()).await.expect("a flush has ended").unwrap();
+            time::timeout_at(soon(), flush.finish()).await.expect("the flush completes").unwrap();
         }
         assert_eq!(fixture.partition.status().high_watermark, Offset(5));
     });

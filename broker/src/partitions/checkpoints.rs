@@ -32,7 +32,7 @@ impl ReplicaManager {
     /// log directory.
     pub async fn run(self: Arc<Self>, shutdown: Shutdown) {
         let failures = self.failures.lock().take();
-        let failures = failures.expect("it runs once");
+        let failures = failures.expect("run is called only once");
         let flushes = (0..self.directories.len()).map(|dir_index| self.flush_periodically(dir_index, &shutdown));
         let checkpoints = (0..self.directories.len()).map(|dir_index| self.run_maintenance(dir_index, &shutdown));
         join3(self.fail_directories(failures, &shutdown), join_all(flushes), join_all(checkpoints)).await;
@@ -70,8 +70,11 @@ impl ReplicaManager {
         let high_watermark_interval = interval("replica.high.watermark.checkpoint.interval.ms");
         let retention_interval = interval("log.retention.check.interval.ms");
         let start = time::now();
-        let recovery_interval =
-            if buggify!("recovery points are checkpointed often") { FLUSH_INTERVAL } else { RECOVERY_POINT_INTERVAL };
+        let recovery_interval = if buggify!("recovery points are checkpointed frequently") {
+            FLUSH_INTERVAL
+        } else {
+            RECOVERY_POINT_INTERVAL
+        };
         let (mut start_at, mut high_watermark_at) = (start + LOG_START_INTERVAL, start + high_watermark_interval);
         let mut retention_at = start + retention_interval.min(FIRST_RETENTION_MAX);
         let mut recovery_at = start + recovery_interval;
@@ -238,7 +241,7 @@ impl ReplicaManager {
             if current.get(topic, partition).is_none() {
                 continue;
             }
-            reachable!("an earlier topic's checkpoint was forgotten");
+            reachable!("checkpoint entry of an earlier topic was removed");
             let mut next = Checkpoint::default();
             // Remove all entries of the earlier topic at once: one write per partition would be quadratic.
             let of_topic = self.replicas_in(dir_index).into_iter().filter(|other| **other.topic() == *topic);
@@ -272,7 +275,7 @@ impl ReplicaManager {
         let mut clean: Vec<bool> = self.directories.iter().map(|directory| !directory.has_failed()).collect();
         for (dir_index, closed) in closed.await {
             if let Err(error) = closed {
-                tracing::warn!(%error, "a log could not be closed");
+                tracing::warn!(%error, "failed to close log");
                 clean[dir_index] = false;
             }
         }
@@ -285,7 +288,7 @@ impl ReplicaManager {
             let is_clean = clean[dir_index] && is_marked && !directory.has_stale_checkpoint.load(Ordering::Acquire);
             let Some(broker_epoch) = broker_epoch.filter(|_| is_clean) else { continue };
             if let Err(error) = directory::write_clean_shutdown(&directory.disk, broker_epoch).await {
-                tracing::warn!(directory = %directory.disk.root(), %error, "the stop is not clean");
+                tracing::warn!(directory = %directory.disk.root(), %error, "failed to write the clean shutdown file");
             }
         }
     }
@@ -305,13 +308,13 @@ impl ReplicaManager {
         if let Err(error) = written {
             // The previous checkpoint remains valid as long as no data that it refers to is deleted.
             if error.is_disk_full() {
-                tracing::warn!(%error, "a checkpoint file is not written: its disk is full");
+                tracing::warn!(%error, "failed to write checkpoint file: disk is full");
                 self.directories[dir_index].has_stale_checkpoint.store(true, Ordering::Release);
                 // Releasing the reserve may make room for the checkpoint that must precede segment deletion.
                 let _ = directory::release_reserve(&self.directories[dir_index].disk);
                 return;
             }
-            tracing::error!(%error, "a checkpoint file cannot be written");
+            tracing::error!(%error, "failed to write checkpoint file");
             self.fail_directory(dir_index);
         }
     }

@@ -84,16 +84,16 @@ impl ReplicaManager {
             match self.compact(&partition).await {
                 Ok(()) => {}
                 Err(CleanError::Changed) => {
-                    tracing::debug!(partition = %tp, topic = %partition.topic(), "a log changed while it was cleaned");
+                    tracing::debug!(partition = %tp, topic = %partition.topic(), "log compaction aborted: log changed");
                     return;
                 }
                 // The log has moved, or the disk has no room for the cleaned segment. The next round retries.
                 Err(CleanError::Log(error)) if partition.directory() != directory || error.is_disk_full() => {
-                    tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "a log is not cleaned now");
+                    tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "log compaction postponed");
                     return;
                 }
                 Err(error) => {
-                    tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "a log is not cleaned");
+                    tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "log compaction failed; marking partition uncleanable");
                     if let CleanError::Log(error) = &error {
                         partition.on_compaction_failure(error);
                     }
@@ -145,7 +145,7 @@ impl ReplicaManager {
         self.checkpoint_cleaner_offsets(dir_index).await;
         let (from, to) = (compaction.cleanable().first_dirty, compaction.end());
         let topic = partition.topic();
-        tracing::info!(partition = %partition.id(), %topic, %from, %to, bytes_read, bytes_written, "a log was cleaned");
+        tracing::info!(partition = %partition.id(), %topic, %from, %to, bytes_read, bytes_written, "log compaction completed");
         self.cleaner.lock().last = Some(CleanerStats { bytes_read, bytes_written, duration: started.elapsed() });
         Ok(())
     }
@@ -185,7 +185,7 @@ async fn on_disk_thread<T: Send + 'static>(
         (compaction, done)
     });
     done.await.map_err(|error| {
-        tracing::error!(partition = %partition.id(), %error, "a cleaning came to no end");
+        tracing::error!(partition = %partition.id(), %error, "log compaction task did not complete");
         CleanError::Log(LogError::Offline { directory: partition.directory_name() })
     })
 }

@@ -38,10 +38,11 @@ impl ReplicaManager {
                 break None;
             }
             if self.defer_until_leader(tp, creation) {
-                reachable!("a replica that was on another disk waits for a leader");
+                reachable!("replica from a missing log directory waits for a leader");
                 tracing::warn!(
                     partition = %tp, %topic,
-                    "the log directory that kept this replica is not there, and no other replica leads: it is copied once one does"
+                    "log directory of this replica is missing and the partition has no leader; it will be \
+                     re-replicated once a leader is elected"
                 );
                 break None;
             }
@@ -49,7 +50,7 @@ impl ReplicaManager {
                 Ok(Some(created)) => break Some(created),
                 Ok(None) => time::sleep(NAME_POLL_INTERVAL).await,
                 Err(error) => {
-                    tracing::error!(partition = %tp, %topic, %error, "a log cannot be created");
+                    tracing::error!(partition = %tp, %topic, %error, "failed to create log");
                     is_unrepaired = matches!(error, LogError::NoSpaceToRepair { .. });
                     if !matches!(error, LogError::Offline { .. }) {
                         // Report the replica as lost, so that one with all committed records leads until this one has a
@@ -73,7 +74,7 @@ impl ReplicaManager {
                     // This blocks while a large metadata change is being applied.
                     let partitions = self.clone();
                     let adopted = task::blocking(move || partitions.adopt(&partition, creation)).await;
-                    adopted.expect("it neither panics nor is dropped while the broker runs");
+                    adopted.expect("the task neither panics nor is dropped while the broker runs");
                 }
             }
             None => {
@@ -159,7 +160,7 @@ impl ReplicaManager {
             wanted
         };
         if !is_added {
-            reachable!("a replica was gone before its log was created");
+            reachable!("replica was removed before its log was created");
             self.delete(partition);
         }
         is_added
@@ -273,7 +274,7 @@ impl ReplicaManager {
                         Some(OpenFailure::Corrupt) | None => error,
                     });
                 }
-                tracing::warn!(partition = %tp, %topic, "a log that cannot be opened is set aside");
+                tracing::warn!(partition = %tp, %topic, "quarantining log that cannot be opened");
                 self.quarantine(dir_index, name);
                 observe_quarantine(tp);
                 Ok(None)

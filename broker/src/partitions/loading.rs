@@ -92,7 +92,7 @@ pub enum LogDirLoadError {
         cluster_id: String,
     },
     /// A log directory cannot be locked, read or written.
-    #[error("cannot use {directory}")]
+    #[error("cannot use log directory {directory}")]
     Log {
         /// The path of the log directory.
         directory: String,
@@ -155,7 +155,7 @@ impl ReplicaManager {
             proof = proof.filter(|epoch| opened.clean && is_loaded && opened.broker_epoch == Some(*epoch));
         }
         let unclaimed = deduplicate_logs(logs, &opened).await?;
-        sometimes!(proof.is_some(), "a broker starts with proof of a clean stop");
+        sometimes!(proof.is_some(), "a broker starts with proof of a clean shutdown");
         let partitions = Self {
             context,
             properties: config.properties,
@@ -195,7 +195,7 @@ async fn open_directories(
         match open_directory(config, disk.clone()).await {
             Ok(directory) => opened.push(directory),
             Err(DirectoryError::Log(cause)) if cause.is_disk_failure() => {
-                tracing::error!(directory = %root, error = %cause, "a log directory cannot be used");
+                tracing::error!(directory = %root, error = %cause, "log directory is offline: failed to open it");
                 offline.push(disk);
                 first.get_or_insert(LogDirLoadError::Log { directory: root, cause });
             }
@@ -213,7 +213,7 @@ async fn open_directories(
 
 /// Marks a directory offline after a disk failure during log loading, and drops the logs loaded from it.
 fn fail_during_load(number: usize, opened: &OpenedDirectory, cause: LogError, found: &mut Vec<Arc<Partition>>) {
-    tracing::error!(directory = %opened.directory.disk.root(), error = %cause, "a log directory failed");
+    tracing::error!(directory = %opened.directory.disk.root(), error = %cause, "log directory failed during log loading");
     opened.directory.failed.store(true, Ordering::Release);
     found.retain(|partition| partition.directory() != number);
 }
@@ -262,7 +262,7 @@ async fn open_directory(config: &ReplicaManagerConfig, disk: Disk) -> Result<Ope
     let shutdown = take_shutdown_file(&disk).await?;
     let read = |name| match Checkpoint::read(&disk, name) {
         Err(error) if !error.is_disk_failure() => {
-            tracing::warn!(%error, "a checkpoint file is left out of account");
+            tracing::warn!(%error, "ignoring malformed checkpoint file");
             Ok(Checkpoint::default())
         }
         read => read,
@@ -308,7 +308,7 @@ async fn take_shutdown_file(disk: &Disk) -> Result<Option<CleanShutdown>, LogErr
         task::spawn(async move {
             time::sleep(LAST_LOG_LOADS).await;
             if let Err(error) = directory::remove_clean_shutdown(&disk).await {
-                tracing::warn!(%error, "the mark of a clean stop is left");
+                tracing::warn!(%error, "failed to remove the clean shutdown file");
             }
         });
     }
@@ -396,7 +396,7 @@ async fn mark_unopened(
     (name, is_clean): (&str, bool),
     error: &LogError,
 ) -> Option<(String, PartitionIndex)> {
-    tracing::error!(directory = name, %error, "a log cannot be opened");
+    tracing::error!(directory = name, %error, "failed to open log");
     // The next start may follow a clean shutdown, and must still recover this log.
     let unrecovered = if is_clean { Ok(()) } else { directory::mark_unrecovered(disk, name) };
     let marked = match unrecovered.and_then(|()| directory::mark_corrupt(disk, name)) {
@@ -404,7 +404,7 @@ async fn mark_unopened(
         Err(error) => Err(std::io::Error::other(error)),
     };
     if let Err(error) = marked {
-        tracing::warn!(directory = name, %error, "the next start recovers every log of this log directory");
+        tracing::warn!(directory = name, %error, "failed to mark log as corrupt: the next start will recover all logs in this log directory");
         checkpoints.is_any_unmarked = true;
     }
     let tp = directory::parse_name(name).map(|(topic, partition)| (topic.to_owned(), partition))?;
@@ -428,7 +428,7 @@ fn incomplete_logs<'a>(
     for (topic, partition, had) in recovery_points.iter().filter(|(_, _, had)| *had > Offset::ZERO) {
         let has = ends.get(&(topic, partition)).copied().unwrap_or(Offset::ZERO);
         if has < had {
-            tracing::error!(topic, %partition, %had, %has, "a log lacks records that were there when the broker stopped");
+            tracing::error!(topic, %partition, %had, %has, "log has lost records since the clean shutdown");
             incomplete_logs.push((topic.to_owned(), partition));
         }
     }
@@ -450,7 +450,7 @@ async fn deduplicate_logs(
         found.insert(kept.id(), kept);
         let directory = &opened[lost.directory()].directory;
         let root = directory.disk.root();
-        tracing::warn!(partition = %lost.id(), topic = %lost.topic(), directory = %root, "a second log is set aside");
+        tracing::warn!(partition = %lost.id(), topic = %lost.topic(), directory = %root, "quarantining duplicate log as stray");
         let renamed = directory::quarantine(&directory.disk, &lost.directory_name()).await;
         renamed.map_err(|cause| LogDirLoadError::Log { directory: root, cause })?;
     }
@@ -490,7 +490,7 @@ async fn open_log(
         log.set_first_dirty_offset(cleaned);
     }
     if log.partition() != location.partition {
-        let reason = format!("it holds partition {}", log.partition());
+        let reason = format!("the directory contains partition {}", log.partition());
         return Err(LogError::Malformed { path: location.name.clone(), reason });
     }
     Ok(log)

@@ -61,13 +61,13 @@ pub struct FutureReplica {
 enum MoveError {
     /// The log was truncated or its replica was elected since the copy started, or the log is missing records that it
     /// may still recover. The move starts over.
-    #[error("the log changed")]
+    #[error("the log changed during the copy")]
     Changed,
     #[error("the replica is offline")]
     Offline,
-    #[error("it is to be elsewhere")]
+    #[error("the move was cancelled")]
     Cancelled,
-    #[error("the log directory that it moves to has failed")]
+    #[error("the target log directory has failed")]
     TargetFailed,
     #[error(transparent)]
     Log(#[from] LogError),
@@ -179,7 +179,7 @@ impl ReplicaManager {
     }
 
     fn assign(&self, partition: TopicPartition, number: usize) {
-        reachable!("a broker tells the controller in which directory a replica is");
+        reachable!("a broker reports a replica's log directory to the controller");
         // The send fails only if the receiver has already stopped.
         let _ = self.context.assignments.send(DirAssignment { partition, directory: self.directories[number].id });
     }
@@ -204,7 +204,7 @@ impl ReplicaManager {
                 // Keep the future log: it identifies the target directory after the next start.
                 Err(MoveError::Offline) => break,
                 Err(error) => {
-                    tracing::warn!(partition = %partition.id(), %error, "a replica stays in its directory");
+                    tracing::warn!(partition = %partition.id(), %error, "replica move between log directories aborted");
                     if error.is_target_disk_failure() {
                         self.fail_directory(to);
                     }
@@ -280,8 +280,7 @@ impl ReplicaManager {
         let (from, final_name) = (partition.directory(), partition.directory_name());
         let disk = self.directories[to].disk.clone();
         self.remove_checkpoints(to, partition.topic(), partition.id().partition).await?;
-        let io =
-            |error| LogError::Malformed { path: final_name.clone(), reason: format!("cannot be renamed: {error}") };
+        let io = |error| LogError::Malformed { path: final_name.clone(), reason: format!("rename failed: {error}") };
         disk.rename(name, &final_name).map_err(io)?;
         disk.sync_directory("").await.map_err(io)?;
         let start_state = (RecoveryMode::Clean, view.log_start_offset);
@@ -291,7 +290,7 @@ impl ReplicaManager {
         match switched {
             Ok(Ok(old)) => {
                 reachable!("a replica moved to another directory");
-                tracing::info!(partition = %partition.id(), topic = %partition.topic(), to = %disk.root(), "a replica moved");
+                tracing::info!(partition = %partition.id(), topic = %partition.topic(), to = %disk.root(), "replica moved to another log directory");
                 self.checkpoint_log_starts(to).await;
                 self.delete_log(from, &old);
                 Ok(())
@@ -342,7 +341,7 @@ impl ReplicaManager {
             };
             let bytes = bytes.map_err(|error| LogError::Malformed {
                 path: partition.directory_name(),
-                reason: format!("cannot be read: {error}"),
+                reason: format!("read failed: {error}"),
             })?;
             copy.append_as_follower(&bytes)?;
             self.context.throttles.moves.record(bytes.len() as u64, monotonic_now());
@@ -356,7 +355,7 @@ impl ReplicaManager {
         let (disk, name) = (self.directories[number].disk.clone(), name.to_owned());
         let removed = disk.clone().blocking(DiskWork::Maintenance, move || directory::remove(&disk, &name)).await;
         if !matches!(removed, Ok(Ok(()))) {
-            tracing::warn!(?removed, "an unfinished copy of a log is not removed");
+            tracing::warn!(?removed, "failed to delete unfinished future log");
         }
     }
 

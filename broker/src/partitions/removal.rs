@@ -31,22 +31,22 @@ impl ReplicaManager {
             mutant_diverged!("S46");
             self.delete(&partition);
         } else if may_have_last_copy {
-            reachable!("a replica that leaves its partition after an unclean election is set aside");
+            reachable!("a replica that is removed after an unclean election is quarantined");
             tracing::warn!(
                 partition = %tp, topic = %partition.topic(),
-                "a replica is removed and its log set aside: its partition has had an unclean leader election"
+                "removing replica and quarantining its log as stray: the partition has had an unclean leader election"
             );
             self.quarantine_replica(&partition);
         } else {
-            tracing::info!(partition = %tp, topic = %partition.topic(), "a replica is removed");
+            tracing::info!(partition = %tp, topic = %partition.topic(), "removing replica");
             self.delete(&partition);
         }
     }
 
     /// Quarantines a corrupt replica so that it can be re-replicated. Another replica must have all committed records.
     pub(super) fn quarantine_corrupt(self: &Arc<Self>, corrupt: &Partition) {
-        reachable!("a damaged replica is copied anew");
-        tracing::warn!(partition = %corrupt.id(), topic = %corrupt.topic(), "a damaged log is set aside");
+        reachable!("a corrupt replica is re-replicated");
+        tracing::warn!(partition = %corrupt.id(), topic = %corrupt.topic(), "quarantining corrupt log as stray");
         self.stop_copying(corrupt.id());
         self.quarantine_replica(corrupt);
     }
@@ -83,7 +83,10 @@ impl ReplicaManager {
                 return true;
             }
             if !self.is_in_use(&name) && directory::has_log(&directory.disk, &name) {
-                tracing::warn!(directory = name, "a log that cannot be opened is set aside: it belongs to no topic");
+                tracing::warn!(
+                    directory = name,
+                    "quarantining log as stray: it failed to open and is not assigned to this broker"
+                );
                 let topic_id = directory::read_topic_id(&directory.disk, &name);
                 self.quarantine(number, &name);
                 if let Some(topic_id) = topic_id {
@@ -104,14 +107,14 @@ impl ReplicaManager {
             ErrorKind::NotFound => Ok(()),
             _ => Err(error),
         }) {
-            tracing::error!(directory = name, %error, "a log cannot be set aside");
+            tracing::error!(directory = name, %error, "failed to quarantine log as stray");
             self.fail_directory(number);
             return;
         }
         self.directories[number].strays.fetch_add(1, Ordering::Relaxed);
         task::spawn(async move {
             if let Err(error) = disk.sync_directory("").await {
-                tracing::warn!(%error, "a log that was set aside may be back after a power loss");
+                tracing::warn!(%error, "failed to sync log directory: a power loss may restore a quarantined log");
             }
         });
     }
@@ -150,7 +153,7 @@ impl ReplicaManager {
         match log.mark_deleted() {
             Ok(renamed) => self.remove_later(number, renamed, delay),
             Err(error) => {
-                tracing::error!(directory = log.directory(), %error, "a log cannot be deleted");
+                tracing::error!(directory = log.directory(), %error, "failed to delete log");
                 self.fail_directory(number);
             }
         }
@@ -164,7 +167,7 @@ impl ReplicaManager {
             let removed =
                 disk.clone().blocking(DiskWork::Maintenance, move || directory::remove(&disk, &renamed)).await;
             if !matches!((&synced, &removed), (Ok(()), Ok(Ok(())))) {
-                tracing::warn!(?synced, ?removed, "a deleted log is not removed");
+                tracing::warn!(?synced, ?removed, "failed to remove the directory of a deleted log");
             }
         });
     }

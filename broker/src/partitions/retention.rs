@@ -58,7 +58,7 @@ impl ReplicaManager {
         let disk = directory.disk.clone();
         match disk.clone().blocking(DiskWork::Maintenance, move || directory::remove_old_strays(&disk, before)).await {
             Ok(Ok(left)) => directory.strays.store(left, Ordering::Relaxed),
-            error => tracing::warn!(?error, "stray logs are not removed"),
+            error => tracing::warn!(?error, "failed to remove stray logs"),
         }
     }
 
@@ -71,12 +71,12 @@ impl ReplicaManager {
         // In-flight fetches hold the files open, so the delay only benefits operators who look for them.
         let is_nearly_full = directory::is_nearly_full(&disk);
         let delay = if is_nearly_full { Duration::ZERO } else { partition.file_delete_delay() };
-        tracing::info!(partition = %partition.id(), topic = %partition.topic(), "old segments are deleted");
+        tracing::info!(partition = %partition.id(), topic = %partition.topic(), "deleting old log segments");
         task::spawn(async move {
             time::sleep(delay).await;
             let removed = disk.clone().blocking(DiskWork::Maintenance, move || deleted.remove(&disk)).await;
             if !matches!(removed, Ok(Ok(()))) {
-                tracing::warn!(?removed, "deleted segments are not removed");
+                tracing::warn!(?removed, "failed to remove deleted segment files");
             }
         });
     }

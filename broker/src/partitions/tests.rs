@@ -25,7 +25,7 @@ const LOCAL: BrokerId = BrokerId(1);
 const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 
 fn run<F: Future<Output = ()> + 'static>(test: impl FnOnce() -> F + Send + 'static) {
-    simulation::run(1, SimOptions::default(), test).result.expect("the story holds");
+    simulation::run(1, SimOptions::default(), test).result.expect("the test passes");
 }
 
 fn incarnation(start: u128) -> IncarnationId {
@@ -71,7 +71,7 @@ impl Fixture {
         // Release the directory locks, as the exit of a process does.
         (self.partitions, self.channels) = (None, None);
         self.starts += 1;
-        let loaded = self.load(CLUSTER).await.expect("the directory is this broker's");
+        let loaded = self.load(CLUSTER).await.expect("the log directory belongs to this broker");
         self.partitions = Some(loaded.partitions);
         self.channels = Some(loaded.channels);
         self.corrupt_logs = loaded.corrupt_logs;
@@ -90,7 +90,7 @@ impl Fixture {
     }
 
     fn partitions(&self) -> &Arc<ReplicaManager> {
-        self.partitions.as_ref().expect("it was started")
+        self.partitions.as_ref().expect("the broker is started")
     }
 
     /// Applies records to the metadata image and delivers the result to the broker.
@@ -152,7 +152,7 @@ impl Fixture {
             }
             time::sleep(Duration::from_millis(5)).await;
         }
-        panic!("topic {topic} is never led");
+        panic!("the broker never became the leader of topic {topic}");
     }
 
     fn directories(&self) -> Vec<String> {
@@ -251,7 +251,7 @@ fn leader_commits_nothing_when_one_update_lowers_min_isr_and_moves_leadership() 
         fixture.publish(&[min_insync_replicas(2)]);
         let partition = fixture.await_leader(1).await;
         append(&partition);
-        assert_eq!(partition.status().high_watermark, Offset(0), "one of two");
+        assert_eq!(partition.status().high_watermark, Offset(0), "the ISR is below min.insync.replicas");
         // The broker was isolated: broker 2, which may not have the record, is already the leader.
         fixture.publish(&[leader_change(1, Some(2), &[2]), min_insync_replicas(1)]);
         let status = partition.status();
@@ -281,8 +281,8 @@ fn clean_shutdown_epoch_is_reported_only_by_next_start() {
             let status = replicas.unclaimed[&tp(1)].status();
             (status.log_end_offset, status.high_watermark)
         };
-        assert_eq!(found(&fixture), (Offset(1), Offset(1)), "with its high watermark");
-        assert_eq!(fixture.start().await, None, "that one crashed");
+        assert_eq!(found(&fixture), (Offset(1), Offset(1)), "the high watermark is restored");
+        assert_eq!(fixture.start().await, None, "the previous incarnation crashed");
         assert_eq!(found(&fixture).0, Offset(1));
     });
 }
@@ -357,7 +357,7 @@ fn recreated_topic_does_not_inherit_checkpoints() {
         let replicas = fixture.partitions().replicas.lock();
         let status = replicas.unclaimed[&tp(2)].status();
         assert_eq!((status.log_start_offset, status.log_end_offset), (Offset(0), Offset(1)));
-        assert_eq!(status.high_watermark, Offset(0), "nothing is written down of it yet");
+        assert_eq!(status.high_watermark, Offset(0), "the new topic has no checkpoint yet");
     });
 }
 
@@ -376,7 +376,7 @@ fn recreated_topic_gets_new_log() {
         fixture.create_topic(2, 1);
         let new = fixture.await_leader(2).await;
         assert_eq!(new.status().log_end_offset, Offset(0));
-        assert_eq!(fixture.directories().len(), 2, "the old one waits to be removed: {:?}", fixture.directories());
+        assert_eq!(fixture.directories().len(), 2, "the old log awaits deletion: {:?}", fixture.directories());
         time::sleep(Duration::from_secs(61)).await;
         assert_eq!(fixture.directories(), ["orders-0"]);
     });
@@ -437,7 +437,7 @@ fn unopenable_log_is_reported_at_start_and_recreated_on_follower() {
         for _ in 0..100 {
             time::sleep(Duration::from_millis(5)).await;
         }
-        let recreated = fixture.partitions().get(tp(1)).expect("it has a log again");
+        let recreated = fixture.partitions().get(tp(1)).expect("the replica has a new log");
         assert_eq!(recreated.status().log_end_offset, Offset(0));
     });
 }
@@ -447,7 +447,7 @@ fn load_fails_when_directory_is_locked_or_belongs_to_another_cluster() {
     run(|| async {
         let mut fixture = Fixture::new();
         fixture.start().await;
-        assert!(matches!(fixture.load(CLUSTER).await, Err(LogDirLoadError::Log { .. })), "it is locked");
+        assert!(matches!(fixture.load(CLUSTER).await, Err(LogDirLoadError::Log { .. })), "the directory is locked");
         (fixture.partitions, fixture.channels) = (None, None);
         assert!(matches!(fixture.load("AAAAAAAAAAAAAAAAAAAAAg").await, Err(LogDirLoadError::Foreign { .. })));
     });
@@ -488,7 +488,11 @@ fn disk_failure_takes_only_its_replicas_offline_and_new_logs_use_other_disk() {
         let first = fixture.await_leader(1).await;
         fixture.create_named(2, "audit", 1);
         let second = fixture.await_leader(2).await;
-        assert_eq!((first.directory(), second.directory()), (0, 1), "each where there are fewest");
+        assert_eq!(
+            (first.directory(), second.directory()),
+            (0, 1),
+            "each log goes to the directory with the fewest logs"
+        );
         let (_trigger, stop) = runtime::sync::shutdown();
         task::spawn(fixture.partitions().clone().run(stop));
         fixture.disk.set_faults(simulated::DiskFaults { offline: true, ..simulated::DiskFaults::default() });
@@ -521,7 +525,9 @@ fn failure_of_only_disk_leaves_no_directory_online() {
         let mut batch = [0; 0];
         let failed = partition.append_as_leader(&mut batch, &[], Acks::Leader).map(|_| ());
         assert!(failed.is_err(), "{failed:?}");
-        time::timeout(Duration::from_secs(1), fixture.partitions().all_directories_failed()).await.expect("it failed");
+        time::timeout(Duration::from_secs(1), fixture.partitions().all_directories_failed())
+            .await
+            .expect("all directories have failed");
         assert!(fixture.partitions().online_directories().is_empty());
     });
 }
@@ -558,7 +564,7 @@ fn load_skips_offline_directory_and_reports_unclean_shutdown() {
     run(|| async {
         let mut fixture = stopped_with_two_directories().await;
         fixture.disk.set_faults(OFFLINE);
-        assert_eq!(fixture.start().await, None, "what was in the other directory may be lost");
+        assert_eq!(fixture.start().await, None, "the offline directory may have lost records");
         assert_eq!(fixture.partitions().online_directories().len(), 1);
         let described = fixture.partitions().describe_directories();
         assert_eq!(described.iter().map(|directory| directory.failed).collect::<Vec<_>>(), [false, true]);
@@ -566,8 +572,8 @@ fn load_skips_offline_directory_and_reports_unclean_shutdown() {
         fixture.register();
         fixture.create_named(3, "topic-3", 1);
         fixture.await_leader(3).await;
-        assert_eq!(fixture.partitions().get(tp(2)).expect("it was found").status().log_end_offset, Offset(1));
-        assert!(fixture.partitions().get(tp(1)).is_none(), "its only log may lie in the directory that is left out");
+        assert_eq!(fixture.partitions().get(tp(2)).expect("the log was loaded").status().log_end_offset, Offset(1));
+        assert!(fixture.partitions().get(tp(1)).is_none(), "its only log may be in the offline directory");
     });
 }
 
@@ -590,11 +596,11 @@ fn directory_fails_on_read_error_during_log_loading() {
         for _ in 0..60 {
             fixture.start().await;
             failed_late |= !fixture.partitions().failed_directories().is_empty();
-            assert!(fixture.partitions().replicas.lock().unclaimed.contains_key(&tp(2)), "its disk is sound");
+            assert!(fixture.partitions().replicas.lock().unclaimed.contains_key(&tp(2)), "the second disk is healthy");
             let files = fixture.disk.files();
-            assert!(files.iter().any(|path| path.starts_with("topic-1-0/")), "it is left where it is: {files:?}");
+            assert!(files.iter().any(|path| path.starts_with("topic-1-0/")), "the log must stay in place: {files:?}");
         }
-        assert!(failed_late, "in no start was the failure found by the logs");
+        assert!(failed_late, "no start detected the failure while loading logs");
     });
 }
 

@@ -64,23 +64,23 @@ pub async fn run(
 /// Sends as many pending assignments as fit in one request. Returns whether the request succeeded; if so, they are no
 /// longer pending.
 async fn send_batch(context: &ReplicaContext, controller: &ControllerLink, pending: &mut PendingAssignments) -> bool {
-    let limit = if buggify!("the directories of replicas are assigned one by one") { 1 } else { PARTITIONS_MAX };
+    let limit = if buggify!("AssignReplicasToDirs carries one partition per request") { 1 } else { PARTITIONS_MAX };
     let sent: PendingAssignments = pending.iter().take(limit).map(|(tp, directory)| (*tp, *directory)).collect();
     let broker_epoch = context.image.broker_epoch(context.local).unwrap_or(BrokerEpoch::UNKNOWN);
     match controller.call(&request(context.local, broker_epoch, &sent), time::now() + REQUEST_TIMEOUT).await {
         Ok(response) if response.error_code == ErrorCode::None.code() => {
             partition_errors(&response).for_each(|(topic_id, partition, code)| {
-                tracing::warn!(%topic_id, partition, code, "the controller does not take a replica's directory");
+                tracing::warn!(%topic_id, partition, code, "controller rejected a replica's log directory assignment");
             });
             pending.retain(|tp, directory| sent.get(tp) != Some(directory));
             true
         }
         Ok(response) => {
-            tracing::debug!(code = response.error_code, "the controller takes no assignments");
+            tracing::debug!(code = response.error_code, "controller rejected AssignReplicasToDirs request");
             false
         }
         Err(error) => {
-            tracing::debug!(%error, "no answer to an assignment");
+            tracing::debug!(%error, "AssignReplicasToDirs request failed");
             false
         }
     }

@@ -140,7 +140,7 @@ impl FetcherPartitions {
         let exceeded = throttle.is_exceeded(monotonic_now());
         for (tp, state) in self.partitions.lock().iter_mut() {
             if exceeded && !state.caught_up && state.partition.is_throttled_follower() {
-                reachable!("a follower throttles itself");
+                reachable!("a follower is throttled");
                 state.not_before = Some(now + THROTTLE_DELAY);
             }
             // A flush or quarantine that a previous fetcher started must finish first.
@@ -208,7 +208,7 @@ enum FetchOutcome {
 
 #[derive(Debug, thiserror::Error)]
 enum FetchFailure {
-    #[error("the metadata has no address of broker {0}")]
+    #[error("the metadata has no inter-broker endpoint for broker {0}")]
     NoAddress(BrokerId),
     #[error(transparent)]
     Call(#[from] ClientError),
@@ -245,7 +245,7 @@ impl Fetcher {
                 self.wait_until(next).await;
                 continue;
             }
-            if buggify!("a follower takes its time before it fetches") {
+            if buggify!("a follower delays its fetch") {
                 time::sleep(Duration::from_millis(rand::range(1..200))).await;
             }
             let wait = next.map_or(self.config.wait_max, |next| (next - time::now()).min(self.config.wait_max));
@@ -260,9 +260,9 @@ impl Fetcher {
                     self.process_response(response).await;
                 }
                 Ok(FetchOutcome::Postponed) => self.failures = 0,
-                Ok(FetchOutcome::Cancelled) => reachable!("a long poll was dropped for a partition that is new"),
+                Ok(FetchOutcome::Cancelled) => reachable!("a long poll was cancelled for a new partition"),
                 Err(error) => {
-                    tracing::debug!(leader = self.leader.0, %error, "a fetch failed");
+                    tracing::debug!(leader = self.leader.0, %error, "replica fetch failed");
                     self.connection = None;
                     self.session.reset();
                     let backoff = backoff(self.failures, self.config.backoff_max);
@@ -361,7 +361,7 @@ impl Fetcher {
     async fn process_response(&mut self, response: FetchResponse) {
         let error = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
         if !self.session.on_response(error, response.session_id) {
-            tracing::debug!(leader = self.leader.0, %error, "the leader refuses a fetch");
+            tracing::debug!(leader = self.leader.0, %error, "leader rejected replica fetch");
             sometimes!(error == ErrorCode::FetchSessionIdNotFound, "a leader has lost a follower's fetch session");
             let _ = time::timeout(BACKOFF_MIN, self.followed.changed.notified()).await;
             return;
@@ -430,7 +430,7 @@ impl Fetcher {
         let reset = match ends {
             Ok(_) if skipped.as_ref().is_ok_and(|skipped| *skipped) => return None,
             Ok((start, end)) => {
-                tracing::info!(partition = %tp, offset = sent.fetch_offset.0, leader_start = start.0, leader_end = end.0, "out of range");
+                tracing::info!(partition = %tp, offset = sent.fetch_offset.0, leader_start = start.0, leader_end = end.0, "fetch offset out of range");
                 let mut stays = false;
                 let copied = partition.truncate(sent, |view| {
                     let cut = truncation::on_out_of_range(view.log_end_offset, start, end);
@@ -480,9 +480,9 @@ impl Fetcher {
 
     /// Excludes a partition from the next fetches, with exponential backoff.
     fn backoff(&self, tp: &TopicPartition, leader_epoch: LeaderEpoch, error: ErrorCode) {
-        tracing::debug!(partition = %tp, leader = self.leader.0, %error, "a partition's fetch is refused");
+        tracing::debug!(partition = %tp, leader = self.leader.0, %error, "partition fetch failed: backing off");
         sometimes!(error == ErrorCode::FencedLeaderEpoch, "a follower was fenced by its leader");
-        sometimes!(error == ErrorCode::UnknownLeaderEpoch, "a follower knew a leader epoch before its leader did");
+        sometimes!(error == ErrorCode::UnknownLeaderEpoch, "a follower had a newer leader epoch than its leader");
         let partitions = self.followed.partitions.lock().len();
         self.followed.change(tp, leader_epoch, |state| {
             let due = time::now() + backoff(state.failures, self.config.backoff_max);
@@ -510,7 +510,7 @@ async fn restart_at_batch(
     base_offset: Offset,
     data: &PartitionData,
 ) -> Result<ReplicationResult, ErrorCode> {
-    reachable!("an empty log begins anew with the batch that its leader's log begins in");
+    reachable!("an empty log restarts at the batch that contains the leader's log start offset");
     let restarted =
         partition.truncate(sent, |_| Truncation::RestartAt(base_offset)).map_err(|error| error.error_code())?;
     if let Some(settled) = restarted.pending_sync {
@@ -552,7 +552,7 @@ fn process_partition(partition: &Arc<Partition>, sent: &FollowerPosition, data: 
             return FetchStep::InsideBatch(base_offset);
         }
         partition.append_as_follower(sent, &leader_data).map_err(|error| {
-            tracing::warn!(partition = %partition.id(), %error, "what the leader sent cannot be appended");
+            tracing::warn!(partition = %partition.id(), %error, "follower failed to append fetched records");
             error.error_code()
         })
     };

@@ -85,7 +85,7 @@ impl AlterPartitionManager {
 
     /// Sends the pending proposals in one request, and passes each result to its partition.
     async fn send(&mut self) {
-        if buggify!("a proposal of in-sync replicas takes its time") {
+        if buggify!("an AlterPartition request is delayed") {
             time::sleep(Duration::from_millis(rand::range(1..500))).await;
         }
         while let Ok(proposed) = self.proposals.try_recv() {
@@ -97,13 +97,13 @@ impl AlterPartitionManager {
         let results = match self.controller.call(&request, time::now() + REQUEST_TIMEOUT).await {
             Ok(response) => results(&response),
             Err(error) => {
-                tracing::debug!(%error, "no answer to a proposal of in-sync replicas");
+                tracing::debug!(%error, "AlterPartition request failed");
                 ProposalResults { top_level_error: Some(ErrorCode::NetworkException), by_partition: BTreeMap::new() }
             }
         };
         for (tp, proposal) in sent {
             let result = results.get(&tp);
-            tracing::debug!(partition = %tp, ?result, "a proposal of in-sync replicas was answered");
+            tracing::debug!(partition = %tp, ?result, "ISR proposal completed");
             let retry = self.partitions.get(tp).and_then(|partition| partition.on_isr_response(&proposal, &result));
             if let Some(retry) = retry {
                 // A newer pending proposal takes precedence.

@@ -46,7 +46,7 @@ pub async fn run(
                 };
                 let result = controller.call(&request, time::now() + REQUEST_TIMEOUT).await;
                 if !result.is_ok_and(|response| response.error_code == ErrorCode::None.code()) {
-                    tracing::debug!("the controller does not take the ends of logs");
+                    tracing::debug!("ReplicaLogInfo request failed");
                 }
             }
             if replicas.is_empty() { changed.await } else { time::sleep(REPORT_INTERVAL).await }

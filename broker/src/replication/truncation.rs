@@ -127,7 +127,7 @@ mod tests {
             let mut follower = Log([prefix, tail_of(&follower, 1)].concat());
             let common = follower.common_prefix(&leader);
             for round in 0.. {
-                prop_assert!(round <= 20, "it does not end");
+                prop_assert!(round <= 20, "truncation does not converge");
                 let Some(last) = follower.0.last().copied() else { break };
                 // The leader's epoch cache includes its current epoch, the highest, so the lookup always succeeds.
                 let diverging = leader.end_of(last);
@@ -137,7 +137,7 @@ mod tests {
                 }
                 let cut = truncate_to(diverging, Some(follower.end_of(diverging.leader_epoch.0)), log_end);
                 follower.0.truncate(cut.0 as usize);
-                prop_assert!(follower.0.len() >= common, "cut {cut}, but {common} are shared");
+                prop_assert!(follower.0.len() >= common, "truncated to {cut}, but {common} records are shared");
             }
             prop_assert_eq!(follower.common_prefix(&leader), follower.0.len());
             prop_assert_eq!(follower.0.len(), common);

@@ -53,7 +53,7 @@ impl RequestBudget {
 
     /// Acquires the overdraft permit. Waiters are served in FIFO order.
     pub(super) async fn overdraft(&self) -> OverdraftPermit {
-        self.overdraft.clone().acquire_owned().await.expect("the semaphore of turns is never closed")
+        self.overdraft.clone().acquire_owned().await.expect("the overdraft semaphore is never closed")
     }
 }
 

@@ -55,7 +55,7 @@ const UNSHARED_BYTES_MIN: usize = 32 << 10;
 /// The reason why a connection was closed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CloseReason {
-    #[error("the peer closed it")]
+    #[error("closed by peer")]
     Peer,
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -63,15 +63,15 @@ pub(super) enum CloseReason {
     Frame(#[from] FrameError),
     #[error("{0}")]
     Requested(&'static str),
-    #[error("nothing was asked for too long")]
+    #[error("idle timeout expired")]
     Idle,
-    #[error("the peer does not read its answers")]
+    #[error("send timed out: the peer is not reading responses")]
     SendTimeout,
-    #[error("a request has no answer past its deadline")]
+    #[error("a request exceeded its deadline")]
     RequestTimeout,
-    #[error("a request takes too long to arrive, and memory is short")]
+    #[error("a request is arriving too slowly while queued.max.request.bytes is exhausted")]
     SlowRequest,
-    #[error("the broker stops")]
+    #[error("the broker is shutting down")]
     Stopping,
 }
 
@@ -234,8 +234,8 @@ impl ServerConnection {
                 Ok(true) => {}
                 Ok(false) => break,
                 Err(error) => {
-                    tracing::info!(peer = %self.info.peer, listener = &*self.info.listener, %error, "a request is refused");
-                    self.close("a request cannot be read");
+                    tracing::info!(peer = %self.info.peer, listener = &*self.info.listener, %error, "closing connection: invalid request");
+                    self.close("a request cannot be parsed");
                 }
             }
         }
@@ -395,7 +395,8 @@ impl ServerConnection {
         let Self { responses, reader, received, budget, timer, running, .. } = self;
         let running = async {
             let Some(running) = running else { return std::future::pending().await };
-            let outcome = (&mut running.task).await.map_err(|_| CloseReason::Requested("its handler panicked"))?;
+            let outcome =
+                (&mut running.task).await.map_err(|_| CloseReason::Requested("a request handler panicked"))?;
             Ok(Wakeup::Outcome(outcome, running.deadline))
         };
         let reading = async {

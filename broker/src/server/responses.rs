@@ -199,6 +199,6 @@ mod tests {
     fn empty_queue_stays_pending_and_accepts_one_request() {
         let mut queue = ResponseQueue::<u32>::new(0);
         assert!(queue.poll_oldest(&mut Context::from_waker(Waker::noop())).is_pending());
-        assert!(queue.has_capacity(), "a queue takes one request at least");
+        assert!(queue.has_capacity(), "a queue accepts at least one request");
     }
 }

@@ -52,7 +52,7 @@ mod tests {
     #[test]
     fn meter_exceeds_quota_above_rate_and_recovers_over_time() {
         let mut meter = RateMeter::new(11, 1_000);
-        assert!(!meter.exceeds(0, at(0)), "nothing is not more than nothing");
+        assert!(!meter.exceeds(0, at(0)), "an empty meter does not exceed a quota of zero");
         meter.record(1_000, at(0));
         assert!(!meter.exceeds(1_000, at(0)));
         meter.record(1, at(500));

@@ -57,7 +57,7 @@ fn kafka_topics_creates_lists_describes_and_deletes() {
         let configs = connection.call_at(4, &request).await.unwrap();
         let retention = configs.results[0].configs.iter().find(|config| config.name == text("retention.ms")).unwrap();
         assert_eq!((retention.value.clone().unwrap(), retention.config_source), (text("3600000"), 1));
-        assert!(configs.results[0].configs.len() > 25, "every setting is told, with defaults");
+        assert!(configs.results[0].configs.len() > 25, "the response lists all configs, including defaults");
 
         let state = DeleteTopicState::default().with_name(None).with_topic_id(id.0);
         let request = DeleteTopicsRequest::default().with_topics(vec![state]).with_timeout_ms(20_000);
@@ -77,7 +77,10 @@ fn every_broker_forwards_create_topics_to_controller() {
             let connection = Cluster::connect(id).await;
             let name = format!("by-{id}");
             create_topic(&connection, &name, 1, 2, &[]).await;
-            assert!(leader(&connection, &name, 0).await > 0, "whoever is told that it exists finds it there");
+            assert!(
+                leader(&connection, &name, 0).await > 0,
+                "the broker that confirmed the creation has the topic in its metadata"
+            );
         }
         let connection = Cluster::connect(1).await;
         let bad = |name: &str, partitions: i32, replicas: i16| {
@@ -169,11 +172,11 @@ fn client_listener_rejects_inter_broker_apis_when_one_listener_is_configured() {
         let described = connection.call_at(2, &DescribeClusterRequest::default()).await.unwrap();
         assert_eq!((described.brokers[0].host.as_str(), described.brokers[0].port), ("10.0.0.1", 9092));
         let probe = protocol::internal::BrokerProbeRequest {
-            principal: "User:somebody".to_owned(),
+            principal: "User:alice".to_owned(),
             cluster_id: CLUSTER.to_owned(),
             controller_id: protocol::ids::BrokerId(1),
         };
-        assert!(connection.call(&probe).await.is_err(), "what brokers say to each other does not exist for clients");
+        assert!(connection.call(&probe).await.is_err(), "the client listener does not serve inter-broker APIs");
     });
 }
 
@@ -193,7 +196,7 @@ fn inter_broker_listener_serves_probes_but_not_metadata() {
         assert!(response.broker_epoch.0 >= 0);
         let response = connection.call(&probe("AAAAAAAAAAAAAAAAAAAAAg")).await.unwrap();
         assert_eq!(ErrorCode::from_wire(response.error_code), ErrorCode::InconsistentClusterId);
-        eventually("metadata on the brokers' listener is not served", async || {
+        eventually("the inter-broker listener to reject Metadata", async || {
             connection.call(&MetadataRequest::default()).await.is_err()
         })
         .await;

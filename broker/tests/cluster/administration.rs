@@ -81,7 +81,8 @@ fn elect_leaders_restores_preferred_leader() {
             result == ErrorCode::None
         })
         .await;
-        eventually("what was elected", async || leader(&connection, "orders", 0).await == preferred).await;
+        eventually("the elected leader in the metadata", async || leader(&connection, "orders", 0).await == preferred)
+            .await;
         for version in 0..=2 {
             let result = connection.call_at(version, &elect(0)).await.unwrap();
             let result = result.replica_election_results[0].partition_result[0].error_code;
@@ -163,7 +164,7 @@ async fn read(connection: &Connection, topic_id: TopicId, end: i64) -> BTreeMap<
         let data = &response.responses[0].partitions[0];
         assert_eq!(ErrorCode::from_wire(data.error_code), ErrorCode::None);
         let mut bytes = data.records.clone().unwrap_or_default();
-        assert!(!bytes.is_empty(), "nothing at {next}, and {end} records are acknowledged");
+        assert!(!bytes.is_empty(), "no records at offset {next}, but {end} records were acknowledged");
         while !bytes.is_empty() {
             let header = BatchHeader::parse(&bytes).unwrap();
             let batch = bytes.split_to(header.size());
@@ -191,7 +192,7 @@ fn reassignment_loses_no_acknowledged_record_under_load() {
             let writing = task::spawn(write(ended));
             time::sleep(Duration::from_secs(1)).await;
             assert_eq!(reassign(&connection, "orders", Some(&to)).await, ErrorCode::None);
-            eventually("the end of the move", async || ongoing_reassignment(&connection).await.is_none()).await;
+            eventually("the end of the reassignment", async || ongoing_reassignment(&connection).await.is_none()).await;
             eventually("the new replicas", async || replicas(&connection, "orders").await == to).await;
             time::sleep(Duration::from_secs(1)).await;
             end.send(()).unwrap();

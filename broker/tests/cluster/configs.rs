@@ -65,21 +65,21 @@ fn dynamic_config_takes_effect_without_restart() {
         assert_eq!(produce_error(&to_leader, &large).await, ErrorCode::None);
 
         assert_eq!(set(&connection, TOPIC, "orders", "max.message.bytes", Some("1000")).await, ErrorCode::None);
-        eventually("the topic's own limit", async || {
+        eventually("the topic-level limit", async || {
             produce_error(&to_leader, &large).await == ErrorCode::MessageTooLarge
         })
         .await;
         assert_eq!(set(&connection, TOPIC, "orders", "max.message.bytes", None).await, ErrorCode::None);
-        eventually("no limit again", async || produce_error(&to_leader, &large).await == ErrorCode::None).await;
+        eventually("the default limit", async || produce_error(&to_leader, &large).await == ErrorCode::None).await;
 
         assert_eq!(set(&connection, BROKER, "", "message.max.bytes", Some("1500")).await, ErrorCode::None);
-        eventually("all brokers' limit", async || {
+        eventually("the cluster-wide limit", async || {
             produce_error(&to_leader, &large).await == ErrorCode::MessageTooLarge
         })
         .await;
         let leader_id = leader(&connection, "orders", 0).await.to_string();
         assert_eq!(set(&to_leader, BROKER, &leader_id, "message.max.bytes", Some("5000")).await, ErrorCode::None);
-        eventually("the broker's own limit", async || produce_error(&to_leader, &large).await == ErrorCode::None).await;
+        eventually("the per-broker limit", async || produce_error(&to_leader, &large).await == ErrorCode::None).await;
         assert_eq!(
             described_value(&to_leader, TOPIC, "orders", "max.message.bytes").await,
             Some(("5000".to_owned(), 2))
@@ -97,11 +97,15 @@ fn produce_succeeds_when_min_isr_is_raised_above_replication_factor() {
         create_topic(&connection, "orders", 1, 1, &[]).await;
         let to_leader = connect_to_leader(&connection, "orders").await;
         assert_eq!(set(&connection, TOPIC, "orders", "min.insync.replicas", Some("2")).await, ErrorCode::None);
-        eventually("two asked for", async || {
+        eventually("the new min.insync.replicas", async || {
             described_value(&to_leader, TOPIC, "orders", "min.insync.replicas").await == Some(("2".to_owned(), 1))
         })
         .await;
-        assert_eq!(produce_error(&to_leader, "one").await, ErrorCode::None, "no more than there are replicas");
+        assert_eq!(
+            produce_error(&to_leader, "one").await,
+            ErrorCode::None,
+            "the minimum is capped at the replication factor"
+        );
     });
 }
 
@@ -130,7 +134,7 @@ fn broker_rejects_invalid_config_changes_and_serves_legacy_alter_configs() {
             let response = connection.call_at(version, &request).await.unwrap();
             assert_eq!(response.responses[0].error_code, 0);
         }
-        eventually("what was not named is taken back", async || {
+        eventually("the omitted config to revert to its default", async || {
             described_value(&connection, TOPIC, "orders", "segment.ms").await == Some(("604800000".to_owned(), 5))
         })
         .await;

@@ -46,7 +46,7 @@ fn api_versions_responds_in_v0_when_request_version_is_unsupported() {
         assert!(response.is_empty());
         raw.send_request(8, 4, &api_versions()).await;
         let response = decode_response::<ApiVersionsRequest>(4, raw.next().await.unwrap()).unwrap();
-        assert_eq!(response.error_code, 0, "the connection goes on");
+        assert_eq!(response.error_code, 0, "the connection stays open");
     });
 }
 
@@ -55,12 +55,12 @@ fn broker_closes_connection_on_unsupported_or_malformed_request() {
     run(2, || async {
         let _cluster = Cluster::start(1);
         let bad = [
-            ("an unknown key", frame(9_999, 0, &[])),
-            ("a key of the controllers", frame(62, 0, &[])),
-            ("a version that is not served", frame(3, 99, &[])),
-            ("a body that is cut off", frame(3, 9, &[5])),
-            ("a length that is too large", BytesMut::from(&i32::MAX.to_be_bytes()[..])),
-            ("a length that is negative", BytesMut::from(&(-1i32).to_be_bytes()[..])),
+            ("an unknown API key", frame(9_999, 0, &[])),
+            ("a controller-only API key", frame(62, 0, &[])),
+            ("an unsupported version", frame(3, 99, &[])),
+            ("a truncated body", frame(3, 9, &[5])),
+            ("an oversized length", BytesMut::from(&i32::MAX.to_be_bytes()[..])),
+            ("a negative length", BytesMut::from(&(-1i32).to_be_bytes()[..])),
         ];
         for (what, bytes) in bad {
             let mut raw = RawConnection::connect(&Cluster::address(1)).await;
@@ -232,6 +232,6 @@ fn broker_closes_connection_when_client_does_not_read_responses() {
         while raw.next().await.is_some() {
             responses += 1;
         }
-        assert!(responses < 4, "the broker did not wait for ever to send {responses} answers");
+        assert!(responses < 4, "the broker should have closed the connection, but sent {responses} responses");
     });
 }

@@ -124,7 +124,7 @@ fn delayed_fetch_completes_on_append_or_after_max_wait() {
 
         let started = time::now();
         let response = connection.call_at(13, &fetch_request("orders", id, 0, 10_000, 300)).await.unwrap();
-        assert_eq!(values(&response), ["at last"], "too little is better than nothing");
+        assert_eq!(values(&response), ["at last"], "the fetch returns less than min_bytes after the timeout");
         assert!(time::now() - started >= Duration::from_millis(300));
     });
 }
@@ -147,7 +147,7 @@ fn invalid_produce_returns_error_code_and_appends_nothing() {
             ("size", batch(&[&large]), 1, ErrorCode::MessageTooLarge),
             ("nothing", bytes::Bytes::new(), 1, ErrorCode::InvalidRecord),
             (
-                "a first sequence other than zero",
+                "a nonzero first sequence",
                 batch_of(&["a"], ProducerId(999_999), ProducerEpoch(0), Sequence(17)),
                 1,
                 ErrorCode::OutOfOrderSequenceNumber,
@@ -207,7 +207,7 @@ fn acks_zero_produce_gets_no_response_and_closes_connection_on_error() {
         raw.send_request(1, 9, &produce_request("orders", 0, batch(&["a"]), 0)).await;
         raw.send_request(2, 9, &produce_request("orders", 0, batch(&["b"]), 1)).await;
         let response = protocol::frame::response_correlation_id(&raw.next().await.unwrap()).unwrap();
-        assert_eq!(response, 2, "the first has no answer");
+        assert_eq!(response, 2, "the acks=0 request gets no response");
         raw.send_request(3, 9, &produce_request("none", 0, batch(&["c"]), 0)).await;
         assert_eq!(raw.next().await, None);
         assert_eq!(list_offset(&connection, "orders", -1, 7).await, (0, 2));
@@ -232,7 +232,7 @@ fn idempotent_producer_writes_each_batch_once() {
         let mut unique = ids.clone();
         unique.sort_unstable();
         unique.dedup();
-        assert_eq!(unique.len(), ids.len(), "no id is given twice: {ids:?}");
+        assert_eq!(unique.len(), ids.len(), "producer ids must be unique: {ids:?}");
 
         let producer_id = ProducerId(ids[0]);
         let send = async |sequence: i32| {
@@ -242,7 +242,7 @@ fn idempotent_producer_writes_each_batch_once() {
         };
         assert_eq!(send(0).await, (ErrorCode::None, 0));
         assert_eq!(send(2).await, (ErrorCode::None, 2));
-        assert_eq!(send(0).await, (ErrorCode::None, 0), "told again where it is");
+        assert_eq!(send(0).await, (ErrorCode::None, 0), "a duplicate gets the original offset");
         assert_eq!(send(7).await, (ErrorCode::OutOfOrderSequenceNumber, -1));
         assert_eq!(list_offset(&connection, "orders", -1, 7).await, (0, 4));
 
@@ -362,7 +362,7 @@ fn inter_broker_listener_serves_replication_but_not_produce() {
         assert_eq!(in_sync, 3);
         let brokers = connect(&Cluster::inter_broker_address(at)).await;
         let request = produce_request("orders", 0, batch(&["b"]), 1);
-        assert!(brokers.call(&request).await.is_err(), "clients' requests do not exist there");
+        assert!(brokers.call(&request).await.is_err(), "the inter-broker listener does not serve Produce");
     });
 }
 
@@ -452,7 +452,7 @@ fn new_leader_detects_retry_when_it_never_had_deleted_batch() {
             let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(5_000);
             assert_eq!(connection.call(&request).await.unwrap().topics[0].partitions[0].error_code, 0);
             cluster.boot(new);
-            eventually("the follower in sync", async || state().await.isr_nodes.len() == 2).await;
+            eventually("the follower to rejoin the ISR", async || state().await.isr_nodes.len() == 2).await;
             cluster.stop(old).await;
             let connection = Cluster::connect(new).await;
             eventually("the new leader", async || list_offset(&connection, "orders", -1, 7).await == (0, 4)).await;
@@ -511,7 +511,7 @@ fn follower_gets_producer_state_when_it_restarts_log_after_unclean_election() {
         assert_eq!(connection.call(&request).await.unwrap().topics[0].partitions[0].error_code, 0);
         cluster.boot(first);
         let in_sync = async || metadata(&connection, &["orders"]).await.topics[0].partitions[0].isr_nodes.len();
-        eventually("the follower in sync", async || in_sync().await == 2).await;
+        eventually("the follower to rejoin the ISR", async || in_sync().await == 2).await;
         cluster.stop(second).await;
         let connection = Cluster::connect(first).await;
         eventually("the new leader", async || list_offset(&connection, "orders", -1, 7).await == (0, 4)).await;

@@ -213,7 +213,7 @@ fn group_rebalances_without_member_whose_session_expired() {
         assert_eq!((again.generation_id, again.members.len()), (2, 2));
         let other = joining.await.unwrap().member_id.to_string();
         assert_eq!(sync(&connection, "g", &again, &[&me, &other]).await.error_code, 0);
-        eventually("whoever is silent to be missed", async || {
+        eventually("the silent member's session to expire", async || {
             time::sleep(Duration::from_secs(1)).await;
             heartbeat(&connection, "g", &me, 2).await == ErrorCode::RebalanceInProgress
         })
@@ -234,16 +234,16 @@ fn invalid_group_requests_return_matching_error_codes() {
         assert_eq!(commit(&connection, "g", no_member, 8, &"x".repeat(4_096)).await.0, ErrorCode::None);
         let long = "x".repeat(4_097);
         assert_eq!(commit(&connection, "g", no_member, 9, &long).await.0, ErrorCode::OffsetMetadataTooLarge);
-        assert_eq!(commit(&connection, "g", ("somebody", 3), 9, "").await.0, ErrorCode::UnknownMemberId);
-        assert_eq!(commit(&connection, "other", ("somebody", 3), 9, "").await.0, ErrorCode::GroupIdNotFound);
+        assert_eq!(commit(&connection, "g", ("stranger", 3), 9, "").await.0, ErrorCode::UnknownMemberId);
+        assert_eq!(commit(&connection, "other", ("stranger", 3), 9, "").await.0, ErrorCode::GroupIdNotFound);
         assert_eq!(fetch(&connection, "g", 0).await.unwrap().0, 8);
         assert_eq!(fetch(&connection, "g", 1).await.unwrap().0, -1);
-        assert_eq!(heartbeat(&connection, "", "somebody", 1).await, ErrorCode::InvalidGroupId);
-        assert_eq!(heartbeat(&connection, "g", "somebody", 1).await, ErrorCode::UnknownMemberId);
+        assert_eq!(heartbeat(&connection, "", "stranger", 1).await, ErrorCode::InvalidGroupId);
+        assert_eq!(heartbeat(&connection, "g", "stranger", 1).await, ErrorCode::UnknownMemberId);
         let join_error =
             async |request: JoinGroupRequest| ErrorCode::from_wire(connection.call(&request).await.unwrap().error_code);
         assert_eq!(join_error(join("", "")).await, ErrorCode::InvalidGroupId);
-        assert_eq!(join_error(join("g", "somebody")).await, ErrorCode::UnknownMemberId);
+        assert_eq!(join_error(join("g", "stranger")).await, ErrorCode::UnknownMemberId);
         assert_eq!(join_error(join("g", "").with_session_timeout_ms(1)).await, ErrorCode::InvalidSessionTimeout);
         assert_eq!(join_error(join("g", "").with_protocols(vec![])).await, ErrorCode::InconsistentGroupProtocol);
         let transactional = FindCoordinatorRequest::default().with_key_type(1).with_coordinator_keys(vec![text("t")]);
@@ -270,7 +270,7 @@ fn groups_are_listed_described_and_deleted() {
         assert_eq!(connection.call(&stable).await.unwrap().groups.len(), 1);
 
         let request = DescribeGroupsRequest::default()
-            .with_groups(vec![group("busy"), group("nobody")])
+            .with_groups(vec![group("busy"), group("absent")])
             .with_include_authorized_operations(true);
         let described = connection.call(&request).await.unwrap().groups;
         assert_eq!((described[0].group_state.as_str(), described[0].protocol_data.as_str()), ("Stable", "range"));
@@ -280,7 +280,7 @@ fn groups_are_listed_described_and_deleted() {
         assert_eq!(described[0].authorized_operations, 0x0d48);
         assert_eq!(ErrorCode::from_wire(described[1].error_code), ErrorCode::GroupIdNotFound);
 
-        let names = ["busy", "idle", "nobody"].map(group).to_vec();
+        let names = ["busy", "idle", "absent"].map(group).to_vec();
         let deleted = connection.call(&DeleteGroupsRequest::default().with_groups_names(names)).await.unwrap();
         let codes: Vec<_> = deleted.results.iter().map(|one| ErrorCode::from_wire(one.error_code)).collect();
         assert_eq!(codes, [ErrorCode::NonEmptyGroup, ErrorCode::None, ErrorCode::GroupIdNotFound]);
@@ -326,7 +326,7 @@ fn coordinator_is_unavailable_and_keeps_member_while_below_min_isr() {
         others.iter().for_each(|node| cluster.power_off(*node));
         // The commit is appended while both followers are still in the ISR, but only the leader has it.
         assert_eq!(commit(&connection, "g", (&me, 1), 8, "").await.0, ErrorCode::CoordinatorNotAvailable);
-        eventually("too few in sync", async || {
+        eventually("the ISR to shrink", async || {
             let response = metadata(&connection, &["__consumer_offsets"]).await;
             response.topics[0].partitions[0].isr_nodes.len() == 1
         })
@@ -341,8 +341,10 @@ fn coordinator_is_unavailable_and_keeps_member_while_below_min_isr() {
         let left = connection.call(&leave).await.unwrap();
         assert_eq!(ErrorCode::from_wire(left.error_code), ErrorCode::CoordinatorNotAvailable);
         others.iter().for_each(|node| cluster.boot(*node));
-        eventually("enough in sync", async || commit(&connection, "g", (&me, 1), 10, "").await.0 == ErrorCode::None)
-            .await;
+        eventually("the ISR to reach min.insync.replicas", async || {
+            commit(&connection, "g", (&me, 1), 10, "").await.0 == ErrorCode::None
+        })
+        .await;
         assert_eq!(fetch(&connection, "g", 0).await.unwrap().0, 10);
     });
 }
@@ -369,10 +371,13 @@ fn coordinator_with_corrupt_log_fails_over_to_intact_replica() {
         let corruption = FileCorruption::FlipBit { position: 75, bit: 1 };
         assert!(cluster.corrupt(corrupt, "__consumer_offsets-0/00000000000000000000.log", corruption));
         cluster.boot(corrupt);
-        eventually("both in sync", async || offsets_partition(&bootstrap).await.isr_nodes.len() == 2).await;
-        cluster.stop(intact).await;
-        eventually("the damaged one to lead", async || offsets_partition(&bootstrap).await.leader_id.0 == corrupt)
+        eventually("both replicas to join the ISR", async || offsets_partition(&bootstrap).await.isr_nodes.len() == 2)
             .await;
+        cluster.stop(intact).await;
+        eventually("the corrupt replica to become leader", async || {
+            offsets_partition(&bootstrap).await.leader_id.0 == corrupt
+        })
+        .await;
         time::sleep(Duration::from_secs(3)).await;
         let connection = Cluster::connect(corrupt).await;
         assert_eq!(fetch(&connection, "g", 0).await, Err(ErrorCode::CoordinatorLoadInProgress));

@@ -70,7 +70,7 @@ fn deleted_records_stay_deleted_after_leader_failover() {
         cluster.boot(first);
         let second = leader(&survivor, "orders", 0).await;
         cluster.await_brokers().await;
-        eventually("a third copy that begins there too", async || {
+        eventually("the third replica to reach the log start offset", async || {
             let deleted = admin(3).delete_records(&before(Some(Offset(20)))).await.unwrap();
             deleted[&partition].as_ref().is_ok_and(|start| *start == Offset(20))
         })
@@ -102,11 +102,11 @@ fn follower_rejoins_isr_when_leader_log_starts_inside_batch() {
         }
         let partition = PartitionName::new("orders", PartitionIndex(0));
         let committed = async || list_offset(&to_leader, "orders", -1, 5).await == (0, 12);
-        eventually("all of it is committed", committed).await;
+        eventually("all records to be committed", committed).await;
         let inside = BTreeMap::from([(partition.clone(), Some(Offset(6)))]);
         assert_eq!(admin(3).delete_records(&inside).await.unwrap()[&partition].as_ref().unwrap(), &Offset(6));
         cluster.boot(follower);
-        eventually("three in sync", async || {
+        eventually("a full ISR", async || {
             metadata(&to_leader, &["orders"]).await.topics[0].partitions[0].isr_nodes.len() == 3
         })
         .await;
@@ -227,11 +227,11 @@ fn replica_is_quarantined_and_rebuilt_when_durable_records_are_corrupt() {
             cluster.files(follower)
         );
         cluster.boot(follower);
-        eventually("a log that is set aside", async || {
+        eventually("a quarantined log", async || {
             cluster.files(follower).iter().any(|path| path.starts_with("orders-0.") && path.contains("-stray/"))
         })
         .await;
-        eventually("three in sync", async || {
+        eventually("a full ISR", async || {
             metadata(&to_leader, &["orders"]).await.topics[0].partitions[0].isr_nodes.len() == 3
         })
         .await;
@@ -255,7 +255,7 @@ fn log_directory_failure_takes_its_replicas_offline_but_not_broker() {
         let connections = [Cluster::connect(1).await, Cluster::connect(2).await, Cluster::connect(3).await];
         let write_everywhere = async || {
             for partition in 0..12 {
-                eventually("a leader that takes a record", async || {
+                eventually("a leader that accepts a record", async || {
                     let leader = leaders().await[partition as usize];
                     let Some(to_leader) = usize::try_from(leader - 1).ok().and_then(|at| connections.get(at)) else {
                         return false;
@@ -276,7 +276,7 @@ fn log_directory_failure_takes_its_replicas_offline_but_not_broker() {
         for at in (0..12).filter(|at| before[*at] == node) {
             assert_eq!(after[at] == node, at % 2 == 0, "{before:?} {after:?}");
         }
-        assert_eq!(metadata(&connection, &[]).await.brokers.len(), 3, "it lives");
+        assert_eq!(metadata(&connection, &[]).await.brokers.len(), 3, "the broker stays unfenced");
         let described =
             connections[node as usize - 1].call(&DescribeLogDirsRequest::default().with_topics(None)).await.unwrap();
         let codes: Vec<_> = described.results.iter().map(|one| ErrorCode::from_wire(one.error_code)).collect();

@@ -1,6 +1,6 @@
 //! Integration tests of brokers and controllers in a simulated cluster, through the Kafka protocol.
 
-#![allow(clippy::unwrap_used, reason = "a test ends where something is not as it must be")]
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 #[cfg(not(madsim))]
 compile_error!("these tests run in the simulator: build without RUSTFLAGS in the environment");

@@ -81,7 +81,7 @@ async fn await_consumed(reads: &Reads, rounds: i64) {
 
 /// Waits until all partitions are assigned evenly to the members.
 async fn await_balanced(members: &[&Consumer]) {
-    eventually("fair shares", async || {
+    eventually("a balanced assignment", async || {
         let shares: Vec<usize> = members.iter().map(|member| member.assignment().len()).collect();
         let all: BTreeSet<_> = members.iter().flat_map(|member| member.assignment()).collect();
         all.len() as i32 == PARTITIONS && shares.iter().all(|share| *share == PARTITIONS as usize / members.len())
@@ -174,7 +174,11 @@ fn group_changes_protocol_only_when_empty_if_migration_is_disabled() {
             next.assignment().len() as i32 == PARTITIONS
         })
         .await;
-        assert_eq!(next.poll(Duration::from_secs(2)).await, Ok(Vec::new()), "it begins where the others have ended");
+        assert_eq!(
+            next.poll(Duration::from_secs(2)).await,
+            Ok(Vec::new()),
+            "the new member resumes at the committed offsets"
+        );
         next.close(LONG).await;
     });
 }

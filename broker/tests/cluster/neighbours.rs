@@ -283,7 +283,7 @@ fn coordinator_removes_offsets_when_topic_is_recreated_while_shard_loads() {
         cluster.boot(1);
         let connection = Cluster::connect(1).await;
         let is_loading = async || fetch(&connection, "g", 0).await == Err(ErrorCode::CoordinatorLoadInProgress);
-        eventually("a shard that loads", async || is_loading().await).await;
+        eventually("the shard to start loading", async || is_loading().await).await;
         time::sleep(Duration::from_secs(3)).await;
         let deletion =
             DeleteTopicsRequest::default().with_topic_names(vec![topic_name("orders")]).with_timeout_ms(20_000);

@@ -25,13 +25,13 @@ fn controlled_shutdown_moves_leadership_promptly() {
         assert!(took < Duration::from_secs(2), "{took:?}");
         let new = leader(&watcher, "orders", 0).await;
         let connection = Cluster::connect(new).await;
-        eventually("a leader that serves", async || {
+        eventually("a successful produce to the new leader", async || {
             produce(&connection, "orders", 0, batch(&["after"]), -1).await.error_code == 0
         })
         .await;
 
         cluster.boot(old);
-        eventually("three in sync again", async || {
+        eventually("a full ISR", async || {
             let response = metadata(&watcher, &["orders"]).await;
             response.topics[0].partitions[0].isr_nodes.len() == 3
         })
@@ -69,7 +69,7 @@ fn acknowledged_records_survive_leader_power_loss() {
             }
             assert!(response.base_offset >= 10, "{}", response.base_offset);
             cluster.boot(old);
-            eventually("three in sync again", async || {
+            eventually("a full ISR", async || {
                 let response = metadata(&watcher, &["orders"]).await;
                 response.topics[0].partitions[0].isr_nodes.len() == 3
             })
@@ -90,9 +90,9 @@ fn single_node_keeps_topics_and_records_across_restart() {
         cluster.stop(1).await;
         cluster.boot(1);
         let connection = Cluster::connect(1).await;
-        eventually("its leader", async || leader(&connection, "orders", 0).await == 1).await;
+        eventually("the partition leader", async || leader(&connection, "orders", 0).await == 1).await;
         assert_eq!(metadata(&connection, &["orders"]).await.topics[0].topic_id, id.0);
-        eventually("a leader that serves", async || {
+        eventually("a successful produce after the restart", async || {
             let response = produce(&connection, "orders", 0, batch(&["d"]), -1).await;
             response.error_code == 0 && response.base_offset == 3
         })

@@ -73,7 +73,7 @@ pub fn default_deadline() -> Instant {
 pub async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let deadline = default_deadline();
     while !condition().await {
-        assert!(time::now() < deadline, "{what} never came");
+        assert!(time::now() < deadline, "timed out waiting for {what}");
         time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -130,7 +130,7 @@ impl Cluster {
         let host = self.hosts.get_mut(&id).unwrap();
         host.stop.take().unwrap().request();
         let node = host.node;
-        eventually("the end of a node", async || !simulation::is_running(node)).await;
+        eventually("the node to stop", async || !simulation::is_running(node)).await;
     }
 
     /// Simulates a power loss on a node and all its disks.
@@ -223,7 +223,7 @@ impl Cluster {
     /// Waits until the metadata of node 1 lists every broker.
     pub async fn await_brokers(&self) {
         let connection = Self::connect(1).await;
-        eventually("every broker", async || {
+        eventually("all brokers", async || {
             let brokers = metadata(&connection, &[]).await.brokers;
             brokers.len() == self.hosts.len()
         })
@@ -280,7 +280,7 @@ pub async fn create_topic(
 /// Connects to the leader of partition 0, and waits until it serves requests.
 pub async fn connect_to_leader(connection: &Connection, topic: &str) -> Connection {
     let to_leader = Cluster::connect(leader(connection, topic, 0).await).await;
-    eventually("a leader that serves", async || list_offset(&to_leader, topic, -1, 5).await.0 == 0).await;
+    eventually("the leader to serve requests", async || list_offset(&to_leader, topic, -1, 5).await.0 == 0).await;
     to_leader
 }
 

@@ -103,7 +103,7 @@ impl ClusterArgs {
                     let cluster = LocalCluster::open_or_create(&dir, size, base_port).await?;
                     start(&cluster, output).await?;
                     if foreground {
-                        eprintln!("Ctrl-C stops them");
+                        eprintln!("press Ctrl-C to stop the nodes");
                         runtime::task::termination_requested().await?;
                         stop(&cluster, None).await?;
                     } else if output == OutputFormat::Table {
@@ -122,7 +122,7 @@ impl ClusterArgs {
                 Command::Kill { node } => {
                     let cluster = LocalCluster::open(&dir)?;
                     let node = cluster.node(node)?.id;
-                    println!("node {node} {}", if cluster.kill(node) { "is killed" } else { "was not running" });
+                    println!("node {node} {}", if cluster.kill(node) { "was killed" } else { "was not running" });
                 }
                 Command::Restart { node, .. } => {
                     let cluster = LocalCluster::open(&dir)?;
@@ -141,7 +141,10 @@ impl ClusterArgs {
 
 /// Parses the number of controllers. An even number tolerates no more failures than the odd number below it.
 fn quorum(text: &str) -> Result<i32, String> {
-    text.parse().ok().filter(|count| [1, 3, 5].contains(count)).ok_or_else(|| "a quorum has 1, 3 or 5".to_owned())
+    text.parse()
+        .ok()
+        .filter(|count| [1, 3, 5].contains(count))
+        .ok_or_else(|| "the number of controllers must be 1, 3 or 5".to_owned())
 }
 
 async fn start(cluster: &LocalCluster, format: OutputFormat) -> Result<(), CliError> {
@@ -176,14 +179,17 @@ async fn wait_for_discovery(cluster: &LocalCluster) -> Result<(), CliError> {
             if described.cluster_id != cluster.cluster_id {
                 let port = node.kafka_port;
                 return Err(CliError::new(format!(
-                    "port {port} is another cluster's: choose others with --base-port and --dir"
+                    "port {port} is in use by another cluster: choose a different --base-port and --dir"
                 )));
             }
             if described.brokers.len() >= cluster.brokers().count() {
                 break;
             }
             if runtime::time::now() > deadline {
-                return Err(CliError::new(format!("node {} does not know all others in time", node.id)));
+                return Err(CliError::new(format!(
+                    "timed out waiting for node {} to discover the other brokers",
+                    node.id
+                )));
             }
             runtime::time::sleep(Duration::from_millis(20)).await;
         }
@@ -212,7 +218,8 @@ async fn rolling_restart(cluster: &LocalCluster) -> Result<(), CliError> {
         while let Some(partition) = find_unhealthy_partition(&admin).await? {
             if runtime::time::now() > deadline {
                 let message = format!(
-                    "after node {}, {partition} has not all of its replicas in sync: see `gregor cluster status`",
+                    "after the restart of node {}, {partition} is still offline or under-replicated: see \
+                     `gregor cluster status`",
                     node.id
                 );
                 return Err(CliError::new(message));
@@ -220,7 +227,7 @@ async fn rolling_restart(cluster: &LocalCluster) -> Result<(), CliError> {
             runtime::time::sleep(Duration::from_millis(50)).await;
         }
         let seconds = started_at.elapsed().as_secs_f64();
-        eprintln!("t+{seconds:.1}s  {} of {} nodes restarted, every replica in sync", index + 1, nodes.len());
+        eprintln!("t+{seconds:.1}s  {} of {} nodes restarted, all replicas in sync", index + 1, nodes.len());
     }
     Ok(())
 }
@@ -229,7 +236,7 @@ async fn rolling_restart(cluster: &LocalCluster) -> Result<(), CliError> {
 async fn wait_for_leader(cluster: &LocalCluster, deadline: runtime::time::Instant) -> Result<(), CliError> {
     while cluster.active_controller().await.is_none() {
         if runtime::time::now() > deadline {
-            return Err(CliError::new("the controllers have no leader: see `gregor cluster status`"));
+            return Err(CliError::new("the controller quorum has no leader: see `gregor cluster status`"));
         }
         runtime::time::sleep(Duration::from_millis(50)).await;
     }
@@ -276,7 +283,7 @@ async fn stop_concurrently(cluster: &LocalCluster, nodes: Vec<i32>) -> Result<()
         .collect();
     for stopping in stops {
         let (id, stopped) = stopping.await?;
-        println!("node {id} {}", if stopped? { "has stopped" } else { "was not running" });
+        println!("node {id} {}", if stopped? { "stopped" } else { "was not running" });
     }
     Ok(())
 }

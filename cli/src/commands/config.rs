@@ -174,7 +174,8 @@ fn with_admin<T>(
 }
 
 fn parse_change(text: &str) -> Result<(String, AlterConfigOp), CliError> {
-    let (key, value) = text.split_once('=').ok_or_else(|| CliError::usage(format!("'{text}' is not KEY=VALUE")))?;
+    let (key, value) =
+        text.split_once('=').ok_or_else(|| CliError::usage(format!("invalid config '{text}': expected KEY=VALUE")))?;
     Ok((key.trim().to_owned(), AlterConfigOp::Set(value.trim().to_owned())))
 }
 
@@ -203,7 +204,8 @@ fn source_name(code: i8) -> &'static str {
 async fn entries(admin: &Admin, resource: ConfigResource) -> Result<BTreeMap<String, ConfigEntry>, CliError> {
     let target = name(&resource);
     let mut described = admin.describe_configs(&[resource]).await?;
-    let described = described.pop().ok_or_else(|| CliError::new(format!("{target}: nothing is told of it")))?;
+    let described =
+        described.pop().ok_or_else(|| CliError::new(format!("{target}: missing from the DescribeConfigs response")))?;
     described.entries.map_err(|error| CliError::new(format!("{target}: {error}")))
 }
 
@@ -233,7 +235,7 @@ async fn alter(admin: &Admin, resource: ConfigResource, changes: AlterConfigOps)
     for outcome in outcomes.into_values() {
         outcome.map_err(|error| CliError::new(format!("{target}: {error}")))?;
     }
-    println!("changed {target}");
+    println!("updated the configuration of {target}");
     Ok(())
 }
 
@@ -242,7 +244,9 @@ const HIDDEN: &str = "[hidden]";
 
 /// Returns the dynamic configs of the running node, both per-broker and cluster-wide.
 async fn dynamic_configs(admin: &Admin, properties: &Properties) -> Result<BTreeMap<String, String>, CliError> {
-    let node_id = properties.node_id().ok_or_else(|| CliError::new("node.id is missing: write node.id=1"))?;
+    let node_id = properties
+        .node_id()
+        .ok_or_else(|| CliError::new("node.id is not set: add it to the properties, for example node.id=1"))?;
     let entries = entries(admin, ConfigResource::Broker(Some(node_id))).await?;
     let dynamic = |(key, entry): (String, ConfigEntry)| {
         matches!(entry.source, 2 | 3).then(|| (key, entry.value.unwrap_or_else(|| HIDDEN.to_owned())))

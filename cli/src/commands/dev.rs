@@ -25,7 +25,7 @@ pub fn run() -> Result<ExitCode, CliError> {
         let existing = MetaProperties::read(&Disk::real(Path::new(DATA_DIR))?)?;
         let cluster_id = existing.map_or_else(random_cluster_id, |meta| meta.cluster_id);
         node.format(&cluster_id, true).await?;
-        println!("gregor {}   DEVELOPMENT MODE: one node, this machine only", env!("CARGO_PKG_VERSION"));
+        println!("gregor {}   DEVELOPMENT MODE: single node, localhost only", env!("CARGO_PKG_VERSION"));
         println!("  kafka  localhost:9092      http  http://localhost:9644");
         println!("  data   ./{DATA_DIR}   stop  Ctrl-C");
         node.serve(NodeSignals::install()?, |_| println!("ready in {} ms", started_at.elapsed().as_millis())).await

@@ -45,7 +45,7 @@ async fn diagnose(servers: &[String]) -> Result<(Vec<Vec<String>>, Vec<String>),
         let result = dial(server).await;
         match &result {
             Ok(()) => reachable.push(server.clone()),
-            Err(reason) => advice.push(format!("{server} does not answer: {reason}")),
+            Err(reason) => advice.push(format!("cannot connect to {server}: {reason}")),
         }
         rows.push(vec![server.clone(), "bootstrap".to_owned(), status_text(&result)]);
     }
@@ -76,7 +76,7 @@ async fn leaderless_advice(admin: &Admin) -> Result<Vec<String>, CliError> {
     }
     let more = advice.len().saturating_sub(LEADERLESS_MAX);
     advice.truncate(LEADERLESS_MAX);
-    advice.extend((more > 0).then(|| format!("{more} more partitions have no leader: gregor topic describe")));
+    advice.extend((more > 0).then(|| format!("{more} more partitions have no leader: see `gregor topic describe`")));
     Ok(advice)
 }
 
@@ -100,10 +100,13 @@ fn advise(address: &str, broker: &str, reachable: &[String], reason: &str) -> St
     let bootstrap_host = reachable.first().map(|server| host(server)).unwrap_or_default();
     if is_local(&host(address)) && !is_local(&bootstrap_host) {
         let fix = format!("set advertised.listeners to PLAINTEXT://{bootstrap_host}:PORT");
-        return format!("broker {broker} advertises {address}, which is only its own machine: {fix} there");
+        return format!(
+            "broker {broker} advertises {address}, which is reachable only from its own host: {fix} on that broker"
+        );
     }
     format!(
-        "broker {broker} advertises {address}, which fails from here ({reason}): set advertised.listeners to what clients reach"
+        "broker {broker} advertises {address}, which is unreachable from here ({reason}): set \
+         advertised.listeners to an address that clients can reach"
     )
 }
 
@@ -116,12 +119,12 @@ mod tests {
         let reachable = ["broker.example:9092".to_owned()];
         let advice = advise("localhost:9092", "1", &reachable, "refused");
         assert!(
-            advice.contains("only its own machine") && advice.contains("PLAINTEXT://broker.example:PORT"),
+            advice.contains("only from its own host") && advice.contains("PLAINTEXT://broker.example:PORT"),
             "{advice}"
         );
         let advice = advise("broker-2:9092", "2", &reachable, "no such name");
-        assert!(advice.contains("fails from here (no such name)"), "{advice}");
+        assert!(advice.contains("unreachable from here (no such name)"), "{advice}");
         let advice = advise("localhost:9093", "2", &["localhost:9092".to_owned()], "refused");
-        assert!(advice.contains("fails from here"), "{advice}");
+        assert!(advice.contains("unreachable from here"), "{advice}");
     }
 }

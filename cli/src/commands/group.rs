@@ -73,7 +73,7 @@ fn state(text: &str) -> Result<GroupState, String> {
     match GroupState::from_name(text.trim()) {
         GroupState::Other(name) => {
             let known: Vec<String> = GroupState::known().map(|state| state.to_string()).collect();
-            Err(format!("no group is ever {name}: write {}", known.join(", ")))
+            Err(format!("unknown group state {name}: expected one of {}", known.join(", ")))
         }
         known => Ok(known),
     }
@@ -82,7 +82,7 @@ fn state(text: &str) -> Result<GroupState, String> {
 fn kind(text: &str) -> Result<GroupType, String> {
     match GroupType::from_name(text.trim()) {
         GroupType::Other(name) if !["share", "streams"].iter().any(|known| name.eq_ignore_ascii_case(known)) => {
-            Err(format!("no group is of type {name}: write classic, consumer, share or streams"))
+            Err(format!("unknown group type {name}: expected classic, consumer, share or streams"))
         }
         known => Ok(known),
     }
@@ -130,9 +130,9 @@ async fn list(
 /// Converts a coordinator's error for one group into a one-line message.
 fn group_failure(group: &str, error: &client::ClientError) -> CliError {
     CliError::new(match error.code() {
-        Some(ErrorCode::GroupIdNotFound) => format!("there is no group {group}"),
+        Some(ErrorCode::GroupIdNotFound) => format!("group {group} does not exist"),
         Some(ErrorCode::NonEmptyGroup) => {
-            format!("group {group} has members: stop them first (gregor group describe {group} --members)")
+            format!("group {group} has active members: stop them first (see `gregor group describe {group} --members`)")
         }
         _ => format!("group {group}: {error}"),
     })
@@ -171,20 +171,20 @@ async fn delete_offsets(groups: &ConsumerGroupService, group: &str, topics: &[To
         let selected = topic.select(committed.keys());
         let unknown = selected.iter().find(|partition| !committed.contains_key(partition));
         if let Some(partition) = unknown {
-            return Err(CliError::new(format!("group {group} has committed nothing of {partition}")));
+            return Err(CliError::new(format!("group {group} has no committed offset for {partition}")));
         }
         if selected.is_empty() {
-            return Err(CliError::new(format!("group {group} has committed nothing of topic {}", topic.topic)));
+            return Err(CliError::new(format!("group {group} has no committed offsets for topic {}", topic.topic)));
         }
         partitions.extend(selected);
     }
     let outcomes =
         groups.admin.delete_group_offsets(group, &partitions).await.map_err(|error| group_failure(group, &error))?;
     report_all(outcomes.into_iter().map(|(partition, outcome)| match outcome {
-        Ok(()) => Ok(format!("group {group} has forgotten {partition}")),
-        Err(error) if error.code() == Some(ErrorCode::GroupSubscribedToTopic) => {
-            Err(CliError::new(format!("{partition}: a member of group {group} reads it: stop that first")))
-        }
+        Ok(()) => Ok(format!("deleted the offset of group {group} for {partition}")),
+        Err(error) if error.code() == Some(ErrorCode::GroupSubscribedToTopic) => Err(CliError::new(format!(
+            "{partition}: group {group} is subscribed to the topic: stop its consumers first"
+        ))),
         Err(error) => Err(CliError::new(format!("{partition}: {error}"))),
     }))
 }
@@ -196,7 +196,9 @@ mod tests {
     #[test]
     fn group_filters_reject_unknown_states_and_types() {
         assert_eq!(state("stable"), Ok(GroupState::Stable));
-        assert!(state("happy").is_err_and(|message| message.contains("no group is ever happy: write Empty, ")));
+        assert!(
+            state("happy").is_err_and(|message| message.contains("unknown group state happy: expected one of Empty, "))
+        );
         assert_eq!(kind("Classic"), Ok(GroupType::Classic));
         assert_eq!(kind("share"), Ok(GroupType::Other("share".to_owned())));
         assert!(kind("modern").is_err());

@@ -27,14 +27,14 @@ impl InstallToolsArgs {
                 Ok(_) => {
                     let path = link.display();
                     return Err(CliError::new(format!(
-                        "{path} is there and is no link: remove it first, or name another folder"
+                        "{path} exists and is not a symlink: remove it, or choose another directory"
                     )));
                 }
                 Err(_) => {}
             }
             std::os::unix::fs::symlink(&program, &link)?;
         }
-        println!("{} links in {}: {}", names.len(), self.folder.display(), names.join(" "));
+        println!("created {} symlinks in {}: {}", names.len(), self.folder.display(), names.join(" "));
         Ok(ExitCode::SUCCESS)
     }
 }

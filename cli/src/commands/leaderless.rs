@@ -13,20 +13,21 @@ pub fn advise(topic: &str, partition: &PartitionDescription) -> Option<String> {
     let eligible = partition.eligible_leader_replicas.as_deref().unwrap_or_default();
     if !eligible.is_empty() {
         return Some(format!(
-            "{prefix}: it waits for a broker that has all its records: start one of {}",
+            "{prefix}: waiting for an eligible leader replica: start one of these brokers: {}",
             broker_list(eligible)
         ));
     }
     let elect = format!(
-        "by Kafka's own `kafka-leader-election.sh --election-type unclean --topic {topic} --partition {index}`"
+        "run Apache Kafka's `kafka-leader-election.sh --election-type unclean --topic {topic} --partition {index}`"
     );
     Some(match offline.is_empty() {
         true => format!(
-            "{prefix}, and no replica is known to be complete: the most complete one leads in some seconds, or once you elect it, if \
-             unclean.recovery.strategy is None: {elect}"
+            "{prefix} and no eligible leader replica: unclean recovery elects the most complete replica within \
+             seconds. If unclean.recovery.strategy is None, {elect}"
         ),
         false => format!(
-            "{prefix}, and no replica is known to be complete: it waits for what broker {} may have. Start it, or give that up: {elect}",
+            "{prefix} and no eligible leader replica: waiting for the offline replicas on brokers {}. Start \
+             them, or to accept possible data loss, {elect}",
             broker_list(offline)
         ),
     })
@@ -55,15 +56,19 @@ mod tests {
         assert_eq!(advice(Some(1), &[], &[2]), None);
         insta::assert_snapshot!(
             advice(None, &[2], &[2]).unwrap(),
-            @"orders-2 has no leader: it waits for a broker that has all its records: start one of 2"
+            @"orders-2 has no leader: waiting for an eligible leader replica: start one of these brokers: 2"
         );
         insta::assert_snapshot!(
             advice(None, &[], &[2, 3]).unwrap(),
-            @"orders-2 has no leader, and no replica is known to be complete: it waits for what broker 2,3 may have. Start it, or give that up: by Kafka's own `kafka-leader-election.sh --election-type unclean --topic orders --partition 2`"
+            @"orders-2 has no leader and no eligible leader replica: waiting for the offline replicas on brokers \
+                 2,3. Start them, or to accept possible data loss, run Apache Kafka's `kafka-leader-election.sh \
+                 --election-type unclean --topic orders --partition 2`"
         );
         insta::assert_snapshot!(
             advice(None, &[], &[]).unwrap(),
-            @"orders-2 has no leader, and no replica is known to be complete: the most complete one leads in some seconds, or once you elect it, if unclean.recovery.strategy is None: by Kafka's own `kafka-leader-election.sh --election-type unclean --topic orders --partition 2`"
+            @"orders-2 has no leader and no eligible leader replica: unclean recovery elects the most complete \
+                 replica within seconds. If unclean.recovery.strategy is None, run Apache Kafka's \
+                 `kafka-leader-election.sh --election-type unclean --topic orders --partition 2`"
         );
     }
 }

@@ -17,7 +17,7 @@ impl ManArgs {
     /// Writes one manual page per command into the directory.
     pub fn run(self) -> Result<ExitCode, CliError> {
         if !self.folder.is_dir() {
-            return Err(CliError::usage(format!("{} is not a folder", self.folder.display())));
+            return Err(CliError::usage(format!("{} is not a directory", self.folder.display())));
         }
         let mut command = super::Cli::command();
         command.build();
@@ -30,7 +30,7 @@ impl ManArgs {
             }
             Ok::<_, CliError>(())
         })?;
-        println!("{} pages written to {}", pages.len(), self.folder.display());
+        println!("wrote {} man pages to {}", pages.len(), self.folder.display());
         Ok(ExitCode::SUCCESS)
     }
 }

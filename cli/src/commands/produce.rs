@@ -48,7 +48,7 @@ impl ProduceArgs {
             "0" => Acks::None,
             "1" => Acks::Leader,
             "all" | "-1" => Acks::All,
-            other => return Err(CliError::usage(format!("--acks is 0, 1 or all, not '{other}'"))),
+            other => return Err(CliError::usage(format!("invalid --acks value '{other}': expected 0, 1 or all"))),
         };
         block_on_real(async move {
             let cluster = Cluster::new(ClusterOptions { allow_auto_topic_creation: true, ..self.bootstrap.options()? });
@@ -78,7 +78,8 @@ impl ProduceArgs {
             return Ok(ProducerRecord::value(line.to_vec()));
         };
         let at = line.windows(separator.len().max(1)).position(|window| window == separator);
-        let at = at.ok_or_else(|| CliError::new(format!("a line has no key: '{}'", String::from_utf8_lossy(line))))?;
+        let at =
+            at.ok_or_else(|| CliError::new(format!("no key separator in line '{}'", String::from_utf8_lossy(line))))?;
         Ok(ProducerRecord::value(line[at + separator.len()..].to_vec()).with_key(line[..at].to_vec()))
     }
 

@@ -93,7 +93,8 @@ impl Profiles {
     }
 
     fn save(&self) -> Result<(), CliError> {
-        let config_dir = config_dir().ok_or_else(|| CliError::new("there is no home: set HOME, or XDG_CONFIG_HOME"))?;
+        let config_dir = config_dir()
+            .ok_or_else(|| CliError::new("cannot locate the configuration directory: set HOME or XDG_CONFIG_HOME"))?;
         let text = toml::to_string(self)?;
         block_on_real(Disk::real(config_dir)?.write_atomically(FILE, text.as_bytes()))?;
         Ok(())
@@ -104,24 +105,24 @@ impl Profiles {
             let exists = profiles.profile.contains_key(name);
             exists
                 .then_some(())
-                .ok_or_else(|| CliError::usage(format!("there is no profile {name}: see `gregor profile list`")))
+                .ok_or_else(|| CliError::usage(format!("profile {name} does not exist: see `gregor profile list`")))
         };
         match command {
             Command::Set { name, bootstrap } => {
                 self.profile.insert(name.clone(), ProfileEntry { bootstrap: bootstrap.clone() });
                 let current = self.current.get_or_insert_with(|| name.clone());
-                Ok(format!("{name} is {bootstrap}; {current} is in use"))
+                Ok(format!("set profile {name} to {bootstrap}; the current profile is {current}"))
             }
             Command::Use { name } => {
                 check_exists(self, name)?;
                 self.current = Some(name.clone());
-                Ok(format!("{name} is in use"))
+                Ok(format!("switched to profile {name}"))
             }
             Command::Delete { name } => {
                 check_exists(self, name)?;
                 self.profile.remove(name);
                 self.current.take_if(|current| current == name);
-                Ok(format!("{name} is forgotten"))
+                Ok(format!("deleted profile {name}"))
             }
             Command::List { .. } => Ok(String::new()),
         }
@@ -155,14 +156,14 @@ mod tests {
         let mut profiles = Profiles::default();
         let set = |name: &str| Command::Set { name: name.into(), bootstrap: format!("{name}:9092") };
         for name in ["prod", "test"] {
-            profiles.apply(&set(name)).expect("a change");
+            profiles.apply(&set(name)).expect("the command succeeds");
         }
         assert_eq!(profiles.current.as_deref(), Some("prod"));
-        profiles.apply(&Command::Use { name: "test".into() }).expect("a change");
+        profiles.apply(&Command::Use { name: "test".into() }).expect("the command succeeds");
         let text = toml::to_string(&profiles).expect("TOML");
-        assert_eq!(toml::from_str::<Profiles>(&text).expect("the same"), profiles);
+        assert_eq!(toml::from_str::<Profiles>(&text).expect("the TOML parses"), profiles);
         assert!(profiles.apply(&Command::Use { name: "none".into() }).is_err());
-        profiles.apply(&Command::Delete { name: "test".into() }).expect("a change");
+        profiles.apply(&Command::Delete { name: "test".into() }).expect("the command succeeds");
         assert_eq!((profiles.current, profiles.profile.len()), (None, 1));
     }
 }

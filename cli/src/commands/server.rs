@@ -68,8 +68,11 @@ impl ServerArgs {
         if let Some(address) =
             address.filter(|address| self.container && !is_advertised && address.starts_with("localhost:"))
         {
-            let advice = "set KAFKA_ADVERTISED_LISTENERS for others";
-            announce(Level::WARN, &format!("advertising {address} (only this machine can connect); {advice}"));
+            let advice = "set KAFKA_ADVERTISED_LISTENERS to accept remote clients";
+            announce(
+                Level::WARN,
+                &format!("advertising {address}, which only clients on this host can reach; {advice}"),
+            );
         }
         let directories = node.directories();
         let served = block_on_real(async {
@@ -79,7 +82,8 @@ impl ServerArgs {
                 node.format(cluster_id.as_deref().unwrap_or(environment::CLUSTER_ID), true).await?;
             }
             node.serve(signals, |node| {
-                let clients = node.client_address().map_or(String::new(), |address| format!(", clients at {address}"));
+                let clients =
+                    node.client_address().map_or(String::new(), |address| format!(", serving clients at {address}"));
                 announce(Level::INFO, &format!("node {} is ready{clients}", node.id));
             })
             .await
@@ -127,12 +131,14 @@ fn restart_when_space_is_available(
     if directories.iter().filter_map(releases).any(|released| released) {
         announce(
             Level::ERROR,
-            &format!("{stop_reason}; {path} is full: the node begins anew in the space that it had kept back"),
+            &format!("{stop_reason}; {path} is full: releasing the reserved disk space to restart the node"),
         );
     } else {
         announce(
             Level::ERROR,
-            &format!("{stop_reason}; {path} is full: the node waits until there are {required_mib} MiB"),
+            &format!(
+                "{stop_reason}; {path} is full: waiting for {required_mib} MiB of free disk space before restarting"
+            ),
         );
     }
     let terminated = block_on_real(async {
@@ -152,7 +158,7 @@ fn restart_when_space_is_available(
     if terminated {
         return Ok(ExitCode::SUCCESS);
     }
-    announce(Level::INFO, &format!("there is room in {path}: the node begins anew"));
+    announce(Level::INFO, &format!("disk space is available in {path}: restarting the node"));
     Err(restart_process())
 }
 
@@ -187,7 +193,9 @@ fn load_container(file: &Path) -> Result<Properties, CliError> {
 /// Fails if an override is not `KEY=VALUE`, or if its value is invalid for its key.
 pub fn apply_overrides(properties: &mut Properties, pairs: &[String]) -> Result<(), CliError> {
     for pair in pairs {
-        let (key, value) = pair.split_once('=').ok_or_else(|| CliError::usage(format!("'{pair}' is not KEY=VALUE")))?;
+        let (key, value) = pair
+            .split_once('=')
+            .ok_or_else(|| CliError::usage(format!("invalid override '{pair}': expected KEY=VALUE")))?;
         properties.set(key.trim(), value, PropertyOrigin::CommandLine)?;
     }
     Ok(())
@@ -201,7 +209,7 @@ fn log_unused_config(properties: &Properties) {
         match key.treatment {
             KeyTreatment::Honoured => {}
             KeyTreatment::Mapped => tracing::info!(key = name, "{}", key.documentation),
-            KeyTreatment::Ignored => tracing::warn!(key = name, "a setting of Kafka's that has no effect here"),
+            KeyTreatment::Ignored => tracing::warn!(key = name, "Kafka configuration key has no effect in gregor"),
         }
     }
     for (key, suggestion) in unknown_keys(properties) {
@@ -255,7 +263,7 @@ fn apply_environment(properties: &mut Properties) -> Result<(), CliError> {
         let (Some(variable), Some(value)) = (variable.to_str(), value.to_str()) else { continue };
         if let Some(key) = environment::property(variable).filter(|key| !key.is_empty()) {
             let set = properties.set_from_variable(&key, value, variable);
-            set.map_err(|error| CliError::new(format!("{variable} in the environment: {error}")))?;
+            set.map_err(|error| CliError::new(format!("environment variable {variable}: {error}")))?;
         }
     }
     Ok(())

@@ -9,9 +9,12 @@ mod subcommands;
 
 /// Simulate whole clusters deterministically from a seed: run scenarios, search for bugs, replay failures
 #[derive(clap::Args)]
-#[command(
-    after_help = "Examples:\n  gregor sim run leader-power-loss --seeds 20\n  gregor sim sweep --seeds 200 --twice\n  gregor sim replay swarm:5bd1e9@3f2a9c1b\n\nExit codes: 0 all held, 1 something broke, 2 usage, 3 not deterministic, 4 another code version,\n5 failed but not as before, 6 something that must be reached was not,\n7 the time was over before the seeds were, 8 internal error, 125 cannot be judged (--bisect)."
-)]
+#[command(after_help = "Examples:\n  gregor sim run leader-power-loss --seeds 20\n  gregor sim sweep --seeds 200 \
+         --twice\n  gregor sim replay swarm:5bd1e9@3f2a9c1b\n\nExit codes:\n  0    all runs passed\n  1    a run \
+         failed\n  2    usage error\n  3    a run was not deterministic\n  4    the replay token is from another \
+         code version\n  5    the failure did not reproduce\n  6    a coverage point, mutant or canary was \
+         missed\n  7    the time limit expired before all seeds had run\n  8    internal error\n  125  inconclusive \
+         (with --bisect)")]
 pub struct SimArgs {
     #[cfg(madsim)]
     #[command(subcommand)]
@@ -32,7 +35,8 @@ impl SimArgs {
     #[cfg(not(madsim))]
     pub fn run(self) -> Result<ExitCode, CliError> {
         Err(CliError::usage(
-            "this build serves only; the simulator is in gregor-sim, the same source built by `make build`",
+            "this build does not include the simulator: use gregor-sim, which `make build` builds from the same \
+             source",
         ))
     }
 }

@@ -75,7 +75,7 @@ impl TestArgs {
             };
             node.serve_until(|_| ready.request(), done).await
         })?;
-        let status = status.ok_or_else(|| CliError::new("the node ended before it served"))?;
+        let status = status.ok_or_else(|| CliError::new("the node stopped before it became ready"))?;
         let status = status.map_err(|error| CliError::usage(format!("{}: {error}", self.command[0])))?;
         Ok(ExitCode::from(exit_code(status)))
     }

@@ -78,7 +78,7 @@ enum Command {
 }
 
 fn pair(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or_else(|| format!("'{text}' is not KEY=VALUE"))?;
+    let (key, value) = text.split_once('=').ok_or_else(|| format!("invalid config '{text}': expected KEY=VALUE"))?;
     Ok((key.trim().into(), value.trim().into()))
 }
 
@@ -106,7 +106,7 @@ impl TopicArgs {
                     for (name, outcome) in admin.create_partitions(&BTreeMap::from([(name, partitions)]), false).await?
                     {
                         outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?;
-                        println!("topic {name} has {partitions} partitions");
+                        println!("topic {name} now has {partitions} partitions");
                     }
                 }
                 Command::DeleteRecords { name, partition, before_offset } => {
@@ -115,7 +115,7 @@ impl TopicArgs {
                     for (partition, outcome) in admin.delete_records(&offsets).await? {
                         let log_start =
                             outcome.map_err(|error| CliError::new(format!("partition {partition}: {error}")))?;
-                        println!("partition {partition} begins at offset {log_start}");
+                        println!("the log start offset of {partition} is now {log_start}");
                     }
                 }
                 Command::Delete { names } => {

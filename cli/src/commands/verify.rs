@@ -147,12 +147,12 @@ impl VerifyArgs {
             OutputFormat::Table => {
                 let VerifyReport { sent, acknowledged, refused, unknown, lost, duplicated, reordered, .. } = &report;
                 println!(
-                    "verify: sent {sent}  acknowledged {acknowledged}  refused {refused}  unknown {unknown}  lost {lost}  \
-                     duplicated {duplicated}  reordered {reordered}   {}",
+                    "verify: sent {sent}  acknowledged {acknowledged}  rejected {refused}  unknown {unknown}  \
+                     lost {lost}  duplicated {duplicated}  reordered {reordered}   {}",
                     if report.is_clean() { "OK" } else { "FAILED" }
                 );
                 println!(
-                    "        {} read, {} acknowledged a second, longest time without an acknowledgement {} ms{}",
+                    "        {} read, {} acknowledged per second, longest time without an acknowledgement {} ms{}",
                     report.read,
                     report.acknowledged_per_second,
                     report.longest_gap_ms,
@@ -213,7 +213,7 @@ impl VerifyArgs {
             Some(injector) => injector.finish().await?,
             None => 0,
         };
-        progress(|| format!("reading back what {} partitions hold", self.partitions));
+        progress(|| format!("reading back {} partitions", self.partitions));
         let mut report = self.read(&cluster, &topic, &ledger, sent).await?;
         (report.breaks, report.acknowledged_per_second) = (faults, (report.acknowledged as f64 / seconds) as u64);
         if let Some(error) = &ledger.lock().first_error
@@ -321,7 +321,7 @@ impl Ledger {
         progress(|| {
             let (seconds, acknowledged) = (started_at.elapsed().as_secs(), self.acknowledged.len());
             format!(
-                "t+{seconds}s  sent {sent}  acknowledged {acknowledged}  refused {}  unknown {}",
+                "t+{seconds}s  sent {sent}  acknowledged {acknowledged}  rejected {}  unknown {}",
                 self.rejected, self.unknown
             )
         });

@@ -23,7 +23,10 @@ pub fn time(text: &str) -> Result<WallMillis, String> {
     let with_offset = || WITH_OFFSET.iter().find_map(|form| DateTime::parse_from_str(at, form).ok());
     let found = utc.or_else(|| with_offset().map(|at| at.timestamp_millis()));
     found.map(WallMillis).ok_or_else(|| {
-        format!("'{text}' is not a time: write it as 2026-11-29T08:30:00.000, UTC, or with an offset as +01:00")
+        format!(
+            "invalid time '{text}': expected a value such as 2026-11-29T08:30:00.000, in UTC or with an \
+             offset such as +01:00"
+        )
     })
 }
 
@@ -32,16 +35,18 @@ pub fn time(text: &str) -> Result<WallMillis, String> {
 /// # Errors
 /// Returns a message that shows the expected format.
 pub fn duration_ms(text: &str) -> Result<i64, String> {
-    let invalid = || format!("'{text}' is not a duration: write it as P1D, PT2H30M or PT45S");
-    let pattern = Regex::new(DURATION).expect("it is a regular expression");
+    let invalid = || format!("invalid duration '{text}': expected a value such as P1D, PT2H30M or PT45S");
+    let pattern = Regex::new(DURATION).expect("the pattern is valid");
     let parts = pattern.captures(text.trim()).ok_or_else(invalid)?;
-    let number = |at: usize| parts.get(at).map_or(0, |part| part.as_str().parse().expect("digits that fit"));
+    let number = |at: usize| {
+        parts.get(at).map_or(0, |part| part.as_str().parse().expect("the pattern limits the number of digits"))
+    };
     let has_component = [2, 4, 5, 6].iter().any(|at| parts.get(*at).is_some());
     if !has_component || parts.get(3).is_some_and(|time| time.as_str().len() == 1) {
         return Err(invalid());
     }
     let fraction = parts.get(7).map_or(String::new(), |part| part.as_str().to_owned());
-    let fraction: i64 = format!("{fraction:0<3}")[..3].parse().expect("three digits");
+    let fraction: i64 = format!("{fraction:0<3}")[..3].parse().expect("the fraction is padded to three digits");
     let is_negative = parts.get(6).is_some_and(|seconds| seconds.as_str().starts_with('-'));
     let fraction = if is_negative { -fraction } else { fraction };
     let seconds: i64 = number(2) * 86_400 + number(4) * 3_600 + number(5) * 60 + number(6);
@@ -65,7 +70,7 @@ mod tests {
         assert_eq!(at("1970-01-02"), Ok(86_400_000));
         for invalid in ["", "yesterday", "1970-02-30", "1970-01-02T25:00:00", "12:00"] {
             let message = at(invalid).expect_err(invalid);
-            assert!(message.contains("write it as 2026-11-29T08:30:00.000"), "{message}");
+            assert!(message.contains("expected a value such as 2026-11-29T08:30:00.000"), "{message}");
         }
     }
 

@@ -70,8 +70,8 @@ pub enum OffsetAdjustment {
 pub enum ResetError {
     /// The group has active members, whose commits would overwrite the new offsets.
     #[error(
-        "group {group} is {state}: stop its members first, or wait until their sessions end; offsets are changed only while a \
-         group has none (gregor group describe {group} --members)"
+        "group {group} is {state}: offsets can be reset only while it has no active members; stop them, or wait \
+         for their sessions to expire (see `gregor group describe {group} --members`)"
     )]
     HasMembers {
         /// The group ID.
@@ -80,19 +80,19 @@ pub enum ResetError {
         state: GroupState,
     },
     /// The topic does not exist.
-    #[error("there is no topic {0}")]
+    #[error("topic {0} does not exist")]
     UnknownTopic(String),
     /// These partitions do not exist.
-    #[error("there is no partition {}", names(.0))]
+    #[error("unknown partitions: {}", names(.0))]
     UnknownPartitions(Vec<PartitionName>),
     /// These partitions have no leader, so their start and end offsets are unknown.
-    #[error("nobody leads {}: try again when somebody does", names(.0))]
+    #[error("no leader for {}: retry after a leader is elected", names(.0))]
     NoLeaders(Vec<PartitionName>),
     /// The group has no committed offsets from which to select the partitions.
-    #[error("group {0} has committed nothing: name topics with --topic")]
+    #[error("group {0} has no committed offsets: select topics with --topic")]
     NoCommittedOffsets(String),
     /// The partition has no committed offset to shift.
-    #[error("{0}: the group has committed nothing of it that could be shifted; name an offset with --to-offset")]
+    #[error("{0}: the group has no committed offset to shift: specify an offset with --to-offset")]
     NoOffsetToShift(PartitionName),
     /// The coordinator rejected the offset commit for a partition.
     #[error("{partition}: {error}")]
@@ -132,7 +132,7 @@ pub fn parse_plan(text: &str, group: &str) -> Result<BTreeMap<PartitionName, Off
     };
     let mut plan = BTreeMap::new();
     for (number, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
-        let invalid = || format!("line {}: '{line}' is not TOPIC,PARTITION,OFFSET", number + 1);
+        let invalid = || format!("line {}: expected TOPIC,PARTITION,OFFSET but found '{line}'", number + 1);
         // Split from the right: a group ID may contain commas, but a topic name cannot.
         let fields: Vec<&str> = line.rsplitn(4, ',').collect();
         let &[offset, partition, topic, ..] = fields.as_slice() else { return Err(invalid()) };

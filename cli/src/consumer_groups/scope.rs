@@ -20,7 +20,7 @@ impl TopicScope {
     /// # Errors
     /// Returns a message that shows the expected format.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let invalid = || format!("'{text}' is not TOPIC or TOPIC:PARTITION,..");
+        let invalid = || format!("invalid topic '{text}': expected TOPIC or TOPIC:PARTITION,..");
         let (topic, list) = text.split_once(':').unwrap_or((text, ""));
         if topic.is_empty() || text.ends_with(':') {
             return Err(invalid());

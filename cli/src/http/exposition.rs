@@ -21,10 +21,10 @@ pub fn encode(samples: &[Sample]) -> String {
         text.push_str(name);
         for (index, (label, value)) in labels.iter().enumerate() {
             let opening = if index == 0 { '{' } else { ',' };
-            write!(text, "{opening}{label}=\"{}\"", escaped(value)).expect("a string takes everything");
+            write!(text, "{opening}{label}=\"{}\"", escaped(value)).expect("writing to a String cannot fail");
         }
         text.push_str(if labels.is_empty() { " " } else { "} " });
-        writeln!(text, "{value}").expect("a string takes everything");
+        writeln!(text, "{value}").expect("writing to a String cannot fail");
     }
     text
 }

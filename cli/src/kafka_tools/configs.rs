@@ -21,15 +21,13 @@ use std::{
 
 pub const TOOL: Tool = Tool {
     name: "kafka-configs",
-    about: "This tool helps to manipulate and describe the settings of a topic, a broker, a group or a client metrics subscription.",
+    about: "This tool helps to manipulate and describe the config of a topic, a broker, a group or a client \
+         metrics subscription.",
     options: OPTIONS,
     unsupported: &[
         ZOOKEEPER,
-        ("--bootstrap-controller", "write --bootstrap-server HOST:PORT: brokers pass the question on"),
-        (
-            "--broker-logger",
-            "write the log filter of `gregor server --log FILTER`: loggers do not change while it runs",
-        ),
+        ("--bootstrap-controller", "use --bootstrap-server HOST:PORT: brokers forward requests to the controller"),
+        ("--broker-logger", "use `gregor server --log FILTER`: log levels cannot be changed at run time"),
     ],
     log: Some("error"),
     run,
@@ -38,30 +36,34 @@ pub const TOOL: Tool = Tool {
 const OPTIONS: &[OptionSpec] = &[
     BOOTSTRAP,
     COMMAND_CONFIG,
-    OptionSpec::flag(&["--describe"], "List the settings of the entity."),
-    OptionSpec::flag(&["--alter"], "Alter the settings of the entity."),
-    OptionSpec::value(&["--entity-type"], "TYPE", "topics, brokers, groups, client-metrics, users, clients or ips."),
-    OptionSpec::value(&["--entity-name"], "NAME", "The entity's name, or the broker's id."),
-    OptionSpec::flag(&["--entity-default"], "The defaults of all brokers, users, clients or IP addresses."),
-    OptionSpec::value(&["--topic"], "NAME", "As --entity-type topics --entity-name NAME."),
-    OptionSpec::value(&["--broker"], "ID", "As --entity-type brokers --entity-name ID."),
-    OptionSpec::flag(&["--broker-defaults"], "As --entity-type brokers --entity-default."),
-    OptionSpec::value(&["--group"], "ID", "As --entity-type groups --entity-name ID."),
-    OptionSpec::value(&["--client-metrics"], "NAME", "As --entity-type client-metrics --entity-name NAME."),
-    OptionSpec::value(&["--user"], "NAME", "As --entity-type users --entity-name NAME."),
-    OptionSpec::flag(&["--user-defaults"], "As --entity-type users --entity-default."),
-    OptionSpec::value(&["--client"], "ID", "As --entity-type clients --entity-name ID."),
-    OptionSpec::flag(&["--client-defaults"], "As --entity-type clients --entity-default."),
-    OptionSpec::value(&["--ip"], "ADDRESS", "As --entity-type ips --entity-name ADDRESS."),
-    OptionSpec::flag(&["--ip-defaults"], "As --entity-type ips --entity-default."),
-    OptionSpec::flag(&["--all"], "Those that have their default, too."),
+    OptionSpec::flag(&["--describe"], "List the configs of the entity."),
+    OptionSpec::flag(&["--alter"], "Alter the configs of the entity."),
+    OptionSpec::value(
+        &["--entity-type"],
+        "TYPE",
+        "The entity type: topics, brokers, groups, client-metrics, users, clients or ips.",
+    ),
+    OptionSpec::value(&["--entity-name"], "NAME", "The name of the entity, or the broker id."),
+    OptionSpec::flag(&["--entity-default"], "Select the default entity for brokers, users, clients or ips."),
+    OptionSpec::value(&["--topic"], "NAME", "Same as --entity-type topics --entity-name NAME."),
+    OptionSpec::value(&["--broker"], "ID", "Same as --entity-type brokers --entity-name ID."),
+    OptionSpec::flag(&["--broker-defaults"], "Same as --entity-type brokers --entity-default."),
+    OptionSpec::value(&["--group"], "ID", "Same as --entity-type groups --entity-name ID."),
+    OptionSpec::value(&["--client-metrics"], "NAME", "Same as --entity-type client-metrics --entity-name NAME."),
+    OptionSpec::value(&["--user"], "NAME", "Same as --entity-type users --entity-name NAME."),
+    OptionSpec::flag(&["--user-defaults"], "Same as --entity-type users --entity-default."),
+    OptionSpec::value(&["--client"], "ID", "Same as --entity-type clients --entity-name ID."),
+    OptionSpec::flag(&["--client-defaults"], "Same as --entity-type clients --entity-default."),
+    OptionSpec::value(&["--ip"], "ADDRESS", "Same as --entity-type ips --entity-name ADDRESS."),
+    OptionSpec::flag(&["--ip-defaults"], "Same as --entity-type ips --entity-default."),
+    OptionSpec::flag(&["--all"], "List all configs, including static and default ones."),
     OptionSpec::value(
         &["--add-config"],
         "K=V,..",
-        "What to set; square brackets around a value that has commas: k=[v1,v2].",
+        "The configs to set. Put square brackets around a value that contains commas: k=[v1,v2].",
     ),
-    OptionSpec::value(&["--add-config-file"], "FILE", "A properties file of what to set."),
-    OptionSpec::value(&["--delete-config"], "K,..", "What to take back."),
+    OptionSpec::value(&["--add-config-file"], "FILE", "A properties file with the configs to set."),
+    OptionSpec::value(&["--delete-config"], "K,..", "The config keys to remove."),
 ];
 
 const RULES: &[(&str, &[&str])] = &[
@@ -254,7 +256,7 @@ fn parse_added_configs(text: &str) -> Result<BTreeMap<String, String>, CliError>
                     ']' => depth.saturating_sub(1),
                     _ => depth,
                 };
-                parts.last_mut().expect("there is always one").push(other);
+                parts.last_mut().expect("the list starts with one part").push(other);
             }
         }
     }
@@ -272,7 +274,7 @@ fn parse_added_configs(text: &str) -> Result<BTreeMap<String, String>, CliError>
 
 async fn alter(admin: &Admin, entity: Entity, changes: AlterConfigOps) -> Result<(), CliError> {
     if matches!(entity, Entity::Quotas(..)) {
-        return Err(CliError::new("quotas and SCRAM credentials cannot be altered: they are not served"));
+        return Err(CliError::new("altering quotas and SCRAM credentials is not supported"));
     }
     let Some((resource, _)) = entity.resource() else {
         return Err(CliError::new(format!(
@@ -366,7 +368,12 @@ async fn describe_one(admin: &Admin, entity: &Entity, all: bool) -> Result<(), C
             }
             return Err(command_error(&error));
         }
-        None => return Err(CliError::new(format!("nothing is told of {}", entity.display_name()))),
+        None => {
+            return Err(CliError::new(format!(
+                "the DescribeConfigs response has no result for {}",
+                entity.display_name()
+            )));
+        }
     };
     let scope = if all { "All" } else { "Dynamic" };
     match entity {
@@ -423,7 +430,9 @@ mod tests {
         assert_eq!(entity("--client-metrics m"), Ok(Entity::Subscription("m".to_owned())));
         assert_eq!(entity("--entity-type users"), Ok(Entity::Quotas("user", QuotaMatch::Any)));
         assert_eq!(entity("--client-defaults"), Ok(Entity::Quotas("client-id", QuotaMatch::Default)));
-        assert!(entity("--entity-type broker-loggers").expect_err("not served").contains("broker-loggers"));
+        assert!(
+            entity("--entity-type broker-loggers").expect_err("unsupported entity type").contains("broker-loggers")
+        );
         assert_eq!(entity("--all"), Err("At least one entity type must be specified".to_owned()));
     }
 

@@ -41,11 +41,11 @@ pub const TOOL: Tool = Tool {
     options: OPTIONS,
     unsupported: &[
         ZOOKEEPER,
-        ("--include", "write --topic TOPIC: one topic is read"),
-        ("--whitelist", "write --topic TOPIC: one topic is read"),
-        ("--enable-systest-events", "leave it out: there are none"),
-        ("--skip-message-on-error", "leave it out: records are printed as they are"),
-        ("--formatter", "write --formatter-property: records are printed by DefaultMessageFormatter's rules"),
+        ("--include", "use --topic TOPIC: only one topic can be consumed"),
+        ("--whitelist", "use --topic TOPIC: only one topic can be consumed"),
+        ("--enable-systest-events", "omit it: system test events are not supported"),
+        ("--skip-message-on-error", "omit it: a record that cannot be deserialized is printed as raw bytes"),
+        ("--formatter", "use --formatter-property: only DefaultMessageFormatter is supported"),
     ],
     log: Some("error"),
     run,
@@ -54,28 +54,33 @@ pub const TOOL: Tool = Tool {
 const OPTIONS: &[OptionSpec] = &[
     BOOTSTRAP,
     OptionSpec::value(&["--command-config", "--consumer.config"], "FILE", COMMAND_CONFIG.help),
-    OptionSpec::values(&["--command-property", "--consumer-property"], "KEY=VALUE", "A property of the consumer."),
-    OptionSpec::value(&["--topic"], "TOPIC", "The topic to read."),
-    OptionSpec::value(&["--partition"], "ID", "One of its partitions; all if not said."),
+    OptionSpec::values(&["--command-property", "--consumer-property"], "KEY=VALUE", "A consumer config property."),
+    OptionSpec::value(&["--topic"], "TOPIC", "The topic to consume from."),
+    OptionSpec::value(&["--partition"], "ID", "The partition to consume from. Default: all partitions."),
     OptionSpec::value(
         &["--group"],
         "GROUP",
-        "Read as a member of this consumer group, from where it is, and commit what is printed.",
+        "Join this consumer group, start at its committed offsets, and commit the printed records.",
     ),
-    OptionSpec::value(&["--offset"], "OFFSET", "Where to begin in it: a number, earliest or latest."),
-    OptionSpec::flag(&["--from-beginning"], "Begin with the first record instead of the next one."),
-    OptionSpec::value(&["--max-messages"], "COUNT", "End after so many records."),
-    OptionSpec::value(&["--timeout-ms"], "MS", "End when nothing comes for so long."),
-    OptionSpec::value(&["--isolation-level"], "LEVEL", "read_committed or read_uncommitted."),
+    OptionSpec::value(
+        &["--offset"],
+        "OFFSET",
+        "The offset to start at: a number, earliest or latest. Requires --partition.",
+    ),
+    OptionSpec::flag(&["--from-beginning"], "Start at the earliest offset instead of the latest."),
+    OptionSpec::value(&["--max-messages"], "COUNT", "Exit after consuming this many records."),
+    OptionSpec::value(&["--timeout-ms"], "MS", "Exit if no record arrives within this time."),
+    OptionSpec::value(&["--isolation-level"], "LEVEL", "The isolation level: read_committed or read_uncommitted."),
     OptionSpec::values(
         &["--formatter-property", "--property"],
         "KEY=VALUE",
-        "What is printed: print.timestamp, print.partition, print.offset, print.epoch, print.headers, print.key, \
-         print.value, key.separator, line.separator, headers.separator, null.literal, key.deserializer, value.deserializer.",
+        "A formatter property: print.timestamp, print.partition, print.offset, print.epoch, print.headers, \
+         print.key, print.value, key.separator, line.separator, headers.separator, null.literal, key.deserializer, \
+         value.deserializer.",
     ),
-    OptionSpec::value(&["--formatter-config"], "FILE", "A file of such properties."),
-    OptionSpec::value(&["--key-deserializer"], "CLASS", "As key.deserializer."),
-    OptionSpec::value(&["--value-deserializer"], "CLASS", "As value.deserializer."),
+    OptionSpec::value(&["--formatter-config"], "FILE", "A file of formatter properties."),
+    OptionSpec::value(&["--key-deserializer"], "CLASS", "Same as the formatter property key.deserializer."),
+    OptionSpec::value(&["--value-deserializer"], "CLASS", "Same as the formatter property value.deserializer."),
 ];
 
 /// The timeout for fetching the topic's metadata, and for fetching its end offsets.
@@ -173,7 +178,7 @@ impl ConsumerConfig {
             ("isolation.level", "read_uncommitted") => self.consumer.isolation_level = IsolationLevel::ReadUncommitted,
             ("isolation.level", other) => {
                 return Err(CliError::new(format!(
-                    "'{other}' is no isolation level: write read_committed or read_uncommitted"
+                    "invalid isolation level '{other}': use read_committed or read_uncommitted"
                 )));
             }
             ("auto.offset.reset", "earliest") if self.start == StartPosition::Latest => {
@@ -188,12 +193,14 @@ impl ConsumerConfig {
                 self.uses_consumer_protocol = true
             }
             ("group.protocol", other) => {
-                return Err(CliError::new(format!("'{other}' is no group protocol: write classic or consumer")));
+                return Err(CliError::new(format!("invalid group protocol '{other}': use classic or consumer")));
             }
             ("enable.auto.commit", "true") => self.auto_commit = true,
             ("enable.auto.commit", "false") => self.auto_commit = false,
             ("enable.auto.commit", other) => {
-                return Err(CliError::new(format!("enable.auto.commit is true or false, and not '{other}'")));
+                return Err(CliError::new(format!(
+                    "invalid value '{other}' for enable.auto.commit: use true or false"
+                )));
             }
             (other, value) => self.client.set(other, value)?,
         }
@@ -382,6 +389,9 @@ mod tests {
         assert!(parse_config("--group g --consumer-property enable.auto.commit=perhaps").is_err());
         assert!(parse_config("--isolation-level some").is_err());
         assert!(parse_config("--property print.everything=true").is_err());
-        assert_eq!(parse_config("--timeout-ms -1 --max-messages -1").expect("no limits").messages_max, u64::MAX);
+        assert_eq!(
+            parse_config("--timeout-ms -1 --max-messages -1").expect("negative values disable the limits").messages_max,
+            u64::MAX
+        );
     }
 }

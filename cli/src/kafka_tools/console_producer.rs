@@ -30,9 +30,9 @@ pub const TOOL: Tool = Tool {
     options: OPTIONS,
     unsupported: &[
         ZOOKEEPER,
-        ("--line-reader", "write --reader-property: each line is a record"),
-        ("--socket-buffer-size", "leave it out: the system sizes the buffer"),
-        ("--retry-backoff-ms", "leave it out: the wait grows from 50 ms to a second"),
+        ("--line-reader", "use --reader-property: only the default line reader is supported"),
+        ("--socket-buffer-size", "omit it: the operating system sizes the socket buffer"),
+        ("--retry-backoff-ms", "omit it: the retry backoff grows from 50 ms to 1 s"),
     ],
     log: Some("error"),
     run,
@@ -41,30 +41,30 @@ pub const TOOL: Tool = Tool {
 const OPTIONS: &[OptionSpec] = &[
     BOOTSTRAP,
     OptionSpec::value(&["--command-config", "--producer.config"], "FILE", COMMAND_CONFIG.help),
-    OptionSpec::values(&["--command-property", "--producer-property"], "KEY=VALUE", "A property of the producer."),
-    OptionSpec::value(&["--topic"], "TOPIC", "The topic to write to."),
+    OptionSpec::values(&["--command-property", "--producer-property"], "KEY=VALUE", "A producer config property."),
+    OptionSpec::value(&["--topic"], "TOPIC", "The topic to produce to."),
     OptionSpec::values(
         &["--reader-property", "--property"],
         "KEY=VALUE",
-        "How lines are read: parse.key, parse.headers, key.separator, headers.delimiter, headers.separator, \
+        "A line reader property: parse.key, parse.headers, key.separator, headers.delimiter, headers.separator, \
          headers.key.separator, null.marker, ignore.error.",
     ),
-    OptionSpec::value(&["--reader-config"], "FILE", "A file of such properties."),
+    OptionSpec::value(&["--reader-config"], "FILE", "A file of line reader properties."),
     OptionSpec::optional(
         &["--compression-codec"],
         "CODEC",
         "gzip",
-        "none, gzip, snappy, lz4 or zstd; gzip without a value.",
+        "The compression codec: none, gzip, snappy, lz4 or zstd; gzip if given without a value.",
     ),
-    OptionSpec::value(&["--batch-size", "--max-partition-memory-bytes"], "BYTES", "As batch.size."),
-    OptionSpec::value(&["--request-required-acks"], "ACKS", "As acks: 0, 1, -1 or all."),
-    OptionSpec::value(&["--request-timeout-ms"], "MS", "As request.timeout.ms."),
-    OptionSpec::value(&["--message-send-max-retries"], "COUNT", "As retries."),
-    OptionSpec::value(&["--timeout"], "MS", "As linger.ms."),
-    OptionSpec::value(&["--max-block-ms"], "MS", "As max.block.ms."),
-    OptionSpec::value(&["--max-memory-bytes"], "BYTES", "As buffer.memory."),
-    OptionSpec::value(&["--metadata-expiry-ms"], "MS", "As metadata.max.age.ms."),
-    OptionSpec::flag(&["--sync"], "Wait for each record before the next is sent."),
+    OptionSpec::value(&["--batch-size", "--max-partition-memory-bytes"], "BYTES", "Sets batch.size."),
+    OptionSpec::value(&["--request-required-acks"], "ACKS", "Sets acks: 0, 1, -1 or all."),
+    OptionSpec::value(&["--request-timeout-ms"], "MS", "Sets request.timeout.ms."),
+    OptionSpec::value(&["--message-send-max-retries"], "COUNT", "Sets retries."),
+    OptionSpec::value(&["--timeout"], "MS", "Sets linger.ms."),
+    OptionSpec::value(&["--max-block-ms"], "MS", "Sets max.block.ms."),
+    OptionSpec::value(&["--max-memory-bytes"], "BYTES", "Sets buffer.memory."),
+    OptionSpec::value(&["--metadata-expiry-ms"], "MS", "Sets metadata.max.age.ms."),
+    OptionSpec::flag(&["--sync"], "Send records synchronously, one at a time."),
 ];
 
 /// Command-line options and the producer properties that they set.
@@ -119,7 +119,9 @@ impl ProducerConfig {
                     "0" => Acks::None,
                     "1" => Acks::Leader,
                     "all" | "-1" => Acks::All,
-                    other => return Err(CliError::new(format!("acks is 0, 1, -1 or all, not '{other}'"))),
+                    other => {
+                        return Err(CliError::new(format!("invalid value '{other}' for acks: use 0, 1, -1 or all")));
+                    }
                 }
             }
             "compression.type" => producer.compression = compression(value)?,
@@ -144,7 +146,7 @@ impl ProducerConfig {
 }
 
 fn number<T: std::str::FromStr>(key: &str, value: &str) -> Result<T, CliError> {
-    value.parse().map_err(|_| CliError::new(format!("{key}: '{value}' is not such a number")))
+    value.parse().map_err(|_| CliError::new(format!("{key}: '{value}' is not a number in the valid range")))
 }
 
 fn compression(value: &str) -> Result<Compression, CliError> {
@@ -154,7 +156,7 @@ fn compression(value: &str) -> Result<Compression, CliError> {
         "snappy" => Ok(Compression::Snappy),
         "lz4" => Ok(Compression::Lz4),
         "zstd" => Ok(Compression::Zstd),
-        other => Err(CliError::new(format!("'{other}' is no compression: write none, gzip, snappy, lz4 or zstd"))),
+        other => Err(CliError::new(format!("invalid compression type '{other}': use none, gzip, snappy, lz4 or zstd"))),
     }
 }
 

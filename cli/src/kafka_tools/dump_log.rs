@@ -12,27 +12,27 @@ pub const TOOL: Tool = Tool {
     about: "This tool helps to parse a log file and dump its contents to the console, useful for debugging a seemingly corrupt log segment.",
     options: OPTIONS,
     unsupported: &[
-        ("--offsets-decoder", "--print-data-log: records of groups are not decoded"),
-        ("--transaction-log-decoder", "--print-data-log: records of transactions are not decoded"),
-        ("--cluster-metadata-decoder", "--print-data-log: the metadata log is not in Kafka's format"),
-        ("--share-group-state-decoder", "--print-data-log: share groups are not served"),
-        ("--remote-log-metadata-decoder", "--print-data-log: there is no tiered storage"),
-        ("--key-decoder-class", "--print-data-log: keys are printed as text"),
-        ("--value-decoder-class", "--print-data-log: values are printed as text"),
-        ("--max-message-size", "nothing: a batch may be as large as 100 MiB"),
+        ("--offsets-decoder", "use --print-data-log: __consumer_offsets records are not decoded"),
+        ("--transaction-log-decoder", "use --print-data-log: transaction log records are not decoded"),
+        ("--cluster-metadata-decoder", "use --print-data-log: the metadata log is not in Kafka's format"),
+        ("--share-group-state-decoder", "use --print-data-log: share groups are not supported"),
+        ("--remote-log-metadata-decoder", "use --print-data-log: tiered storage is not supported"),
+        ("--key-decoder-class", "use --print-data-log: keys are printed as text"),
+        ("--value-decoder-class", "use --print-data-log: values are printed as text"),
+        ("--max-message-size", "omit it: batches of up to 100 MiB are read"),
     ],
     log: Some("error"),
     run,
 };
 
 const OPTIONS: &[OptionSpec] = &[
-    OptionSpec::value(&["--files"], "FILE,..", "The files: .log, .index, .timeindex, .txnindex or .snapshot."),
-    OptionSpec::flag(&["--print-data-log"], "Print the keys and values of records too."),
+    OptionSpec::value(&["--files"], "FILE,..", "The files to dump: .log, .index, .timeindex, .txnindex or .snapshot."),
+    OptionSpec::flag(&["--print-data-log"], "Also print the keys and values of records."),
     OptionSpec::flag(&["--deep-iteration"], "Print each record of a batch."),
-    OptionSpec::flag(&["--skip-record-metadata"], "Leave out offsets, timestamps and sizes of records."),
-    OptionSpec::flag(&["--index-sanity-check"], "Check indexes as a start of the server does."),
-    OptionSpec::flag(&["--verify-index-only"], "Check indexes against the segment, and print none of their entries."),
-    OptionSpec::value(&["--max-bytes"], "BYTES", "Read no more than so many bytes of a segment."),
+    OptionSpec::flag(&["--skip-record-metadata"], "Omit the offsets, timestamps and sizes of records."),
+    OptionSpec::flag(&["--index-sanity-check"], "Run the index sanity check that the broker runs at startup."),
+    OptionSpec::flag(&["--verify-index-only"], "Verify indexes against the segment without printing their entries."),
+    OptionSpec::value(&["--max-bytes"], "BYTES", "Read at most this many bytes of a segment."),
 ];
 
 fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {

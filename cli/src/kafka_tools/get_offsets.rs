@@ -26,19 +26,19 @@ pub const TOOL: Tool = Tool {
 const OPTIONS: &[OptionSpec] = &[
     BOOTSTRAP,
     COMMAND_CONFIG,
-    OptionSpec::value(&["--topic"], "TOPIC", "A regular expression of topics; all if not said."),
-    OptionSpec::value(&["--partitions"], "ID,..", "Which of their partitions; all if not said."),
+    OptionSpec::value(&["--topic"], "TOPIC", "A regular expression that selects topics. Default: all topics."),
+    OptionSpec::value(&["--partitions"], "ID,..", "The partition ids. Default: all partitions."),
     OptionSpec::value(
         &["--topic-partitions"],
         "TOPIC:PART,..",
-        "Topics and partitions: a regular expression, and an id or a range ID-ID whose end is left out.",
+        "Topic-partition patterns: a regular expression, and a partition id or a range ID-ID with an exclusive end.",
     ),
     OptionSpec::value(
         &["--time"],
         "TIME",
-        "latest, earliest, max-timestamp, or milliseconds since 1970; latest if not said.",
+        "The offset to get: latest, earliest, max-timestamp, or a Unix timestamp in milliseconds. Default: latest.",
     ),
-    OptionSpec::flag(&["--exclude-internal-topics"], "Leave out internal topics."),
+    OptionSpec::flag(&["--exclude-internal-topics"], "Exclude internal topics."),
 ];
 
 /// A topic filter and the partitions to select in matching topics
@@ -146,9 +146,9 @@ fn time(text: &str) -> Result<WallMillis, CliError> {
         "latest" => Ok(WallMillis(-1)),
         "earliest" => Ok(WallMillis(-2)),
         "max-timestamp" => Ok(WallMillis(-3)),
-        "earliest-local" | "latest-tiered" | "-4" | "-5" => {
-            Err(command_error(&format!("there is no tiered storage: '{text}' is not served, write earliest or latest")))
-        }
+        "earliest-local" | "latest-tiered" | "-4" | "-5" => Err(command_error(&format!(
+            "'{text}' requires tiered storage, which is not supported: use earliest or latest"
+        ))),
         number => number.parse().map(WallMillis).map_err(|_| {
             command_error(&format!(
                 "Malformed time argument {text}. Please use -1 or latest / -2 or earliest / -3 or max-timestamp, or a \

@@ -16,16 +16,16 @@ pub const TOOL: Tool = Tool {
     about: "USAGE: kafka-server-start [-daemon] server.properties [--override property=value]*",
     options: OPTIONS,
     unsupported: &[
-        ("-name", "leave it out: a node is known by its node.id"),
-        ("-loggc", "leave it out: there is no garbage collector"),
+        ("-name", "omit it: a node is identified by its node.id"),
+        ("-loggc", "omit it: there is no garbage collector"),
     ],
     log: None,
     run,
 };
 
 const OPTIONS: &[OptionSpec] = &[
-    OptionSpec::flag(&["-daemon"], "Start it behind; what it says goes to kafkaServer.out in $LOG_DIR, or in ./logs."),
-    OptionSpec::values(&["--override"], "KEY=VALUE", "A property that overrides the file's."),
+    OptionSpec::flag(&["-daemon"], "Run in the background. Output goes to kafkaServer.out in $LOG_DIR, or in ./logs."),
+    OptionSpec::values(&["--override"], "KEY=VALUE", "Override a property of the configuration file."),
 ];
 const OUTPUT_FILE: &str = "kafkaServer.out";
 
@@ -41,7 +41,7 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
 /// Starts the server detached from this process, as `kafka-run-class.sh` does.
 fn daemon(config: &str, overrides: &[String]) -> Result<ExitCode, CliError> {
     if !PathBuf::from(config).is_file() {
-        return Err(CliError::new(format!("{config} is not there")));
+        return Err(CliError::new(format!("{config} does not exist or is not a file")));
     }
     let folder = std::env::var_os("LOG_DIR").map_or_else(|| PathBuf::from("logs"), PathBuf::from);
     Disk::real(&folder)?;

@@ -15,7 +15,7 @@ use std::{
 
 pub const TOOL: Tool = Tool {
     name: "kafka-server-stop",
-    about: "This tool stops the nodes that run on this machine, those of a role or with an id if it is asked.",
+    about: "This tool stops the nodes that run on this host, optionally filtered by role or node id.",
     options: OPTIONS,
     unsupported: &[],
     log: Some("error"),
@@ -23,8 +23,8 @@ pub const TOOL: Tool = Tool {
 };
 
 const OPTIONS: &[OptionSpec] = &[
-    OptionSpec::value(&["--process-role"], "ROLE", "Only nodes with this role: broker or controller."),
-    OptionSpec::value(&["--node-id"], "ID", "Only the node with this node.id."),
+    OptionSpec::value(&["--process-role"], "ROLE", "Stop only nodes with this role: broker or controller."),
+    OptionSpec::value(&["--node-id"], "ID", "Stop only the node with this node.id."),
 ];
 
 fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
@@ -34,8 +34,8 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
         .collect();
     let current_exe = std::env::current_exe()?;
     let mut stopped = 0;
-    for entry in
-        std::fs::read_dir("/proc").map_err(|_| CliError::new("this tool needs /proc: stop the node with a signal"))?
+    for entry in std::fs::read_dir("/proc")
+        .map_err(|_| CliError::new("this tool requires /proc: send SIGTERM to the node instead"))?
     {
         let proc_dir = entry?.path();
         let Some(pid) = proc_dir.file_name().and_then(|name| Pid::from_raw(name.to_str()?.parse().ok()?)) else {

@@ -22,16 +22,22 @@ pub const TOOL: Tool = Tool {
     about: "The Kafka storage tool: kafka-storage random-uuid, format -t ID -c FILE, or info -c FILE.",
     options: OPTIONS,
     unsupported: &[
-        ("--initial-controllers", "write controller.quorum.voters into the file: quorums do not change at run time"),
-        ("-I", "write controller.quorum.voters into the file: quorums do not change at run time"),
-        ("--no-initial-controllers", "write controller.quorum.voters into the file: quorums do not change at run time"),
-        ("-N", "write controller.quorum.voters into the file: quorums do not change at run time"),
-        ("--release-version", "leave it out: a new cluster is at metadata.version 4.3-IV0"),
-        ("-r", "leave it out: a new cluster is at metadata.version 4.3-IV0"),
-        ("--feature", "leave it out: a new cluster has metadata.version 4.3-IV0 and no other feature"),
-        ("-f", "leave it out: a new cluster has metadata.version 4.3-IV0 and no other feature"),
-        ("--add-scram", "leave it out: users are not served"),
-        ("-S", "leave it out: users are not served"),
+        (
+            "--initial-controllers",
+            "set controller.quorum.voters in the configuration file: dynamic quorums are not supported",
+        ),
+        ("-I", "set controller.quorum.voters in the configuration file: dynamic quorums are not supported"),
+        (
+            "--no-initial-controllers",
+            "set controller.quorum.voters in the configuration file: dynamic quorums are not supported",
+        ),
+        ("-N", "set controller.quorum.voters in the configuration file: dynamic quorums are not supported"),
+        ("--release-version", "omit it: a new cluster starts at metadata.version 4.3-IV0"),
+        ("-r", "omit it: a new cluster starts at metadata.version 4.3-IV0"),
+        ("--feature", "omit it: a new cluster has metadata.version 4.3-IV0 and no other feature"),
+        ("-f", "omit it: a new cluster has metadata.version 4.3-IV0 and no other feature"),
+        ("--add-scram", "omit it: SCRAM users are not supported"),
+        ("-S", "omit it: SCRAM users are not supported"),
     ],
     log: Some("error"),
     run,
@@ -39,25 +45,25 @@ pub const TOOL: Tool = Tool {
 
 const OPTIONS: &[OptionSpec] = &[
     OptionSpec::value(&["--config", "-c"], "FILE", "The configuration file of the node."),
-    OptionSpec::value(&["--cluster-id", "-t"], "ID", "The id of the cluster."),
-    OptionSpec::flag(&["--ignore-formatted", "-g"], "Leave directories alone that are formatted already."),
+    OptionSpec::value(&["--cluster-id", "-t"], "ID", "The cluster id."),
+    OptionSpec::flag(&["--ignore-formatted", "-g"], "Skip directories that are already formatted."),
     OptionSpec::flag(
         &["--standalone", "-s"],
-        "For a controller that is the only one: it needs no controller.quorum.voters.",
+        "Format the only controller of a cluster. controller.quorum.voters must not be set.",
     ),
 ];
 
 fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
     let [command] = &options.positional[..] else {
-        return Err(CliError::new("write one of random-uuid, format, info"));
+        return Err(CliError::new("specify one command: random-uuid, format or info"));
     };
     match command.as_str() {
         "random-uuid" => println!("{}", random_cluster_id()),
         "format" => format(options)?,
         "info" => return info(options),
         other => {
-            let hint = "write one of random-uuid, format, info";
-            return Err(CliError::new(format!("{other} is not served: {hint}")));
+            let hint = "use random-uuid, format or info";
+            return Err(CliError::new(format!("unsupported command {other}: {hint}")));
         }
     }
     Ok(ExitCode::SUCCESS)

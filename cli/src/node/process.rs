@@ -11,12 +11,12 @@ use tracing::Level;
 pub(super) fn prepare() -> io::Result<()> {
     logging::write_in_background()?;
     if let Err(error) = runtime::descriptors::raise_limit() {
-        tracing::warn!(%error, "cannot raise the limit of open files");
+        tracing::warn!(%error, "failed to raise the open file limit");
     }
     runtime::descriptors::set_shortage_handler(|error| {
-        tracing::warn!(%error, "a file operation waits for file descriptors or memory");
+        tracing::warn!(%error, "file operation blocked: out of file descriptors or memory");
     });
-    runtime::fatal::set_handler(|| exit(Level::ERROR, "the node exits: a panic left its state inconsistent", 1));
+    runtime::fatal::set_handler(|| exit(Level::ERROR, "node exiting: a panic left its state inconsistent", 1));
     Ok(())
 }
 
@@ -39,7 +39,7 @@ impl NodeSignals {
         let signals = TerminationSignals::install()?;
         let starting = ExitOnSignal(task::spawn(async {
             signals.received().await;
-            exit(Level::INFO, "the node exits: it received a signal during startup", 0);
+            exit(Level::INFO, "node exiting: received a termination signal during startup", 0);
         }));
         Ok(Self { starting, running: TerminationSignals::install()? })
     }

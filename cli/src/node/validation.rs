@@ -147,18 +147,19 @@ impl NodeConfig<'_> {
         if named.is_some() && self.controller_names.contains(&name) {
             return Err(invalid(
                 INTER_BROKER,
-                &format!("is {name}, which is in {CONTROLLER_NAMES}: name a broker's listener"),
+                &format!("is {name}, which is in {CONTROLLER_NAMES}: use a broker listener"),
             ));
         }
         if !self.roles.contains("broker") {
             return Ok(());
         }
         if !self.has_listener(&name) || self.controller_names.contains(&name) {
-            let reason = format!("has no {name} for traffic between brokers: set {INTER_BROKER} to one of its names");
+            let reason =
+                format!("has no {name} for inter-broker traffic: set {INTER_BROKER} to one of the listener names");
             return Err(invalid("listeners", &reason));
         }
         if self.explicit(ADVERTISED).is_some() && !self.advertised.iter().any(|endpoint| endpoint.name == name) {
-            return Err(invalid(ADVERTISED, &format!("lacks the inter-broker listener: add {name}://HOST:PORT")));
+            return Err(invalid(ADVERTISED, &format!("is missing the inter-broker listener: add {name}://HOST:PORT")));
         }
         Ok(())
     }

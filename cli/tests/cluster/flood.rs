@@ -35,13 +35,13 @@ pub fn send_request<R: Request>(
     version: i16,
     request: &R,
 ) -> Option<R::Response> {
-    let frame = encode_request(1, Some(client_id), version, request).expect("a request");
+    let frame = encode_request(1, Some(client_id), version, request).expect("the request encodes");
     stream.write_all(&frame).ok()?;
     let mut length = [0; LENGTH_BYTES];
     stream.read_exact(&mut length).ok()?;
     let mut response = vec![0; i32::from_be_bytes(length) as usize];
     stream.read_exact(&mut response).ok()?;
-    Some(decode_response::<R>(version, response.into()).expect("an answer"))
+    Some(decode_response::<R>(version, response.into()).expect("the response decodes"))
 }
 
 fn join(member_id: &str) -> JoinGroupRequest {
@@ -59,14 +59,14 @@ fn join(member_id: &str) -> JoinGroupRequest {
 fn node_memory_stays_bounded_when_ten_thousand_members_join() {
     let nodes = TestCluster::start("flood", 1);
     let properties = nodes.folder.join("node-1/server.properties");
-    let mut properties = OpenOptions::new().append(true).open(properties).expect("the node's settings");
-    writeln!(properties, "group.consumer.max.size={MEMBERS_MAX}").expect("another setting");
+    let mut properties = OpenOptions::new().append(true).open(properties).expect("the properties file opens");
+    writeln!(properties, "group.consumer.max.size={MEMBERS_MAX}").expect("the property is appended");
     assert!(nodes.cluster(&["restart", "1"]).status.success());
     nodes.ok("topic create orders -p 3");
-    let mut stream = TcpStream::connect(nodes.address()).expect("a connection");
+    let mut stream = TcpStream::connect(nodes.address()).expect("the node accepts the connection");
     // The first FindCoordinator request triggers the creation of `__consumer_offsets`.
     let find_coordinator = FindCoordinatorRequest::default().with_key(StrBytes::from_static_str("modern"));
-    send_request(&mut stream, "flood", 3, &find_coordinator).expect("an answer");
+    send_request(&mut stream, "flood", 3, &find_coordinator).expect("the node responds");
     let mut send_heartbeat = |at: usize| {
         let heartbeat = ConsumerGroupHeartbeatRequest::default()
             .with_group_id(GroupId(StrBytes::from_static_str("modern")))
@@ -74,9 +74,9 @@ fn node_memory_stays_bounded_when_ten_thousand_members_join() {
             .with_rebalance_timeout_ms(60_000)
             .with_subscribed_topic_names(Some(vec![topic_name("orders")]))
             .with_topic_partitions(Some(Vec::new()));
-        send_request(&mut stream, "flood", 1, &heartbeat).expect("an answer").error_code
+        send_request(&mut stream, "flood", 1, &heartbeat).expect("the node responds").error_code
     };
-    assert!((0..POLLS_MAX).any(|_| send_heartbeat(0) == NONE), "no coordinator");
+    assert!((0..POLLS_MAX).any(|_| send_heartbeat(0) == NONE), "the coordinator did not become available");
     let codes: Vec<i16> = (1..MEMBERS).map(&mut send_heartbeat).collect();
     let (members, rejected) = codes.split_at(MEMBERS_MAX - 1);
     assert!(members.iter().all(|code| *code == NONE), "{members:?}");
@@ -86,7 +86,7 @@ fn node_memory_stays_bounded_when_ten_thousand_members_join() {
     let name = "n".repeat(STRING_LEN_MAX);
     let request = join("");
     for _ in 0..MEMBERS {
-        let response = send_request(&mut stream, &name, 9, &request).expect("an answer");
+        let response = send_request(&mut stream, &name, 9, &request).expect("the node responds");
         assert_eq!(response.error_code, MEMBER_ID_REQUIRED);
         assert!(response.member_id.len() < 300, "{}", response.member_id.len());
     }
@@ -101,13 +101,13 @@ fn node_memory_stays_bounded_when_ten_thousand_members_join() {
             .with_generation_id_or_member_epoch(-1)
             .with_topics(vec![topic])
     };
-    let committed = send_request(&mut stream, &name, 8, &commit(STRING_LEN_MAX)).expect("an answer");
+    let committed = send_request(&mut stream, &name, 8, &commit(STRING_LEN_MAX)).expect("the node responds");
     assert_eq!(committed.topics[0].partitions[0].error_code, NONE);
     assert_eq!(send_request(&mut stream, &name, 8, &commit(STRING_LEN_MAX + 1)), None);
 
     let (log, peak_kib) = nodes.log_and_peak_rss();
     assert!(!log.contains("panicked"), "{log}");
-    let peak_kib = peak_kib.expect("the node runs");
-    println!("largest resident size: {peak_kib} KiB");
-    assert!(peak_kib < RESIDENT_MAX_KIB, "{peak_kib} KiB at most");
+    let peak_kib = peak_kib.expect("the node is running");
+    println!("peak resident memory: {peak_kib} KiB");
+    assert!(peak_kib < RESIDENT_MAX_KIB, "peak resident memory: {peak_kib} KiB");
 }

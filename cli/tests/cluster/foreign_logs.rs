@@ -35,7 +35,7 @@ fn transactional(key: &[u8], value: &[u8]) -> Vec<u8> {
 
 fn marker(kind: u8) -> Vec<u8> {
     let mut batch = transactional(&[0, 0, 0, kind], &[0; 6]);
-    let header = BatchHeader::parse(&batch).expect("a header");
+    let header = BatchHeader::parse(&batch).expect("the header is valid");
     BatchHeader { attributes: header.attributes | CONTROL, base_sequence: Sequence::NONE, ..header }.write(&mut batch);
     batch
 }
@@ -45,7 +45,7 @@ fn undecodable() -> Vec<u8> {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(WallMillis(0), None, Some(b"value"), &[]);
     let mut batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec();
-    *batch.last_mut().expect("the header count") = 126;
+    *batch.last_mut().expect("the last byte is the header count") = 126;
     batch
 }
 
@@ -68,11 +68,11 @@ fn node_with_record(name: &str) -> TestCluster {
 fn recover_with(nodes: &TestCluster, partition: &str, appended: Vec<Vec<u8>>) -> (Process, WallMillis) {
     assert!(nodes.cluster(&["stop"]).status.success());
     let path = nodes.folder.join("node-1/data").join(partition).join("00000000000000000000.log");
-    let mut segment = std::fs::read(&path).expect("a segment");
-    let last = batches(&segment).last().expect("a batch").expect("a whole batch").0;
+    let mut segment = std::fs::read(&path).expect("the segment is readable");
+    let last = batches(&segment).last().expect("the segment is not empty").expect("the last batch is complete").0;
     let timestamp = WallMillis(last.max_timestamp.0 + 1);
     for (mut batch, index) in appended.into_iter().zip(0..) {
-        let mut header = BatchHeader::parse(&batch).expect("a header");
+        let mut header = BatchHeader::parse(&batch).expect("the header is valid");
         (header.base_offset, header.leader_epoch) = (last.next_offset().plus(index), last.leader_epoch);
         (header.base_timestamp, header.max_timestamp) = (timestamp, timestamp);
         header.write(&mut batch);
@@ -89,10 +89,10 @@ fn consume_exits_when_log_ends_in_transaction_marker() {
     let nodes = node_with_record("marker");
     let _node = recover_with(&nodes, "orders-0", vec![transactional(b"key", b"b"), marker(COMMIT)]);
     let mut command = nodes.gregor(&["consume", "orders", "--from-beginning", "--exit"]);
-    let mut consumer = Process(command.stdout(Stdio::piped()).spawn().expect("it runs"));
-    let values: Vec<String> = lines_of(consumer.0.stdout.take().expect("a pipe")).collect();
+    let mut consumer = Process(command.stdout(Stdio::piped()).spawn().expect("the consumer starts"));
+    let values: Vec<String> = lines_of(consumer.0.stdout.take().expect("stdout is piped")).collect();
     assert_eq!(values, ["a", "b"]);
-    assert!(consumer.0.wait().expect("it ends").success());
+    assert!(consumer.0.wait().expect("the consumer exits").success());
 }
 
 #[test]
@@ -104,13 +104,13 @@ fn timestamp_lookup_skips_undecodable_batch_kept_by_recovery() {
     let topic = ListOffsetsTopic::default().with_name(topic_name("orders")).with_partitions(vec![partition]);
     let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
     for _ in 0..3 {
-        let response = send_request(&mut connect(nodes.base_port), "test", 7, &request).expect("a response");
+        let response = send_request(&mut connect(nodes.base_port), "test", 7, &request).expect("the node responds");
         let found = &response.topics[0].partitions[0];
         assert_eq!((found.error_code, found.offset), (0, 2));
     }
     // A graceful shutdown writes all queued log lines.
-    kill_process(Pid::from_child(&node.0), Signal::TERM).expect("the node runs");
-    let log: Vec<String> = lines_of(node.0.stderr.take().expect("a pipe")).collect();
+    kill_process(Pid::from_child(&node.0), Signal::TERM).expect("the node is running");
+    let log: Vec<String> = lines_of(node.0.stderr.take().expect("stderr is piped")).collect();
     let warnings = log.iter().filter(|line| line.contains("offset lookup skips an undecodable batch")).count();
     assert_eq!(warnings, 1, "the batch is logged once: {log:?}");
 }

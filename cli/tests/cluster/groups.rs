@@ -35,20 +35,21 @@ impl TestCluster {
     fn produce(&self, line: &str, lines: &str) {
         let mut command = self.gregor(&words(&format!("produce {line}")));
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().expect("the binary runs");
-        child.stdin.take().expect("it is piped").write_all(lines.as_bytes()).expect("it reads");
-        assert!(child.wait().expect("it ends").success());
+        child.stdin.take().expect("stdin is piped").write_all(lines.as_bytes()).expect("the input is written");
+        assert!(child.wait().expect("the producer exits").success());
     }
 
     /// Returns the group's committed offsets, in partition order.
     pub fn committed(&self, group: &str) -> Vec<Value> {
         let rows = self.json(&format!("group describe {group}"));
-        rows.as_array().expect("a list").iter().map(|row| row["current_offset"].clone()).collect()
+        rows.as_array().expect("the output is a list").iter().map(|row| row["current_offset"].clone()).collect()
     }
 
     /// Resets the group's offsets, asserts that the reported offsets are committed, and returns them.
     fn reset(&self, group: &str, target: &str) -> Value {
         let rows = self.json(&format!("group reset-offsets {group} {target} --execute"));
-        let new: Vec<Value> = rows.as_array().expect("a list").iter().map(|row| row["new_offset"].clone()).collect();
+        let new: Vec<Value> =
+            rows.as_array().expect("the output is a list").iter().map(|row| row["new_offset"].clone()).collect();
         assert_eq!(self.committed(group), new, "{target}");
         json!(new)
     }
@@ -77,7 +78,7 @@ impl Member {
         let mut command = nodes.gregor(&["consume", topic, "--group", group]);
         let member = Self(command.stdout(Stdio::null()).spawn().expect("the binary runs"));
         let state = || nodes.json(&format!("group describe {group} --state"))[0]["state"].clone();
-        assert!((0..POLLS_MAX).any(|_| state() == "Stable"), "nobody has joined {group}");
+        assert!((0..POLLS_MAX).any(|_| state() == "Stable"), "no member joined {group}");
         member
     }
 
@@ -85,7 +86,7 @@ impl Member {
     fn leave(mut self) {
         let pid = self.0.id().to_string();
         assert!(std::process::Command::new("kill").args(["-TERM", &pid]).status().expect("kill runs").success());
-        self.0.wait().expect("it ends");
+        self.0.wait().expect("the consumer exits");
     }
 }
 
@@ -166,7 +167,7 @@ fn reset_offsets_supports_every_target_and_clamps_to_log_range() {
     nodes.ok("topic delete-records orders -p 0 --before-offset 3");
 
     let planned = nodes.json("group reset-offsets g --topic orders --to-latest");
-    let ends: Vec<i64> = (0..2).map(|at| planned[at]["new_offset"].as_i64().expect("an offset")).collect();
+    let ends: Vec<i64> = (0..2).map(|at| planned[at]["new_offset"].as_i64().expect("the offset is a number")).collect();
     assert!(ends[0] > 5 && ends[1] > 5 && ends[0] + ends[1] == 40, "{planned}");
     assert!(nodes.error_line("group describe g").contains("there is no group g"), "a dry run changes nothing");
 
@@ -185,9 +186,9 @@ fn reset_offsets_supports_every_target_and_clamps_to_log_range() {
     assert_eq!((&low[0]["new_offset"], &low[0]["remark"]), (&json!(3), &json!("1 is before the first record")));
     let late = nodes.json("group reset-offsets g --topic orders:1 --to-datetime 2100-01-01T00:00:00.000");
     assert_eq!(late[0]["new_offset"], json!(ends[1]));
-    assert!(late[0]["remark"].as_str().expect("a remark").contains("no record is that late"), "{late}");
+    assert!(late[0]["remark"].as_str().expect("the remark is a string").contains("no record is that late"), "{late}");
     let file = nodes.folder.join("offsets.csv");
-    std::fs::write(&file, "orders,0,6\n\"orders\",1,1\n").expect("a file");
+    std::fs::write(&file, "orders,0,6\n\"orders\",1,1\n").expect("the file is written");
     assert_eq!(nodes.reset("g", &format!("--from-file {}", file.display())), json!([6, 1]));
     assert_eq!(nodes.reset("g", "--all-topics --shift-by -2"), json!([4, 0]));
 
@@ -202,7 +203,7 @@ fn reset_offsets_supports_every_target_and_clamps_to_log_range() {
         assert!(error_line.contains(expected), "{arguments}: {error_line}");
     }
     let table = nodes.ok("group describe g");
-    let heading: Vec<&str> = table.lines().next().expect("a heading").split_whitespace().collect();
+    let heading: Vec<&str> = table.lines().next().expect("the table has a heading").split_whitespace().collect();
     assert_eq!(heading[3..7], ["CURRENT-OFFSET", "LOG-END-OFFSET", "LAG", "LAG-SECONDS"]);
 }
 
@@ -269,7 +270,7 @@ fn kafka_consumer_groups_manages_groups_with_kafka_output() {
     nodes.reset("audit", "--topic orders --to-latest");
     let file = nodes.folder.join("plan.csv");
     for (plan, billing) in [("orders,0,1\n", 3), ("billing,orders,0,1\n", 1)] {
-        std::fs::write(&file, plan).expect("a file");
+        std::fs::write(&file, plan).expect("the file is written");
         let (output, ok) = run(&format!("--reset-offsets --all-groups --from-file {} --execute", file.display()));
         assert!(!ok, "{output}");
         assert_eq!([nodes.committed("audit"), nodes.committed("billing")], [[json!(3)], [json!(billing)]], "{output}");

@@ -33,9 +33,9 @@ pub struct Process(pub Child);
 impl Process {
     /// Returns the number after `key` in one of the process's procfs files.
     fn statistic(&self, file: &str, key: &str) -> u64 {
-        let text = std::fs::read_to_string(format!("/proc/{}/{file}", self.0.id())).expect("the process runs");
+        let text = std::fs::read_to_string(format!("/proc/{}/{file}", self.0.id())).expect("the process is running");
         let value = text.lines().find_map(|line| line.strip_prefix(key)?.split_whitespace().next());
-        value.expect("the key").parse().expect("a number")
+        value.expect("the key is present").parse().expect("the value is a number")
     }
 }
 
@@ -55,7 +55,7 @@ pub fn lines_of(pipe: impl Read + Send + 'static) -> impl Iterator<Item = String
     std::iter::from_fn(move || match lines.recv_timeout(TIMEOUT) {
         Ok(line) => Some(line),
         Err(RecvTimeoutError::Disconnected) => None,
-        Err(RecvTimeoutError::Timeout) => panic!("the process neither writes a line nor exits"),
+        Err(RecvTimeoutError::Timeout) => panic!("the process neither wrote a line nor exited"),
     })
 }
 
@@ -73,21 +73,21 @@ fn spawn_after(nodes: &TestCluster, shell: &str) -> Process {
 /// Like [`spawn_after`], but waits until the node is ready.
 pub fn restart_after(nodes: &TestCluster, shell: &str) -> Process {
     let mut node = spawn_after(nodes, shell);
-    let log = BufReader::new(node.0.stderr.as_mut().expect("a pipe"));
+    let log = BufReader::new(node.0.stderr.as_mut().expect("stderr is piped"));
     assert!(log.lines().map_while(Result::ok).any(|line| line.contains("is ready")), "the node did not start");
     node
 }
 
 pub fn connect(port: u16) -> TcpStream {
-    let stream = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
-    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    let stream = TcpStream::connect(("127.0.0.1", port)).expect("the node accepts the connection");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("the timeout is set");
     stream
 }
 
 fn http_get(nodes: &TestCluster, path: &str) -> String {
     let (mut stream, mut response) = (connect(nodes.base_port + 552), String::new());
-    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).expect("a request");
-    stream.read_to_string(&mut response).expect("a response");
+    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).expect("the request is sent");
+    stream.read_to_string(&mut response).expect("the response is read");
     response
 }
 
@@ -98,7 +98,7 @@ fn node_serves_when_log_pipe_is_full_or_closed() {
     // Each rejected request is logged twice, which fills the pipe's 64 KiB buffer.
     let send_bad_request = || {
         let mut stream = connect(nodes.base_port);
-        stream.write_all(&[255; 4]).expect("a request");
+        stream.write_all(&[255; 4]).expect("the request is sent");
         assert_eq!(stream.read(&mut [0]).expect("the node closes the connection"), 0);
     };
     (0..1_000).for_each(|_| send_bad_request());
@@ -117,7 +117,7 @@ fn node_serves_when_log_output_disk_is_full() {
     let pause = Duration::from_millis(20);
     let mut waited = Duration::ZERO;
     while !is_ready() {
-        assert_eq!(node.0.try_wait().expect("a status"), None, "the node exited");
+        assert_eq!(node.0.try_wait().expect("the status is available"), None, "the node exited");
         assert!(waited < TIMEOUT, "the node did not start");
         std::thread::sleep(pause);
         waited += pause;
@@ -142,7 +142,8 @@ fn nodes_log_no_raft_errors_on_graceful_shutdown() {
         }
         assert!(nodes.cluster(&["stop"]).status.success());
         for id in 1..=count {
-            let log = std::fs::read_to_string(nodes.folder.join(format!("node-{id}/server.log"))).expect("a log");
+            let log = std::fs::read_to_string(nodes.folder.join(format!("node-{id}/server.log")))
+                .expect("the log is readable");
             assert!(!log.contains("ERROR") && !log.contains("Raft has stopped"), "node {id} of {count}: {log}");
         }
     }
@@ -168,10 +169,11 @@ fn node_hosts_more_partitions_than_open_file_limit() {
     let nodes = TestCluster::start("many-files", 1);
     let node = restart_after(&nodes, "ulimit -n 128");
     nodes.ok("topic create orders -p 200");
-    let mut producer = nodes.gregor(&["produce", "orders", "-K", ":"]).stdin(Stdio::piped()).spawn().expect("it runs");
+    let mut producer =
+        nodes.gregor(&["produce", "orders", "-K", ":"]).stdin(Stdio::piped()).spawn().expect("the producer starts");
     let input: String = (0..2_000).map(|key| format!("{key}:value\n")).collect();
-    producer.stdin.take().expect("a pipe").write_all(input.as_bytes()).expect("it reads");
-    assert!(producer.wait().expect("it ends").success());
+    producer.stdin.take().expect("stdin is piped").write_all(input.as_bytes()).expect("the input is written");
+    assert!(producer.wait().expect("the producer exits").success());
     drop(node);
     let _node = restart_after(&nodes, "ulimit -n 128");
     assert_eq!(nodes.ok("consume orders --from-beginning --exit").lines().count(), 2_000);
@@ -206,10 +208,10 @@ fn produce_delivers_lines_before_invalid_line() {
     let nodes = TestCluster::start("bad-line", 1);
     nodes.ok("topic create orders");
     let mut command = nodes.gregor(&["produce", "orders", "-K", ":"]);
-    let mut producer = command.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().expect("it runs");
+    let mut producer = command.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().expect("the producer starts");
     let input = "key:value\n".repeat(5_000) + "no separator\n";
-    producer.stdin.take().expect("a pipe").write_all(input.as_bytes()).expect("it reads");
-    assert!(!producer.wait().expect("it ends").success());
+    producer.stdin.take().expect("stdin is piped").write_all(input.as_bytes()).expect("the input is written");
+    assert!(!producer.wait().expect("the producer exits").success());
     assert_eq!(nodes.ok("consume orders --from-beginning --exit").lines().count(), 5_000);
 }
 
@@ -218,9 +220,11 @@ fn produce_reports_delivery_error_before_end_of_input() {
     let nodes = TestCluster::start("delivery", 1);
     nodes.ok("topic create orders --config cleanup.policy=compact");
     let mut command = nodes.gregor(&["produce", "orders"]);
-    let mut producer = Process(command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs"));
-    producer.0.stdin.as_mut().expect("a pipe").write_all(b"no key\n").expect("it reads");
-    let error = lines_of(producer.0.stderr.take().expect("a pipe")).next().expect("a line");
+    let mut producer =
+        Process(command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the producer starts"));
+    producer.0.stdin.as_mut().expect("stdin is piped").write_all(b"no key\n").expect("the input is written");
+    let error =
+        lines_of(producer.0.stderr.take().expect("stderr is piped")).next().expect("the producer prints an error");
     assert!(error.starts_with("gregor: line 1: "), "{error}");
 }
 
@@ -229,7 +233,7 @@ fn console_producer(nodes: &TestCluster, arguments: &[&str]) -> Process {
     let server = nodes.address().to_string();
     let mut command = nodes.gregor(&["--bootstrap-server", &server, "--topic", "orders"]);
     command.arg0("kafka-console-producer").args(arguments);
-    Process(command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs"))
+    Process(command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the producer starts"))
 }
 
 #[test]
@@ -238,8 +242,8 @@ fn console_producer_delivers_lines_before_invalid_line() {
     nodes.ok("topic create orders");
     let mut producer = console_producer(&nodes, &["--property", "parse.key=true"]);
     let input = "key\tvalue\n".repeat(5_000) + "no separator\n";
-    producer.0.stdin.take().expect("a pipe").write_all(input.as_bytes()).expect("it reads");
-    assert!(!producer.0.wait().expect("it ends").success());
+    producer.0.stdin.take().expect("stdin is piped").write_all(input.as_bytes()).expect("the input is written");
+    assert!(!producer.0.wait().expect("the producer exits").success());
     assert_eq!(nodes.ok("consume orders --from-beginning --exit").lines().count(), 5_000);
 }
 
@@ -248,8 +252,8 @@ fn console_producer_reports_delivery_error_before_end_of_input() {
     let nodes = TestCluster::start("console-delivery", 1);
     nodes.ok("topic create orders --config cleanup.policy=compact");
     let mut producer = console_producer(&nodes, &[]);
-    producer.0.stdin.as_mut().expect("a pipe").write_all(b"no key\n").expect("it reads");
-    let mut errors = lines_of(producer.0.stderr.take().expect("a pipe"));
+    producer.0.stdin.as_mut().expect("stdin is piped").write_all(b"no key\n").expect("the input is written");
+    let mut errors = lines_of(producer.0.stderr.take().expect("stderr is piped"));
     assert!(errors.any(|line| line.starts_with("Error when sending message to topic orders")));
 }
 
@@ -259,7 +263,7 @@ fn stuck_in_recovery(nodes: &TestCluster) -> (Process, impl Iterator<Item = Stri
     let checkpoint = "data/recovery-point-offset-checkpoint";
     let shell = format!("rm -f {checkpoint} && mkfifo {checkpoint} && export GREGOR_LOG=controller=info");
     let mut node = spawn_after(nodes, &shell);
-    let mut log = lines_of(node.0.stderr.take().expect("a pipe"));
+    let mut log = lines_of(node.0.stderr.take().expect("stderr is piped"));
     assert!(log.any(|line| line.contains("controller started")), "the node did not start");
     (node, log)
 }
@@ -277,10 +281,10 @@ fn node_is_live_and_not_ready_during_log_recovery() {
 fn node_handles_sigterm_during_log_recovery() {
     let nodes = TestCluster::start("recovery-signal", 1);
     let (mut node, log) = stuck_in_recovery(&nodes);
-    kill_process(Pid::from_child(&node.0), Signal::TERM).expect("the node runs");
+    kill_process(Pid::from_child(&node.0), Signal::TERM).expect("the node is running");
     let rest: Vec<String> = log.collect();
     // An exit code shows that a handler ran. PID 1 of a container receives only the signals that it handles.
-    assert_eq!(node.0.wait().expect("it ends").code(), Some(0), "{rest:?}");
+    assert_eq!(node.0.wait().expect("the node exits").code(), Some(0), "{rest:?}");
 }
 
 /// Produces one record of this size to partition 0, and returns the error code.
@@ -291,7 +295,7 @@ fn produce_bytes(stream: &mut TcpStream, topic: &str, bytes: usize) -> i16 {
     let partition = PartitionProduceData::default().with_index(0).with_records(Some(batch));
     let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![partition]);
     let request = ProduceRequest::default().with_acks(1).with_timeout_ms(10_000).with_topic_data(vec![topic]);
-    send_request(stream, "test", 9, &request).expect("a response").responses[0].partition_responses[0].error_code
+    send_request(stream, "test", 9, &request).expect("the node responds").responses[0].partition_responses[0].error_code
 }
 
 #[test]
@@ -314,12 +318,14 @@ fn delayed_fetch_does_not_reread_backlog_on_each_append() {
         .with_session_epoch(-1)
         .with_topics(vec![topic]);
     let read_before = node.statistic("io", "rchar:");
-    consumer.write_all(&encode_request(1, None, 12, &fetch).expect("a request")).expect("it is sent");
+    consumer
+        .write_all(&encode_request(1, None, 12, &fetch).expect("the request encodes"))
+        .expect("the request is sent");
     for bytes in std::iter::repeat_n(1, 200).chain([BACKLOG_BYTES]) {
         assert_eq!(produce_bytes(&mut producer, "orders", bytes), 0);
     }
     let mut length = [0; 4];
-    consumer.read_exact(&mut length).expect("a response");
+    consumer.read_exact(&mut length).expect("the node responds");
     assert!(u32::from_be_bytes(length) as usize > 2 * BACKLOG_BYTES);
     let read_bytes = node.statistic("io", "rchar:") - read_before;
     assert!(read_bytes < 20 * BACKLOG_BYTES as u64, "the broker read {read_bytes} bytes");
@@ -351,21 +357,21 @@ fn kafka_server_start_restarts_after_full_disk_when_binary_is_deleted() {
     assert!(nodes.cluster(&["stop"]).status.success());
     let folder = nodes.folder.join("node-1");
     let (data, saved) = (folder.join("data"), folder.join("kept"));
-    std::fs::rename(&data, &saved).expect("a directory");
+    std::fs::rename(&data, &saved).expect("the directory is renamed");
     // procfs has no free space.
-    std::os::unix::fs::symlink("/proc", &data).expect("a link");
+    std::os::unix::fs::symlink("/proc", &data).expect("the link is created");
     let program = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("gregor-{}", std::process::id()));
-    std::fs::hard_link(env!("CARGO_BIN_EXE_gregor"), &program).expect("a link");
+    std::fs::hard_link(env!("CARGO_BIN_EXE_gregor"), &program).expect("the link is created");
     // The node must not wait for space in a second directory that has failed.
-    std::os::unix::fs::symlink("dead", folder.join("dead")).expect("a link");
+    std::os::unix::fs::symlink("dead", folder.join("dead")).expect("the link is created");
     let mut command = Command::new(&program);
     command.arg0("kafka-server-start").args(["server.properties", "--override", "log.dirs=data,dead"]);
     command.current_dir(&folder);
-    let mut node = Process(command.stderr(Stdio::piped()).spawn().expect("it runs"));
-    std::fs::remove_file(&program).expect("the link");
-    let mut log = lines_of(node.0.stderr.take().expect("a pipe"));
+    let mut node = Process(command.stderr(Stdio::piped()).spawn().expect("the node starts"));
+    std::fs::remove_file(&program).expect("the link is removed");
+    let mut log = lines_of(node.0.stderr.take().expect("stderr is piped"));
     assert!(log.any(|line| line.contains("is full")), "the node did not wait for space");
-    std::fs::remove_file(&data).expect("the link");
-    std::fs::rename(&saved, &data).expect("a directory");
+    std::fs::remove_file(&data).expect("the link is removed");
+    std::fs::rename(&saved, &data).expect("the directory is renamed");
     assert!(log.any(|line| line.contains("is ready")), "the node did not restart");
 }

@@ -72,7 +72,7 @@ impl Admin {
                 results.extend(remaining.into_iter().filter_map(|group| Some((group, Err(unavailable.clone()?)))));
                 return results;
             }
-            tracing::debug!(groups = remaining.len(), failures, "looking for coordinators again");
+            tracing::debug!(groups = remaining.len(), failures, "retrying coordinator lookup");
         }
     }
 
@@ -112,7 +112,7 @@ impl Admin {
         if found.keys().any(|broker| !known.brokers().contains_key(broker))
             && let Err(error) = self.cluster.refresh().await
         {
-            tracing::debug!(%error, "no address of a coordinator");
+            tracing::debug!(%error, "metadata refresh for coordinator address failed");
         }
         (found, failed)
     }
@@ -150,7 +150,7 @@ impl Admin {
             for group in named {
                 let missing = || ClientError::Protocol {
                     address: format!("broker {broker}"),
-                    cause: format!("it says nothing of group {group}"),
+                    cause: format!("the response is missing group {group}"),
                 };
                 parsed.entry(group.to_owned()).or_insert_with(|| Err(missing()));
             }

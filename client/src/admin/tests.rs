@@ -19,7 +19,7 @@ fn admin_creates_lists_and_deletes_topics() {
             [NewTopic::new("payments", 3, 2).with_config("retention.ms", "1000"), NewTopic::new(TOPIC, 1, 1)];
         let created = admin.create_topics(&new_topics, false).await.expect("answers");
         assert_eq!(created["payments"].as_ref().map(|topic| topic.partitions), Ok(Some(3)));
-        let exists = created[TOPIC].as_ref().expect_err("it is there already");
+        let exists = created[TOPIC].as_ref().expect_err("the topic already exists");
         assert_eq!(exists.code(), Some(ErrorCode::TopicAlreadyExists));
         let names = || async {
             let listed = admin.list_topics().await.expect("answers");
@@ -65,7 +65,7 @@ fn describe_topics_merges_all_pages() {
     run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 5).await;
         let described = admin(&cluster).describe_topics(&[TOPIC.to_owned()]).await.expect("answers");
-        let partitions = &described[TOPIC].as_ref().expect("it exists").partitions;
+        let partitions = &described[TOPIC].as_ref().expect("the topic exists").partitions;
         assert_eq!(partitions.iter().map(|partition| partition.partition.0).collect::<Vec<_>>(), [0, 1, 2, 3, 4]);
         assert_eq!(cluster.versions_seen(api::DESCRIBE_TOPIC_PARTITIONS).len(), 3);
     });
@@ -102,7 +102,7 @@ fn admin_fails_within_timeout_when_no_broker_is_reachable() {
     run_real_and_simulated(|| async {
         let admin = Admin::new(Cluster::new(crate::ClusterOptions::new(["127.0.0.1:1"])), Duration::from_millis(300));
         let started = time::now();
-        let error = admin.list_topics().await.expect_err("nobody listens there");
+        let error = admin.list_topics().await.expect_err("no broker listens on the address");
         assert!(matches!(error, ClientError::NoBroker { .. }), "{error:?}");
         assert!(started.elapsed() < Duration::from_secs(5));
     });

@@ -58,7 +58,7 @@ impl Admin {
                     consumer.pause(&partition);
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "the age of unread records is not known");
+                    tracing::debug!(%error, "fetching timestamps of unread records failed");
                     return found;
                 }
             }

@@ -175,7 +175,7 @@ mod tests {
     fn to_open(found: PoolLookup<&'static str>) -> (ConnectAttemptId, u128) {
         match found {
             PoolLookup::ToOpen(attempt, wait) => (attempt, wait.as_millis()),
-            other => panic!("{other:?} is nothing to open"),
+            other => panic!("expected ToOpen, got {other:?}"),
         }
     }
 

@@ -78,7 +78,7 @@ async fn refresh_loop(shared: Arc<Shared>) {
                 None
             }
             Err(error) => {
-                tracing::debug!(%error, failures, "cannot refresh the metadata");
+                tracing::debug!(%error, failures, "metadata refresh failed");
                 failures = failures.saturating_add(1);
                 shared.refresh_requested.notify_one();
                 Some(error)
@@ -139,7 +139,7 @@ async fn fetch_hedged(
                 in_flight -= 1;
                 last = error.to_string();
             }
-            Ok(None) => unreachable!("a sender is kept here"),
+            Ok(None) => unreachable!("this function holds a sender"),
             Err(_) => {}
         }
     }

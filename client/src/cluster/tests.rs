@@ -19,7 +19,7 @@ async fn wait_for_leader(cluster: &Cluster, broker: i32) -> Duration {
     let mut changes = cluster.changes();
     while cluster.leader(&orders()).map(|leader| leader.broker) != Some(BrokerId(broker)) {
         cluster.request_refresh();
-        time::timeout(LONG, changes.changed()).await.expect("it changes").expect("it is followed");
+        time::timeout(LONG, changes.changed()).await.expect("the metadata changes").expect("the cluster is open");
     }
     started.elapsed()
 }
@@ -52,7 +52,7 @@ fn cluster_finds_new_leader_soon_after_election() {
     run_real_and_simulated(|| async {
         let fake = FakeCluster::start(3, 1).await;
         let cluster = fake.client();
-        cluster.topic(TOPIC, LONG).await.expect("it exists");
+        cluster.topic(TOPIC, LONG).await.expect("the topic exists");
         fake.stop_broker(BrokerId(1));
         let waiting = {
             let cluster = cluster.clone();
@@ -61,8 +61,8 @@ fn cluster_finds_new_leader_soon_after_election() {
         time::sleep(Duration::from_millis(2500)).await;
         let elected = time::now();
         fake.elect(P0, BrokerId(2));
-        waiting.await.expect("it is found");
-        assert!(elected.elapsed() < Duration::from_millis(400), "found after {:?}", elected.elapsed());
+        waiting.await.expect("the new leader is found");
+        assert!(elected.elapsed() < Duration::from_millis(400), "leader found after {:?}", elected.elapsed());
     });
 }
 
@@ -71,17 +71,17 @@ fn cluster_finds_new_leader_while_connect_to_old_leader_hangs() {
     run_real_and_simulated(|| async {
         let fake = FakeCluster::start(3, 1).await;
         let cluster = fake.client();
-        cluster.topic(TOPIC, LONG).await.expect("it exists");
+        cluster.topic(TOPIC, LONG).await.expect("the topic exists");
         fake.inject(api::API_VERSIONS, [RequestFault::Delay(LONG)]);
         assert!(cluster.open_connection(BrokerId(1), ConnectionPurpose::Produce).is_none());
         fake.elect(P0, BrokerId(2));
         let mut changes = cluster.changes();
         let found = async {
             while cluster.leader(&orders()).map(|leader| leader.broker) != Some(BrokerId(2)) {
-                changes.changed().await.expect("it is followed");
+                changes.changed().await.expect("the cluster is open");
             }
         };
-        time::timeout(Duration::from_secs(5), found).await.expect("nobody had to want newer metadata");
+        time::timeout(Duration::from_secs(5), found).await.expect("the metadata refreshes without an explicit request");
     });
 }
 
@@ -90,10 +90,10 @@ fn refresh_uses_another_broker_when_first_one_hangs() {
     run_real_and_simulated(|| async {
         let fake = FakeCluster::start(3, 1).await;
         let cluster = fake.client();
-        cluster.topic(TOPIC, LONG).await.expect("it exists");
+        cluster.topic(TOPIC, LONG).await.expect("the topic exists");
         fake.inject(api::METADATA, [RequestFault::Delay(LONG)]);
         let started = time::now();
-        cluster.refresh().await.expect("another broker answers");
+        cluster.refresh().await.expect("another broker responds");
         assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
     });
 }
@@ -103,7 +103,7 @@ fn refresh_fails_with_no_broker_when_only_broker_is_stopped() {
     run_real_and_simulated(|| async {
         let fake = FakeCluster::start(1, 1).await;
         let cluster = fake.client();
-        cluster.topic(TOPIC, LONG).await.expect("it exists");
+        cluster.topic(TOPIC, LONG).await.expect("the topic exists");
         fake.stop_broker(BrokerId(1));
         assert!(matches!(cluster.refresh().await, Err(ClientError::NoBroker { .. })));
         assert!(cluster.any_connection(Duration::from_millis(200)).await.is_err());
@@ -115,16 +115,20 @@ fn pooled_connection_is_shared_and_replaced_after_close() {
     run_real_and_simulated(|| async {
         let fake = FakeCluster::start(1, 1).await;
         let cluster = fake.client();
-        cluster.topic(TOPIC, LONG).await.expect("it exists");
-        let first = cluster.connection(BrokerId(1), ConnectionPurpose::Produce, LONG).await.expect("it runs");
-        let again = cluster.connection(BrokerId(1), ConnectionPurpose::Produce, LONG).await.expect("it runs");
+        cluster.topic(TOPIC, LONG).await.expect("the topic exists");
+        let first =
+            cluster.connection(BrokerId(1), ConnectionPurpose::Produce, LONG).await.expect("the broker is running");
+        let again =
+            cluster.connection(BrokerId(1), ConnectionPurpose::Produce, LONG).await.expect("the broker is running");
         assert!(first.is_same(&again));
-        let other = cluster.connection(BrokerId(1), ConnectionPurpose::Fetch, LONG).await.expect("it runs");
-        assert!(!first.is_same(&other), "each lane has its own");
+        let other =
+            cluster.connection(BrokerId(1), ConnectionPurpose::Fetch, LONG).await.expect("the broker is running");
+        assert!(!first.is_same(&other), "each purpose has a separate connection");
         let mut changes = cluster.changes();
         first.close();
-        changes.changed().await.expect("it is followed");
-        let next = cluster.connection(BrokerId(1), ConnectionPurpose::Produce, LONG).await.expect("it runs");
+        changes.changed().await.expect("the cluster is open");
+        let next =
+            cluster.connection(BrokerId(1), ConnectionPurpose::Produce, LONG).await.expect("the broker is running");
         assert!(!first.is_same(&next));
     });
 }
@@ -140,7 +144,7 @@ fn pending_calls_fail_with_stopped_when_cluster_closes() {
         };
         time::sleep(Duration::from_millis(20)).await;
         cluster.close();
-        assert_eq!(waiting.await.expect("it ends"), Err(ClientError::Stopped));
+        assert_eq!(waiting.await.expect("the task completes"), Err(ClientError::Stopped));
         assert_eq!(cluster.refresh().await, Err(ClientError::Stopped));
         drop(fake);
     });

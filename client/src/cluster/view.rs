@@ -239,7 +239,8 @@ impl ClusterView {
         if !self.brokers.contains_key(&leader.broker) {
             return false;
         }
-        let known = Arc::make_mut(topic).partitions.get_mut(&partition.partition).expect("it was just there");
+        let known =
+            Arc::make_mut(topic).partitions.get_mut(&partition.partition).expect("the partition was looked up above");
         known.leader = Some(leader.broker);
         known.leader_epoch = leader.leader_epoch;
         true
@@ -369,7 +370,7 @@ mod tests {
         let mut none = orders(1, 1, 4);
         none.topics.clear();
         view.apply(&none);
-        assert_eq!(view.existing().count(), 1, "it was not asked about");
+        assert_eq!(view.existing().count(), 1, "the request did not include the topic");
         view.apply_listing(&none);
         assert_eq!((view.existing().count(), view.existing_topic("orders")), (0, None));
         view.apply_listing(&orders(1, 1, 4));

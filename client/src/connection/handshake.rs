@@ -52,12 +52,12 @@ pub(super) async fn negotiate(
                 .collect());
         }
         if code != ErrorCode::UnsupportedVersion || version == 0 {
-            return Err(HandshakeError::Protocol(format!("answers ApiVersions with {code}")));
+            return Err(HandshakeError::Protocol(format!("ApiVersions failed with {code}")));
         }
         let served = response.api_keys.iter().find(|api| api.api_key == ApiVersionsRequest::KEY);
         version = served.map_or(0, |api| api.max_version.clamp(0, LATEST_VERSION - 1));
     }
-    Err(HandshakeError::Protocol("refuses the version of ApiVersions that it offered".to_owned()))
+    Err(HandshakeError::Protocol("the peer rejected the ApiVersions version that it offered".to_owned()))
 }
 
 async fn request_versions(
@@ -78,7 +78,7 @@ async fn request_versions(
     let frame = next_frame(wire).await?;
     let received = response_correlation_id(&frame).map_err(|cause| protocol(&cause))?;
     if received != correlation_id {
-        return Err(HandshakeError::Protocol(format!("answers request {received}, which nobody asked")));
+        return Err(HandshakeError::Protocol(format!("response has unknown correlation id {received}")));
     }
     decode_response::<ApiVersionsRequest>(version, frame).map_err(|cause| protocol(&cause))
 }

@@ -54,7 +54,7 @@ impl<W> SendQueue<W> {
     /// Removes a queued request. Returns false if it is not in the queue, so it has been or is being written.
     pub(super) fn remove(&mut self, correlation_id: i32) -> bool {
         let Some(at) = self.queue.iter().position(|frame| frame.correlation_id == correlation_id) else { return false };
-        let frame = self.queue.remove(at).expect("its position was just found");
+        let frame = self.queue.remove(at).expect("the position was just found");
         self.queued_bytes -= frame.bytes.len();
         true
     }
@@ -66,7 +66,7 @@ impl<W> SendQueue<W> {
 
     /// Returns the next frames for the active writer. If the queue is empty, takes the write half back.
     pub(super) fn next_step(&mut self, writer: W) -> WriteStep<W> {
-        assert!(self.writer.is_none(), "there is one writing half");
+        assert!(self.writer.is_none(), "there is only one write half");
         if self.closed {
             return WriteStep::Closed(writer);
         }
@@ -105,13 +105,13 @@ mod tests {
     #[test]
     fn queue_admits_one_writer_that_drains_all_frames() {
         let mut outgoing = SendQueue::new("the writer");
-        assert_eq!(outgoing.start_writing(), None, "nothing to write");
+        assert_eq!(outgoing.start_writing(), None, "the queue is empty");
         outgoing.push(frame(1));
-        let writer = outgoing.start_writing().expect("it is free");
+        let writer = outgoing.start_writing().expect("no writer is active");
         outgoing.push(frame(2));
-        assert_eq!(outgoing.start_writing(), None, "somebody writes");
+        assert_eq!(outgoing.start_writing(), None, "another writer is active");
         assert_eq!(outgoing.queued_bytes(), 10);
-        let WriteStep::Write(writer, frames) = outgoing.next_step(writer) else { panic!("two frames wait") };
+        let WriteStep::Write(writer, frames) = outgoing.next_step(writer) else { panic!("two frames are queued") };
         assert_eq!((frames.len(), outgoing.queued_bytes()), (2, 0));
         assert_eq!(outgoing.next_step(writer), WriteStep::Idle);
         outgoing.push(frame(3));
@@ -124,8 +124,8 @@ mod tests {
         (1..=3).for_each(|correlation_id| {
             outgoing.push(RequestFrame { correlation_id, bytes: Bytes::from(vec![0; WRITE_BYTES_MAX + 1]) });
         });
-        outgoing.start_writing().expect("it is free");
-        let WriteStep::Write((), frames) = outgoing.next_step(()) else { panic!("three frames wait") };
+        outgoing.start_writing().expect("no writer is active");
+        let WriteStep::Write((), frames) = outgoing.next_step(()) else { panic!("three frames are queued") };
         assert_eq!((frames.len(), outgoing.queued_bytes()), (1, 2 * (WRITE_BYTES_MAX + 1)));
     }
 
@@ -144,7 +144,7 @@ mod tests {
     fn active_writer_gets_closed_step_after_queue_closes() {
         let mut outgoing = SendQueue::new("the writer");
         outgoing.push(frame(1));
-        let writer = outgoing.start_writing().expect("it is free");
+        let writer = outgoing.start_writing().expect("no writer is active");
         assert_eq!(outgoing.close(), (BTreeSet::from([1]), None));
         assert_eq!(outgoing.next_step(writer), WriteStep::Closed("the writer"));
     }

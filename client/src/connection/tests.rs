@@ -27,7 +27,7 @@ fn connection_negotiates_latest_versions_once() {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
         assert_eq!(connection.version_of::<MetadataRequest>(), Ok(13));
-        let response = connection.call(&metadata()).await.expect("an answer");
+        let response = connection.call(&metadata()).await.expect("the broker responds");
         assert_eq!(response.topics[0].name, Some(topic_name(TOPIC)));
         assert_eq!(cluster.versions_seen(api::API_VERSIONS), [4]);
         assert_eq!(cluster.versions_seen(api::METADATA), [13]);
@@ -42,7 +42,7 @@ fn handshake_retries_at_lower_version_when_broker_is_older() {
             cluster.set_api_versions_max(newest);
             let connection = connect(&cluster).await;
             assert_eq!(cluster.versions_seen(api::API_VERSIONS), expected);
-            connection.call(&metadata()).await.expect("an answer");
+            connection.call(&metadata()).await.expect("the broker responds");
         }
     });
 }
@@ -52,12 +52,12 @@ fn connection_pipelines_many_requests() {
     run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
-        let version = connection.version_of::<MetadataRequest>().expect("it is served");
+        let version = connection.version_of::<MetadataRequest>().expect("the API is supported");
         let submitted: Vec<_> =
             (0..100).map(|_| connection.submit(version, &metadata(), Duration::from_secs(5)).expect("open")).collect();
         // Each request gets its own response, even when they are awaited in reverse order.
         for pending in submitted.into_iter().rev() {
-            pending.wait().await.expect("an answer");
+            pending.wait().await.expect("the broker responds");
         }
     });
 }
@@ -70,7 +70,7 @@ fn connection_drops_late_response_and_stays_open() {
         cluster.inject(api::METADATA, [RequestFault::Delay(SOON * 4)]);
         let late = connection.call_with_timeout(&metadata(), SOON).await;
         assert!(matches!(late, Err(ClientError::Timeout { sent: true, .. })), "{late:?}");
-        connection.call(&metadata()).await.expect("the next answer is its own");
+        connection.call(&metadata()).await.expect("the next request gets its own response");
         assert!(!connection.is_closed());
     });
 }
@@ -82,13 +82,13 @@ fn connection_closes_when_abandoned_request_exceeds_request_timeout() {
         let options = ConnectionOptions { request_timeout: SOON * 4, ..ConnectionOptions::default() };
         let connection = Connection::connect(&cluster.address(BROKER), options).await.expect("the broker listens");
         cluster.inject(api::METADATA, [RequestFault::Delay(Duration::from_secs(500))]);
-        let version = connection.version_of::<MetadataRequest>().expect("it is served");
+        let version = connection.version_of::<MetadataRequest>().expect("the API is supported");
         // Abandon this request.
         drop(connection.submit(version, &metadata(), SOON).expect("open"));
         let result = connection.call_with_timeout(&metadata(), SOON).await;
         assert!(matches!(result, Err(ClientError::Timeout { sent: true, .. })), "{result:?}");
         time::sleep(SOON * 4).await;
-        let closed = connection.call(&metadata()).await.expect_err("it is silent");
+        let closed = connection.call(&metadata()).await.expect_err("the peer is unresponsive");
         assert!(
             matches!(closed, ClientError::Closed { sent: false, cause: CloseCause::Unresponsive, .. }),
             "{closed:?}"
@@ -103,7 +103,7 @@ fn pending_requests_fail_immediately_when_peer_closes() {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
         cluster.inject(api::METADATA, [RequestFault::Delay(SOON), RequestFault::Disconnect]);
-        let version = connection.version_of::<MetadataRequest>().expect("it is served");
+        let version = connection.version_of::<MetadataRequest>().expect("the API is supported");
         let submitted: Vec<_> =
             (0..4).map(|_| connection.submit(version, &metadata(), Duration::from_secs(500)).expect("open")).collect();
         let started = time::now();
@@ -113,13 +113,13 @@ fn pending_requests_fail_immediately_when_peer_closes() {
                 Err(ClientError::Closed { sent: true, .. }) => failed += 1,
                 // The first response arrives before the close, unless the connection was reset.
                 Ok(_) if at == 0 => {}
-                other => panic!("{other:?} is no close"),
+                other => panic!("expected Closed, got {other:?}"),
             }
         }
         assert!(failed >= 3, "only {failed} calls failed");
-        assert!(started.elapsed() < Duration::from_secs(5), "nobody waited for the deadline");
+        assert!(started.elapsed() < Duration::from_secs(5), "the calls failed before their deadline");
         assert!(connection.is_closed());
-        let after = connection.call(&metadata()).await.expect_err("it is closed");
+        let after = connection.call(&metadata()).await.expect_err("the connection is closed");
         assert!(after.is_unsent() && after.is_retriable(), "{after:?}");
     });
 }
@@ -132,7 +132,7 @@ fn closed_future_resolves_when_last_handle_is_dropped() {
         let closed = connection.closed();
         let copy = connection.clone();
         drop(connection);
-        assert!(!copy.is_closed(), "there is another handle");
+        assert!(!copy.is_closed(), "another handle exists");
         drop(copy);
         assert_eq!(closed.await, CloseCause::Local);
     });
@@ -145,7 +145,8 @@ fn connect_fails_with_connection_refused_when_broker_is_stopped() {
         let address = cluster.address(BrokerId(2));
         cluster.stop_broker(BrokerId(2));
         time::sleep(SOON).await;
-        let error = Connection::connect(&address, ConnectionOptions::default()).await.expect_err("nobody listens");
+        let error =
+            Connection::connect(&address, ConnectionOptions::default()).await.expect_err("the broker is stopped");
         assert!(matches!(error, ClientError::Connect { kind: std::io::ErrorKind::ConnectionRefused, .. }), "{error:?}");
     });
 }
@@ -155,7 +156,7 @@ async fn listen<F>(serve: fn(Stream) -> F) -> String
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let listener = Listener::bind("127.0.0.1:0").await.expect("the system has a port");
+    let listener = Listener::bind("127.0.0.1:0").await.expect("a free port is available");
     let address = format!("127.0.0.1:{}", listener.local_address().port());
     task::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
@@ -173,7 +174,7 @@ fn connect_times_out_when_peer_never_responds() {
             time::sleep(Duration::from_secs(600)).await;
         });
         let options = ConnectionOptions { connect_timeout: SOON, ..ConnectionOptions::default() };
-        let error = Connection::connect(&address.await, options).await.expect_err("nobody answers");
+        let error = Connection::connect(&address.await, options).await.expect_err("the peer does not respond");
         assert!(matches!(error, ClientError::ConnectTimedOut { .. }), "{error:?}");
     });
 }
@@ -187,7 +188,9 @@ fn connect_fails_with_protocol_error_when_frame_is_oversized() {
             let _ = stream.send(&[0x7f, 0xff, 0xff, 0xff], &[]).await;
             time::sleep(Duration::from_secs(600)).await;
         });
-        let error = Connection::connect(&address.await, ConnectionOptions::default()).await.expect_err("no broker");
+        let error = Connection::connect(&address.await, ConnectionOptions::default())
+            .await
+            .expect_err("the frame is too large");
         assert!(matches!(error, ClientError::Protocol { .. }), "{error:?}");
     });
 }
@@ -198,17 +201,17 @@ fn requests_time_out_and_close_completes_when_peer_does_not_read() {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
         cluster.inject(api::METADATA, [RequestFault::Delay(Duration::from_secs(600))]);
-        let version = connection.version_of::<MetadataRequest>().expect("it is served");
+        let version = connection.version_of::<MetadataRequest>().expect("the API is supported");
         // The requests exceed the capacity of any socket buffer.
         let topic = MetadataRequestTopic::default().with_name(Some(topic_name(&"x".repeat(200))));
         let large = MetadataRequest::default().with_topics(Some(vec![topic; 5000]));
         let submitted: Vec<_> = (0..40).map(|_| connection.submit(version, &large, SOON * 4).expect("open")).collect();
         let mut unsent = 0;
         for pending in submitted {
-            let failed = pending.wait().await.expect_err("nobody answers");
+            let failed = pending.wait().await.expect_err("the peer does not respond");
             unsent += usize::from(failed.is_unsent());
         }
-        assert!(unsent > 0, "what never left was taken back");
+        assert!(unsent > 0, "unsent requests were cancelled");
         connection.close();
         let closed = connection.closed().await;
         assert_eq!(closed, CloseCause::Local);
@@ -221,11 +224,11 @@ fn connection_removes_waiter_when_pending_response_is_dropped() {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
         cluster.inject(api::METADATA, [RequestFault::Delay(SOON * 2)]);
-        let version = connection.version_of::<MetadataRequest>().expect("it is served");
+        let version = connection.version_of::<MetadataRequest>().expect("the API is supported");
         drop(connection.submit(version, &metadata(), Duration::from_secs(5)).expect("open"));
         assert!(connection.handle.shared.state.lock().waiting.is_empty());
-        wait_until("the answer was read and dropped", || cluster.versions_seen(api::METADATA).len() == 1).await;
-        connection.call(&metadata()).await.expect("an answer");
+        wait_until("the broker received the request", || cluster.versions_seen(api::METADATA).len() == 1).await;
+        connection.call(&metadata()).await.expect("the broker responds");
     });
 }
 
@@ -235,7 +238,7 @@ fn call_fails_with_unsupported_version_when_peer_does_not_serve_api() {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
         let request = protocol::messages::AlterPartitionRequest::default();
-        let error = connection.call(&request).await.expect_err("not on a client's listener");
+        let error = connection.call(&request).await.expect_err("the client listener does not serve this API");
         assert!(matches!(error, ClientError::UnsupportedVersion { .. }), "{error:?}");
         assert!(connection.call(&ApiVersionsRequest::default()).await.is_ok());
     });

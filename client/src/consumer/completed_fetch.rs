@@ -201,7 +201,7 @@ mod tests {
     /// Consumes all records. Returns their letters with offsets, and the final position.
     fn read(mut fetched: CompletedFetch) -> (String, FetchPosition) {
         let mut read = String::new();
-        while let Some((_, record)) = fetched.next_record().expect("every batch is sound") {
+        while let Some((_, record)) = fetched.next_record().expect("every batch is valid") {
             let value = record.value.expect("every record has a value");
             read += &format!("{}{} ", std::str::from_utf8(&value).expect("a letter"), record.offset);
         }
@@ -236,9 +236,9 @@ mod tests {
     #[test]
     fn position_stops_before_corrupt_batch() {
         let mut corrupt = batch(1, "b", None);
-        *corrupt.last_mut().expect("it has bytes") ^= 1;
+        *corrupt.last_mut().expect("the batch is not empty") ^= 1;
         let mut fetched = fetched([batch(0, "a", None), corrupt].concat(), 0, &[], CONFIG);
-        assert!(fetched.next_record().expect("the first is sound").is_some());
+        assert!(fetched.next_record().expect("the first batch is valid").is_some());
         assert!(matches!(fetched.next_record(), Err(BatchError::BadCrc { .. })));
         assert_eq!(fetched.position(), position_at(1));
     }
@@ -261,7 +261,7 @@ mod tests {
             }
             let mut fetched = fetched(bytes, from, &[], CONFIG);
             let mut read = Vec::new();
-            while let Some((_, record)) = fetched.next_record().expect("every batch is sound") {
+            while let Some((_, record)) = fetched.next_record().expect("every batch is valid") {
                 read.push(record.offset.0);
             }
             prop_assert_eq!(read, (from.min(next)..next).collect::<Vec<_>>());

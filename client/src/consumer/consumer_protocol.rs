@@ -41,10 +41,10 @@ pub struct Subscription {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConsumerProtocolError {
     /// The message is truncated or has an invalid element count.
-    #[error("not a message of the consumer protocol: {0}")]
+    #[error("malformed consumer protocol message: {0}")]
     Malformed(String),
     /// The version is negative.
-    #[error("version {0} of the consumer protocol does not exist")]
+    #[error("invalid consumer protocol version {0}")]
     InvalidVersion(i16),
 }
 
@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn subscription_decodes_at_version_zero() {
         let bytes = Bytes::from_static(&[0, 0, 0, 0, 0, 1, 0, 1, b'a', 0, 0, 0, 1, 9]);
-        let read = decode_subscription(&bytes).expect("it is sound");
+        let read = decode_subscription(&bytes).expect("the subscription is valid");
         assert_eq!(read.topics, BTreeSet::from([Arc::from("a")]));
         assert_eq!((read.user_data.as_deref(), read.generation, read.rack), (Some(&[9][..]), None, None));
     }

@@ -123,7 +123,7 @@ fn apply_results<T>(
     apply: impl Fn(&mut super::SubscriptionState, &PartitionRequest, T) -> bool,
 ) {
     let mut results = results.unwrap_or_else(|error| {
-        tracing::debug!(%broker, %error, "no answer from a leader");
+        tracing::debug!(%broker, %error, "offset lookup failed");
         BTreeMap::new()
     });
     let mut is_stale = false;
@@ -160,7 +160,7 @@ async fn fetch_records(shared: Arc<Shared>, broker: BrokerId, requests: Vec<(Par
         let state = &mut *guard;
         state.positions.on_fetch_done(broker);
         let mut results = result.unwrap_or_else(|error| {
-            tracing::debug!(%broker, %error, "no records from a leader");
+            tracing::debug!(%broker, %error, "fetch request failed");
             BTreeMap::new()
         });
         for (request, position) in requests {

@@ -106,7 +106,7 @@ impl GroupContext {
 impl State {
     /// Returns the group state. The caller must have checked that the consumer has a group.
     fn group(&mut self) -> &mut GroupContext {
-        self.group.as_mut().expect("a group's shell runs for a consumer with a group")
+        self.group.as_mut().expect("the consumer has a group")
     }
 }
 
@@ -206,7 +206,7 @@ impl Consumer {
             let mut state = shared.state.lock();
             let is_assigned = state.positions.assignment().next().is_some();
             let group = state.group.as_mut().ok_or(ConsumerError::NoGroup)?;
-            assert!(group.is_subscribed() || !is_assigned, "a consumer with partitions by hand does not subscribe");
+            assert!(group.is_subscribed() || !is_assigned, "cannot subscribe while partitions are assigned manually");
             group.subscription = Some(subscription);
             group.membership.subscribe(topics, now());
             if !std::mem::replace(&mut group.has_task, true) {
@@ -226,7 +226,7 @@ impl Consumer {
     /// starts rebalances.
     pub fn enforce_rebalance(&self) {
         if let Some(group) = &mut self.shared.state.lock().group {
-            group.membership.request_rejoin("its user wants it");
+            group.membership.request_rejoin("rebalance enforced by user");
         }
     }
 
@@ -264,7 +264,7 @@ impl Consumer {
         self.notify_revoked_or_lost(partitions, is_lost).await;
         let mut guard = shared.state.lock();
         let state = &mut *guard;
-        let group = state.group.as_mut().expect("it has one");
+        let group = state.group.as_mut().expect("the consumer has a group");
         group.membership.on_revoked(partitions);
         state.positions.assign_committed(group.membership.owned().iter().cloned());
     }

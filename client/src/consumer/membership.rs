@@ -111,14 +111,14 @@ pub struct ConsumerGroupMetadata {
 pub enum GroupError {
     /// Another consumer joined with the same `group.instance.id`. The error persists until the application subscribes
     /// again.
-    #[error("another consumer has taken over the instance id {instance_id}")]
+    #[error("fenced by another consumer with the instance id {instance_id}")]
     Fenced {
         /// The duplicate instance id.
         instance_id: Arc<str>,
     },
     /// The coordinator rejected the member, for example because the group is full, or uses other assignors or the other
     /// protocol. The next poll retries.
-    #[error("the coordinator refuses: {code}{}", message.as_ref().map(|message| format!(": {message}")).unwrap_or_default())]
+    #[error("the coordinator rejected the member: {code}{}", message.as_ref().map(|message| format!(": {message}")).unwrap_or_default())]
     Rejected {
         /// The error code in the response.
         code: ErrorCode,
@@ -127,14 +127,16 @@ pub enum GroupError {
     },
     /// The cluster does not support the consumer protocol, or the version that the subscription requires. The next poll
     /// retries.
-    #[error("the cluster does not serve this by group.protocol=consumer; take classic until it is upgraded: {message}")]
+    #[error(
+        "the cluster does not support this with group.protocol=consumer; use classic until it is upgraded: {message}"
+    )]
     Unsupported {
         /// A description of the unsupported API or version.
         message: String,
     },
     /// The coordinator selected an assignor that this member did not offer, or sent a protocol type or assignment that
     /// is invalid for consumers.
-    #[error("the group does not speak as consumers do: {0}")]
+    #[error("inconsistent group protocol: {0}")]
     InconsistentProtocol(String),
 }
 

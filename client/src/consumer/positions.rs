@@ -50,7 +50,7 @@ pub enum PositionError {
         offset: Offset,
     },
     /// The partition has no initial offset, and the reset strategy is `none`.
-    #[error("no position to begin at")]
+    #[error("no initial offset and no offset reset strategy")]
     NoOffset,
     /// The broker returned a non-retriable error.
     #[error("{0}")]
@@ -209,7 +209,7 @@ impl SubscriptionState {
             }
         }
         for (tp, before, current) in stale {
-            let tracked = self.partitions.get_mut(&tp).expect("it is assigned");
+            let tracked = self.partitions.get_mut(&tp).expect("the partition is assigned");
             let (state, former) = (tracked.state, tracked.former.remove(&current));
             if matches!(state, State::Fetching(_) | State::Validating { .. }) {
                 tracked.former.insert(before, (state, tracked.validated_in));
@@ -218,7 +218,7 @@ impl SubscriptionState {
                 (State::Failed, _) => {}
                 (_, Some((state, validated_in))) => {
                     self.set(&tp, state);
-                    self.partitions.get_mut(&tp).expect("it is assigned").validated_in = validated_in;
+                    self.partitions.get_mut(&tp).expect("the partition is assigned").validated_in = validated_in;
                 }
                 // Invalidate any in-flight response, which refers to the old topic.
                 (State::Resetting(_), None) => self.set(&tp, state),
@@ -577,7 +577,7 @@ impl PartitionState {
                 Some(leader_epoch) => RequestKind::EpochEnd(leader_epoch),
                 None => RequestKind::Fetch(position),
             },
-            State::Failed | State::Initializing => unreachable!("its leader is not asked about it"),
+            State::Failed | State::Initializing => unreachable!("no leader request is planned in this state"),
         }
     }
 }

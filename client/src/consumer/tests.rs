@@ -41,7 +41,7 @@ async fn read(consumer: &Consumer, count: usize) -> Vec<u32> {
     let mut records: Vec<ConsumerRecord> = Vec::new();
     while records.len() < count {
         let polled = consumer.poll(LONG).await.expect("records");
-        assert!(!polled.is_empty(), "after {} of {count} nothing came", records.len());
+        assert!(!polled.is_empty(), "poll timed out after {} of {count} records", records.len());
         records.extend(polled);
     }
     assert!(records.is_sorted_by(|one, next| (one.partition, one.offset) < (next.partition, next.offset)));
@@ -66,7 +66,7 @@ fn poll_returns_records_once_in_order_and_wakes_on_append() {
         });
         let started = time::now();
         assert_eq!(reading.await, [10, 11]);
-        assert!(started.elapsed() < Duration::from_millis(400), "a long poll ends with the append");
+        assert!(started.elapsed() < Duration::from_millis(400), "the append completes the long poll");
     });
 }
 
@@ -149,7 +149,7 @@ fn truncation_is_reported_even_after_log_has_grown_again() {
         append(&cluster, 0, 100..120);
         let error = loop {
             match consumer.poll(LONG).await {
-                Ok(records) => assert_eq!(records, [], "nothing is read past a truncation"),
+                Ok(records) => assert_eq!(records, [], "no records are returned after a truncation"),
                 Err(error) => break error,
             }
         };
@@ -187,7 +187,7 @@ fn poll_does_not_skip_corrupt_batch() {
         let consumer = consumer(&cluster, ConsumerOptions::default());
         assert_eq!(read(&consumer, 5).await.len(), 5);
         for _ in 0..2 {
-            let error = consumer.poll(LONG).await.expect_err("it is damaged");
+            let error = consumer.poll(LONG).await.expect_err("the batch is corrupt");
             assert!(matches!(&error, ConsumerError::CorruptBatch { offset: Offset(5), .. }), "{error:?}");
         }
         cluster.with_partition(P0, |partition| partition.corrupt());
@@ -229,7 +229,7 @@ fn cancelled_poll_loses_no_records() {
         let consumer = consumer(&cluster, ConsumerOptions::default());
         runtime::select! {
             polled = consumer.poll(LONG) => panic!("the poll ended without a fetch: {:?}", polled.map(|records| records.len())),
-            () = wait_until("the fetch is asked", || !cluster.versions_seen(api::FETCH).is_empty()) => {}
+            () = wait_until("a fetch request arrives", || !cluster.versions_seen(api::FETCH).is_empty()) => {}
         }
         append(&cluster, 0, 0..5);
         time::sleep(Duration::from_millis(30)).await;

@@ -91,7 +91,7 @@ impl FakeConsumerGroup {
         let target = self.target(id, partitions);
         let others = self.members.iter().filter(|(other, _)| *other != id);
         let held: BTreeSet<i32> = others.flat_map(|(_, other)| other.owned.union(&other.assigned)).copied().collect();
-        let member = self.members.get_mut(id).expect("it was just admitted");
+        let member = self.members.get_mut(id).expect("the member was just admitted");
         member.assigned.retain(|partition| target.contains(partition));
         if member.owned.is_subset(&member.assigned) {
             member.assigned.extend(target.difference(&held));
@@ -159,7 +159,7 @@ fn handle_heartbeat(
     if let Some(assignor) = &request.server_assignor {
         members.assignor = Some(assignor.to_string());
     }
-    let member = members.members.get_mut(id).expect("it was just admitted");
+    let member = members.members.get_mut(id).expect("the member was just admitted");
     let (assigned_before, was_subscribed) = (member.assigned.clone(), member.is_subscribed);
     if let Some(topics) = &request.subscribed_topic_names {
         member.is_subscribed = topics.iter().any(|topic| topic.as_str() == TOPIC);
@@ -171,7 +171,7 @@ fn handle_heartbeat(
     if member.is_subscribed != was_subscribed {
         members.group_epoch += 1;
     }
-    let member = members.members.get_mut(id).expect("it was just admitted");
+    let member = members.members.get_mut(id).expect("the member was just admitted");
     if let Some(topics) = &request.topic_partitions {
         let own = topics.iter().filter(|topic| topic.topic_id == topic_id.0);
         member.owned = own.flat_map(|topic| topic.partitions.iter().copied()).collect();

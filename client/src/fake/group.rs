@@ -247,7 +247,7 @@ async fn join(cluster: &FakeCluster, request: &JoinGroupRequest) -> JoinGroupRes
 }
 
 fn generation(group: &FakeGroup, id: &str) -> JoinGroupResponse {
-    let leader = group.members.keys().next().expect("whoever asks is one").clone();
+    let leader = group.members.keys().next().expect("the requester is a member").clone();
     let listed = group.members.iter().filter(|_| leader == id).map(|(id, member)| {
         JoinGroupResponseMember::default()
             .with_member_id(StrBytes::from_string(id.clone()))

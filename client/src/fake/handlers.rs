@@ -86,7 +86,7 @@ pub(super) async fn response(
                 Some(response) => Some(response),
                 None => group::handle(cluster, broker, head, fault).await,
             };
-            Some(response.unwrap_or_else(|| panic!("no test asks for {other:?}")))
+            Some(response.unwrap_or_else(|| panic!("the fake broker does not implement {other:?}")))
         }
     }
 }
@@ -105,11 +105,12 @@ fn alter_configs(broker: BrokerId, request: &IncrementalAlterConfigsRequest) -> 
 }
 
 pub(super) fn body<T: Request>(head: &RequestHead) -> T {
-    decode_body(head).expect("our own requests are sound")
+    decode_body(head).expect("the client sends valid requests")
 }
 
 pub(super) fn encode<T: Encodable + HeaderVersion>(head: &RequestHead, response: &T) -> BytesMut {
-    encode_response(head.correlation_id, head.api_version, response).expect("an answer fits its version")
+    encode_response(head.correlation_id, head.api_version, response)
+        .expect("the response encodes at the request version")
 }
 
 fn api_versions(cluster: &FakeCluster, head: &RequestHead) -> BytesMut {
@@ -128,7 +129,7 @@ fn api_versions(cluster: &FakeCluster, head: &RequestHead) -> BytesMut {
     let range = ApiVersion::default().with_api_key(ApiVersionsRequest::KEY).with_max_version(newest);
     let response =
         ApiVersionsResponse::default().with_error_code(ErrorCode::UnsupportedVersion.code()).with_api_keys(vec![range]);
-    encode_response(head.correlation_id, 0, &response).expect("an error fits version 0")
+    encode_response(head.correlation_id, 0, &response).expect("the error response encodes at version 0")
 }
 
 fn metadata(cluster: &FakeCluster, request: &MetadataRequest) -> MetadataResponse {

@@ -48,7 +48,7 @@ impl FakePartition {
     /// Appends a batch and returns its base offset. For a duplicate, returns the offset of the original without
     /// appending.
     pub(crate) fn append(&mut self, batch: &Bytes) -> Result<Offset, ErrorCode> {
-        let header = BatchHeader::parse(batch).expect("a producer encodes batches");
+        let header = BatchHeader::parse(batch).expect("the producer encodes valid batches");
         let base = self.end;
         if header.has_producer_id() {
             if let Some(original) = self.check_sequence(&header)? {
@@ -59,7 +59,7 @@ impl FakePartition {
         let mut bytes = BytesMut::from(&batch[..]);
         patch(&mut bytes, base, self.leader_epoch);
         self.log.extend_from_slice(&bytes);
-        self.end = BatchHeader::parse(&bytes).expect("it was patched").next_offset();
+        self.end = BatchHeader::parse(&bytes).expect("the patched batch is valid").next_offset();
         Ok(base)
     }
 
@@ -115,7 +115,7 @@ impl FakePartition {
 
     /// Flips a bit in the last byte of the log.
     pub(crate) fn corrupt(&mut self) {
-        *self.log.last_mut().expect("there is a batch") ^= 1;
+        *self.log.last_mut().expect("the log is not empty") ^= 1;
     }
 
     pub(crate) fn start(&self) -> Offset {
@@ -150,7 +150,7 @@ impl FakePartition {
     /// Returns the values of all records, in offset order.
     pub(crate) fn values(&self) -> Vec<Bytes> {
         let all = batches(&self.log).map_while(Result::ok);
-        let all = all.flat_map(|(_, batch)| records(batch, 1 << 20).expect("a producer encodes records"));
+        let all = all.flat_map(|(_, batch)| records(batch, 1 << 20).expect("the producer encodes valid records"));
         all.map(|record| record.value.unwrap_or_default()).collect()
     }
 

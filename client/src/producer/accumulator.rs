@@ -132,7 +132,7 @@ enum BlockedBy {
 impl<T> RecordAccumulator<T> {
     /// Creates an empty accumulator.
     pub fn new(config: AccumulatorConfig) -> Self {
-        assert!(config.in_flight_max > 0, "nothing could ever be sent");
+        assert!(config.in_flight_max > 0, "in_flight_max must be positive");
         Self {
             config,
             queues: BTreeMap::new(),
@@ -235,7 +235,7 @@ impl<T> RecordAccumulator<T> {
             BlockedBy::ProducerId => return plan.needs_producer_id = true,
             BlockedBy::Until(at) => return plan.wake_at = earliest(plan.wake_at, at),
         }
-        let leader = leader.expect("without a leader there is an obstacle");
+        let leader = leader.expect("a partition without a leader is blocked");
         if self.requests_in_flight.get(&leader.broker).copied().unwrap_or(0) >= self.config.in_flight_max {
             return;
         }
@@ -256,7 +256,7 @@ impl<T> RecordAccumulator<T> {
         now: MonotonicMillis,
         backoff_ms: impl Fn(u32) -> u64,
     ) -> Vec<CompletedBatch<T>> {
-        let in_flight = self.requests_in_flight.get_mut(&broker).expect("only what was sent is answered");
+        let in_flight = self.requests_in_flight.get_mut(&broker).expect("the broker has a request in flight");
         *in_flight -= 1;
         if *in_flight == 0 {
             self.requests_in_flight.remove(&broker);
@@ -278,7 +278,7 @@ impl<T> RecordAccumulator<T> {
         finished: &mut Vec<CompletedBatch<T>>,
     ) {
         let partition = batch.partition.clone();
-        let queue = self.queues.get_mut(&partition).expect("a batch under way keeps its queue");
+        let queue = self.queues.get_mut(&partition).expect("an in-flight batch has a queue");
         queue.in_flight -= 1;
         queue.slots.remove(&batch.id);
         let failure = match attempt {
@@ -332,7 +332,7 @@ impl<T> RecordAccumulator<T> {
         let Some((sequences, reset)) = queue.pending_reset() else { return };
         let current = sequences.identity();
         let Some(identity) = self.id_state.after_reset(current, reset) else { return };
-        queue.sequences.as_mut().expect("they want a restart").complete_reset(identity);
+        queue.sequences.as_mut().expect("a sequence reset is pending").complete_reset(identity);
         // A batch that may have been appended cannot be retried with new sequences: that could duplicate it.
         let topic_id = queue.topic_id;
         let in_doubt = queue.take_waiting(|batch| batch.may_be_in(topic_id));
@@ -343,14 +343,14 @@ impl<T> RecordAccumulator<T> {
         }
         for batch in in_doubt {
             let code = protocol::error_code::ErrorCode::OutOfOrderSequenceNumber;
-            let message = Some("sequences were lost after this batch may have been appended".to_owned());
+            let message = Some("sequence numbers were reset after this batch may have been appended".to_owned());
             self.finish_failed(batch, ClientError::Broker { code, message }, finished);
         }
     }
 
     /// Fails a batch. Reuses its sequence numbers if possible, and otherwise requests an epoch bump.
     fn fail_batch(&mut self, batch: ProducerBatch<T>, cause: ClientError, finished: &mut Vec<CompletedBatch<T>>) {
-        let queue = self.queues.get_mut(&batch.partition).expect("a batch keeps its queue");
+        let queue = self.queues.get_mut(&batch.partition).expect("a batch has a queue");
         if let (Some(stamp), Some(sequences)) = (batch.stamp, &mut queue.sequences) {
             let is_newest = queue.slots.range(batch.id..).all(|(_, slot)| match slot {
                 Slot::InFlight(_) => false,
@@ -384,7 +384,7 @@ impl<T> RecordAccumulator<T> {
     }
 
     fn queue(&mut self, partition: &PartitionName) -> &mut Queue<T> {
-        self.queues.get_mut(partition).expect("a partition that had a batch keeps its queue")
+        self.queues.get_mut(partition).expect("a partition that had a batch has a queue")
     }
 
     /// Sets the producer id and epoch that InitProducerId returned.
@@ -411,7 +411,7 @@ impl<T> RecordAccumulator<T> {
 
     /// Ends one flush that [`RecordAccumulator::begin_flush`] started.
     pub fn end_flush(&mut self) {
-        assert!(self.flushing > 0, "every end has a beginning");
+        assert!(self.flushing > 0, "no flush is in progress");
         self.flushing -= 1;
     }
 
@@ -484,7 +484,7 @@ impl<T> Queue<T> {
         leader: Leader,
         now: MonotonicMillis,
     ) -> BlockedBy {
-        let batch = self.first_waiting().expect("only asked of a queue with a waiting batch");
+        let batch = self.first_waiting().expect("the queue has a waiting batch");
         if self.sequences.as_ref().is_some_and(|sequences| sequences.reset().is_some()) {
             // A reset waits for the in-flight batches. If there are none, it is waiting for a producer id.
             return if self.in_flight > 0 { BlockedBy::Response } else { BlockedBy::ProducerId };
@@ -516,14 +516,14 @@ impl<T> Queue<T> {
 
     /// Takes the first waiting batch for sending to `leader`, and marks its slot as in flight.
     fn take(&mut self, config: &AccumulatorConfig, id_state: &ProducerIdState, leader: Leader) -> ProducerBatch<T> {
-        let id = self.first_waiting().expect("only asked of a queue with a waiting batch").id;
+        let id = self.first_waiting().expect("the queue has a waiting batch").id;
         let Some(Slot::Waiting(mut batch)) = self.slots.remove(&id) else {
-            unreachable!("the batch was waiting there")
+            unreachable!("the slot holds a waiting batch")
         };
         if config.idempotent {
             let identity = id_state.newest();
             let sequences = self.sequences.get_or_insert_with(|| {
-                PartitionSequences::new(identity.expect("a queue without sequences waits for an identity"))
+                PartitionSequences::new(identity.expect("the first batch waits for a producer id"))
             });
             if batch.stamp.is_none() {
                 batch.stamp = Some(sequences.stamp(batch.record_count()));

@@ -104,8 +104,8 @@ impl<T> ProducerBatch<T> {
     }
 
     pub(super) fn push(&mut self, record: RecordParts<'_>, waiter: T) {
-        assert!(!self.sealed, "a sealed batch takes no record");
-        let Content::Open(builder) = &mut self.content else { unreachable!("a batch is encoded only once sealed") };
+        assert!(!self.sealed, "cannot append to a sealed batch");
+        let Content::Open(builder) = &mut self.content else { unreachable!("only a sealed batch is encoded") };
         builder.push(record.timestamp, record.key, record.value, record.headers);
         self.bytes = builder.size_estimate();
         self.records.push(waiter);
@@ -173,7 +173,7 @@ impl<T> ProducerBatch<T> {
 /// Rewrites the producer id, epoch and base sequence of an encoded batch, and recomputes its CRC.
 fn restamp(bytes: &Bytes, stamp: SequenceStamp) -> Bytes {
     let mut bytes = BytesMut::from(&bytes[..]);
-    let mut header = BatchHeader::parse(&bytes).expect("this side encoded it");
+    let mut header = BatchHeader::parse(&bytes).expect("the producer encoded this batch");
     header.producer_id = stamp.identity.producer_id;
     header.producer_epoch = stamp.identity.producer_epoch;
     header.base_sequence = stamp.base_sequence;
@@ -208,7 +208,7 @@ mod tests {
         assert_eq!(batch.encode(), first);
         batch.stamp = Some(stamp(1, 0));
         let second = batch.encode();
-        let header = BatchHeader::parse(&second).expect("a whole batch");
+        let header = BatchHeader::parse(&second).expect("the batch is valid");
         assert_eq!((header.producer_epoch, header.base_sequence), (ProducerEpoch(1), Sequence(0)));
         assert_eq!(header.crc, crc32c(&second[CHECKSUMMED_FROM..]));
         assert_eq!(records(&second, 1 << 20).expect("readable"), records(&first, 1 << 20).expect("readable"));

@@ -33,7 +33,7 @@ pub enum ProduceErrorKind {
 
 /// The error for a record that was not acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{}: {cause}", match kind { ProduceErrorKind::Rejected => "refused", ProduceErrorKind::Unknown => "fate unknown" })]
+#[error("{}: {cause}", match kind { ProduceErrorKind::Rejected => "refused", ProduceErrorKind::Unknown => "outcome unknown" })]
 pub struct ProduceError {
     /// Whether the record may have been appended.
     pub kind: ProduceErrorKind,
@@ -147,7 +147,7 @@ mod tests {
     fn classified(code: ErrorCode) -> (bool, RetryAction) {
         match classify_code(code, ClientError::Broker { code, message: None }) {
             AttemptResult::Failed(failure) => (failure.may_be_appended, failure.action),
-            AttemptResult::Appended { .. } => panic!("{code} counts as appended"),
+            AttemptResult::Appended { .. } => panic!("{code} is classified as appended"),
         }
     }
 

@@ -98,7 +98,7 @@ fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     shared.complete_batches(plan.finished);
     for request in plan.requests {
         let connection = connections.get(&request.broker).cloned().flatten();
-        let (connection, _) = connection.expect("a route is open by its connection");
+        let (connection, _) = connection.expect("an open route has a connection");
         send(shared, connection, request);
     }
     plan.wake_at
@@ -251,7 +251,7 @@ fn handle_response(shared: &Shared, request: ReadyRequest<Waiter>, result: Resul
                 classify_partition(partition)
             }
             None => {
-                let cause = format!("the answer to Produce leaves {} out", batch.partition());
+                let cause = format!("the Produce response is missing partition {}", batch.partition());
                 classify_error(ClientError::Protocol { address: format!("broker {broker}"), cause })
             }
         };
@@ -296,7 +296,7 @@ async fn acquire_producer_id(shared: Arc<Shared>) {
     while !shared.buffer.is_closed() {
         match init_producer_id(&shared).await {
             Ok(identity) => {
-                tracing::debug!(producer_id = %identity.producer_id, "got a producer id");
+                tracing::debug!(producer_id = %identity.producer_id, "producer id acquired");
                 let mut state = shared.state.lock();
                 state.batches.set_producer_id(identity);
                 state.acquiring = false;
@@ -312,7 +312,7 @@ async fn acquire_producer_id(shared: Arc<Shared>) {
                 break;
             }
             Err(error) => {
-                tracing::debug!(%error, "no producer id yet");
+                tracing::debug!(%error, "InitProducerId failed, retrying");
                 failures = failures.saturating_add(1);
                 time::sleep(shared.options.retry_backoff.after(failures, rand::next())).await;
             }

@@ -124,7 +124,7 @@ impl PartitionSequences {
     /// # Panics
     /// If a sequence reset is pending.
     pub fn stamp(&mut self, records: i32) -> SequenceStamp {
-        assert!(self.reset.is_none(), "no sequence is given while {:?} is awaited", self.reset);
+        assert!(self.reset.is_none(), "cannot assign a sequence while reset {:?} is pending", self.reset);
         assert!(records > 0, "a batch has at least one record, not {records}");
         let stamp = SequenceStamp { identity: self.identity, base_sequence: self.next, ordinal: self.stamped };
         self.next = self.next.plus(records);
@@ -155,7 +155,7 @@ impl PartitionSequences {
 
     /// Completes the reset: restarts at sequence zero with `identity`.
     pub fn complete_reset(&mut self, identity: ProducerIdAndEpoch) {
-        assert_ne!(identity, self.identity, "a fresh start needs another identity");
+        assert_ne!(identity, self.identity, "a sequence reset requires a new producer id or epoch");
         *self = Self::new(identity);
     }
 }
@@ -188,7 +188,10 @@ mod tests {
         sequences.complete_reset(identity(7, 1));
         sequences.acknowledged(second);
         let third = sequences.stamp(1);
-        assert!(!sequences.has_capacity(Some(third), 5), "an answer under the old epoch says nothing of the new one");
+        assert!(
+            !sequences.has_capacity(Some(third), 5),
+            "an acknowledgement in the old epoch does not count for the new one"
+        );
     }
 
     #[test]
@@ -212,7 +215,7 @@ mod tests {
         sequences.stamp(4);
         let rejected = sequences.stamp(2);
         assert!(sequences.roll_back(rejected, 2));
-        assert!(!sequences.roll_back(rejected, 2), "it is not the newest any more");
+        assert!(!sequences.roll_back(rejected, 2), "the stamp is no longer the newest");
         assert_eq!(sequences.stamp(9).base_sequence, Sequence(4));
     }
 
@@ -222,7 +225,7 @@ mod tests {
         assert_eq!(
             id_state.after_reset(identity(7, 0), SequenceReset::BumpEpoch),
             None,
-            "no broker has given an identity yet"
+            "no producer id has been set yet"
         );
         id_state.set(identity(7, 0));
         assert_eq!(id_state.after_reset(identity(7, 0), SequenceReset::BumpEpoch), Some(identity(7, 1)));

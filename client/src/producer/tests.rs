@@ -20,14 +20,17 @@ fn numbered(number: u32) -> ProducerRecord {
 /// Returns the record numbers in a partition's log.
 fn numbers(cluster: &FakeCluster, partition: i32) -> Vec<u32> {
     let values = cluster.with_partition(PartitionIndex(partition), |partition| partition.values());
-    values.iter().map(|value| u32::from_be_bytes(*value.first_chunk().expect("a number"))).collect()
+    values
+        .iter()
+        .map(|value| u32::from_be_bytes(*value.first_chunk().expect("the value starts with a number")))
+        .collect()
 }
 
 /// Enqueues the numbers below `count` to partition 0 without pausing, then waits for all results.
 async fn produce(producer: &Producer, count: u32) -> Vec<Result<RecordMetadata, ProduceError>> {
     let mut deliveries = Vec::new();
     for number in 0..count {
-        deliveries.push(producer.enqueue(TOPIC, Some(P0), numbered(number)).await.expect("there is room"));
+        deliveries.push(producer.enqueue(TOPIC, Some(P0), numbered(number)).await.expect("the record is enqueued"));
     }
     let mut results = Vec::new();
     for delivery in deliveries {
@@ -38,8 +41,10 @@ async fn produce(producer: &Producer, count: u32) -> Vec<Result<RecordMetadata, 
 
 /// Asserts that each number is in the log exactly once, in order, at the acknowledged offset.
 fn assert_all_acknowledged(cluster: &FakeCluster, results: &[Result<RecordMetadata, ProduceError>]) {
-    let offsets: Vec<Offset> =
-        results.iter().map(|result| result.as_ref().expect("acknowledged").offset.expect("an offset")).collect();
+    let offsets: Vec<Offset> = results
+        .iter()
+        .map(|result| result.as_ref().expect("acknowledged").offset.expect("the result has an offset"))
+        .collect();
     assert_eq!(offsets, (0..results.len() as i64).map(Offset).collect::<Vec<_>>());
     assert_eq!(numbers(cluster, 0), (0..results.len() as u32).collect::<Vec<_>>());
 }
@@ -105,14 +110,17 @@ fn producer_delivers_all_records_across_leader_failovers() {
             let producer = producer.clone();
             async move { produce(&producer, 3000).await }
         });
-        wait_until("some are appended", || cluster.with_partition(P0, |partition| partition.end()) > Offset(0)).await;
+        wait_until("the first records are appended", || {
+            cluster.with_partition(P0, |partition| partition.end()) > Offset(0)
+        })
+        .await;
         cluster.elect(P0, BrokerId(2));
         time::sleep(Duration::from_millis(100)).await;
         cluster.stop_broker(BrokerId(2));
         time::sleep(Duration::from_millis(300)).await;
         cluster.elect(P0, BrokerId(3));
         let elected = time::now();
-        let results = producing.await.expect("it ends");
+        let results = producing.await.expect("the task completes");
         assert_all_acknowledged(&cluster, &results);
         assert!(elected.elapsed() < Duration::from_secs(2), "{:?} after the election", elected.elapsed());
     });
@@ -138,18 +146,18 @@ fn producer_distinguishes_unknown_outcome_from_rejection() {
         let producer = Producer::new(cluster.client(), no_retries);
         let fault = |fault| cluster.inject(api::PRODUCE, [fault]);
         fault(RequestFault::ApplyAndDisconnect);
-        let lost = producer.send(TOPIC, Some(P0), numbered(1)).await.expect_err("nobody answered");
+        let lost = producer.send(TOPIC, Some(P0), numbered(1)).await.expect_err("the response is lost");
         assert_eq!(lost.kind, ProduceErrorKind::Unknown, "{lost}");
         fault(RequestFault::Reject(ErrorCode::MessageTooLarge));
         loop {
-            let rejected = producer.send(TOPIC, Some(P0), numbered(2)).await.expect_err("it was refused");
+            let rejected = producer.send(TOPIC, Some(P0), numbered(2)).await.expect_err("the record is rejected");
             assert!(rejected.is_rejected(), "{rejected}");
             // The client may not have detected the dropped connection yet; the request then never reaches the broker.
             if rejected.cause.code() == Some(ErrorCode::MessageTooLarge) {
                 break;
             }
         }
-        producer.send(TOPIC, Some(P0), numbered(3)).await.expect("the next epoch is taken");
+        producer.send(TOPIC, Some(P0), numbered(3)).await.expect("the leader accepts the bumped epoch");
         assert_eq!(numbers(&cluster, 0), [1, 3]);
     });
 }
@@ -163,13 +171,13 @@ fn send_fails_when_delivery_timeout_expires() {
         producer.send(TOPIC, Some(P0), numbered(0)).await.expect("acknowledged");
         cluster.inject(api::PRODUCE, [RequestFault::Delay(LONG)]);
         let started = time::now();
-        let in_flight = producer.enqueue(TOPIC, Some(P0), numbered(1)).await.expect("there is room");
-        let unknown = in_flight.await.expect_err("nobody answers");
+        let in_flight = producer.enqueue(TOPIC, Some(P0), numbered(1)).await.expect("the record is enqueued");
+        let unknown = in_flight.await.expect_err("the broker does not respond");
         assert_eq!(unknown.kind, ProduceErrorKind::Unknown);
         assert!(started.elapsed() < Duration::from_secs(1), "{:?}", started.elapsed());
         cluster.stop_broker(BrokerId(1));
         time::sleep(Duration::from_millis(50)).await;
-        let rejected = producer.send(TOPIC, Some(P0), numbered(2)).await.expect_err("nobody is there");
+        let rejected = producer.send(TOPIC, Some(P0), numbered(2)).await.expect_err("the broker is stopped");
         assert!(rejected.is_rejected(), "{rejected}");
     });
 }
@@ -188,7 +196,7 @@ fn producer_hashes_keys_and_uses_sticky_partition_without_key() {
         for number in 0..20 {
             partitions.insert(producer.send(TOPIC, None, numbered(number)).await.expect("acknowledged").partition);
         }
-        assert_eq!(partitions.len(), 1, "less than a batch's worth of bytes stays together");
+        assert_eq!(partitions.len(), 1, "less than a batch of records stays on one partition");
     });
 }
 
@@ -216,12 +224,14 @@ fn enqueue_blocks_when_buffer_is_full() {
         let results = produce(&producer, 50).await;
         assert_all_acknowledged(&cluster, &results);
         cluster.inject(api::PRODUCE, [RequestFault::Delay(Duration::from_secs(1))]);
-        let first =
-            producer.enqueue(TOPIC, Some(P0), ProducerRecord::value(vec![0; 200])).await.expect("there is room");
+        let first = producer
+            .enqueue(TOPIC, Some(P0), ProducerRecord::value(vec![0; 200]))
+            .await
+            .expect("the record is enqueued");
         let second = producer.enqueue(TOPIC, Some(P0), ProducerRecord::value(vec![0; 200]));
-        assert!(time::timeout(Duration::from_millis(100), second).await.is_err(), "there is no room yet");
+        assert!(time::timeout(Duration::from_millis(100), second).await.is_err(), "the buffer is full");
         first.await.expect("acknowledged");
-        producer.send(TOPIC, Some(P0), numbered(50)).await.expect("there is room again");
+        producer.send(TOPIC, Some(P0), numbered(50)).await.expect("the buffer has free memory again");
     });
 }
 
@@ -234,8 +244,11 @@ fn producer_returns_no_offset_and_disables_idempotence_with_acks_zero() {
             let metadata = producer.send(TOPIC, Some(P0), numbered(number)).await.expect("sent");
             assert_eq!(metadata.offset, None);
         }
-        wait_until("all are appended", || cluster.with_partition(P0, |partition| partition.end()) == Offset(20)).await;
-        assert!(cluster.versions_seen(api::INIT_PRODUCER_ID).is_empty(), "without acknowledgement no idempotence");
+        wait_until("all records are appended", || {
+            cluster.with_partition(P0, |partition| partition.end()) == Offset(20)
+        })
+        .await;
+        assert!(cluster.versions_seen(api::INIT_PRODUCER_ID).is_empty(), "acks=0 disables idempotence");
     });
 }
 
@@ -245,14 +258,14 @@ fn flush_and_close_deliver_lingering_records() {
         let cluster = FakeCluster::start(1, 1).await;
         let lingering = ProducerOptions { linger: Duration::from_secs(600), ..options() };
         let producer = Producer::new(cluster.client(), lingering);
-        let first = producer.enqueue(TOPIC, Some(P0), numbered(0)).await.expect("there is room");
+        let first = producer.enqueue(TOPIC, Some(P0), numbered(0)).await.expect("the record is enqueued");
         producer.flush().await;
         assert_eq!(numbers(&cluster, 0), [0]);
         first.await.expect("acknowledged");
-        let second = producer.enqueue(TOPIC, Some(P0), numbered(1)).await.expect("there is room");
+        let second = producer.enqueue(TOPIC, Some(P0), numbered(1)).await.expect("the record is enqueued");
         producer.close(LONG).await;
         second.await.expect("acknowledged");
-        let late = producer.send(TOPIC, Some(P0), numbered(2)).await.expect_err("it is closed");
+        let late = producer.send(TOPIC, Some(P0), numbered(2)).await.expect_err("the producer is closed");
         assert!(late.is_rejected());
         assert_eq!(numbers(&cluster, 0), [0, 1]);
     });
@@ -264,9 +277,9 @@ fn unsent_records_are_rejected_when_producer_is_dropped() {
         let cluster = FakeCluster::start(1, 1).await;
         let lingering = ProducerOptions { linger: Duration::from_secs(600), ..options() };
         let producer = Producer::new(cluster.client(), lingering);
-        let unsent = producer.enqueue(TOPIC, Some(P0), numbered(0)).await.expect("there is room");
+        let unsent = producer.enqueue(TOPIC, Some(P0), numbered(0)).await.expect("the record is enqueued");
         drop(producer);
-        assert!(unsent.await.expect_err("it was never sent").is_rejected());
+        assert!(unsent.await.expect_err("the record was never sent").is_rejected());
     });
 }
 
@@ -280,7 +293,7 @@ fn producer_retries_init_producer_id_unless_error_is_fatal() {
         producer.send(TOPIC, Some(P0), numbered(0)).await.expect("acknowledged");
         cluster.inject(api::INIT_PRODUCER_ID, [RequestFault::Reject(ErrorCode::ClusterAuthorizationFailed)]);
         let producer = Producer::new(cluster.client(), options());
-        let rejected = producer.send(TOPIC, Some(P0), numbered(1)).await.expect_err("it will never be given");
+        let rejected = producer.send(TOPIC, Some(P0), numbered(1)).await.expect_err("the authorization error is fatal");
         assert_eq!(rejected.cause.code(), Some(ErrorCode::ClusterAuthorizationFailed));
     });
 }
@@ -318,11 +331,12 @@ fn producer_accepts_acknowledgement_when_topic_id_changed_in_flight() {
         let client = cluster.client();
         let producer = Producer::new(client.clone(), options());
         cluster.inject(api::PRODUCE, [RequestFault::ApplyAndDelay(Duration::from_millis(300))]);
-        let delivery = producer.enqueue(TOPIC, Some(P0), numbered(0)).await.expect("there is room");
-        wait_until("it is appended", || cluster.with_partition(P0, |partition| partition.end()) == Offset(1)).await;
+        let delivery = producer.enqueue(TOPIC, Some(P0), numbered(0)).await.expect("the record is enqueued");
+        wait_until("the record is appended", || cluster.with_partition(P0, |partition| partition.end()) == Offset(1))
+            .await;
         cluster.recreate_topic();
         client.refresh().await.expect("the broker responds");
         delivery.await.expect("acknowledged");
-        assert!(numbers(&cluster, 0).is_empty(), "it is not sent to the new topic");
+        assert!(numbers(&cluster, 0).is_empty(), "the record is not resent to the new topic");
     });
 }

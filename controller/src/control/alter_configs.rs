@@ -242,7 +242,7 @@ fn validate_ops<'a>(requested: &'a ResourceChanges<'a>) -> Result<Vec<(&'a str, 
         match op {
             Ok(op) => valid.push((*name, op)),
             Err(InvalidOp::UnknownOperation(other)) => return invalid(format!("Unknown operations type {other}")),
-            Err(InvalidOp::NullValue) => unreachable!("{name} was refused above"),
+            Err(InvalidOp::NullValue) => unreachable!("the null value of {name} was rejected above"),
         }
     }
     Ok(valid)

@@ -269,11 +269,11 @@ pub(super) fn heartbeat(
     }
     runtime::sometimes!(
         (current, next) == (BrokerControlState::Unfenced, BrokerControlState::ControlledShutdown),
-        "controller: a broker that leads wants to stop"
+        "controller: a broker with leaderships begins controlled shutdown"
     );
     runtime::sometimes!(
         (current, next) == (BrokerControlState::ControlledShutdown, BrokerControlState::ShutdownNow),
-        "controller: a broker may stop, for others lead now"
+        "controller: a controlled shutdown completes after leaderships moved"
     );
     match (current, next) {
         (BrokerControlState::Fenced, BrokerControlState::Unfenced) => unfence(draft, broker_id),
@@ -313,7 +313,7 @@ fn has_fatal_dir_failure(
 /// Updates the registration to the remaining `directories`, and removes the broker's replicas in the failed ones from
 /// leadership and the ISR.
 fn handle_offline_dirs(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, directories: Vec<DirectoryId>) {
-    let broker = draft.image().broker(broker_id).expect("its heartbeat was checked").clone();
+    let broker = draft.image().broker(broker_id).expect("the heartbeat's broker epoch was validated").clone();
     draft.push(Record::RegisterBroker {
         broker_id,
         incarnation_id: broker.incarnation_id,
@@ -369,7 +369,7 @@ fn next_state(
                 BrokerControlState::ControlledShutdown
             }
         }
-        BrokerControlState::ShutdownNow => unreachable!("no image says so"),
+        BrokerControlState::ShutdownNow => unreachable!("ShutdownNow is never derived from the metadata image"),
     }
 }
 
@@ -392,7 +392,7 @@ pub(super) fn fence(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
 
 /// Unfences a broker, then runs elections for the leaderless partitions.
 fn unfence(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
-    let broker_epoch = draft.image().broker(broker_id).expect("its heartbeat was checked").epoch;
+    let broker_epoch = draft.image().broker(broker_id).expect("the heartbeat's broker epoch was validated").epoch;
     draft.push(Record::UnfenceBroker { broker_id, broker_epoch });
     elect_missing_leaders(draft);
 }
@@ -400,7 +400,7 @@ fn unfence(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
 /// Begins a controlled shutdown: removes the broker from all ISRs and leaderships, then writes the controlled shutdown
 /// record. That record comes last because its offset is the one that the other brokers must reach.
 fn begin_controlled_shutdown(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
-    let broker_epoch = draft.image().broker(broker_id).expect("its heartbeat was checked").epoch;
+    let broker_epoch = draft.image().broker(broker_id).expect("the heartbeat's broker epoch was validated").epoch;
     remove_broker(draft, broker_id, RemovalKind::Clean);
     draft.push(Record::BrokerControlledShutdown { broker_id, broker_epoch });
 }

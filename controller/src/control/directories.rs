@@ -127,7 +127,7 @@ fn assign_one(
     let is_new = before.is_assigned() && !image.is_online(state, broker_id) && !runtime::mutant!("S37");
     draft.push(Record::ReplicaDirectory { topic_id, partition, broker_id, directory });
     if is_new {
-        runtime::reachable!("controller: a replica begins anew in another log directory");
+        runtime::reachable!("controller: a replica is recreated in another log directory");
         partitions::reset_replica(draft, tp, broker_id);
     }
     Ok(())

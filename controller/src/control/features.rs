@@ -150,9 +150,9 @@ mod tests {
         };
         let request = UpdateFeaturesRequest::default().with_feature_updates(updates.iter().map(update).collect());
         let decided = fixture.decide(ControlRequest::UpdateFeatures { request, version, controllers });
-        let ControlResponse::UpdateFeatures(response) = decided else { panic!("another request's response") };
+        let ControlResponse::UpdateFeatures(response) = decided else { panic!("unexpected response type") };
         let message = response.error_message.map(|message| message.to_string()).unwrap_or_default();
-        let code = ErrorCode::from_code(response.error_code).expect("a code of Kafka's");
+        let code = ErrorCode::from_code(response.error_code).expect("the error code is known");
         (code, message, response.results.len())
     }
 
@@ -198,7 +198,7 @@ mod tests {
             .map(|case| {
                 let (code, why, results) = update_features(&mut fixture, 1, &[same, case]);
                 assert_eq!((code, results), (ErrorCode::InvalidUpdateVersion, 0));
-                why.rsplit(": ").next().expect("a text").to_owned()
+                why.rsplit(": ").next().expect("rsplit yields at least one item").to_owned()
             })
             .collect();
         insta::assert_snapshot!(all.join("\n"), @"

@@ -31,8 +31,9 @@ pub(super) struct Fixture {
 impl Fixture {
     /// Bootstraps a cluster with this static controller configuration.
     pub fn new(config: &[(&str, &str)]) -> Self {
-        let with =
-            |properties: Properties, (name, value): &(&str, &str)| properties.with(name, value).expect("a value");
+        let with = |properties: Properties, (name, value): &(&str, &str)| {
+            properties.with(name, value).expect("the config is valid")
+        };
         let properties = Arc::new(config.iter().fold(Properties::new(), with));
         let config = ControllerStateConfig { cluster_id: CLUSTER.into(), properties, session_timeout_ms: TIMEOUT };
         let mut fixture = Self {
@@ -111,7 +112,7 @@ impl Fixture {
     pub fn register(&mut self, id: i32, start: u128, previous: Option<i64>) -> BrokerRegistrationResponse {
         let request = self.registration(id, start, previous);
         let ControlResponse::RegisterBroker(response) = self.decide(ControlRequest::RegisterBroker(request)) else {
-            panic!("another request's response")
+            panic!("unexpected response type")
         };
         response
     }
@@ -127,7 +128,7 @@ impl Fixture {
     /// Sends the given heartbeat request.
     pub fn send(&mut self, request: BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
         let ControlResponse::Heartbeat(response) = self.decide(ControlRequest::Heartbeat(request)) else {
-            panic!("another request's response")
+            panic!("unexpected response type")
         };
         response
     }
@@ -153,12 +154,12 @@ impl Fixture {
         self.fence(id);
         self.now = self.now.plus(TIMEOUT);
         let response = self.register(id, start, previous);
-        assert_eq!(response.error_code, 0, "broker {id} registers");
+        assert_eq!(response.error_code, 0, "broker {id} failed to register");
     }
 
     /// Reports the last leader epoch and the log end offset of a broker's replica of partition 0.
     pub fn report_log_end(&mut self, id: i32, name: &str, log_end: (i32, i64)) -> ErrorCode {
-        let topic_id = self.image.topic_by_name(name).expect("the story has it").id;
+        let topic_id = self.image.topic_by_name(name).expect("the topic exists").id;
         self.report_log_end_of(id, TopicPartition { topic_id, partition: PartitionIndex(0) }, log_end)
     }
 
@@ -201,7 +202,7 @@ impl Fixture {
     fn no_log(&self, partition: TopicPartition) -> ReplicaLogInfo {
         ReplicaLogInfo {
             partition,
-            current_leader_epoch: self.image.partition(partition).expect("the story has it").leader_epoch,
+            current_leader_epoch: self.image.partition(partition).expect("the partition exists").leader_epoch,
             log: None,
             is_corrupt: false,
         }
@@ -216,9 +217,9 @@ impl Fixture {
             replicas: vec![info],
         };
         let ControlResponse::ReplicaLogInfo(response) = self.decide(ControlRequest::ReplicaLogInfo(request)) else {
-            panic!("another request's response")
+            panic!("unexpected response type")
         };
-        ErrorCode::from_code(response.error_code).expect("a code of Kafka's")
+        ErrorCode::from_code(response.error_code).expect("the error code is known")
     }
 
     /// Creates a topic with a manual assignment: one replica list per partition.
@@ -242,9 +243,7 @@ impl Fixture {
     pub fn create(&mut self, request: CreateTopicsRequest) -> CreateTopicsResponse {
         let topic_ids = request.topics.iter().map(|_| self.fresh_topic_id()).collect();
         let request = ControlRequest::CreateTopics { request, topic_ids, placement_seed: 1 };
-        let ControlResponse::CreateTopics(response) = self.decide(request) else {
-            panic!("another request's response")
-        };
+        let ControlResponse::CreateTopics(response) = self.decide(request) else { panic!("unexpected response type") };
         response
     }
 
@@ -255,8 +254,8 @@ impl Fixture {
 
     /// Returns partition 0 of a topic.
     pub fn partition(&self, name: &str) -> &PartitionImage {
-        let topic = self.image.topic_by_name(name).expect("the story has it");
-        topic.partition(PartitionIndex(0)).expect("every topic has one")
+        let topic = self.image.topic_by_name(name).expect("the topic exists");
+        topic.partition(PartitionIndex(0)).expect("every topic has partition 0")
     }
 
     /// Builds an AlterPartition proposal of this ISR for partition 0 of a topic, with the current epochs.
@@ -269,7 +268,7 @@ impl Fixture {
             .with_leader_epoch(state.leader_epoch.0)
             .with_partition_epoch(state.partition_epoch.0)
             .with_new_isr_with_epochs(isr.iter().map(member).collect());
-        let topic_id = self.image.topic_by_name(name).expect("the story has it").id;
+        let topic_id = self.image.topic_by_name(name).expect("the topic exists").id;
         (TopicPartition { topic_id, partition: PartitionIndex(0) }, proposal)
     }
 
@@ -281,10 +280,10 @@ impl Fixture {
             .with_broker_epoch(self.epoch(sender))
             .with_topics(vec![topic]);
         let ControlResponse::AlterPartition(response) = self.decide(ControlRequest::AlterPartition(request)) else {
-            panic!("another request's response")
+            panic!("unexpected response type")
         };
         let partition = response.topics.first().map(|topic| topic.partitions[0].error_code);
-        ErrorCode::from_code(partition.unwrap_or(response.error_code)).expect("a code of Kafka's")
+        ErrorCode::from_code(partition.unwrap_or(response.error_code)).expect("the error code is known")
     }
 
     /// Reassigns partition 0 of a topic, or cancels its reassignment. Returns the partition's error code and message.
@@ -297,16 +296,16 @@ impl Fixture {
             .with_topics(vec![topic]);
         let decided = self.decide(ControlRequest::AlterPartitionReassignments(request));
         let ControlResponse::AlterPartitionReassignments(response) = decided else {
-            panic!("another request's response")
+            panic!("unexpected response type")
         };
         let result = &response.responses[0].partitions[0];
         let message = result.error_message.as_ref().map(ToString::to_string).unwrap_or_default();
-        (ErrorCode::from_code(result.error_code).expect("a code of Kafka's"), message)
+        (ErrorCode::from_code(result.error_code).expect("the error code is known"), message)
     }
 
     /// Sets the ISR of partition 0 of a topic with an AlterPartition request from its leader.
     pub fn isr(&mut self, name: &str, isr: &[i32]) {
-        let leader = self.partition(name).leader.expect("somebody leads").0;
+        let leader = self.partition(name).leader.expect("the partition has a leader").0;
         let proposal = self.isr_proposal(name, isr);
         assert_eq!(self.alter_as(leader, proposal), ErrorCode::None);
     }
@@ -320,11 +319,12 @@ impl Fixture {
                 (false, true) => "leaving",
                 (false, false) => "unfenced",
             };
-            writeln!(shown, "broker {id}  {state}").expect("a string takes it");
+            writeln!(shown, "broker {id}  {state}").expect("writing to a String cannot fail");
         }
         for topic in self.image.topics_by_name() {
             for (partition, state) in topic.partitions() {
-                writeln!(shown, "{}-{partition}  {}", topic.name, line(state)).expect("a string takes it");
+                writeln!(shown, "{}-{partition}  {}", topic.name, line(state))
+                    .expect("writing to a String cannot fail");
             }
         }
         shown
@@ -333,7 +333,9 @@ impl Fixture {
 
 /// Creates a controller with this static configuration.
 fn control(config: &[(&str, &str)]) -> ControllerState {
-    let with = |properties: Properties, (name, value): &(&str, &str)| properties.with(name, value).expect("a value");
+    let with = |properties: Properties, (name, value): &(&str, &str)| {
+        properties.with(name, value).expect("the config is valid")
+    };
     let properties = Arc::new(config.iter().fold(Properties::new(), with));
     ControllerState::new(ControllerStateConfig { cluster_id: CLUSTER.into(), properties, session_timeout_ms: TIMEOUT })
 }

@@ -40,7 +40,11 @@ fn epochs_never_decrease(before: &Image, after: &Image) {
         if let Some(old) = before.broker(id) {
             assert!(new.epoch >= old.epoch, "broker epoch of {id}: {} -> {}", old.epoch, new.epoch);
             let same_incarnation = new.incarnation_id == old.incarnation_id;
-            assert_eq!(same_incarnation, new.epoch == old.epoch, "a life of broker {id} and its epoch");
+            assert_eq!(
+                same_incarnation,
+                new.epoch == old.epoch,
+                "the epoch of broker {id} must change exactly when its incarnation does"
+            );
         }
     }
 }
@@ -56,7 +60,7 @@ fn leaders_and_isr_members_are_active(image: &Image) {
     for (tp, state) in image.partitions() {
         for member in state.isr.iter().chain(&state.leader) {
             let active = image.broker(*member).is_some_and(BrokerImage::is_active);
-            assert!(active, "broker {member} is not active and in {tp}: {state:?}");
+            assert!(active, "inactive broker {member} is the leader or in the ISR of {tp}: {state:?}");
         }
     }
 }
@@ -71,15 +75,21 @@ fn isr_and_elr_are_valid(image: &Image, properties: &Properties) {
             let PartitionImage { replicas, isr, elr, leader, last_known_elr, .. } = state;
             let members: Vec<&BrokerId> = isr.iter().chain(elr).collect();
             let unique: BTreeSet<&BrokerId> = members.iter().copied().collect();
-            assert_eq!(unique.len(), members.len(), "ISR and ELR of {tp}: {state:?}");
-            assert!(unique.iter().all(|member| replicas.contains(member)), "ISR and ELR of {tp}: {state:?}");
+            assert_eq!(unique.len(), members.len(), "the ISR and ELR of {tp} contain a duplicate: {state:?}");
+            assert!(
+                unique.iter().all(|member| replicas.contains(member)),
+                "the ISR or ELR of {tp} contains a non-replica: {state:?}"
+            );
             let has_min_isr = isr.len() >= config.effective_min_isr(replicas.len());
-            assert!(!has_min_isr || elr.is_empty(), "enough in sync in {tp}, and still eligible: {state:?}");
-            assert!(leader.is_none_or(|leader| isr.contains(&leader)), "the leader of {tp} is out of sync: {state:?}");
-            assert!(leader.is_some() || isr.is_empty(), "{tp} is in sync with nobody: {state:?}");
+            assert!(!has_min_isr || elr.is_empty(), "{tp} has an ELR although its ISR has the minimum size: {state:?}");
+            assert!(
+                leader.is_none_or(|leader| isr.contains(&leader)),
+                "the leader of {tp} is not in the ISR: {state:?}"
+            );
+            assert!(leader.is_some() || isr.is_empty(), "{tp} has an ISR but no leader: {state:?}");
             // The list may be empty: a replica whose log is permanently lost is removed from it.
             let max_len = usize::from(leader.is_none());
-            assert!(last_known_elr.len() <= max_len, "the last leader of {tp}: {state:?}");
+            assert!(last_known_elr.len() <= max_len, "too many last known leaders of {tp}: {state:?}");
         }
     }
 }
@@ -93,12 +103,25 @@ fn reassignments_are_valid(image: &Image) {
         assert_eq!((unique.len(), directories.len()), (replicas.len(), replicas.len()), "replicas of {tp}: {state:?}");
         assert!(!replicas.is_empty(), "{tp} has no replicas");
         let reassigning: BTreeSet<&BrokerId> = adding_replicas.iter().chain(removing_replicas).collect();
-        assert_eq!(reassigning.len(), adding_replicas.len() + removing_replicas.len(), "comes and leaves: {state:?}");
-        assert!(reassigning.iter().all(|replica| replicas.contains(replica)), "a stranger moves in {tp}: {state:?}");
+        assert_eq!(
+            reassigning.len(),
+            adding_replicas.len() + removing_replicas.len(),
+            "a replica appears twice among the adding and removing replicas: {state:?}"
+        );
+        assert!(
+            reassigning.iter().all(|replica| replicas.contains(replica)),
+            "an adding or removing replica of {tp} is not in the assignment: {state:?}"
+        );
         let (target, leaving) = replicas.split_at(replicas.len() - removing_replicas.len());
-        assert!(leaving.iter().all(|replica| removing_replicas.contains(replica)), "who leaves comes last: {state:?}");
+        assert!(
+            leaving.iter().all(|replica| removing_replicas.contains(replica)),
+            "the removing replicas must come last: {state:?}"
+        );
         let complete = target.iter().all(|replica| isr.contains(replica));
-        assert!(!state.is_reassigning() || !complete, "{tp} is moved and does not know: {state:?}");
+        assert!(
+            !state.is_reassigning() || !complete,
+            "{tp} is still reassigning although all target replicas are in the ISR: {state:?}"
+        );
     }
 }
 
@@ -109,12 +132,12 @@ fn unclean_elections_are_marked(before: &Image, record: &Record, after: &Image) 
         return;
     };
     let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
-    let old = before.partition(tp).expect("a change is of something");
+    let old = before.partition(tp).expect("the changed partition exists");
     let complete = old.isr.contains(leader) || old.elr.contains(leader);
-    let new = after.partition(tp).expect("a change removes no partition");
+    let new = after.partition(tp).expect("a partition change does not remove the partition");
     let joined_isr = replicas.is_some()
         && new.leader_recovery_state == LeaderRecoveryState::Recovered
         && isr.as_ref().is_some_and(|isr| isr.contains(leader));
     assert_eq!(complete || joined_isr, !is_unclean_election(old, record), "election of {leader} in {tp}: {old:?}");
-    assert!(after.is_active(*leader), "broker {leader} leads {tp} and is not active");
+    assert!(after.is_active(*leader), "inactive broker {leader} was elected leader of {tp}");
 }

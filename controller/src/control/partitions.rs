@@ -87,14 +87,14 @@ impl<'a> ChangeBuilder<'a> {
         let leader = match elected {
             ElectionResult::Clean(leader) => {
                 if self.isr.is_empty() {
-                    runtime::reachable!("controller: nobody is in sync, and an eligible replica leads");
+                    runtime::reachable!("controller: a leader is elected from the ELR");
                     elr.retain(|replica| *replica != leader);
                     self.isr = vec![leader];
                 }
                 Some(leader)
             }
             ElectionResult::Unclean(leader) => {
-                runtime::reachable!("controller: a leader is elected that may lack records");
+                runtime::reachable!("controller: a leader is elected uncleanly");
                 elr.clear();
                 self.isr = vec![leader];
                 self.leader_recovery_state = LeaderRecoveryState::Recovering;
@@ -108,8 +108,8 @@ impl<'a> ChangeBuilder<'a> {
         if self.isr.len() >= self.min_isr() {
             elr.clear();
         }
-        runtime::sometimes!(!elr.is_empty(), "controller: fewer are in sync than must be, and others are eligible");
-        runtime::sometimes!(leader.is_none(), "controller: nobody can lead a partition");
+        runtime::sometimes!(!elr.is_empty(), "controller: the ISR is below min ISR and the ELR is not empty");
+        runtime::sometimes!(leader.is_none(), "controller: a partition has no electable leader");
         let last_known_elr = match leader {
             Some(_) => Vec::new(),
             // The leader, or else the first ISR member, when the ISR became empty. Kept until the next leader.
@@ -154,7 +154,7 @@ impl<'a> ChangeBuilder<'a> {
         if !(complete || premature) {
             return;
         }
-        runtime::reachable!("controller: a reassignment is complete");
+        runtime::reachable!("controller: a reassignment completes");
         self.isr.retain(|replica| target.contains(replica));
         self.replicas = target;
         self.adding_replicas.clear();
@@ -479,21 +479,21 @@ fn alter_one(
         Err(code) => {
             runtime::sometimes!(
                 code == ErrorCode::FencedLeaderEpoch,
-                "controller: a leader of the past asks for in-sync replicas"
+                "controller: AlterPartition has a stale leader epoch"
             );
             runtime::sometimes!(
                 code == ErrorCode::InvalidUpdateVersion,
-                "controller: in-sync replicas of the past are asked for"
+                "controller: AlterPartition has a stale partition epoch"
             );
             runtime::sometimes!(
                 code == ErrorCode::IneligibleReplica,
-                "controller: who must not be in sync is asked for"
+                "controller: AlterPartition proposes an ineligible replica"
             );
             return result.with_error_code(code as i16);
         }
     };
     let image = draft.image().clone();
-    let (topic, state) = image.topic(topic_id).zip(image.partition(tp)).expect("validated just now");
+    let (topic, state) = image.topic(topic_id).zip(image.partition(tp)).expect("the partition was just validated");
     let acceptable = |replica| is_electable(&image, state, replica);
     let mut change = new_change(draft.election_config(&topic.name), state, &acceptable);
     change.isr = isr;
@@ -501,9 +501,9 @@ fn alter_one(
     if let Some(record) = change_record(tp, state, &change.build()) {
         draft.push(record);
     }
-    let state = draft.image().partition(tp).expect("a change removes no partition");
+    let state = draft.image().partition(tp).expect("a partition change does not remove the partition");
     if state.leader != Some(sender) {
-        runtime::reachable!("controller: a leader's own proposal deposes it");
+        runtime::reachable!("controller: AlterPartition results in a new leader");
         return result.with_error_code(ErrorCode::NewLeaderElected as i16);
     }
     result

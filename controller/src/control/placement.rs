@@ -171,7 +171,7 @@ impl RackList {
             let broker = self.racks[rack].unfenced.next(round);
             broker.map(|broker| (rack, broker))
         });
-        let (leader_rack, leader) = leader.expect("a round begins with every unfenced broker left, and there is one");
+        let (leader_rack, leader) = leader.expect("at least one unfenced broker is available at the start of a round");
         let mut placed = vec![leader];
         // The leader's rack already has a replica, so skip it once.
         let mut skipped = false;

@@ -61,7 +61,7 @@ impl ControlResponse {
             (Self::IncrementalAlterConfigs(all), Self::IncrementalAlterConfigs(next)) => {
                 all.responses.extend(next.responses)
             }
-            (all, next) => unreachable!("{next:?} does not continue {all:?}"),
+            (all, next) => unreachable!("cannot append {next:?} to {all:?}"),
         }
     }
 }
@@ -120,7 +120,11 @@ mod tests {
         let names = || (0..1_200).map(|number| format!("topic.{number}"));
         assert_eq!(sizes(names(), 1), [500, 500, 200]);
         assert_eq!(sizes(names().chain(["topic.1".into(), "topic_2".into()]), 1), [502, 500, 200]);
-        assert_eq!(sizes(names(), 10), [1_200], "too many partitions: it is refused as a whole");
+        assert_eq!(
+            sizes(names(), 10),
+            [1_200],
+            "a request with too many partitions is not sliced, so that it is rejected as a whole"
+        );
         assert_eq!(sizes(names().take(0), 1), [0]);
     }
 }

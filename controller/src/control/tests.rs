@@ -29,7 +29,7 @@ fn fencing_removes_broker_from_isrs_and_elects_next_in_sync_replica() {
     orders-0  leader 2 epoch 1  isr 2,3
     orders-1  leader 2 epoch 0  isr 2,3
     ");
-    assert_eq!(fixture.records.last().map(Record::name), Some("FenceBroker"), "the fence comes last");
+    assert_eq!(fixture.records.last().map(Record::name), Some("FenceBroker"), "the FenceBroker record comes last");
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn last_isr_member_joins_elr_and_is_elected_when_unfenced() {
     orders-0  leader none epoch 1  elr 1  last 1
     ");
     fixture.send_heartbeat(2);
-    assert_eq!(fixture.partition("orders").leader, None, "2 left while 1 went on, and may lack its records");
+    assert_eq!(fixture.partition("orders").leader, None, "broker 2 left the ISR first and may be missing records");
     fixture.send_heartbeat(1);
     insta::assert_snapshot!(fixture.show(), @"
     broker 1  unfenced
@@ -113,7 +113,7 @@ fn cluster_keeps_min_isr_of_first_controller_after_failover() {
     fixture.topic("orders", &[&[1, 2]], &[]);
     fixture.fail_over(&[("min.insync.replicas", "1")]);
     fixture.fence(2);
-    assert_eq!(fixture.partition("orders").elr, [BrokerId(2)], "a leader alone acknowledges nothing");
+    assert_eq!(fixture.partition("orders").elr, [BrokerId(2)], "min.insync.replicas is still 2");
     let value = |fixture: &Fixture| {
         let all = metadata::record::ConfigResource::Broker(None);
         fixture.image.configs.get(&all, "min.insync.replicas").map(str::to_owned)
@@ -160,7 +160,7 @@ fn broker_stays_in_elr_after_clean_shutdown() {
     broker 2  fenced
     orders-0  leader 1 epoch 0  isr 1  elr 2
     ");
-    assert_eq!(fixture.records.len(), 1, "only the registration");
+    assert_eq!(fixture.records.len(), 1, "only the registration record is written");
 }
 
 #[test]
@@ -267,7 +267,7 @@ fn leader_rebalance_elects_preferred_replica_after_it_rejoins_isr() {
     fixture.fence(1);
     fixture.send_heartbeat(1);
     fixture.decide(ControlRequest::BalanceLeaders);
-    assert!(fixture.records.is_empty(), "1 is not in sync yet");
+    assert!(fixture.records.is_empty(), "broker 1 is not in the ISR yet");
     fixture.isr("orders", &[2, 3, 1]);
     fixture.decide(ControlRequest::BalanceLeaders);
     insta::assert_snapshot!(fixture.show(), @"
@@ -440,11 +440,14 @@ impl Fixture {
         for name in names {
             if self.partition(&name).leader.is_some() {
                 let replicas: Vec<i32> = self.partition(&name).replicas.iter().map(|replica| replica.0).collect();
-                let leader = self.partition(&name).leader.expect("asked just now").0;
+                let leader = self.partition(&name).leader.expect("the leader was just checked").0;
                 let proposal = self.isr_proposal(&name, &replicas);
                 let code = self.alter_as(leader, proposal);
                 assert!(matches!(code, ErrorCode::None | ErrorCode::NewLeaderElected), "{code}");
-                assert!(!self.partition(&name).is_reassigning(), "everybody is in sync");
+                assert!(
+                    !self.partition(&name).is_reassigning(),
+                    "the reassignment completes once all replicas are in the ISR"
+                );
             }
         }
     }
@@ -462,7 +465,7 @@ proptest! {
         }
         fixture.heal();
         for (tp, state) in fixture.image.partitions() {
-            prop_assert!(state.leader.is_some(), "{tp} has no leader when all brokers are back: {state:?}");
+            prop_assert!(state.leader.is_some(), "{tp} has no leader after all brokers returned: {state:?}");
             prop_assert!(state.elr.is_empty() || tp.partition.0 > 0, "{tp}: {state:?}");
         }
     }

@@ -66,7 +66,7 @@ impl RecentRecords {
     /// Returns up to `bytes_max` bytes of records starting at `from`, and at least one record if any exists.
     fn read(&self, from: MetadataOffset, bytes_max: usize) -> Vec<Bytes> {
         let mut bytes = 0;
-        let skip = usize::try_from(from.0 - self.first.0).expect("the caller asks for nothing before the first");
+        let skip = usize::try_from(from.0 - self.first.0).expect("the offset is not below the first retained record");
         let fits = |record: &&Bytes| {
             let has_record = bytes > 0;
             bytes += record.len();
@@ -121,7 +121,7 @@ impl AppliedMetadata {
         let mut state = self.0.state.lock();
         records.into_iter().for_each(|record| state.recent.push(record));
         let end = state.recent.first.0 + state.recent.records.len() as i64;
-        assert_eq!(end, image.offset().0, "the records lead to the image");
+        assert_eq!(end, image.offset().0, "the records must end at the image's offset");
         state.image = image;
     }
 

@@ -102,8 +102,9 @@ impl Raft {
                 AdmissionDecision::WaitFor(missing) if warned_at.elapsed() >= WARNING_INTERVAL => {
                     warned_at = time::now();
                     tracing::warn!(
-                        "this controller does not vote yet, because its metadata log is empty or its voters changed: start \
-                         controllers {missing} with the same controller.quorum.voters, with an empty directory if theirs is lost"
+                        "controller is not voting yet, because its metadata log is empty or its voters changed: \
+                         start controllers {missing} with the same controller.quorum.voters, using an empty \
+                         directory if theirs is lost"
                     );
                 }
                 AdmissionDecision::WaitFor(_) => {}
@@ -135,7 +136,7 @@ impl Raft {
             // Repeat the discovery, because the voter that had the entry may have lost it since.
             let rediscovered = async {
                 time::sleep(WARNING_INTERVAL).await;
-                tracing::warn!("this controller does not vote yet: it has not caught up with the quorum");
+                tracing::warn!("controller is not voting yet: still catching up with the quorum");
                 self.discover().await
             };
             runtime::select! {
@@ -144,7 +145,7 @@ impl Raft {
             }
         }
         self.voter.store(VoterStage::Voting).await?;
-        tracing::info!("controller caught up with the quorum, and votes");
+        tracing::info!("controller caught up with the quorum and is now voting");
         Ok(())
     }
 

@@ -87,7 +87,7 @@ impl State {
                 self.active.last_index = self.active.last_index.max(Some(entry.log_id.index));
             }
             let applied = self.contents.apply(frame);
-            assert!(applied.is_ok(), "openraft asked the log for what cannot be: {applied:?}");
+            assert!(applied.is_ok(), "openraft issued an inconsistent log write: {applied:?}");
         }
         self.active.file.append(&bytes).inspect_err(|error| self.failed = Some(error.to_string()))?;
         self.active.written_bytes += bytes.len() as u64;

@@ -274,13 +274,13 @@ fn encode(message: &impl Serialize) -> Result<Bytes, CallError> {
 enum CallError {
     #[error(transparent)]
     Mismatch(#[from] PeerMismatch),
-    #[error("no connection in time")]
+    #[error("timed out waiting for a connection")]
     ConnectTimeout,
     #[error(transparent)]
     Client(#[from] ClientError),
-    #[error("the peer refuses: {0}")]
+    #[error("the peer rejected the request: {0}")]
     Rejected(ErrorCode),
-    #[error("the message cannot be read: {0}")]
+    #[error("cannot encode or decode the message: {0}")]
     Codec(#[from] postcard::Error),
     #[error("controller {0} is not in controller.quorum.voters")]
     UnknownPeer(BrokerId),

@@ -81,9 +81,9 @@ impl SnapshotFile {
         }
         let bytes = self.disk.read(&self.file)?;
         let scan = frames::scan(&bytes);
-        let [meta, image] = scan.payloads[..] else { return Err(self.unreadable("it is damaged")) };
+        let [meta, image] = scan.payloads[..] else { return Err(self.unreadable("the file is corrupt")) };
         if scan.end != FileTail::Intact {
-            return Err(self.unreadable("it is damaged"));
+            return Err(self.unreadable("the file is corrupt"));
         }
         let mut meta: SnapshotMeta = postcard::from_bytes(meta).map_err(|error| self.unreadable(&error.to_string()))?;
         if let Some(voters) = &*self.voters.lock() {
@@ -95,7 +95,7 @@ impl SnapshotFile {
     }
 
     fn unreadable(&self, reason: &str) -> io::Error {
-        io::Error::new(io::ErrorKind::InvalidData, format!("the snapshot {} cannot be read: {reason}", self.file))
+        io::Error::new(io::ErrorKind::InvalidData, format!("cannot read snapshot {}: {reason}", self.file))
     }
 
     async fn write(&self, meta: &SnapshotMeta, image: &[u8]) -> io::Result<()> {

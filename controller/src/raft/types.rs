@@ -140,7 +140,7 @@ mod tests {
     fn round_trip<T: Serialize + DeserializeOwned + fmt::Debug>(value: T) {
         let bytes = postcard::to_stdvec(&value).unwrap();
         let (back, rest) = postcard::take_from_bytes::<T>(&bytes).unwrap();
-        assert!(rest.is_empty(), "{rest:?} is left of {value:?}");
+        assert!(rest.is_empty(), "trailing bytes {rest:?} after decoding {value:?}");
         assert_eq!(format!("{back:?}"), format!("{value:?}"));
     }
 

@@ -87,7 +87,7 @@ impl VotersFile {
                     .find(|stage| value("stage=") == Some(stage.name()))?,
             })
         };
-        parse().map(Some).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it is corrupt"))
+        parse().map(Some).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the file is corrupt"))
     }
 
     async fn write(&self, disk: &Disk) -> io::Result<()> {
@@ -269,7 +269,7 @@ impl LocalVoter {
             (is_new, VoterSet(diverged.map(|(id, _)| *id).collect()))
         };
         if is_new {
-            tracing::warn!(voters = %self.voters, "controller {} is left out of the quorum: {mismatch}", peer.node_id);
+            tracing::warn!(voters = %self.voters, "controller {} excluded from the quorum: {mismatch}", peer.node_id);
         }
         if mismatch == PeerMismatch::History && self.voters.0.len() - diverged.0.len() < self.voters.majority() {
             self.fail_as_diverged(&format!("controllers {diverged} are at {}", peer.history.position()));
@@ -284,7 +284,7 @@ impl LocalVoter {
     /// [`PeerMismatch::History`].
     pub fn check_entries(&self, leader: &Vote, mut ids: impl Iterator<Item = LogId>) -> Result<(), PeerMismatch> {
         let Some(conflict) = ids.find(|id| self.log.contradicts_committed(leader, *id)) else { return Ok(()) };
-        self.fail_as_diverged(&format!("the leader of the quorum has another Raft entry {}", conflict.index));
+        self.fail_as_diverged(&format!("the quorum leader has a different Raft entry at index {}", conflict.index));
         Err(PeerMismatch::History)
     }
 

@@ -68,7 +68,7 @@ pub async fn serve(
         match start_requests(&handlers, &frames, &mut buffer, &mut responses, &mut senders) {
             Ok(()) => {}
             Err(error) => {
-                tracing::info!(%error, "a connection is closed");
+                tracing::info!(%error, "closing connection: invalid request");
                 break CloseReason::Broken;
             }
         }
@@ -84,7 +84,7 @@ pub async fn serve(
                 Ok(0) => break CloseReason::Broken,
                 Ok(_) => last_read = time::now(),
                 Err(error) => {
-                    tracing::debug!(%error, "a connection broke");
+                    tracing::debug!(%error, "connection read failed");
                     break CloseReason::Broken;
                 }
             },
@@ -92,7 +92,7 @@ pub async fn serve(
                 // The timer is not reset on each read. Instead, the deadline is recomputed when it fires.
                 let until = last_read + limits.idle_max;
                 if until <= time::now() && responses.is_empty() {
-                    tracing::debug!("an idle connection is closed");
+                    tracing::debug!("closing idle connection");
                     break CloseReason::Broken;
                 }
                 idle.reset(until.max(time::now() + IDLE_CHECK_MIN));

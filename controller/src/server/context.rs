@@ -81,7 +81,7 @@ impl RequestContext {
         match encode_response(self.correlation_id, self.api_version, response) {
             Ok(frame) => Some(frame.freeze()),
             Err(error) => {
-                tracing::error!(api = self.api.name, version = self.api_version, %error, "a response cannot be encoded");
+                tracing::error!(api = self.api.name, version = self.api_version, %error, "failed to encode response");
                 None
             }
         }

@@ -154,7 +154,7 @@ impl ActiveController {
                     tracing::info!(term, "active");
                     emit(|| ControllerEvent::Activated { term });
                     let reason = self.run_active(term, &mut leadership).await;
-                    tracing::info!(term, ?reason, "no longer active");
+                    tracing::info!(term, ?reason, "controller resigned: no longer active");
                     emit(|| ControllerEvent::Resigned { term });
                     reason
                 }
@@ -192,7 +192,7 @@ impl ActiveController {
                     }
                 }
                 Some(Err(CommitError::Stopped(_))) => return Err(ResignReason::Failed),
-                Some(Err(error)) => tracing::debug!(%error, "not active yet"),
+                Some(Err(error)) => tracing::debug!(%error, "controller activation failed, retrying"),
                 None => continue,
             }
             self.reject_until(time::sleep(RETRY_BACKOFF)).await?;
@@ -284,7 +284,7 @@ impl ActiveController {
         let image = self.raft.applied().image();
         let first = image.offset();
         let batch = DecisionBatch::decide(&mut self.control, image, queue, now());
-        runtime::sometimes!(batch.requests() > 1, "controller: requests are decided together");
+        runtime::sometimes!(batch.requests() > 1, "controller: a batch contains several requests");
         if batch.records.is_empty() {
             batch.respond_all(&Ok(()));
             return None;
@@ -316,7 +316,7 @@ impl ActiveController {
                 (Ok(()), Ok(()))
             }
             Err(error) => {
-                tracing::info!(%error, "a batch was not committed");
+                tracing::info!(%error, "metadata batch commit failed");
                 match error {
                     CommitError::NotLeader { .. } | CommitError::Stale { .. } => {
                         (Err(ErrorCode::NotController), Err(ResignReason::LeadershipLost))
@@ -355,7 +355,7 @@ impl ActiveController {
     fn tick(&mut self, timers: &mut Timers, queue: &mut RequestQueue) {
         let late = time::now() - timers.sleep.deadline();
         let effects = if late > PAUSE_THRESHOLD {
-            tracing::info!(?late, "this process stood still: sessions start anew");
+            tracing::info!(?late, "process pause detected: resetting broker sessions");
             self.control.activate(&self.raft.applied().image(), now())
         } else {
             self.control.sessions_mut().tick(now())
@@ -387,7 +387,7 @@ impl ActiveController {
             match effect {
                 SessionEffect::Probe { broker_id, broker_epoch } => self.probe(broker_id, broker_epoch),
                 SessionEffect::Fence { broker_id, broker_epoch, refused } => {
-                    tracing::info!(%broker_id, %broker_epoch, refused, "a broker is taken for dead");
+                    tracing::info!(%broker_id, %broker_epoch, refused, "fencing broker: session expired or liveness probe failed");
                     emit(|| ControllerEvent::BrokerDead { broker_id, refused });
                     queue.push_internal(ControlRequest::FenceBroker { broker_id, broker_epoch });
                 }

@@ -235,7 +235,7 @@ impl ControllerApis {
         tracing::warn!(
             peer_cluster_id = cluster_id,
             cluster_id = self.quorum.cluster_id,
-            "a node of another cluster calls"
+            "request rejected: inconsistent cluster id"
         );
         Err(ErrorCode::InconsistentClusterId)
     }
@@ -245,7 +245,7 @@ impl ControllerApis {
             authorized?;
             self.check_cluster_id(&request.cluster_id)?;
             if request.target != self.quorum.node_id {
-                tracing::warn!(target = request.target.0, "another controller was meant");
+                tracing::warn!(target = request.target.0, "Raft request rejected: addressed to a different controller");
                 return Err(ErrorCode::InvalidRequest);
             }
             let handled = self.raft.handle(request.kind, request.body);
@@ -268,7 +268,7 @@ fn throttle(_context: &RequestContext) -> Duration {
 /// Returns the error code of a failed request. Panics on a response, which here is always of the wrong type.
 fn error_of(decided: Result<ControlResponse, ErrorCode>) -> ErrorCode {
     match decided {
-        Ok(other) => unreachable!("a decision answers the request that it was made for, not with {other:?}"),
+        Ok(other) => unreachable!("response type does not match the request: {other:?}"),
         Err(code) => code,
     }
 }

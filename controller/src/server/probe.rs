@@ -130,7 +130,7 @@ async fn probe(target: &ProbeTarget, request: &BrokerProbeRequest) -> ProbeResul
         Ok(result) => result,
         Err(ClientError::Connect { kind: io::ErrorKind::ConnectionRefused, .. }) => ProbeResult::Refused,
         Err(error) => {
-            tracing::debug!(broker_id = target.broker_id.0, %error, "a probe proves nothing");
+            tracing::debug!(broker_id = target.broker_id.0, %error, "broker probe inconclusive");
             ProbeResult::Unreachable
         }
     }

@@ -61,7 +61,7 @@ async fn start(count: i32, dir: &TempDir) -> (BTreeMap<BrokerId, String>, BTreeM
 async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let deadline: Instant = default_deadline();
     while !condition().await {
-        assert!(time::now() < deadline, "{what} never came");
+        assert!(time::now() < deadline, "timed out waiting for {what}");
         time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -89,7 +89,7 @@ fn quorum_keeps_metadata_after_active_controller_stops() {
         assert_eq!(broker.delete_topic("before", default_deadline()).await, RequestOutcome::Succeeded);
 
         let two: Vec<&Controller> = controllers.values().collect();
-        eventually("the same image on both", async || two[0].image() == two[1].image()).await;
+        eventually("both controllers to have the same image", async || two[0].image() == two[1].image()).await;
         let image = two[0].image();
         assert!(image.topic_by_name("after").is_some() && image.topic_by_name("before").is_none());
         assert_eq!(two[0].image().digest(), two[1].image().digest());
@@ -97,7 +97,7 @@ fn quorum_keeps_metadata_after_active_controller_stops() {
         // The stopped controller restarts at the same address and catches up.
         let restarted_config = ControllerConfig { bind: voters[&active].clone(), ..config(active, &voters) };
         let restarted = Controller::start(restarted_config, dir.disk(active)).await.unwrap();
-        eventually("the same image on the third", async || restarted.image() == image).await;
+        eventually("the restarted controller to catch up", async || restarted.image() == image).await;
         restarted.stop().await;
         for controller in controllers.into_values() {
             controller.stop().await;
@@ -119,7 +119,7 @@ fn single_controller_recovers_metadata_after_restart() {
 
         let again = ControllerConfig { bind: voters[&BrokerId(1)].clone(), ..config(BrokerId(1), &voters) };
         let controller = Controller::start(again, dir.disk(BrokerId(1))).await.unwrap();
-        assert_eq!(controller.image(), image, "what was committed is applied again before it starts");
+        assert_eq!(controller.image(), image, "committed records must be replayed before startup completes");
         controller.stop().await;
     });
 }
@@ -181,7 +181,7 @@ fn standby_controller_returns_not_controller_and_reports_leader() {
         assert_eq!(response.error_code, ErrorCode::NotController.code());
 
         // On a busy host another election may occur, so retry until the controllers agree.
-        eventually("all are told of, and the leader", async || {
+        eventually("DescribeCluster to return all voters and the leader", async || {
             active = leader_reported_by(&voters[&BrokerId(1)]).await;
             let response = connection.call(&DescribeClusterRequest::default().with_endpoint_type(2)).await.unwrap();
             let described: BTreeMap<BrokerId, String> = response
@@ -213,9 +213,12 @@ fn crashed_broker_is_fenced_before_session_expires() {
         let killed_at = time::now();
         drop(listener);
         broker.disconnect();
-        eventually("the fencing", async || controller.image().broker(broker.id).unwrap().fenced).await;
+        eventually("the broker to be fenced", async || controller.image().broker(broker.id).unwrap().fenced).await;
         let elapsed = killed_at.elapsed();
-        assert!(elapsed < Duration::from_millis(1_500), "half of the session timeout has not passed: {elapsed:?}");
+        assert!(
+            elapsed < Duration::from_millis(1_500),
+            "fencing must take less than half the session timeout, took {elapsed:?}"
+        );
         controller.stop().await;
     });
 }

@@ -36,16 +36,16 @@ impl Ledger {
         match event {
             ControllerEvent::Applied { offset, record } => {
                 let next = self.next.entry((node, incarnation)).or_default();
-                assert_eq!(offset, next, "node {node} applies in order");
+                assert_eq!(offset, next, "node {node} applied a record out of order");
                 *next = offset.next();
                 let bytes = record.encode().to_vec();
                 let known = self.committed.entry(*offset).or_insert_with(|| bytes.clone());
-                assert_eq!(*known, bytes, "node {node} applies another record at {offset}");
+                assert_eq!(*known, bytes, "node {node} applied a different record at {offset}");
             }
             ControllerEvent::SnapshotInstalled { next, .. } => {
                 self.snapshots += 1;
                 let before = self.next.insert((node, incarnation), *next).unwrap_or_default();
-                assert!(before <= *next, "node {node} goes back from {before} to {next}");
+                assert!(before <= *next, "node {node} regressed from offset {before} to {next}");
             }
             ControllerEvent::Activated { term } => {
                 let leader = *self.leaders.entry(*term).or_insert(node);
@@ -255,7 +255,11 @@ async fn scenario(seed: u64) -> Summary {
         let state =
             |controller: &Arc<Controller>| (controller.node_id(), controller.leader(), controller.image().offset());
         let states: Vec<_> = running.iter().map(state).collect();
-        assert!(time::now() < deadline, "no agreement: {states:?}, client runs: {}", simulation::is_running(client));
+        assert!(
+            time::now() < deadline,
+            "controllers did not converge: {states:?}, client running: {}",
+            simulation::is_running(client)
+        );
         time::sleep(Duration::from_millis(100)).await;
     };
     let image = controllers[0].image();
@@ -264,12 +268,12 @@ async fn scenario(seed: u64) -> Summary {
     }
     let history = history.lock().unwrap();
     for name in &history.created {
-        assert!(image.topic_by_name(name).is_some(), "{name} was promised and is lost");
+        assert!(image.topic_by_name(name).is_some(), "acknowledged topic {name} was lost");
     }
     for topic in image.topics() {
         assert!(
             history.created.contains(&*topic.name) || history.unknown.contains(&*topic.name),
-            "{} was made up",
+            "topic {} exists, but its creation was rejected or never requested",
             topic.name
         );
     }
@@ -294,9 +298,9 @@ fn run(seed: u64) -> Summary {
 fn quorum_keeps_acknowledged_topics_and_converges_under_faults() {
     let summaries: Vec<Summary> = (1..=12).map(run).collect();
     let sum = |field: fn(&Summary) -> usize| summaries.iter().map(field).sum::<usize>();
-    assert!(sum(|run| run.created) > 500, "enough was asked for: {summaries:?}");
-    assert!(sum(|run| run.terms) > 24, "leaders changed: {summaries:?}");
-    assert!(sum(|run| run.snapshots as usize) > 12, "snapshots were installed: {summaries:?}");
+    assert!(sum(|run| run.created) > 500, "too few topics were created: {summaries:?}");
+    assert!(sum(|run| run.terms) > 24, "too few leader changes: {summaries:?}");
+    assert!(sum(|run| run.snapshots as usize) > 12, "too few snapshots were installed: {summaries:?}");
     assert!(summaries.iter().all(|run| run.records >= run.created * 3));
 }
 
@@ -313,10 +317,10 @@ fn quorum_fails_over_when_leader_disk_fails() {
         let first = quorum.running.lock().unwrap().values().find_map(|controller| controller.leader()).unwrap();
         quorum.disks[&first].set_faults(disk::DiskFaults { offline: true, ..disk::DiskFaults::default() });
         time::sleep(Duration::from_secs(3)).await;
-        assert!(!quorum.running.lock().unwrap().contains_key(&first), "it says that it failed");
+        assert!(!quorum.running.lock().unwrap().contains_key(&first), "the controller must report its failure");
         let before = history.lock().unwrap().created.len();
         time::sleep(Duration::from_secs(10)).await;
-        assert!(history.lock().unwrap().created.len() > before + 20, "the others go on");
+        assert!(history.lock().unwrap().created.len() > before + 20, "the remaining controllers must make progress");
         let second = quorum.running.lock().unwrap().values().find_map(|controller| controller.leader());
         assert!(second.is_some_and(|second| second != first));
     });
@@ -345,5 +349,5 @@ fn idle_quorum_stays_below_step_budget() {
     // The expected load is about ten heartbeat round trips per second to each of two followers, plus Raft's timer
     // ticks.
     let per_second = outcome.steps / 60;
-    assert!(per_second < 2_000, "{per_second} steps a second");
+    assert!(per_second < 2_000, "{per_second} steps per second");
 }

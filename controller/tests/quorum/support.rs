@@ -192,7 +192,7 @@ impl FakeBroker {
             .with_request_principal(Some(Bytes::from_static(b"User:alice")))
             .with_client_host_address(Bytes::from_static(&[127, 0, 0, 1]));
         let response = self.call(&envelope, |response| response.error_code, deadline).await?;
-        assert_eq!(response.error_code, 0, "the envelope itself is in order");
+        assert_eq!(response.error_code, 0, "the envelope must have no error");
         Ok(decode_response::<R>(version, response.response_data.unwrap()).unwrap())
     }
 

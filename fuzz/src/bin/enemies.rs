@@ -15,10 +15,10 @@ use std::{
 
 #[path = "../../../protocol/tests/fuzz/enemy.rs"]
 mod enemy;
-#[allow(dead_code, reason = "shared with the tests of the parsers")]
+#[allow(dead_code, reason = "shared with the parser tests")]
 #[path = "../../../protocol/tests/golden/files.rs"]
 mod files;
-#[allow(dead_code, reason = "shared with the tests of the parsers")]
+#[allow(dead_code, reason = "shared with the parser tests")]
 #[path = "../../../protocol/tests/fuzz/mutation.rs"]
 mod mutation;
 
@@ -30,9 +30,9 @@ const BASELINE_DURATION: Duration = Duration::from_secs(10);
 fn main() {
     let mut arguments = std::env::args().skip(1);
     let usage = "enemies HOST:PORT PID COUNT";
-    let address: SocketAddr = arguments.next().expect(usage).parse().expect("an address with a port");
-    let pid: u32 = arguments.next().expect(usage).parse().expect("the node's process");
-    let count: u64 = arguments.next().expect(usage).parse().expect("how many requests");
+    let address: SocketAddr = arguments.next().expect(usage).parse().expect("HOST:PORT is a socket address");
+    let pid: u32 = arguments.next().expect(usage).parse().expect("PID is a number");
+    let count: u64 = arguments.next().expect(usage).parse().expect("COUNT is a number");
     let (sent, done) = (AtomicU64::new(0), AtomicBool::new(false));
     let before = healthy_client(address, &AtomicBool::new(false), Some(BASELINE_DURATION));
     println!("before: {}", summarize(before));
@@ -47,28 +47,28 @@ fn main() {
                 })
             })
             .collect();
-        attackers.into_iter().for_each(|enemy| enemy.join().expect("an enemy ends well"));
+        attackers.into_iter().for_each(|enemy| enemy.join().expect("the attacker thread does not panic"));
         let elapsed = started.elapsed();
         done.store(true, Ordering::Relaxed);
-        println!("during: {}", summarize(healthy_client.join().expect("the client ends well")));
-        println!("{} broken requests in {:.0} s", sent.load(Ordering::Relaxed), elapsed.as_secs_f64());
+        println!("during: {}", summarize(healthy_client.join().expect("the client thread does not panic")));
+        println!("{} malformed requests in {:.0} s", sent.load(Ordering::Relaxed), elapsed.as_secs_f64());
     });
-    println!("largest resident size: {} KiB", peak_rss_kib(pid));
+    println!("peak resident memory: {} KiB", peak_rss_kib(pid));
 }
 
 /// Produces one batch at a time and returns the latency of each request.
 fn healthy_client(address: SocketAddr, done: &AtomicBool, at_most: Option<Duration>) -> Vec<Duration> {
-    let mut stream = TcpStream::connect(address).expect("a friend is served");
-    stream.set_nodelay(true).expect("a socket");
+    let mut stream = TcpStream::connect(address).expect("the node accepts the client's connection");
+    stream.set_nodelay(true).expect("TCP_NODELAY is set");
     let frame = framed(&produce(&batch()));
     let (started, mut latencies) = (Instant::now(), Vec::new());
     while !done.load(Ordering::Relaxed) && at_most.is_none_or(|most| started.elapsed() < most) {
         let sent_at = Instant::now();
-        stream.write_all(&frame).expect("a friend is not cut off");
+        stream.write_all(&frame).expect("the client's connection stays open");
         let mut length = [0; 4];
-        stream.read_exact(&mut length).expect("a friend is answered");
+        stream.read_exact(&mut length).expect("the client receives a response");
         let mut response = vec![0; i32::from_be_bytes(length) as usize];
-        stream.read_exact(&mut response).expect("a friend is answered");
+        stream.read_exact(&mut response).expect("the client receives a response");
         latencies.push(sent_at.elapsed());
         thread::sleep(Duration::from_millis(2));
     }
@@ -79,7 +79,7 @@ fn summarize(mut latencies: Vec<Duration>) -> String {
     latencies.sort();
     let at = |share: f64| latencies[((latencies.len() - 1) as f64 * share) as usize].as_secs_f64() * 1e3;
     format!(
-        "{} produce requests, p50 {:.2} ms, p99 {:.2} ms, worst {:.1} ms",
+        "{} produce requests, p50 {:.2} ms, p99 {:.2} ms, max {:.1} ms",
         latencies.len(),
         at(0.5),
         at(0.99),
@@ -107,8 +107,8 @@ fn connect(address: SocketAddr) -> TcpStream {
     loop {
         // Retry, because the host can run out of ephemeral ports.
         if let Ok(stream) = TcpStream::connect(address) {
-            stream.set_nodelay(true).expect("a socket");
-            stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).expect("a timeout");
+            stream.set_nodelay(true).expect("TCP_NODELAY is set");
+            stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).expect("the timeout is set");
             return stream;
         }
         thread::sleep(Duration::from_millis(20));
@@ -117,7 +117,7 @@ fn connect(address: SocketAddr) -> TcpStream {
 
 /// Returns the peak resident memory of a process, in KiB.
 fn peak_rss_kib(pid: u32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("the node runs");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("the system tells it");
-    line.trim().trim_end_matches(" kB").parse().expect("a number")
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("the node is running");
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("the status file has VmHWM");
+    line.trim().trim_end_matches(" kB").parse().expect("VmHWM is a number")
 }

@@ -78,8 +78,8 @@ impl AssignmentBuilder {
             if most <= least + 1 {
                 break;
             }
-            let partitions = held.get_mut(&from).expect("who gives holds some");
-            let partition = partitions.pop().expect("who gives holds some");
+            let partitions = held.get_mut(&from).expect("a donor owns a partition");
+            let partition = partitions.pop().expect("a donor owns a partition");
             let has_more = !partitions.is_empty();
             held.entry(to).or_default().push(partition);
             self.assign(topic, partition, to);

@@ -47,7 +47,7 @@ fn owners(assignment: &Assignment) -> BTreeMap<(TopicId, PartitionIndex), Member
         for (topic, partitions) in topics {
             for partition in partitions {
                 let before = owners.insert((*topic, *partition), member.clone());
-                assert_eq!(before, None, "{topic}-{partition} is given twice");
+                assert_eq!(before, None, "{topic}-{partition} is assigned twice");
             }
         }
     }
@@ -57,10 +57,10 @@ fn owners(assignment: &Assignment) -> BTreeMap<(TopicId, PartitionIndex), Member
 fn check(assignor: Assignor, group: &GroupSpec, expected: &str) {
     let mut text = String::new();
     for (member, topics) in assignor.assign(group) {
-        write!(text, "{member}:").expect("a string takes all");
+        write!(text, "{member}:").expect("writing to a String cannot fail");
         for (topic, partitions) in topics {
             let partitions: Vec<_> = partitions.iter().map(ToString::to_string).collect();
-            write!(text, " {}[{}]", topic.0.as_u128(), partitions.join(",")).expect("a string takes all");
+            write!(text, " {}[{}]", topic.0.as_u128(), partitions.join(",")).expect("writing to a String cannot fail");
         }
         text.push('\n');
     }
@@ -83,7 +83,7 @@ fn range_leaves_members_idle_when_partitions_are_too_few() {
 fn range_puts_static_members_first() {
     let mut group = group(&[(1, 3)], &[("a", &[1]), ("b", &[1]), ("c", &[1])]);
     for (member, instance) in [("c", "i1"), ("b", "i2")] {
-        group.members.get_mut(member).expect("it is there").instance = Some(InstanceId::from(instance));
+        group.members.get_mut(member).expect("the member exists").instance = Some(InstanceId::from(instance));
     }
     check(Assignor::Range, &group, "a: 1[2]\nb: 1[1]\nc: 1[0]");
 }
@@ -166,13 +166,13 @@ fn assert_complete(group: &GroupSpec, assignment: &Assignment) {
     assert_eq!(group.members.keys().collect::<Vec<_>>(), assignment.keys().collect::<Vec<_>>());
     let owners = owners(assignment);
     for ((topic, partition), owner) in &owners {
-        assert!(group.members[owner].topics.contains(topic), "{owner} did not ask for {topic}");
+        assert!(group.members[owner].topics.contains(topic), "{owner} does not subscribe to {topic}");
         assert!((partition.0 as usize) < group.partition_counts[topic], "{topic}-{partition} does not exist");
     }
     for (topic, count) in &group.partition_counts {
         let is_subscribed = group.members.values().any(|member| member.topics.contains(topic));
         let assigned = owners.keys().filter(|(id, _)| id == topic).count();
-        assert_eq!(assigned, if is_subscribed { *count } else { 0 }, "of {topic}");
+        assert_eq!(assigned, if is_subscribed { *count } else { 0 }, "assigned partitions of {topic}");
     }
 }
 
@@ -190,7 +190,7 @@ proptest! {
                 let subscribers = group.members.values().filter(|member| member.topics.contains(topic)).count();
                 let least = group.partition_counts[topic] / subscribers;
                 prop_assert!(partitions.len() == least || partitions.len() == least + 1);
-                let (first, last) = (partitions.first().expect("none is empty"), partitions.last().expect("none is empty"));
+                let (first, last) = (partitions.first().expect("a range is not empty"), partitions.last().expect("a range is not empty"));
                 prop_assert_eq!((last.0 - first.0) as usize + 1, partitions.len());
             }
         }
@@ -200,7 +200,7 @@ proptest! {
     fn uniform_is_balanced_for_homogeneous_subscriptions(group in groups(true)) {
         let assignment = Assignor::Uniform.assign(&group);
         let loads: Vec<_> = assignment.keys().map(|member| load(&assignment, member)).collect();
-        prop_assert!(loads.iter().max().expect("somebody") - loads.iter().min().expect("somebody") <= 1, "{:?}", loads);
+        prop_assert!(loads.iter().max().expect("the group has members") - loads.iter().min().expect("the group has members") <= 1, "{:?}", loads);
     }
 
     #[test]
@@ -209,7 +209,7 @@ proptest! {
         for ((topic, _), owner) in owners(&assignment) {
             for (other, spec) in &group.members {
                 let helps = spec.topics.contains(&topic) && load(&assignment, &owner) > load(&assignment, other) + 1;
-                prop_assert!(!helps, "{} could give of {} to {}", owner, topic, other);
+                prop_assert!(!helps, "{} could move a partition of {} to {}", owner, topic, other);
             }
         }
     }
@@ -226,22 +226,22 @@ proptest! {
     #[test]
     fn uniform_moves_nothing_between_other_members_on_join_or_leave(group in groups(true), newcomer in any::<bool>(), which in 0usize..8) {
         let mut changed = with_targets(group.clone(), &Assignor::Uniform.assign(&group));
-        let topics = changed.members.values().next().expect("somebody").topics.clone();
+        let topics = changed.members.values().next().expect("the group has members").topics.clone();
         let absent = if newcomer {
             // The id sorts between the others, so that the member order cannot make the test pass.
             let member = MemberId::from(format!("m{which}+"));
             changed.members.insert(member.clone(), MemberSpec { topics, ..MemberSpec::default() });
             member
         } else {
-            let member = changed.members.keys().nth(which % changed.members.len()).expect("it is below").clone();
+            let member = changed.members.keys().nth(which % changed.members.len()).expect("the index is in range").clone();
             changed.members.remove(&member);
             member
         };
         prop_assume!(!changed.members.is_empty());
         let before = owners(&Assignor::Uniform.assign(&group));
         for (partition, owner) in owners(&Assignor::Uniform.assign(&changed)) {
-            let was = before.get(&partition).expect("all are owned");
-            prop_assert!(owner == *was || *was == absent || owner == absent, "{:?}: {} to {}", partition, was, owner);
+            let was = before.get(&partition).expect("every partition was assigned");
+            prop_assert!(owner == *was || *was == absent || owner == absent, "{:?} moved from {} to {}", partition, was, owner);
         }
     }
 }

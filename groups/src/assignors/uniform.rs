@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// # Panics
 /// If the members subscribe to different topics.
 pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
-    assert!(group.is_homogeneous(), "members ask for different topics: {group:?}");
+    assert!(group.is_homogeneous(), "subscriptions are not homogeneous: {group:?}");
     let Some(first) = group.members.values().next() else { return BTreeMap::new() };
     let mut unassigned: BTreeSet<_> =
         first.topics.iter().flat_map(|topic| group.partitions(*topic).map(|partition| (*topic, partition))).collect();
@@ -32,7 +32,7 @@ pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
     for (assignment, quota) in assignments.iter_mut().zip(&quotas) {
         assignment.extend(unassigned.by_ref().take(quota - assignment.len()));
     }
-    assert_eq!(unassigned.next(), None, "the quotas {quotas:?} add up to all partitions");
+    assert_eq!(unassigned.next(), None, "the quotas {quotas:?} must cover all partitions");
     group.members.keys().cloned().zip(assignments.into_iter().map(by_topic)).collect()
 }
 

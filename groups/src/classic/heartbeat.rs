@@ -32,7 +32,7 @@ impl ClassicGroup {
             ClassicGroupState::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
             ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => Ok(()),
             ClassicGroupState::Empty | ClassicGroupState::Dead => {
-                unreachable!("a group that is {} has no member {member}", self.state)
+                unreachable!("a group in state {} cannot have member {member}", self.state)
             }
         }
     }

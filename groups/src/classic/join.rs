@@ -187,7 +187,7 @@ impl ClassicGroup {
             ClassicGroupState::CompletingRebalance => !unchanged,
             ClassicGroupState::Stable => !unchanged || self.is_leader(&id),
             ClassicGroupState::Empty | ClassicGroupState::Dead => {
-                unreachable!("a group that is {} has no member {id}", self.state)
+                unreachable!("a group in state {} cannot have member {id}", self.state)
             }
         };
         if needs_rebalance {
@@ -245,7 +245,7 @@ impl ClassicGroup {
                 self.prepare_or_complete(at, out);
             }
             ClassicGroupState::Empty | ClassicGroupState::Dead => {
-                unreachable!("a group that is {} has no member {old}", self.state)
+                unreachable!("a group in state {} cannot have member {old}", self.state)
             }
         }
     }

@@ -174,7 +174,7 @@ impl Members {
         let mut votes = BTreeMap::<&str, usize>::new();
         for member in self.members.values() {
             let vote = member.protocols.iter().map(|(name, _)| name.as_str()).find(|name| is_candidate(name));
-            *votes.entry(vote.expect("nobody joins who does not share a protocol with all")).or_default() += 1;
+            *votes.entry(vote.expect("all members share a protocol")).or_default() += 1;
         }
         let most = votes.values().copied().max();
         votes.into_iter().find(|(_, count)| Some(*count) == most).map(|(name, _)| name)
@@ -186,24 +186,24 @@ impl Members {
         assert_eq!(
             (member.join, member.sync, member.session_deadline),
             (None, None, None),
-            "{id} comes with more than itself"
+            "new member {id} has a pending request or a session deadline"
         );
         self.remove_pending(&id);
         if let Some(instance) = &member.instance {
             let other = self.instances.insert(instance.clone(), id.clone());
-            assert_eq!(other, None, "{instance} is taken");
+            assert_eq!(other, None, "instance id {instance} is already in use");
         }
         self.count_protocols(&member.protocols);
         self.record_bytes += member.record_bytes();
         let other = self.members.insert(id.clone(), member);
-        assert!(other.is_none(), "{id} is a member already");
+        assert!(other.is_none(), "{id} is already a member");
     }
 
     /// Removes a member or a pending member. Asserts that it has no pending request.
     pub(super) fn remove(&mut self, id: &MemberId) {
         self.remove_pending(id);
         let Some(member) = self.members.remove(id) else { return };
-        assert_eq!((member.join, member.sync), (None, None), "{id} waits");
+        assert_eq!((member.join, member.sync), (None, None), "removed member {id} has a pending request");
         if let Some(deadline) = member.session_deadline {
             self.deadlines.remove(&(deadline, id.clone()));
         }
@@ -217,7 +217,7 @@ impl Members {
     /// Changes a static member's member id. The caller must restart its session under the new id. Asserts that the
     /// member exists and has no pending request.
     pub(super) fn rename(&mut self, from: &MemberId, to: MemberId) {
-        let mut member = self.members.get(from).cloned().expect("a name over restarts leads to a member");
+        let mut member = self.members.get(from).cloned().expect("an instance id maps to an existing member");
         self.remove(from);
         member.session_deadline = None;
         member.is_new = false;
@@ -288,7 +288,7 @@ impl Members {
 
     /// Adds a pending member that must rejoin by `until`. Asserts that the member id is unused.
     pub(super) fn add_pending(&mut self, id: MemberId, until: MonotonicMillis) {
-        assert!(!self.members.contains_key(&id) && !self.pending.contains_key(&id), "{id} is taken");
+        assert!(!self.members.contains_key(&id) && !self.pending.contains_key(&id), "member id {id} is already in use");
         self.deadlines.insert((until, id.clone()));
         self.pending.insert(id, until);
     }
@@ -322,7 +322,7 @@ impl Members {
     /// Expires the earliest deadline, which must exist. Returns `None` if the member is exempt until its pending
     /// request completes.
     pub(super) fn expire_next(&mut self) -> Option<ExpiredSession> {
-        let (_, id) = self.deadlines.pop_first().expect("somebody's time is up");
+        let (_, id) = self.deadlines.pop_first().expect("a deadline exists");
         if self.pending.remove(&id).is_some() {
             return Some(ExpiredSession::Pending);
         }
@@ -332,7 +332,7 @@ impl Members {
     }
 
     fn member(&mut self, id: &MemberId) -> &mut Member {
-        self.members.get_mut(id).expect("whoever asks has seen that it is a member")
+        self.members.get_mut(id).expect("the caller checked that the member exists")
     }
 
     fn count_protocols(&mut self, protocols: &[(String, Bytes)]) {
@@ -343,7 +343,7 @@ impl Members {
 
     fn uncount_protocols(&mut self, protocols: &[(String, Bytes)]) {
         for (name, _) in protocols {
-            let count = self.protocol_counts.get_mut(name).expect("it was counted when the member came");
+            let count = self.protocol_counts.get_mut(name).expect("the protocol was counted when the member joined");
             *count -= 1;
             if *count == 0 {
                 self.protocol_counts.remove(name);
@@ -363,9 +363,9 @@ impl Members {
                 *protocol_counts.entry(name.clone()).or_default() += 1;
             }
             deadlines.extend(member.session_deadline.map(|deadline| (deadline, id.clone())));
-            assert!(member.session_deadline.is_some() || member.is_exempt(), "{id} could be silent for ever");
-            assert!(member.join.is_none() || member.sync.is_none(), "{id} waits twice");
-            assert!(!self.pending.contains_key(id), "{id} is a member and pending");
+            assert!(member.session_deadline.is_some() || member.is_exempt(), "the session of {id} can never expire");
+            assert!(member.join.is_none() || member.sync.is_none(), "{id} has both a pending join and a pending sync");
+            assert!(!self.pending.contains_key(id), "{id} is both a member and a pending member");
         }
         deadlines.extend(self.pending.iter().map(|(id, until)| (*until, id.clone())));
         assert_eq!(self.protocol_counts, protocol_counts);

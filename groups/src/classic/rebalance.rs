@@ -87,7 +87,7 @@ impl ClassicGroup {
                     }
                     ClassicGroupState::PreparingRebalance => self.complete_join_if_all_joined(at, out),
                     ClassicGroupState::Empty | ClassicGroupState::Dead => {
-                        unreachable!("a group that is {} has no member {id}", self.state)
+                        unreachable!("a group in state {} cannot have member {id}", self.state)
                     }
                 }
             }
@@ -125,7 +125,7 @@ impl ClassicGroup {
                 });
             }
             Some(JoinPhase::Initial { .. } | JoinPhase::Until(_)) => self.complete_join(at, out),
-            None => unreachable!("no join phase fell due"),
+            None => unreachable!("the join deadline expired without a join phase"),
         }
     }
 

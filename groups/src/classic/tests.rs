@@ -115,9 +115,9 @@ impl Fixture {
     fn apply(&mut self, effects: Effects<DelayedResponse>) {
         self.records.extend(effects.records);
         for (ticket, response) in effects.responses {
-            assert!(ticket.0 <= self.tickets, "{ticket:?} was never given");
+            assert!(ticket.0 <= self.tickets, "{ticket:?} was never issued");
             let earlier = self.responses.insert(ticket, response);
-            assert_eq!(earlier, None, "{ticket:?} is answered twice");
+            assert_eq!(earlier, None, "{ticket:?} got two responses");
         }
         self.group.assert_invariants();
         self.group.members.assert_consistent();
@@ -165,7 +165,7 @@ impl Fixture {
     }
 
     fn leave_all(&mut self, identities: Vec<MemberIdentity>) -> Vec<LeaveResult> {
-        let (results, effects) = self.group.leave(identities, self.at(), self.wall()).expect("the group lives");
+        let (results, effects) = self.group.leave(identities, self.at(), self.wall()).expect("the group is not dead");
         self.apply(effects);
         results
     }
@@ -235,7 +235,7 @@ impl Fixture {
     fn recorded(&self) -> &ClassicGroupValue {
         match self.records.last() {
             Some(Record::ClassicGroup { value: Some(value), .. }) => value,
-            other => panic!("{other:?} was recorded"),
+            other => panic!("unexpected last record: {other:?}"),
         }
     }
 }

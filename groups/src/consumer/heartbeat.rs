@@ -219,9 +219,11 @@ fn reconcile_member(
     };
     let next = reconciliation.next()?;
     match next.state {
-        MemberState::Stable => runtime::reachable!("a member of a consumer group has all that it is to have"),
-        MemberState::UnrevokedPartitions => runtime::reachable!("a member of a consumer group is to give back"),
-        MemberState::UnreleasedPartitions => runtime::reachable!("a member of a consumer group waits for the others"),
+        MemberState::Stable => runtime::reachable!("consumer group member reaches its target assignment"),
+        MemberState::UnrevokedPartitions => runtime::reachable!("consumer group member must revoke partitions"),
+        MemberState::UnreleasedPartitions => {
+            runtime::reachable!("consumer group member waits for unreleased partitions")
+        }
         MemberState::Unknown => {}
     }
     Ok(next)

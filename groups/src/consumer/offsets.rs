@@ -17,7 +17,7 @@ pub enum OffsetValidationError {
         member: MemberId,
     },
     /// The request has the wrong member epoch, so the member may no longer own the partitions: `STALE_MEMBER_EPOCH`.
-    #[error("The member epoch is {expected}, and the request says {got}")]
+    #[error("The received member epoch {got} does not match the expected member epoch {expected}")]
     StaleMemberEpoch {
         /// The epoch in the request.
         got: MemberEpoch,
@@ -25,7 +25,7 @@ pub enum OffsetValidationError {
         expected: MemberEpoch,
     },
     /// A classic member's request has the wrong generation: `ILLEGAL_GENERATION`.
-    #[error("The generation is {expected}, and the request says {got}")]
+    #[error("The received generation {got} does not match the expected generation {expected}")]
     IllegalGeneration {
         /// The generation in the request.
         got: MemberEpoch,

@@ -170,7 +170,10 @@ impl HeartbeatRequest {
         require(!self.instance.as_deref().is_some_and(is_blank), "InstanceId can't be empty.")?;
         require(!self.rack.as_deref().is_some_and(is_blank), "RackId can't be empty.")?;
         require(self.member_epoch >= MemberEpoch::LEAVE_STATIC, "MemberEpoch is invalid.")?;
-        require(self.record_bytes() <= config.record_bytes_max, "The member says more than a record can hold.")?;
+        require(
+            self.record_bytes() <= config.record_bytes_max,
+            "The member metadata exceeds the maximum record size.",
+        )?;
         let joins = self.member_epoch == MemberEpoch::JOIN;
         let may_omit_id = joins && self.api_version < CLIENT_MEMBER_ID_VERSION;
         require(may_omit_id || !is_blank(&self.member), "MemberId can't be empty.")?;

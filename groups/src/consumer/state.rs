@@ -121,7 +121,7 @@ impl ReplicatedGroupState {
     }
 
     fn assert_same_group(&self, group: &GroupId) {
-        assert!(*group == self.id, "a record of group {group} came to group {}", self.id);
+        assert!(*group == self.id, "a record of group {group} was applied to group {}", self.id);
     }
 
     /// Adds a member's metadata to the derived indexes, or removes it.

@@ -18,16 +18,16 @@ const EMPTY_SINCE_TAG: usize = 10_000;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// The key or value is truncated.
-    #[error("it ends too early")]
+    #[error("the record is truncated")]
     TooShort,
     /// A field has an invalid length or encoding.
-    #[error("it is malformed")]
+    #[error("the record is malformed")]
     Malformed,
     /// The key version is unknown: a newer Kafka version or another kind of coordinator wrote the record.
-    #[error("its key has version {0}, which is unknown here")]
+    #[error("unknown record key version {0}")]
     UnknownKey(i16),
     /// The value version is unknown: a newer Kafka version wrote the record.
-    #[error("its value has version {0}, which is unknown here")]
+    #[error("unknown record value version {0}")]
     UnknownValue(i16),
 }
 

@@ -26,7 +26,7 @@ impl<'a> RecordReader<'a> {
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], RecordError> {
-        Ok(self.take(N)?.try_into().expect("so many were taken"))
+        Ok(self.take(N)?.try_into().expect("the slice has exactly N bytes"))
     }
 
     pub fn i8(&mut self) -> Result<i8, RecordError> {
@@ -154,7 +154,7 @@ impl RecordWriter {
     }
 
     fn varint(&mut self, value: usize) {
-        let mut value = u32::try_from(value).expect("lengths of what fits into a record");
+        let mut value = u32::try_from(value).expect("lengths in a record fit into a u32");
         while value >= 0x80 {
             self.bytes.put_u8((value & 0x7f) as u8 | 0x80);
             value >>= 7;
@@ -165,8 +165,10 @@ impl RecordWriter {
     fn length(&mut self, length: usize, short: bool) {
         match (self.flexible, short) {
             (true, _) => self.varint(length + 1),
-            (false, true) => self.bytes.put_i16(i16::try_from(length).expect("names are capped at the door")),
-            (false, false) => self.bytes.put_i32(i32::try_from(length).expect("what fits into a record")),
+            (false, true) => self
+                .bytes
+                .put_i16(i16::try_from(length).expect("string lengths are limited when the request is validated")),
+            (false, false) => self.bytes.put_i32(i32::try_from(length).expect("lengths in a record fit into an i32")),
         }
     }
 

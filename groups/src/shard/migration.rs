@@ -44,7 +44,7 @@ impl GroupShard {
         if classic.size() > self.config.consumer.size_max {
             return Err(rejected("the group size exceeds the consumer group maximum size"));
         }
-        let members = classic.converted_members().ok_or_else(|| rejected("its members do not speak one protocol"))?;
+        let members = classic.converted_members().ok_or_else(|| rejected("its members have no protocol in common"))?;
         let records = upgrade_records(id, classic.generation(), &members, topics).map_err(rejected)?;
         let bytes =
             records.iter().map(Record::encode).map(|(key, value)| key.len() + value.map_or(0, |value| value.len()));
@@ -53,7 +53,7 @@ impl GroupShard {
         }
         let mut group = ConsumerGroup::new(id.clone());
         records.iter().for_each(|record| group.apply(record));
-        runtime::reachable!("a classic group with members becomes a consumer group");
+        runtime::reachable!("classic group is upgraded online to a consumer group");
         Ok(UpgradedGroup { group, records })
     }
 
@@ -74,7 +74,7 @@ impl GroupShard {
             return rejected(request.member, ErrorCode::InvalidSessionTimeout);
         }
         request.protocols = distinct(request.protocols);
-        let existing = self.groups.get(id).and_then(Group::consumer).expect("whoever asks has seen it");
+        let existing = self.groups.get(id).and_then(Group::consumer).expect("the caller checked the group type");
         let context = HeartbeatContext { topics, config: &self.config.consumer, wall: clock.wall, random: uuid };
         let joined = match existing.classic_join(&request, &context) {
             Ok(joined) => joined,
@@ -98,7 +98,7 @@ impl GroupShard {
     ) -> Effects<DelayedResponse> {
         let existing = match self.groups.get_mut(id) {
             Some(Group::Consumer(existing)) => existing,
-            Some(Group::Classic(_)) | None => unreachable!("whoever asks has seen it"),
+            Some(Group::Classic(_)) | None => unreachable!("the caller checked the group type"),
         };
         let response = existing.classic_sync(request, topics, clock.now).unwrap_or_else(SyncResponse::rejected);
         self.schedule(id);
@@ -113,7 +113,7 @@ impl GroupShard {
         topics: &dyn Topics,
         clock: CoordinatorTime,
     ) -> (Vec<LeaveResult>, Effects<DelayedResponse>) {
-        let existing = self.groups.get(id).and_then(Group::consumer).expect("whoever asks has seen it");
+        let existing = self.groups.get(id).and_then(Group::consumer).expect("the caller checked the group type");
         let (results, departing) = existing.classic_leave(leaving);
         if departing.is_empty() {
             return (results, Effects::default());
@@ -234,7 +234,7 @@ impl GroupShard {
     /// Replaces the consumer group with its successor. As with all changes to a classic group, this happens before the
     /// records are appended.
     fn install_successor(&mut self, id: &GroupId, successor: ClassicGroup) {
-        runtime::reachable!("a consumer group with members becomes a classic group");
+        runtime::reachable!("consumer group is downgraded online to a classic group");
         self.groups.insert(id.clone(), Group::Classic(successor));
         self.schedule(id);
     }

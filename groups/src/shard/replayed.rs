@@ -46,7 +46,7 @@ impl ReplayedState {
         let groups: BTreeSet<&GroupId> = self.groups().chain(other.groups()).collect();
         let differs = |group: &&GroupId| self.view(group) != other.view(group);
         let group = groups.into_iter().find(differs)?;
-        Some(format!("{group} is {:?} here and {:?} there", self.view(group), other.view(group)))
+        Some(format!("{group} is {:?} in this replay and {:?} in the other", self.view(group), other.view(group)))
     }
 }
 

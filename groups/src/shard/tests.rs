@@ -139,11 +139,11 @@ fn group_is_dropped_when_its_only_pending_member_expires() {
 #[test]
 fn classic_requests_return_unknown_member_id_when_group_does_not_exist() {
     let mut shard = shard();
-    let effects = shard.join(&"g".into(), join("somebody"), Ticket(1), Uuid::nil(), &Orders, clock(0));
+    let effects = shard.join(&"g".into(), join("unknown"), Ticket(1), Uuid::nil(), &Orders, clock(0));
     assert!(
         matches!(&effects.responses[..], [(_, DelayedResponse::Join(result))] if result.error == ErrorCode::UnknownMemberId)
     );
-    let heartbeat = shard.heartbeat(&"g".into(), &"somebody".into(), None, Generation(1), clock(0));
+    let heartbeat = shard.heartbeat(&"g".into(), &"unknown".into(), None, Generation(1), clock(0));
     assert_eq!(heartbeat, Err(ErrorCode::UnknownMemberId));
     assert_eq!(shard.leave(&"g".into(), vec![], &Orders, clock(0)).0, Err(ErrorCode::UnknownMemberId));
     assert!(shard.list().is_empty());

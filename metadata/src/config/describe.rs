@@ -108,7 +108,7 @@ fn candidate(key: &'static ConfigKey, value: Option<&str>, source: ConfigSource)
 }
 
 /// The description of an ignored Kafka key that has no specific documentation.
-const NO_EFFECT_DOC: &str = "Known to Kafka; has no effect here.";
+const NO_EFFECT_DOC: &str = "Accepted for compatibility with Kafka; has no effect.";
 
 fn describe(
     key: &'static ConfigKey,

@@ -111,7 +111,7 @@ pub fn broker_synonyms(layers: &ConfigLayers<'_>, key: &'static ConfigKey) -> Ve
     let mut found = Vec::new();
     for source in BROKER_SOURCES {
         for name in &names {
-            let key = keys::find(ConfigScope::Broker, name).expect("an alternative is a broker key");
+            let key = keys::find(ConfigScope::Broker, name).expect("every synonym is a broker key");
             found.extend(broker_candidate(layers, key, source));
         }
     }
@@ -145,7 +145,7 @@ pub fn topic_candidates(layers: &ConfigLayers<'_>, key: &'static ConfigKey) -> V
     }
     for source in BROKER_SOURCES {
         for synonym in keys::synonyms(key.name) {
-            let broker_key = keys::find(ConfigScope::Broker, synonym.name).expect("a stand-in is a broker key");
+            let broker_key = keys::find(ConfigScope::Broker, synonym.name).expect("every synonym is a broker key");
             let raw = layers.broker_config(source, broker_key);
             let converted = raw.and_then(|raw| Some((raw, convert(raw, synonym.conversion)?)));
             if let Some((raw, value)) = converted.filter(|(_, value)| is_valid(value)) {

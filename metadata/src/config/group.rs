@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn validation_accepts_default_of_every_key() {
         for key in keys::all(ConfigScope::Group) {
-            assert_eq!(error(&Properties::new(), key.name, key.default.expect("a default")), "");
+            assert_eq!(error(&Properties::new(), key.name, key.default.expect("every group key has a default")), "");
         }
     }
 
@@ -107,7 +107,7 @@ mod tests {
             error(&defaults, name, "60001"),
             "consumer.session.timeout.ms must be less than or equal to group.consumer.max.session.timeout.ms"
         );
-        let lower = defaults.with("group.consumer.min.session.timeout.ms", "1000").expect("a good value");
+        let lower = defaults.with("group.consumer.min.session.timeout.ms", "1000").expect("a valid value");
         assert_eq!(error(&lower, name, "5001"), "");
         assert_eq!(
             error(&lower, name, "5000"),

@@ -60,7 +60,7 @@ const OUTSIDE_PREFIXES: &[&str] = &["listener.name."];
 /// Prefixes of keys that were removed in Kafka 4, each with migration advice.
 const REMOVED: &[(&str, &str)] = &[
     ("zookeeper.", "there is no ZooKeeper; delete it, and name the controllers in controller.quorum.voters"),
-    ("inter.broker.protocol.version", "delete it; the cluster's metadata.version says what brokers speak"),
+    ("inter.broker.protocol.version", "delete it; the cluster's metadata.version determines the inter-broker protocol"),
     ("log.message.format.version", "delete it; every log is written in record format 2"),
 ];
 
@@ -188,8 +188,11 @@ impl Properties {
     /// Returns the value of an int, short or long key, or `None` if it is unset and has no default.
     pub fn optional_long(&self, name: &str) -> Option<i64> {
         let kind = self.key(name).kind;
-        assert!(matches!(kind, ConfigType::Int | ConfigType::Short | ConfigType::Long), "{name} is of kind {kind:?}");
-        self.text(name).map(|text| parse_long(text).expect("a value is judged when it is set"))
+        assert!(
+            matches!(kind, ConfigType::Int | ConfigType::Short | ConfigType::Long),
+            "{name} has type {kind:?}, expected an integer type"
+        );
+        self.text(name).map(|text| parse_long(text).expect("values are validated when they are set"))
     }
 
     /// Returns the value of an int, short or long key that has a default.
@@ -199,25 +202,25 @@ impl Properties {
 
     /// Returns the value of an int or short key that has a default.
     pub fn int(&self, name: &str) -> i32 {
-        i32::try_from(self.long(name)).unwrap_or_else(|_| panic!("{name} is of kind long"))
+        i32::try_from(self.long(name)).unwrap_or_else(|_| panic!("{name} has type long, expected int or short"))
     }
 
     /// Returns the value of an integer key that has a default and a non-negative minimum, such as a size, duration or
     /// count.
     pub fn unsigned(&self, name: &str) -> u64 {
-        u64::try_from(self.long(name)).unwrap_or_else(|_| panic!("{name} may be negative"))
+        u64::try_from(self.long(name)).unwrap_or_else(|_| panic!("{name} is negative, expected an unsigned value"))
     }
 
     /// Returns the value of a boolean key that has a default.
     pub fn boolean(&self, name: &str) -> bool {
         let text = self.text(name).unwrap_or_else(|| panic!("{name} has neither a value nor a default"));
-        parse_boolean(text).unwrap_or_else(|| panic!("{name} is not of kind boolean"))
+        parse_boolean(text).unwrap_or_else(|| panic!("{name} is not of type boolean"))
     }
 
     /// Returns the value of a double key that has a default.
     pub fn double(&self, name: &str) -> f64 {
         let text = self.text(name).unwrap_or_else(|| panic!("{name} has neither a value nor a default"));
-        parse_double(text).unwrap_or_else(|| panic!("{name} is not of kind double"))
+        parse_double(text).unwrap_or_else(|| panic!("{name} is not of type double"))
     }
 
     /// Returns the value of a key as a list, which is empty if the key has no value.

@@ -214,7 +214,7 @@ impl TopicConfig {
 }
 
 /// The panic message for a resolved value that fails to parse.
-const VALIDATED: &str = "a value is judged before it is set, and one that no longer fits is passed over";
+const VALIDATED: &str = "values are validated before they are set, and invalid stored values are skipped";
 
 /// Reads typed values of topic keys.
 struct Reader<'a> {
@@ -300,7 +300,12 @@ pub fn validate(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
     }
     let long = |name: &str| {
         let default = keys::find(ConfigScope::Topic, name).and_then(|key| key.default);
-        configs.get(name).map(String::as_str).or(default).and_then(parse_long).expect("checked above, or a default")
+        configs
+            .get(name)
+            .map(String::as_str)
+            .or(default)
+            .and_then(parse_long)
+            .expect("the value was validated above or is a default")
     };
     let (min_lag, max_lag) = (long("min.compaction.lag.ms"), long("max.compaction.lag.ms"));
     if min_lag > max_lag {

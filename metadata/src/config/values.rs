@@ -104,7 +104,7 @@ impl ConfigKey {
             (ConfigValidator::EachOf(allowed), _) => parse_list(value).try_for_each(|item| one_of(item, allowed)),
             (ConfigValidator::Throttled, _) => throttled(value),
             (ConfigValidator::AtLeast(_) | ConfigValidator::Between(..), None) => {
-                unreachable!("{} bounds what is no number", self.name)
+                unreachable!("{} has a numeric range but is not an integer key", self.name)
             }
         }
     }

@@ -23,7 +23,7 @@ fn change(partition: i32, leader: Option<Option<i32>>, isr: Option<&[i32]>) -> R
 
 fn epochs(image: &Image) -> (LeaderEpoch, PartitionEpoch) {
     let tp = TopicPartition { topic_id: topic_id(7), partition: PartitionIndex(0) };
-    let state = image.partition(tp).expect("the story has it");
+    let state = image.partition(tp).expect("fixture should have the partition");
     (state.leader_epoch, state.partition_epoch)
 }
 
@@ -79,7 +79,7 @@ fn delta_reports_only_changed_entries() {
     let tp = |topic, partition| TopicPartition { topic_id: topic_id(topic), partition: PartitionIndex(partition) };
     assert_eq!(changes.partitions, [tp(5, 0), tp(7, 1)].into());
     assert!(changes.configs.is_empty() && !changes.features && !changes.producer_ids);
-    assert_eq!(MetadataChanges::between(&base, &image), changes, "a snapshot tells the same");
+    assert_eq!(MetadataChanges::between(&base, &image), changes, "comparing the images must give the same changes");
 }
 
 #[test]
@@ -103,20 +103,20 @@ fn delta_reports_recreated_topic_as_removed_and_created() {
 }
 
 #[test]
-#[should_panic(expected = "FenceBroker names another registration of broker 1")]
+#[should_panic(expected = "FenceBroker has the wrong broker epoch for broker 1")]
 fn apply_panics_on_stale_broker_epoch() {
     let fence = Record::FenceBroker { broker_id: BrokerId(1), broker_epoch: BrokerEpoch(0) };
     let _ = Fixture::default().broker(1, 11).broker(1, 12).record(fence);
 }
 
 #[test]
-#[should_panic(expected = "is not the image's next")]
+#[should_panic(expected = "is applied out of order")]
 fn apply_panics_on_out_of_order_record() {
     apply(&mut Image::default(), MetadataOffset(1), &Record::NoOp);
 }
 
 #[test]
-#[should_panic(expected = "are given away")]
+#[should_panic(expected = "are already allocated")]
 fn apply_panics_when_producer_id_block_is_allocated_twice() {
     let block =
         Record::ProducerIds { broker_id: BrokerId(1), broker_epoch: BrokerEpoch(0), next_producer_id: 1000.into() };
@@ -140,7 +140,7 @@ proptest! {
         }
         let split = split.index(records.len());
         let head = records[..split].iter().fold(Fixture::default(), |fixture, record| fixture.record(record.clone())).0;
-        let restored = Image::decode(&head.encode()).expect("its own bytes");
+        let restored = Image::decode(&head.encode()).expect("snapshot should decode");
         let end = records[split..].iter().fold(Fixture(restored), |fixture, record| fixture.record(record.clone())).0;
         prop_assert_eq!(end.digest(), image.digest());
         prop_assert_eq!(end, image);

@@ -27,7 +27,7 @@ const VERSION: u16 = 5;
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// The input is shorter than the two-byte version.
-    #[error("a metadata snapshot of {length} bytes is too short to name its version")]
+    #[error("metadata snapshot of {length} bytes is too short to contain a version")]
     TooShort {
         /// The input length in bytes.
         length: usize,
@@ -47,7 +47,7 @@ pub enum SnapshotError {
         cause: postcard::Error,
     },
     /// The input has trailing bytes after the image.
-    #[error("metadata snapshot version {version} is followed by {extra} bytes that belong to nothing")]
+    #[error("metadata snapshot version {version} has {extra} trailing bytes")]
     TrailingBytes {
         /// The version in the header.
         version: u16,
@@ -126,7 +126,7 @@ impl Image {
         if version > 3 {
             bytes = bytes.and_then(|bytes| postcard::to_extend(&self.features.keeps_legacy_group_hash, bytes));
         }
-        Bytes::from(bytes.expect("a growing buffer takes every field, and each has a length"))
+        Bytes::from(bytes.expect("serializing sized fields into a Vec cannot fail"))
     }
 
     /// Decodes a snapshot that [`Image::encode`] wrote.

@@ -88,7 +88,7 @@ fn sample_image() -> Image {
 #[test]
 fn snapshot_round_trips_image() {
     let image = sample_image();
-    let read = Image::decode(&image.encode()).expect("its own bytes");
+    let read = Image::decode(&image.encode()).expect("snapshot should decode");
     assert_eq!(read, image);
     assert_eq!(read.digest(), image.digest());
     assert_eq!(read.offset(), image.offset());
@@ -117,7 +117,7 @@ fn image_looks_up_and_orders_topics_by_name_and_id() {
     let names =
         |topics: &mut dyn Iterator<Item = &TopicImage>| topics.map(|topic| topic.name.to_string()).collect::<Vec<_>>();
     assert_eq!(names(&mut image.topics_by_name()), ["audit", "orders"]);
-    assert_eq!(names(&mut image.topics()), ["audit", "orders"], "in the order of ids: 3, then 7");
+    assert_eq!(names(&mut image.topics()), ["audit", "orders"], "ordered by id: 3, then 7");
     assert_eq!(image.topic_by_name("orders").map(|topic| topic.id), Some(topic_id(7)));
     assert_eq!(image.topic(topic_id(7)).map(TopicImage::partition_count), Some(3));
     assert_eq!(image.topic_names_from("b").collect::<Vec<_>>(), ["orders"]);
@@ -157,10 +157,10 @@ fn snapshot_uses_version_1_only_during_reassignment() {
     };
     let image = Fixture(sample_image()).record(reassign(&[2], &[1])).0;
     assert_eq!(image.encode()[..2], [0, 1]);
-    assert_eq!(Image::decode(&image.encode()).expect("its own bytes"), image);
+    assert_eq!(Image::decode(&image.encode()).expect("snapshot should decode"), image);
     let image = Fixture(image).record(reassign(&[], &[])).0;
-    assert_eq!(image.encode()[..2], [0, 0], "every node reads it");
-    assert_eq!(Image::decode(&image.encode()).expect("its own bytes"), image);
+    assert_eq!(image.encode()[..2], [0, 0], "version 0 is readable by every node");
+    assert_eq!(Image::decode(&image.encode()).expect("snapshot should decode"), image);
 }
 
 #[test]
@@ -179,13 +179,13 @@ fn image_records_leader_epoch_of_unclean_election() {
     };
     let tp = TopicPartition { topic_id: topic_id(7), partition: PartitionIndex(1) };
     let unclean_epoch = |image: &Image| {
-        let decoded = Image::decode(&image.encode()).expect("its own bytes");
+        let decoded = Image::decode(&image.encode()).expect("snapshot should decode");
         assert_eq!(decoded, *image);
-        decoded.partition(tp).expect("it exists").unclean_epoch
+        decoded.partition(tp).expect("partition should exist").unclean_epoch
     };
     let replicas: Vec<i32> = sample_image()
         .partition(TopicPartition { topic_id: topic_id(7), partition: PartitionIndex(1) })
-        .expect("it exists")
+        .expect("partition should exist")
         .replicas
         .iter()
         .map(|id| id.0)
@@ -198,7 +198,7 @@ fn image_records_leader_epoch_of_unclean_election() {
     let epoch = unclean.0.partition(tp).map(|state| state.leader_epoch);
     assert_eq!((unclean_epoch(&unclean.0), &unclean.0.encode()[..2]), (epoch, &[0, 2][..]));
     let again = unclean.record(elected(replicas[1])).record(change(&replicas, None));
-    assert_eq!(unclean_epoch(&again.0), epoch, "a clean election changes nothing");
+    assert_eq!(unclean_epoch(&again.0), epoch, "a clean election must keep the unclean epoch");
 }
 
 #[test]
@@ -231,6 +231,6 @@ fn snapshot_uses_version_5_only_with_group_or_client_metrics_configs() {
         let image = Fixture::default().record(record).0;
         let bytes = image.encode();
         assert_eq!((level, bytes[1]), expected);
-        assert_eq!(Image::decode(&bytes).expect("its own bytes").configs, image.configs);
+        assert_eq!(Image::decode(&bytes).expect("snapshot should decode").configs, image.configs);
     }
 }

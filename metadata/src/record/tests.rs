@@ -152,7 +152,7 @@ proptest! {
     #[test]
     fn record_round_trips_through_encoding(record in record()) {
         let bytes = record.encode();
-        prop_assert_eq!(Record::decode(&bytes).expect("its own bytes"), record);
+        prop_assert_eq!(Record::decode(&bytes).expect("record should decode"), record);
     }
 
     #[test]
@@ -191,7 +191,7 @@ fn decode_rejects_trailing_bytes() {
     let mut bytes = Record::NoOp.encode().to_vec();
     bytes.push(1);
     let error = Record::decode(&bytes).expect_err("one byte too many");
-    insta::assert_snapshot!(error, @"metadata record NoOp version 0 is followed by 1 bytes that belong to nothing");
+    insta::assert_snapshot!(error, @"metadata record NoOp version 0 has 1 trailing bytes");
 }
 
 #[test]

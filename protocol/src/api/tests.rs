@@ -76,7 +76,7 @@ fn advertised_versions_are_subset_of_kafka_4_3() {
     assert_eq!(ours.len(), kafka.len());
     for (key, min, max) in ours {
         let expected = kafka.iter().find(|expected| expected.0 == key).unwrap();
-        assert_eq!(min, expected.1, "a minimum is never raised: {key}");
+        assert_eq!(min, expected.1, "the minimum version of API {key} differs from Kafka's");
         assert!(max <= expected.2, "{key}");
     }
 }
@@ -150,7 +150,7 @@ fn codec_covers_every_supported_version() {
     covers::<BrokerProbeRequest>();
     covers::<ProducerSnapshotRequest>();
     covers::<ReplicaLogInfoRequest>();
-    assert_eq!(API_TABLE.len(), 56, "a row was added: add its request here");
+    assert_eq!(API_TABLE.len(), 56, "an API was added: add its request type to this test");
 }
 
 #[test]

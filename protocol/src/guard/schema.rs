@@ -139,15 +139,15 @@ macro_rules! constructors {
 
 constructors! {
     bool Bool "A boolean field.";
-    int8 Int8 "A field of one byte.";
-    int16 Int16 "A field of two bytes.";
-    uint16 Uint16 "An unsigned field of two bytes.";
-    int32 Int32 "A field of four bytes.";
-    int64 Int64 "A field of eight bytes.";
-    uuid Uuid "A field of sixteen bytes.";
+    int8 Int8 "A signed 8-bit integer field.";
+    int16 Int16 "A signed 16-bit integer field.";
+    uint16 Uint16 "An unsigned 16-bit integer field.";
+    int32 Int32 "A signed 32-bit integer field.";
+    int64 Int64 "A signed 64-bit integer field.";
+    uuid Uuid "A 16-byte UUID field.";
     string String "A string field.";
-    bytes Bytes "A field of bytes.";
-    records Bytes "A field of record batches: bytes, as far as the walk goes.";
+    bytes Bytes "A byte array field.";
+    records Bytes "A field of record batches, which the guard treats as opaque bytes.";
 }
 
 /// An array field with elements of a primitive type.

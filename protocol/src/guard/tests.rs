@@ -29,7 +29,7 @@ fn guard_accepts_valid_message_in_flexible_and_fixed_layouts() {
     for length in 0..flexible.len() {
         assert!(validate(1, &flexible[..length]).is_err(), "{length}");
     }
-    assert_eq!(validate(1, &[&flexible[..], &[0]].concat()), Ok(flexible.len()), "and ends before what follows");
+    assert_eq!(validate(1, &[&flexible[..], &[0]].concat()), Ok(flexible.len()), "the size excludes trailing bytes");
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn guard_checks_array_count_against_remaining_bytes_and_limit() {
 fn guard_checks_count_and_length_of_tagged_fields() {
     let until_tags = [0, 0, 1, 1, 255];
     let with = |tags: &[u8]| validate(1, &[&until_tags[..], tags].concat());
-    assert!(with(&[2, 9, 1, 0, 8, 0]).is_ok(), "tags that are not known are skipped");
+    assert!(with(&[2, 9, 1, 0, 8, 0]).is_ok(), "unknown tags are skipped");
     assert_eq!(with(&[3, 9, 0, 9, 0, 9, 0]), Err(GuardError::TooManyTags { count: 3 }));
     assert_eq!(with(&[1, 3, 7, 0, 0, 0, 0, 0, 0, 0]), Err(GuardError::Truncated { field: "tagged" }));
     assert_eq!(with(&[1, 3, 9, 0, 0, 0, 0, 0, 0, 0, 0, 0]), Err(GuardError::BadTag { field: "tagged" }));

@@ -65,8 +65,8 @@ mod tests {
         let mut request = BrokerRegistrationRequest::default();
         proof.add_to(&mut request);
         let mut bytes = BytesMut::new();
-        request.encode(&mut bytes, 4).expect("it can be encoded");
-        BrokerRegistrationRequest::decode(&mut bytes.freeze(), 4).expect("it can be decoded")
+        request.encode(&mut bytes, 4).expect("the request encodes");
+        BrokerRegistrationRequest::decode(&mut bytes.freeze(), 4).expect("the request decodes")
     }
 
     #[test]
@@ -78,7 +78,7 @@ mod tests {
             assert_eq!(
                 request.previous_broker_epoch == 42,
                 proof.corrupt_logs.is_empty(),
-                "others must not believe in all logs"
+                "a controller that ignores the tag must not treat corrupt logs as intact"
             );
             assert_eq!(CleanShutdownProof::from_request(&request), Some(proof));
         }

@@ -81,6 +81,6 @@ mod tests {
     fn log_with_more_records_wins_when_leader_epochs_are_equal() {
         assert!(log(&[(1, 0)], 900, 5).is_more_complete_than(&log(&[(1, 0)], 894, 0)));
         assert!(!log(&[(1, 0)], 900, 5).is_more_complete_than(&log(&[(1, 0)], 895, 0)));
-        assert!(log(&[], 30, 0).is_more_complete_than(&log(&[(0, 0)], 10, 0)), "its records have expired");
+        assert!(log(&[], 30, 0).is_more_complete_than(&log(&[(0, 0)], 10, 0)), "retention has emptied the longer log");
     }
 }

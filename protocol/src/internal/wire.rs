@@ -36,14 +36,14 @@ fn take_unsigned(buf: &mut impl ByteBuf) -> anyhow::Result<u32> {
     for at in 0..digits.len() {
         digits[at] = buf.try_get_u8()?;
         if digits[at] < 0x80 {
-            return varint::take_unsigned(&mut &digits[..=at]).context("a number has more than 32 bits");
+            return varint::take_unsigned(&mut &digits[..=at]).context("varint exceeds 32 bits");
         }
     }
-    bail!("a number has more than 32 bits")
+    bail!("varint exceeds 32 bits")
 }
 
 pub fn take_count(buf: &mut impl ByteBuf) -> anyhow::Result<usize> {
-    let count = take_unsigned(buf)?.checked_sub(1).context("null where a value must stand")?;
+    let count = take_unsigned(buf)?.checked_sub(1).context("non-nullable field is null")?;
     Ok(count as usize)
 }
 

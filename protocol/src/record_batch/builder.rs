@@ -93,7 +93,7 @@ impl BatchBuilder {
     /// # Panics
     /// If the builder is empty.
     pub fn finish(self, producer_id: ProducerId, producer_epoch: ProducerEpoch, base_sequence: Sequence) -> Bytes {
-        assert!(self.record_count > 0, "a batch has at least one record");
+        assert!(self.record_count > 0, "a batch must have at least one record");
         let mut bytes = match self.compression {
             Compression::None => self.bytes,
             codec => {

@@ -67,7 +67,7 @@ impl<'a> DecompressedBatch<'a> {
             put_record(&mut records, &record, timestamp.0.wrapping_sub(base.0));
             record_count += 1;
         }
-        assert!(record_count > 0, "a record is kept");
+        assert!(record_count > 0, "at least one record must be retained");
         let compressed = match self.header.compression().unwrap_or_default() {
             Compression::None => records.to_vec(),
             codec => compression::compress(codec, &records),
@@ -77,7 +77,7 @@ impl<'a> DecompressedBatch<'a> {
             TimestampType::CreateTime => newest,
             TimestampType::LogAppendTime => self.header.max_timestamp,
         };
-        let base_timestamp = base_timestamp.expect("a record is kept");
+        let base_timestamp = base_timestamp.expect("at least one record was retained");
         Ok(with_records(
             BatchHeader { attributes, base_timestamp, max_timestamp, record_count, ..self.header },
             &compressed,
@@ -165,8 +165,8 @@ mod tests {
     }
 
     fn header(bytes: &[u8]) -> BatchHeader {
-        let header = BatchHeader::parse(bytes).expect("it has a header");
-        check_crc(&header, bytes).expect("its CRC is right");
+        let header = BatchHeader::parse(bytes).expect("the header is valid");
+        check_crc(&header, bytes).expect("the CRC is valid");
         assert_eq!(header.size(), bytes.len());
         header
     }
@@ -219,7 +219,7 @@ mod tests {
             assert_eq!((after.base_offset, after.last_offset()), (before.base_offset, before.last_offset()));
             assert_eq!((after.producer_id, after.last_sequence()), (before.producer_id, before.last_sequence()));
             assert_eq!((after.max_timestamp, after.is_transactional()), (WallMillis(9), true));
-            assert_eq!(empty_batch(&after), bytes, "and once more");
+            assert_eq!(empty_batch(&after), bytes, "emptying a batch is idempotent");
         }
     }
 

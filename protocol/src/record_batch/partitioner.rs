@@ -32,7 +32,7 @@ pub fn murmur2(key: &[u8]) -> u32 {
 /// # Panics
 /// If `partitions` is not positive.
 pub fn partition_for_key(key: &[u8], partitions: i32) -> PartitionIndex {
-    assert!(partitions > 0, "a topic has at least one partition, not {partitions}");
+    assert!(partitions > 0, "the partition count must be positive, got {partitions}");
     PartitionIndex((murmur2(key) & 0x7fff_ffff) as i32 % partitions)
 }
 

@@ -63,12 +63,12 @@ mod tests {
         for from in Compression::ALL {
             let original = batch(from);
             for (to, level) in Compression::ALL.into_iter().flat_map(|to| [(to, None), (to, Some(1))]) {
-                let recompressed = recompress(&original, to, level, LARGE).expect("it is sound");
-                let header = BatchHeader::parse(&recompressed).expect("it has a header");
+                let recompressed = recompress(&original, to, level, LARGE).expect("the batch is valid");
+                let header = BatchHeader::parse(&recompressed).expect("the header is valid");
                 assert_eq!((header.compression(), header.size()), (Some(to), recompressed.len()));
-                check_crc(&header, &recompressed).expect("its CRC is right");
+                check_crc(&header, &recompressed).expect("the CRC is valid");
                 assert_eq!(records(&recompressed, LARGE), records(&original, LARGE));
-                let before = BatchHeader::parse(&original).expect("it has a header");
+                let before = BatchHeader::parse(&original).expect("the header is valid");
                 let same = BatchHeader { crc: 0, batch_length: 0, attributes: 0, ..header };
                 assert_eq!(same, BatchHeader { crc: 0, batch_length: 0, attributes: 0, ..before });
                 let timestamps = TimestampRule::LogAppendTime;
@@ -93,7 +93,7 @@ mod tests {
         let mut corrupt = batch(Compression::None);
         corrupt[HEADER_BYTES] ^= 0x55;
         assert!(recompress(&corrupt, Compression::Lz4, None, LARGE).is_err());
-        let mut short = BatchHeader::parse(&batch(Compression::None)).expect("it has a header");
+        let mut short = BatchHeader::parse(&batch(Compression::None)).expect("the header is valid");
         short.record_count -= 1;
         let mut bytes = batch(Compression::None);
         short.write(&mut bytes);

@@ -1,5 +1,5 @@
 //! A global allocator that counts the bytes allocated by each thread.
-#![allow(unsafe_code, reason = "an allocator can be written in no other way; it only counts and passes on")]
+#![allow(unsafe_code, reason = "GlobalAlloc is an unsafe trait; this allocator only counts and delegates")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;

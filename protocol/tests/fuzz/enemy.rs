@@ -56,7 +56,7 @@ impl RequestFuzzer {
 
 /// Prepends the length prefix to a request.
 pub fn framed(request: &[u8]) -> Vec<u8> {
-    let length = i32::try_from(request.len()).expect("a small request").to_be_bytes();
+    let length = i32::try_from(request.len()).expect("the request length fits in an i32").to_be_bytes();
     [&length[..], request].concat()
 }
 
@@ -74,6 +74,6 @@ pub fn produce(batch: &[u8]) -> Vec<u8> {
     let data = PartitionProduceData::default().with_records(Some(Bytes::copy_from_slice(batch)));
     let topic = TopicProduceData::default().with_name(topic_name("orders")).with_partition_data(vec![data]);
     let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(1_000).with_topic_data(vec![topic]);
-    let frame = encode_request(7, Some("enemy"), PRODUCE_VERSION, &request).expect("a request");
+    let frame = encode_request(7, Some("enemy"), PRODUCE_VERSION, &request).expect("the request encodes");
     frame[4..].to_vec()
 }

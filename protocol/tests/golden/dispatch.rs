@@ -69,7 +69,7 @@ macro_rules! by_key {
             20002 => $call::<BrokerProbeRequest>($($argument),*),
             20003 => $call::<ReplicaLogInfoRequest>($($argument),*),
             20004 => $call::<ProducerSnapshotRequest>($($argument),*),
-            other => panic!("api key {other} is in the table and not here"),
+            other => panic!("API key {other} is in API_TABLE but missing from by_key!"),
         }
     };
 }

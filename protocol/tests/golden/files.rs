@@ -25,11 +25,11 @@ pub struct GoldenFrame {
 impl GoldenFrame {
     /// Returns a listener type that serves the frame's API.
     pub fn plane(&self) -> Plane {
-        find(ApiKey(self.key)).expect("golden files are of served APIs").planes[0]
+        find(ApiKey(self.key)).expect("golden files use only supported APIs").planes[0]
     }
 
     pub fn is_unsupported_api_versions(&self) -> bool {
-        self.key == API_VERSIONS.0 && !find(API_VERSIONS).expect("is in the table").serves(self.version)
+        self.key == API_VERSIONS.0 && !find(API_VERSIONS).expect("ApiVersions is a supported API").serves(self.version)
     }
 }
 
@@ -37,16 +37,16 @@ impl GoldenFrame {
 pub fn all() -> Vec<GoldenFrame> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/tests/golden");
     let mut found = Vec::new();
-    for folder in fs::read_dir(&root).expect("the folder of golden files") {
-        let folder = folder.expect("a readable folder").path();
+    for folder in fs::read_dir(&root).expect("the golden directory is readable") {
+        let folder = folder.expect("the directory entry is readable").path();
         if !folder.is_dir() {
             continue;
         }
-        let source = folder.file_name().expect("a name").to_string_lossy().into_owned();
-        for file in fs::read_dir(&folder).expect("a readable folder") {
-            let file = file.expect("a readable folder").path();
-            let name = file.file_name().expect("a name").to_string_lossy().into_owned();
-            found.push(golden(&source, &name, fs::read(&file).expect("a readable file")));
+        let source = folder.file_name().expect("the directory has a name").to_string_lossy().into_owned();
+        for file in fs::read_dir(&folder).expect("the directory is readable") {
+            let file = file.expect("the directory entry is readable").path();
+            let name = file.file_name().expect("the file has a name").to_string_lossy().into_owned();
+            found.push(golden(&source, &name, fs::read(&file).expect("the file is readable")));
         }
     }
     found.sort_by(|one, other| one.path.cmp(&other.path));
@@ -56,12 +56,12 @@ pub fn all() -> Vec<GoldenFrame> {
 fn golden(source: &str, name: &str, bytes: Vec<u8>) -> GoldenFrame {
     let parts: Vec<&str> = name.split(['-', '.']).collect();
     let [key, version, _, direction, "bin"] = parts[..] else {
-        panic!("{source}/{name} is not KEY-vVERSION-N.DIRECTION.bin")
+        panic!("{source}/{name} does not match KEY-vVERSION-N.DIRECTION.bin")
     };
     GoldenFrame {
         path: format!("{source}/{name}"),
-        key: key.parse().expect("a key"),
-        version: version.trim_start_matches('v').parse().expect("a version"),
+        key: key.parse().expect("the API key is a number"),
+        version: version.trim_start_matches('v').parse().expect("the version is a number"),
         direction: if direction == "req" { Direction::Request } else { Direction::Response },
         bytes: bytes.into(),
     }

@@ -82,7 +82,7 @@ impl RealDisk {
     pub fn resolve(&self, path: &str) -> PathBuf {
         debug_assert!(
             !path.starts_with('/') && path.split('/').all(|name| name != ".." && name != "."),
-            "{path:?} leaves the disk"
+            "{path:?} is outside the disk's root"
         );
         self.root.join(path)
     }

@@ -205,7 +205,7 @@ impl RealWriteHalf {
                 })
                 .await?;
             if sent == 0 {
-                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the file ends before the slice to send"));
+                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the file is shorter than the slice to send"));
             }
             position += sent as u64;
         }

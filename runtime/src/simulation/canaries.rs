@@ -41,13 +41,13 @@ const INTERVAL_NS: u64 = 50_000_000;
 pub const ALL: &[Canary] = &[
     Canary {
         name: "raw-clock",
-        about: "the machine's clock, asked of the kernel",
+        about: "the host clock, read by a raw system call",
         contained: false,
         leak: || value(|| rustix::time::clock_gettime(rustix::time::ClockId::Monotonic).tv_nsec as u64),
     },
     Canary {
         name: "raw-entropy",
-        about: "the machine's entropy, asked of the kernel",
+        about: "host entropy, read by a raw system call",
         contained: false,
         leak: || {
             value(|| {
@@ -59,29 +59,29 @@ pub const ALL: &[Canary] = &[
     },
     Canary {
         name: "pointer-order",
-        about: "where something lies in memory",
+        about: "a heap address",
         contained: false,
         leak: || value(|| &raw const *Box::new(7u64) as u64 >> 12),
     },
     Canary {
         name: "environment",
-        about: "a variable of the environment",
+        about: "the environment variables",
         contained: false,
         leak: || value(|| std::env::vars().count() as u64),
     },
     Canary {
         name: "working-directory",
-        about: "the directory that the process runs in",
+        about: "the working directory",
         contained: false,
         leak: || value(|| std::env::current_dir().map_or(0, |path| path.as_os_str().len() as u64)),
     },
     Canary {
         name: "process-id",
-        about: "the number of the process",
+        about: "the process id",
         contained: false,
         leak: || value(|| u64::from(std::process::id())),
     },
-    Canary { name: "thread", about: "a thread of its own", contained: false, leak: || value(spawn_thread) },
+    Canary { name: "thread", about: "an OS thread", contained: false, leak: || value(spawn_thread) },
     Canary {
         name: "instant",
         about: "the C library's clock",
@@ -91,7 +91,7 @@ pub const ALL: &[Canary] = &[
     },
     Canary {
         name: "hash-order",
-        about: "the keys of a hash map's hasher",
+        about: "the random keys of a hash map",
         contained: true,
         leak: || value(|| RandomState::new().hash_one(7)),
     },
@@ -106,19 +106,19 @@ pub const ALL: &[Canary] = &[
     },
     Canary {
         name: "unbiased-select",
-        about: "which of two ready branches tokio takes",
+        about: "the random branch order of tokio's select",
         contained: true,
         leak: || Box::pin(select_order()),
     },
     Canary {
         name: "watch",
-        about: "in which order tokio's watch wakes those who wait",
+        about: "the wake-up order of tokio's watch channel",
         contained: true,
         leak: || Box::pin(watch_wake_order()),
     },
     Canary {
         name: "float-formatting",
-        about: "how a number is written",
+        about: "floating-point formatting",
         contained: true,
         leak: || value(|| format!("{:.3}", now_ns() as f64 / 7e9).bytes().map(u64::from).sum()),
     },

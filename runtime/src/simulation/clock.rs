@@ -29,7 +29,7 @@ impl NodeClocks {
             return self.reading + (now - self.since);
         }
         let passed = i128::from(now - self.since) * (MILLION + i128::from(self.rate_ppm)) / MILLION;
-        self.reading + u64::try_from(passed).expect("a rate is above minus one million")
+        self.reading + u64::try_from(passed).expect("the clock rate is above -1,000,000 ppm")
     }
 
     /// Returns the first virtual time at which the monotonic clock reads at least `local`.
@@ -63,7 +63,8 @@ pub(crate) fn local_now(process: ProcessId) -> u64 {
 pub(crate) fn local_wall(process: ProcessId) -> i64 {
     sim(|sim| {
         let clocks = clocks(sim, process);
-        let reading = i64::try_from(clocks.at(sim.now.get()) / 1_000_000).expect("a run is shorter than an age");
+        let reading = i64::try_from(clocks.at(sim.now.get()) / 1_000_000)
+            .expect("the virtual time in milliseconds fits in an i64");
         sim.wall_base + clocks.wall_offset_ms + reading
     })
 }
@@ -74,7 +75,7 @@ pub(crate) fn local_wall(process: ProcessId) -> i64 {
 /// # Panics
 /// Panics if the clocks would stop or run backwards, or outside a simulation.
 pub fn set_clock(node: NodeId, wall_offset_ms: i64, rate_ppm: i64) {
-    assert!(rate_ppm > -1_000_000, "a clock of rate {rate_ppm} ppm does not go forward");
+    assert!(rate_ppm > -1_000_000, "a clock with a drift of {rate_ppm} ppm does not advance");
     sim(|sim| {
         let now = sim.now.get();
         let clocks = &mut sim.nodes.borrow_mut()[node.0 as usize].clocks;

@@ -134,7 +134,7 @@ pub(super) fn set_sim(sim: Option<Rc<Simulation>>) {
 /// Panics outside a simulation.
 #[inline]
 pub(super) fn sim<T>(f: impl FnOnce(&Simulation) -> T) -> T {
-    SIMULATION.with_borrow(|sim| f(sim.as_ref().expect("called inside a simulation")))
+    SIMULATION.with_borrow(|sim| f(sim.as_ref().expect("must be called inside a simulation")))
 }
 
 /// Calls `f` with this thread's simulation, if there is one. For destructors and wakers, which may outlive it.

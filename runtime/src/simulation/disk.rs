@@ -192,7 +192,7 @@ impl SimDisk {
             FileCorruption::LoseTail { length } => lock(&contents).lose_tail(length as usize),
             FileCorruption::Misdirect { from, to } => lock(&contents).misdirect(from as usize, to as usize),
             FileCorruption::Remove => {
-                let (directory, name) = self.directory_of(path).expect("the file was just found there");
+                let (directory, name) = self.directory_of(path).expect("the file was just found");
                 let directory = &mut *lock(&directory);
                 directory.names.remove(name);
                 directory.durable.remove(name);

@@ -105,7 +105,7 @@ impl Executor {
     fn insert(&mut self, task: Task) -> TaskId {
         let index = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot::default());
-            u32::try_from(self.slots.len() - 1).expect("fewer tasks than memory holds")
+            u32::try_from(self.slots.len() - 1).expect("the task count fits in a u32")
         });
         let slot = &mut self.slots[index as usize];
         slot.task = Some(task);
@@ -219,7 +219,7 @@ impl Simulation {
     pub(super) fn reschedule(&self, id: TaskId, at: u64) {
         let mut executor = self.executor.borrow_mut();
         let Some(task) = executor.task(id) else { return };
-        debug_assert!(task.scheduled, "only a task whose turn came is put back");
+        debug_assert!(task.scheduled, "only a task that was due is requeued");
         let key = task.key;
         executor.push(at + latency(prf(key, &[at])), key, ScheduledAction::Poll(id));
     }
@@ -285,9 +285,9 @@ impl Simulation {
             TaskReadiness::Never => return self.abandon(id),
         }
         let mut executor = self.executor.borrow_mut();
-        let task = executor.task(id).expect("still there: nothing ran since");
+        let task = executor.task(id).expect("the task exists: no other code ran since the lookup");
         task.scheduled = false;
-        let (future, waker) = task.body.take().expect("a task is not polled inside its own poll");
+        let (future, waker) = task.body.take().expect("a task is not polled reentrantly");
         let (role, cancelled) = (task.role, task.cancelled);
         self.current.set(CurrentTask { task: task.key, draws: task.draws });
         drop(executor);
@@ -357,7 +357,7 @@ enum JoinState<T> {
 type Shared<T> = Arc<Mutex<JoinState<T>>>;
 
 fn lock<T>(shared: &Shared<T>) -> MutexGuard<'_, JoinState<T>> {
-    shared.lock().expect("nothing under this lock panics")
+    shared.lock().expect("no code panics under this lock")
 }
 
 /// A handle to await a simulated task; [`crate::task::JoinHandle`] wraps it.
@@ -455,7 +455,7 @@ impl<T> SimJoinHandle<T> {
                 JoinState::Finished(output) => Poll::Ready(Some(output)),
                 _ => unreachable!("matched above"),
             },
-            JoinState::Taken => panic!("a task's result is taken once"),
+            JoinState::Taken => panic!("join handle polled after completion"),
         }
     }
 }

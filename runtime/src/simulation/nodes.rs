@@ -49,7 +49,7 @@ pub(super) enum TaskReadiness {
 
 fn node(sim: &Simulation, id: NodeId) -> RefMut<'_, SimNode> {
     RefMut::map(sim.nodes.borrow_mut(), |nodes| {
-        nodes.get_mut(id.0 as usize).unwrap_or_else(|| panic!("there is no node {id}"))
+        nodes.get_mut(id.0 as usize).unwrap_or_else(|| panic!("unknown node {id}"))
     })
 }
 
@@ -60,8 +60,11 @@ fn node(sim: &Simulation, id: NodeId) -> RefMut<'_, SimNode> {
 pub fn add_node(name: &str, ip: IpAddr) -> NodeId {
     sim(|sim| {
         let mut nodes = sim.nodes.borrow_mut();
-        assert!(nodes.iter().all(|node| node.ip != ip && node.name != name), "{name} or {ip} is taken");
-        let id = NodeId(u32::try_from(nodes.len()).expect("fewer nodes than addresses"));
+        assert!(
+            nodes.iter().all(|node| node.ip != ip && node.name != name),
+            "node name {name} or address {ip} is already in use"
+        );
+        let id = NodeId(u32::try_from(nodes.len()).expect("the node count fits in a u32"));
         nodes.push(SimNode {
             name: name.to_owned(),
             ip,
@@ -99,7 +102,7 @@ where
 
 fn start_incarnation(sim: &Simulation, node_id: NodeId) -> ProcessId {
     let mut node = node(sim, node_id);
-    assert!(!node.running, "{} is running: crash it or let its program end first", node.name);
+    assert!(!node.running, "{} is already running: crash it or wait for its program to exit", node.name);
     node.incarnation += 1;
     (node.running, node.powered, node.paused, node.stalled_until) = (true, true, false, 0);
     ProcessId { node: node_id, incarnation: node.incarnation }
@@ -131,7 +134,7 @@ pub(super) fn add_harness(sim: &Simulation) {
 /// # Panics
 /// Panics if the node is the harness, or outside a simulation.
 pub fn crash(node_id: NodeId, kind: CrashKind) {
-    assert_ne!(node_id, HARNESS, "the harness does not crash");
+    assert_ne!(node_id, HARNESS, "cannot crash the harness");
     count_fault(match kind {
         CrashKind::Process => "process-crash",
         CrashKind::Power => "power-loss",
@@ -169,7 +172,7 @@ pub(super) fn exit(sim: &Simulation, process: ProcessId) {
 /// # Panics
 /// Panics if the node is the harness, or outside a simulation.
 pub fn pause(node_id: NodeId) {
-    assert_ne!(node_id, HARNESS, "the harness does not pause");
+    assert_ne!(node_id, HARNESS, "cannot pause the harness");
     count_fault("pause");
     sim(|sim| {
         let mut node = node(sim, node_id);
@@ -211,7 +214,7 @@ pub fn stall(node_id: NodeId, duration: Duration) {
 /// # Panics
 /// Panics if `factor` is zero, or outside a simulation.
 pub fn set_slowness(node_id: NodeId, factor: u64) {
-    assert!(factor > 0, "a machine cannot be infinitely fast");
+    assert!(factor > 0, "the slowness factor must be positive");
     sim(|sim| node(sim, node_id).slowness = factor);
 }
 

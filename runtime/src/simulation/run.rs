@@ -126,10 +126,10 @@ impl fmt::Display for SimFailure {
                 write!(f, "{node} panicked at {location}, {:.3} s into the run: {message}", *at as f64 / 1e9)
             }
             Self::Deadlocked { at, waiting } => {
-                write!(f, "nothing will ever happen after {:.3} s: {}", *at as f64 / 1e9, waiting.join(", "))
+                write!(f, "deadlock after {:.3} s, waiting tasks: {}", *at as f64 / 1e9, waiting.join(", "))
             }
-            Self::TimeLimit => f.write_str("the run took more virtual time than it may"),
-            Self::Stuck { node } => write!(f, "no progress: an endless loop or a lock taken twice in node {node}"),
+            Self::TimeLimit => f.write_str("the run exceeded its virtual time limit"),
+            Self::Stuck { node } => write!(f, "no progress: infinite loop or self-deadlock on node {node}"),
         }
     }
 }
@@ -152,7 +152,7 @@ where
         Box::pin(async move { Box::new(scenario.await) as AnyOutput })
     });
     run_erased(seed, options, type_name::<F>(), factory)
-        .map(|value| *value.downcast().expect("it is what the scenario returned"))
+        .map(|value| *value.downcast().expect("the value has the scenario's output type"))
 }
 
 /// A scenario's type-erased output. Erasing the types lets the run loop be compiled once rather than once per scenario.
@@ -182,7 +182,7 @@ fn run_erased(seed: u64, options: SimOptions, name: &'static str, factory: Scena
         // The receiver is dropped only if the watchdog has reported the run as stuck.
         let _ = send.send(run_on_this_thread(seed, options, watched, name, factory));
     });
-    let thread = thread.expect("the operating system gives a thread");
+    let thread = thread.expect("the simulation thread starts");
     let mut seen = u64::MAX;
     loop {
         match receive.recv_timeout(watchdog_timeout) {
@@ -191,7 +191,7 @@ fn run_erased(seed: u64, options: SimOptions, name: &'static str, factory: Scena
                 return outcome;
             }
             Err(mpsc::RecvTimeoutError::Disconnected) => {
-                let panic = thread.join().expect_err("it sent nothing, so it panicked");
+                let panic = thread.join().expect_err("a thread that sent no outcome has panicked");
                 let location = "outside the scenario".to_owned();
                 let node = "simulation".to_owned();
                 return failed(seed, SimFailure::Panicked { node, message: panic_message(&*panic), location, at: 0 });
@@ -252,7 +252,7 @@ fn in_context(
             })
         })
     });
-    let result = result.map(|()| slot.borrow_mut().take().expect("the scenario has ended"));
+    let result = result.map(|()| slot.borrow_mut().take().expect("the scenario has completed"));
     sim.ended.set(true);
     tear_down(&sim, result.is_ok());
     set_sim(None);
@@ -359,5 +359,5 @@ fn panicked(sim: &Simulation, panic: &(dyn Any + Send)) -> SimFailure {
 fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().cloned();
     text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string))
-        .unwrap_or_else(|| "a panic without text".into())
+        .unwrap_or_else(|| "a panic without a message".into())
 }

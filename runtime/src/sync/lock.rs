@@ -48,7 +48,7 @@ impl<T> Lock<T> {
         let value = match self.value.try_lock() {
             Ok(value) => value,
             Err(TryLockError::WouldBlock) => self.wait(),
-            Err(TryLockError::Poisoned(_)) => panic!("the holder of a lock of rank {} panicked", self.rank),
+            Err(TryLockError::Poisoned(_)) => panic!("lock of rank {} is poisoned: its holder panicked", self.rank),
         };
         if cfg!(debug_assertions) {
             HELD.with_borrow_mut(|held| held.push((self.rank, Location::caller())));
@@ -58,12 +58,12 @@ impl<T> Lock<T> {
 
     /// Returns the value without locking, since the mutable borrow is exclusive.
     pub fn get_mut(&mut self) -> &mut T {
-        self.value.get_mut().expect("no holder panicked")
+        self.value.get_mut().expect("the lock is not poisoned")
     }
 
     /// Consumes the lock and returns its value.
     pub fn into_inner(self) -> T {
-        self.value.into_inner().expect("no holder panicked")
+        self.value.into_inner().expect("the lock is not poisoned")
     }
 
     #[track_caller]
@@ -71,10 +71,10 @@ impl<T> Lock<T> {
         #[cfg(madsim)]
         assert!(
             crate::simulation::current_process().is_none(),
-            "a lock of rank {} is held across an await or taken twice: one thread runs all tasks",
+            "lock of rank {} is held across an await or acquired twice: the simulation would deadlock",
             self.rank
         );
-        self.value.lock().expect("no holder panicked")
+        self.value.lock().expect("the lock is not poisoned")
     }
 }
 
@@ -84,7 +84,7 @@ fn check_order(rank: u8, wanted_at: &Location<'_>) {
     if let Some((held, taken_at)) = highest {
         assert!(
             held < rank,
-            "a lock of rank {rank} is wanted at {wanted_at} while one of rank {held} is held since {taken_at}"
+            "lock order violation: acquiring rank {rank} at {wanted_at} while holding rank {held} from {taken_at}"
         );
     }
 }
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "a lock of rank 1 is wanted at")]
+    #[should_panic(expected = "acquiring rank 1 at")]
     fn lock_panics_when_rank_decreases() {
         let (low, high) = (Lock::new(1, ()), Lock::new(2, ()));
         let _high = high.lock();
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "while one of rank 1 is held since")]
+    #[should_panic(expected = "while holding rank 1 from")]
     fn lock_panics_when_same_rank_is_held() {
         let (one, other) = (Lock::new(1, ()), Lock::new(1, ()));
         let _one = one.lock();

@@ -52,19 +52,22 @@ pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
 
 impl<T> Shared<T> {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing under this lock panics")
+        self.state.lock().expect("no code panics under this lock")
     }
 
     fn read(&self) -> RwLockReadGuard<'_, T> {
-        self.value.read().expect("no sender panicked while it changed the value")
+        self.value.read().expect("no sender panicked while modifying the value")
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, T> {
         #[cfg(madsim)]
         if crate::simulation::current_process().is_some() {
-            return self.value.try_write().expect("one thread runs all tasks: a borrowed value is sent over");
+            return self
+                .value
+                .try_write()
+                .expect("the value is not borrowed during a send, which would deadlock the simulation");
         }
-        self.value.write().expect("no sender panicked while it changed the value")
+        self.value.write().expect("no sender panicked while modifying the value")
     }
 
     /// Applies `change` under the lock. If it returns `true`, wakes all waiters after releasing the lock.
@@ -289,7 +292,7 @@ impl<T: fmt::Debug> fmt::Debug for Receiver<T> {
 
 impl fmt::Display for ChannelClosed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the other side of the channel is gone")
+        f.write_str("the channel is closed")
     }
 }
 

@@ -51,7 +51,7 @@ fn stream_sometimes_splits_frames() {
     })
     .result
     .unwrap();
-    assert!(whole > 200 && parts > 10, "{whole} whole, {parts} in parts");
+    assert!(whole > 200 && parts > 10, "{whole} whole frames, {parts} split frames");
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn connect_and_bind_resolve_names_addresses_and_loopback() {
     run(1, || async {
         let server = echo_server().await;
         assert!(Stream::connect("10.0.0.1:80").await.is_ok());
-        assert_eq!(error_kind(Stream::connect("nobody:80").await), ErrorKind::NotFound);
+        assert_eq!(error_kind(Stream::connect("unknown:80").await), ErrorKind::NotFound);
         assert_eq!(error_kind(Stream::connect("10.9.9.9:80").await), ErrorKind::HostUnreachable);
         assert_eq!(error_kind(Stream::connect("127.0.0.1:80").await), ErrorKind::ConnectionRefused);
         assert_eq!(error_kind(Listener::bind("10.0.0.1:90").await), ErrorKind::AddrNotAvailable);
@@ -79,7 +79,7 @@ fn connect_and_bind_resolve_names_addresses_and_loopback() {
         assert_eq!(error_kind(Listener::bind(&first.local_address().to_string()).await), ErrorKind::AddrInUse);
         let stream = connect().await.unwrap();
         assert_eq!(stream.peer_address().unwrap().to_string(), "10.0.0.1:80");
-        assert_eq!(net::connection_count(server), 1, "the streams dropped above are gone");
+        assert_eq!(net::connection_count(server), 1, "the streams dropped above are removed");
     });
 }
 
@@ -129,7 +129,7 @@ fn shutdown_closes_write_direction_and_keeps_read_direction_open() {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut request = BytesMut::new();
             while stream.read(&mut request).await.unwrap() > 0 {}
-            assert_eq!(stream.read(&mut request).await.unwrap(), 0, "the end does not go away");
+            assert_eq!(stream.read(&mut request).await.unwrap(), 0, "end of stream is permanent");
             stream.send(b"heard: ", &[BodySlice::Bytes(request.freeze())]).await.unwrap();
         });
         time::sleep(ms(5)).await;
@@ -139,7 +139,11 @@ fn shutdown_closes_write_direction_and_keeps_read_direction_open() {
         assert_eq!(error_kind(stream.send(b"more", &[]).await), ErrorKind::BrokenPipe);
         let response = read_exactly(&mut stream, 15).await.unwrap();
         assert_eq!(&response[..], b"heard: question");
-        assert_eq!(read_within(&mut stream, ms(11_000)).await.unwrap().unwrap(), "", "the server is gone in order");
+        assert_eq!(
+            read_within(&mut stream, ms(11_000)).await.unwrap().unwrap(),
+            "",
+            "the server closed the connection gracefully"
+        );
     });
 }
 
@@ -151,7 +155,7 @@ fn stream_half_closes_on_write_half_drop_and_closes_when_both_drop() {
         drop(write);
         let mut buffer = BytesMut::new();
         let end = time::timeout(ms(100), read.read(&mut buffer)).await;
-        assert_eq!(end.unwrap().unwrap(), 0, "the echo ended, for it read to the end");
+        assert_eq!(end.unwrap().unwrap(), 0, "the echo server closes after end of stream");
         drop(read);
         time::sleep(ms(10)).await;
         assert_eq!(net::connection_count(server), 0);
@@ -254,6 +258,6 @@ fn send_transfers_file_slice_and_fails_past_end_of_file() {
         stream.send(b"<", &[BodySlice::File(slice(2, 3)), BodySlice::Bytes(b">".as_slice().into())]).await.unwrap();
         assert_eq!(&read_exactly(&mut stream, 5).await.unwrap()[..], b"<234>");
         assert_eq!(error_kind(stream.send(b"!", &[BodySlice::File(slice(8, 3))]).await), ErrorKind::UnexpectedEof);
-        assert_eq!(&read_exactly(&mut stream, 1).await.unwrap()[..], b"!", "what came before the file had left");
+        assert_eq!(&read_exactly(&mut stream, 1).await.unwrap()[..], b"!", "the header before the file was sent");
     });
 }

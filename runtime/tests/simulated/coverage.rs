@@ -47,7 +47,7 @@ fn fired(seed: u64, enabled: bool) -> [u64; 2] {
         }
         fired
     });
-    outcome.result.expect("nothing can fail")
+    outcome.result.expect("the scenario cannot fail")
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn buggify_fires_quarter_of_time_in_quarter_of_runs() {
         assert!((8..33).contains(&active.len()), "active in {} of 80 runs", active.len());
         assert!(active.iter().all(|count| (60..140).contains(count)), "{active:?}");
     }
-    assert!(runs.iter().any(|fired| fired[0] > 0 && fired[1] == 0), "sites are active each on its own");
+    assert!(runs.iter().any(|fired| fired[0] > 0 && fired[1] == 0), "sites are activated independently");
     assert_eq!(fired(3, true), fired(3, true));
 }
 

@@ -131,7 +131,7 @@ fn subscriber_can_inject_faults_on_event() {
             time::sleep(ms(5)).await;
             emit(|| Noted(1));
             time::sleep(ms(5)).await;
-            panic!("it crashed at its event");
+            panic!("the node should have crashed at its event");
         });
         time::sleep(ms(50)).await;
         assert!(!simulation::is_running(server));
@@ -143,8 +143,12 @@ fn extra_task_does_not_affect_unrelated_tasks() {
     for seed in 0..10 {
         let plain = run(seed, || mixed_scenario(false));
         let noisy = run(seed, || mixed_scenario(true));
-        assert_ne!(plain.hash, noisy.hash, "the noise is in the trace");
-        assert_eq!(plain.result.unwrap(), noisy.result.unwrap(), "seed {seed}: and in nothing else");
+        assert_ne!(plain.hash, noisy.hash, "the extra task changes the trace");
+        assert_eq!(
+            plain.result.unwrap(),
+            noisy.result.unwrap(),
+            "seed {seed}: the extra task does not change the responses"
+        );
     }
 }
 

@@ -40,7 +40,7 @@ fn connect_succeeds_on_syn_retry_after_heal() {
         net::heal_all();
         let (stream, took) = connecting.await.unwrap();
         assert!(stream.is_ok());
-        assert_eq!(took.as_secs(), 7, "the third repetition comes after 1 + 2 + 4 seconds");
+        assert_eq!(took.as_secs(), 7, "the third SYN retry is sent after 1 + 2 + 4 seconds");
     });
 }
 
@@ -51,7 +51,7 @@ fn connection_survives_partition_and_resumes_after_heal() {
         let mut stream = connect().await.unwrap();
         net::block(server, HARNESS);
         stream.send(b"hello", &[]).await.unwrap();
-        assert!(read_within(&mut stream, ms(5_000)).await.is_err(), "the answer is held back");
+        assert!(read_within(&mut stream, ms(5_000)).await.is_err(), "the blocked link holds the response");
         net::heal(server, HARNESS);
         let (response, took) = timed(read_exactly(&mut stream, 5)).await;
         assert_eq!(&response.unwrap()[..], b"hello");
@@ -114,7 +114,7 @@ fn send_window_stays_full_while_reverse_link_is_blocked() {
         let body = [BodySlice::Bytes(vec![0; 1 << 20].into())];
         let sending = runtime::task::spawn(async move { stream.send(&[], &body).await });
         time::sleep(ms(10_000)).await;
-        assert!(!sending.is_finished(), "bytes arrive, but no acknowledgement does");
+        assert!(!sending.is_finished(), "data arrives, but acknowledgements do not");
         net::heal(server, HARNESS);
         sending.await.unwrap().unwrap();
     });
@@ -176,7 +176,7 @@ fn link_applies_configured_delay_jitter_and_bandwidth() {
             read_exactly(&mut stream, 256 << 10).await.unwrap();
         })
         .await;
-        assert!(took >= ms(290) && took <= ms(340), "a quarter of a second on the line: {took:?}");
+        assert!(took >= ms(290) && took <= ms(340), "transmission takes a quarter of a second: {took:?}");
     });
 }
 
@@ -271,7 +271,7 @@ fn reset_connections_resets_both_endpoints() {
         net::reset_connections(HARNESS, server);
         assert_eq!(error_kind(read_within(&mut stream, ms(1)).await.unwrap()), ErrorKind::ConnectionReset);
         time::sleep(ms(5)).await;
-        assert!(!simulation::is_running(server), "the server's program saw it and returned");
+        assert!(!simulation::is_running(server), "the server saw the reset and exited");
     });
 }
 
@@ -281,7 +281,7 @@ fn kernel_accepts_connections_and_data_while_process_is_paused() {
         let server = echo_server().await;
         let mut before = connect().await.unwrap();
         simulation::pause(server);
-        let mut meanwhile = connect().await.expect("the backlog takes it");
+        let mut meanwhile = connect().await.expect("the kernel queues the connection in the backlog");
         before.send(b"one", &[]).await.unwrap();
         meanwhile.send(b"two", &[]).await.unwrap();
         assert!(read_within(&mut before, ms(30_000)).await.is_err());

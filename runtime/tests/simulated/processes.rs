@@ -54,7 +54,7 @@ fn crash_runs_no_destructors() {
         assert_eq!(simulation::incarnation_of(server), 2);
         assert!(!Disk::simulated(disk).exists("last-words"));
     });
-    assert_eq!(dropped.load(Ordering::Relaxed), 2, "after the run they are dropped, and reach nothing");
+    assert_eq!(dropped.load(Ordering::Relaxed), 2, "destructors run only after the run has ended");
 }
 
 #[test]
@@ -95,9 +95,9 @@ fn node_has_no_further_effects_after_crashing_mid_poll() {
             file.append(b"before").unwrap();
             simulation::crash(server, CrashKind::Process);
             assert!(file.append(b"after").is_err());
-            task::spawn(async { panic!("a dead node's task runs") });
+            task::spawn(async { panic!("a crashed node ran a new task") });
             time::sleep(ms(1)).await;
-            panic!("a dead node goes on");
+            panic!("a crashed node kept running");
         });
         time::sleep(ms(50)).await;
         assert_eq!(Disk::simulated(disk).read("log").unwrap(), b"before");
@@ -330,7 +330,7 @@ fn watch_keeps_latest_value_and_wakes_receivers() {
         assert!(!waiting.is_finished());
         send.send_replace(6);
         assert_eq!(waiting.await.unwrap(), Ok(6));
-        assert_eq!(send.send(7), Err(7), "nobody is left");
+        assert_eq!(send.send(7), Err(7), "no receiver is left");
         let mut late = send.subscribe();
         assert_eq!(*late.borrow(), 6);
         drop(send);

@@ -51,7 +51,7 @@ fn select_skips_disabled_branch_and_evaluates_conditions_before_futures() {
 }
 
 async fn unreachable_future() {
-    unreachable!("its condition is false");
+    unreachable!("a disabled branch was polled");
 }
 
 #[test]

@@ -20,7 +20,7 @@ async fn in_node<T: Send + 'static>(
     simulation::start(server, async move {
         let _ = done.send(future.await);
     });
-    result.await.expect("the node lives until it has told")
+    result.await.expect("the node sends its result before it exits")
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn sleep_does_not_end_early_when_clock_slows_down() {
         });
         time::sleep(ms(5_000)).await;
         simulation::set_clock(server, 0, -50_000);
-        let slept = result.await.expect("the node lives until it has told");
+        let slept = result.await.expect("the node sends its result before it exits");
         assert!(slept >= ms(10_000), "{slept:?}");
     });
 }

@@ -96,7 +96,7 @@ impl fmt::Display for RawReply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Accepted(offset) => write!(f, "accepted at {offset}"),
-            Self::Rejected(error) => write!(f, "refused with {error:?}"),
+            Self::Rejected(error) => write!(f, "rejected with {error:?}"),
             Self::Closed => f.write_str("closed the connection"),
             Self::TimedOut => f.write_str("no reply in time"),
             Self::Unknown => f.write_str("no reply"),

@@ -7,7 +7,7 @@ use crate::{event::Impairment, recording::FIRST_CLIENT, world::SimCluster};
 /// The `client-kill` fault. The strength selects the client unless the target is a client.
 pub const KIND: FaultKind = FaultKind {
     name: "client-kill",
-    description: "a client's machine crashes, and a new process starts later; the strength picks which client",
+    description: "a client's host crashes, and a new process starts later; the strength selects the client",
     create: |target| Box::new(ClientKill { target, client: None }),
     strength: Some((1, 1 << 20)),
     max_duration_ms: 10_000,
@@ -23,7 +23,7 @@ impl Fault for ClientKill {
         self.client = cluster.kill_client(self.target.client(cluster), self.target.strength.unwrap_or(1));
         match self.client {
             Some(client) => BeginResult::Injected(format!("client {} crashes", client - FIRST_CLIENT)),
-            None => BeginResult::Skipped("no client runs"),
+            None => BeginResult::Skipped("no client is running"),
         }
     }
 

@@ -7,7 +7,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `client-pause` fault. The strength selects the client unless the target is a client.
 pub const KIND: FaultKind = FaultKind {
     name: "client-pause",
-    description: "a client stands still and then goes on; the strength picks which",
+    description: "a client is paused and later resumes; the strength selects the client",
     create: |target| Box::new(ClientPause { target, client: None }),
     strength: Some((1, 1 << 20)),
     max_duration_ms: 15_000,
@@ -22,10 +22,8 @@ impl Fault for ClientPause {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         self.client = cluster.pause_client(self.target.client(cluster), self.target.strength.unwrap_or(1));
         match self.client {
-            Some(client) => {
-                BeginResult::Injected(format!("client {} stands still", client - crate::recording::FIRST_CLIENT))
-            }
-            None => BeginResult::Skipped("no client runs"),
+            Some(client) => BeginResult::Injected(format!("pause client {}", client - crate::recording::FIRST_CLIENT)),
+            None => BeginResult::Skipped("no client is running"),
         }
     }
 

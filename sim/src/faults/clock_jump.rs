@@ -6,7 +6,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `clock-jump` fault. The clock is set back to the correct time when the fault ends.
 pub const KIND: FaultKind = FaultKind {
     name: "clock-jump",
-    description: "a machine's wall clock is set wrong; the strength is by how many milliseconds, odd ones into the past",
+    description: "a node's wall clock jumps; the strength is the jump in milliseconds, backwards if odd",
     create: |target| Box::new(ClockJump { node: target.node, millis: target.strength.unwrap_or(60_000) }),
     strength: Some((1_000, 3_600_000)),
     max_duration_ms: 25_000,

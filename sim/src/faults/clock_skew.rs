@@ -11,7 +11,7 @@ const WALL_MS: i64 = 12;
 /// The `clock-skew` fault, with a default drift of 2 %.
 pub const KIND: FaultKind = FaultKind {
     name: "clock-skew",
-    description: "a machine's clocks are wrong and run wrong; the strength is the error in parts per million, odd ones too slow",
+    description: "a node's clocks are offset and drift; the strength is the drift in parts per million, slow if odd",
     create: |target| Box::new(ClockSkew { node: target.node, ppm: target.strength.unwrap_or(20_000) }),
     strength: Some((500, 50_000)),
     max_duration_ms: 25_000,

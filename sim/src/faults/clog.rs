@@ -6,7 +6,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `clog` fault, which affects one direction of a link.
 pub const KIND: FaultKind = FaultKind {
     name: "clog",
-    description: "what one node sends to another is held back, and then arrives in one burst",
+    description: "traffic from one node to another is buffered, and then arrives in one burst",
     create: |target| Box::new(Clog { target }),
     strength: None,
     max_duration_ms: 5_000,

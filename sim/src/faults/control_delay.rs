@@ -9,7 +9,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `control-delay` fault, which delays both directions.
 pub const KIND: FaultKind = FaultKind {
     name: "control-delay",
-    description: "what a broker and the controllers send each other takes long; the strength is the delay in milliseconds",
+    description: "traffic between a broker and the controllers is delayed; the strength is the delay in milliseconds",
     create: |target| {
         let delay_ms = target.strength.unwrap_or(1_000);
         Box::new(ControlDelay { node: target.node, delay_ms, links: Vec::new() })
@@ -28,7 +28,7 @@ impl Fault for ControlDelay {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         let (node, controllers) = (self.node, cluster.dedicated_controllers());
         if controllers.is_empty() || controllers.contains(&node) {
-            return BeginResult::Skipped("controllers share the brokers' links");
+            return BeginResult::Skipped("it needs a broker and dedicated controllers");
         }
         self.links = controllers.into_iter().flat_map(|other| [(node, other), (other, node)]).collect();
         self.links.iter().for_each(|(from, to)| cluster.delay_link(*from, *to, Some(self.delay_ms)));

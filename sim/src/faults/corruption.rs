@@ -9,7 +9,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// Flips one bit of a closed segment.
 pub const BIT_FLIP: FaultKind = FaultKind {
     name: "bit-flip",
-    description: "one bit of a closed segment flips on the disk; the strength picks which",
+    description: "one bit of a closed segment flips on disk; the strength selects the bit",
     create: |target| Box::new(Corruption { target, corrupt: SimCluster::flip_bit }),
     strength: Some((1, 1 << 40)),
     max_duration_ms: 1_000,
@@ -18,7 +18,8 @@ pub const BIT_FLIP: FaultKind = FaultKind {
 /// Flips one bit of a batch header field that the CRC does not cover.
 pub const HEADER_FLIP: FaultKind = FaultKind {
     name: "header-flip",
-    description: "one bit of a batch's offset, length, leader epoch or version flips in a closed segment; the strength picks which",
+    description: "one bit of a batch's offset, length, leader epoch or version flips in a closed segment; the \
+         strength selects it",
     create: |target| Box::new(Corruption { target, corrupt: SimCluster::flip_header_bit }),
     strength: Some((1, 1 << 40)),
     max_duration_ms: 1_000,
@@ -27,7 +28,7 @@ pub const HEADER_FLIP: FaultKind = FaultKind {
 /// Overwrites one sector with the contents of another.
 pub const MISDIRECTED_WRITE: FaultKind = FaultKind {
     name: "misdirected-write",
-    description: "a sector of a closed segment is overwritten with another one's bytes; the strength picks which",
+    description: "a sector of a closed segment is overwritten with another sector's bytes; the strength selects it",
     create: |target| Box::new(Corruption { target, corrupt: SimCluster::misdirect_write }),
     strength: Some((1, 1 << 40)),
     max_duration_ms: 1_000,

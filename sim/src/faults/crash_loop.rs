@@ -9,7 +9,7 @@ const EXTRA_KILLS: u32 = 3;
 /// The `crash-loop` fault. It ends early if another kill would exceed the fault budget.
 pub const KIND: FaultKind = FaultKind {
     name: "crash-loop",
-    description: "the process is killed, and three times again just after it has started",
+    description: "the process is killed, and killed three more times just after it restarts",
     create: |target| Box::new(CrashLoop { node: target.node, kills_left: EXTRA_KILLS, up: false }),
     strength: None,
     max_duration_ms: 3_000,
@@ -27,9 +27,9 @@ impl Fault for CrashLoop {
             return BeginResult::Skipped("it would exceed the fault budget");
         }
         if cluster.crash(self.node, false) {
-            BeginResult::Injected(format!("kill {}, and again and again", self.node))
+            BeginResult::Injected(format!("kill {} repeatedly", self.node))
         } else {
-            BeginResult::Skipped("it was down already")
+            BeginResult::Skipped("the node is already down")
         }
     }
 

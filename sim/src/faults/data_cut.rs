@@ -9,7 +9,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `data-cut` fault, which blocks replication in both directions.
 pub const KIND: FaultKind = FaultKind {
     name: "data-cut",
-    description: "a broker and the other brokers cannot reach each other; the controllers reach all",
+    description: "a broker and the other brokers cannot reach each other; the controllers reach all of them",
     create: |target| Box::new(DataCut { node: target.node, cuts: Vec::new() }),
     strength: None,
     max_duration_ms: 15_000,
@@ -24,7 +24,7 @@ impl Fault for DataCut {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         let (node, brokers) = (self.node, cluster.brokers());
         if cluster.dedicated_controllers().is_empty() || !brokers.contains(&node) {
-            return BeginResult::Skipped("controllers share the brokers' links");
+            return BeginResult::Skipped("it needs a broker and dedicated controllers");
         }
         let others = brokers.into_iter().filter(|other| *other != node);
         self.cuts = others.flat_map(|other| [(node, other), (other, node)]).collect();

@@ -28,10 +28,10 @@ fn faults() -> DiskFaults {
 impl Fault for DirectoryOffline {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         if cluster.log_directories(self.node) < 2 {
-            return BeginResult::Skipped("it has one log directory only");
+            return BeginResult::Skipped("the node has fewer than two log directories");
         }
         match cluster.start_disk_errors(self.node, DiskSelector::LastDirectory, faults(), false) {
-            Ok(()) => BeginResult::Injected(format!("a log directory of {} is gone", self.node)),
+            Ok(()) => BeginResult::Injected(format!("a log directory of {} is offline", self.node)),
             Err(reason) => BeginResult::Skipped(reason),
         }
     }

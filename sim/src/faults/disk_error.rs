@@ -11,7 +11,7 @@ use runtime::simulation::disk::DiskFaults;
 /// The `disk-error` fault, which affects the data disks.
 pub const KIND: FaultKind = FaultKind {
     name: "disk-error",
-    description: "reads and writes fail with EIO, some writes half-way; the strength is how many of a thousand",
+    description: "reads and writes fail with EIO, some after a partial write; the strength is the rate per thousand",
     create: |target| Box::new(DiskError { node: target.node, per_thousand: target.strength.unwrap_or(20) }),
     strength: Some((1, 100)),
     max_duration_ms: 8000,

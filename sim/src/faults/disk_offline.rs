@@ -11,7 +11,7 @@ use runtime::simulation::disk::DiskFaults;
 /// The `disk-offline` fault, which affects the data disks.
 pub const KIND: FaultKind = FaultKind {
     name: "disk-offline",
-    description: "every operation on a machine's data disk fails with EIO, until the fault ends",
+    description: "every operation on a node's data disk fails with EIO, until the fault ends",
     create: |target| Box::new(DiskOffline { node: target.node }),
     strength: None,
     max_duration_ms: 8_000,
@@ -28,7 +28,7 @@ fn faults() -> DiskFaults {
 impl Fault for DiskOffline {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         match cluster.start_disk_errors(self.node, DiskSelector::Data, faults(), false) {
-            Ok(()) => BeginResult::Injected(format!("the data disk of {} is gone", self.node)),
+            Ok(()) => BeginResult::Injected(format!("the data disk of {} is offline", self.node)),
             Err(reason) => BeginResult::Skipped(reason),
         }
     }

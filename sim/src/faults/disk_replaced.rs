@@ -8,7 +8,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `disk-replaced` fault. The node stays down until the fault ends.
 pub const KIND: FaultKind = FaultKind {
     name: "disk-replaced",
-    description: "the machine loses power and its data disk; it starts again on an empty one",
+    description: "the node loses power and its data disk; it restarts with an empty disk",
     create: |target| Box::new(DiskReplaced { node: target.node }),
     strength: None,
     max_duration_ms: 8_000,

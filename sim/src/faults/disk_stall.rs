@@ -7,7 +7,7 @@ use runtime::simulation::disk::DiskFaults;
 /// The `disk-stall` fault. Reads and writes are unaffected.
 pub const KIND: FaultKind = FaultKind {
     name: "disk-stall",
-    description: "no sync of the machine ends until the fault does",
+    description: "every sync on the node blocks until the fault ends",
     create: |target| Box::new(DiskStall { node: target.node }),
     strength: None,
     max_duration_ms: 8_000,
@@ -33,7 +33,7 @@ struct DiskStall {
 impl Fault for DiskStall {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         cluster.degrade_disks(self.node, STALLED);
-        BeginResult::Injected(format!("no sync of {} ends", self.node))
+        BeginResult::Injected(format!("syncs of {} stall", self.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

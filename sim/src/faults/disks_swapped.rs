@@ -27,7 +27,7 @@ impl Fault for DisksSwapped {
         let (node, other) = (self.target.node, cluster.peer(self.target));
         self.target.other = Some(other);
         if node == other || ![node, other].iter().all(|id| cluster.log_directories(*id) > 0 && cluster.is_up(*id)) {
-            return BeginResult::Skipped("two brokers must run");
+            return BeginResult::Skipped("it needs two running brokers");
         }
         // The simulator counts an exit caused by the wrong disks as an unclean shutdown.
         if !cluster.may_crash(node, false) || !cluster.may_crash(other, false) {

@@ -9,7 +9,7 @@ const TOGGLES: u32 = 15;
 /// The `flapping-link` fault. Each call to `end` toggles the link until no changes are left.
 pub const KIND: FaultKind = FaultKind {
     name: "flapping-link",
-    description: "two nodes lose each other and find each other again, over and over",
+    description: "the link between two nodes repeatedly goes down and comes back up",
     create: |target| Box::new(FlappingLink { target, is_cut: false, toggles_left: TOGGLES }),
     strength: None,
     max_duration_ms: 2_000,
@@ -35,11 +35,7 @@ impl Fault for FlappingLink {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         self.target.other = Some(cluster.peer(self.target));
         self.toggle(cluster);
-        BeginResult::Injected(format!(
-            "{} and {} lose each other now and then",
-            self.target.node,
-            cluster.peer(self.target)
-        ))
+        BeginResult::Injected(format!("the link between {} and {} flaps", self.target.node, cluster.peer(self.target)))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

@@ -9,7 +9,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `heartbeat-cut` fault. The target must be a broker.
 pub const KIND: FaultKind = FaultKind {
     name: "heartbeat-cut",
-    description: "what a broker sends to the controllers does not arrive; all else is fine",
+    description: "traffic from a broker to the controllers is dropped; all other traffic is unaffected",
     create: |target| Box::new(HeartbeatCut { node: target.node, cuts: Vec::new() }),
     strength: None,
     max_duration_ms: 15_000,
@@ -24,7 +24,7 @@ impl Fault for HeartbeatCut {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         let controllers = cluster.dedicated_controllers();
         if controllers.is_empty() || controllers.contains(&self.node) {
-            return BeginResult::Skipped("controllers share the brokers' links");
+            return BeginResult::Skipped("it needs a broker and dedicated controllers");
         }
         self.cuts = controllers.into_iter().map(|controller| (self.node, controller)).collect();
         self.cuts.iter().for_each(|(from, to)| cluster.block(*from, *to));

@@ -58,7 +58,7 @@ struct Hold {
 
 impl Hold {
     fn api(&self) -> ApiKey {
-        self.target.api.expect("the scenario was checked")
+        self.target.api.expect("scenario validation requires an API for this fault")
     }
 }
 

@@ -7,7 +7,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `isolate` fault. Clients with even ids are isolated with the node.
 pub const KIND: FaultKind = FaultKind {
     name: "isolate",
-    description: "one node and every second client are cut off from everybody else",
+    description: "one node and every second client are partitioned from all other nodes and clients",
     create: |target| Box::new(Isolate { node: target.node, cuts: Vec::new() }),
     strength: None,
     max_duration_ms: 25_000,

@@ -6,7 +6,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `kill` fault. The node restarts when the fault ends.
 pub const KIND: FaultKind = FaultKind {
     name: "kill",
-    description: "the process dies without warning; the page cache survives",
+    description: "the process is killed; the page cache survives",
     create: |target| Box::new(Kill { node: target.node }),
     strength: None,
     max_duration_ms: 6_000,
@@ -24,7 +24,7 @@ impl Fault for Kill {
         if cluster.crash(self.node, false) {
             BeginResult::Injected(format!("kill {}", self.node))
         } else {
-            BeginResult::Skipped("it was down already")
+            BeginResult::Skipped("the node is already down")
         }
     }
 

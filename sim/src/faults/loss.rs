@@ -7,7 +7,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `loss` fault, which affects both directions.
 pub const KIND: FaultKind = FaultKind {
     name: "loss",
-    description: "packets between two nodes get lost and are sent again; the strength is the loss in percent",
+    description: "packets between two nodes are lost and retransmitted; the strength is the loss in percent",
     create: |target| Box::new(Loss { target }),
     strength: Some((1, 40)),
     max_duration_ms: 15_000,

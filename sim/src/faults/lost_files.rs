@@ -7,7 +7,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `lost-files` fault. The strength selects the affected files.
 pub const KIND: FaultKind = FaultKind {
     name: "lost-files",
-    description: "the process dies, and indexes, producer snapshots and checkpoints are gone, cut or scrambled when it starts again",
+    description: "the process is killed, and indexes, producer snapshots and checkpoints are deleted, truncated or corrupted",
     create: |target| Box::new(LostFiles { node: target.node, pick: target.strength.unwrap_or(1) }),
     strength: Some((1, 1 << 40)),
     max_duration_ms: 6_000,
@@ -24,11 +24,11 @@ impl Fault for LostFiles {
             return BeginResult::Skipped("it would exceed the fault budget");
         }
         if !cluster.crash(self.node, false) {
-            return BeginResult::Skipped("it was down already");
+            return BeginResult::Skipped("the node is already down");
         }
         let affected = cluster.lose_files(self.node, self.pick);
         BeginResult::Injected(format!(
-            "kill {}, and spoil {affected} of its indexes, snapshots and checkpoints",
+            "kill {}, and corrupt {affected} of its indexes, snapshots and checkpoints",
             self.node
         ))
     }

@@ -28,7 +28,7 @@ pub const REMOVE_DIRECTORY: FaultKind = FaultKind {
 /// Backs up the data disks when the fault begins, and restores them when it ends.
 pub const RESTORE_DISK: FaultKind = FaultKind {
     name: "restore-disk",
-    description: "the node goes on for a while, is stopped cleanly, and starts again with its data disks as they were before",
+    description: "the node keeps running, is stopped cleanly, and restarts with its data disks restored from a backup",
     create: |target| {
         Box::new(Maintenance { backup: Backup::Partitions, ..Maintenance::new(target, SimCluster::restore_disks) })
     },
@@ -48,7 +48,7 @@ pub const REPLACE_METADATA_DISK: FaultKind = FaultKind {
 /// Backs up a controller's metadata disk when the fault begins, and restores it when it ends.
 pub const RESTORE_METADATA_DISK: FaultKind = FaultKind {
     name: "restore-metadata-disk",
-    description: "a controller goes on for a while, is stopped cleanly, and starts again with its metadata as it was before",
+    description: "a controller keeps running, is stopped cleanly, and restarts with its metadata restored from a backup",
     create: |target| {
         Box::new(Maintenance { backup: Backup::Metadata(None), ..Maintenance::new(target, |_, _| Ok(())) })
     },
@@ -98,7 +98,7 @@ impl Maintenance {
         match &mut self.backup {
             Backup::None => {
                 self.is_stopped = cluster.stop(self.node);
-                if self.is_stopped { Ok(()) } else { Err("it was not running") }
+                if self.is_stopped { Ok(()) } else { Err("the node is not running") }
             }
             Backup::Partitions => cluster.back_up_disks(self.node),
             Backup::Metadata(copy) => {

@@ -6,7 +6,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `narrow-link` fault, which affects one direction of a link.
 pub const KIND: FaultKind = FaultKind {
     name: "narrow-link",
-    description: "what one node sends to another has little room; the strength is how much, in KB a second",
+    description: "bandwidth from one node to another is limited; the strength is the limit in KB per second",
     create: |target| Box::new(NarrowLink { target }),
     strength: Some((4, 500)),
     max_duration_ms: 15_000,

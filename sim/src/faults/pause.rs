@@ -6,7 +6,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `pause` fault. The process resumes when the fault ends.
 pub const KIND: FaultKind = FaultKind {
     name: "pause",
-    description: "the process stands still, longer than a session if it lasts; then it goes on as if nothing had been",
+    description: "the process is paused, possibly for longer than its session timeout, and then resumes",
     create: |target| Box::new(Pause { node: target.node }),
     strength: None,
     max_duration_ms: 8_000,
@@ -21,7 +21,7 @@ impl Fault for Pause {
         if cluster.pause(self.node) {
             BeginResult::Injected(format!("pause {}", self.node))
         } else {
-            BeginResult::Skipped("it was not running")
+            BeginResult::Skipped("the node is not running")
         }
     }
 

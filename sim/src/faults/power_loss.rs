@@ -9,7 +9,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `power-loss` fault. The node restarts when the fault ends.
 pub const KIND: FaultKind = FaultKind {
     name: "power-loss",
-    description: "the machine loses power; un-synced bytes and directory entries may be lost or torn",
+    description: "the node loses power; unsynced bytes and directory entries may be lost or torn",
     create: |target| Box::new(PowerLoss { node: target.node }),
     strength: None,
     max_duration_ms: 8_000,
@@ -27,7 +27,7 @@ impl Fault for PowerLoss {
         if cluster.crash(self.node, true) {
             BeginResult::Injected(format!("power loss on {}", self.node))
         } else {
-            BeginResult::Skipped("it was down already")
+            BeginResult::Skipped("the node is already down")
         }
     }
 

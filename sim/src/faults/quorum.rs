@@ -10,7 +10,7 @@ use crate::{
 /// Changes `controller.quorum.voters` on all nodes.
 pub const VOTERS_CHANGED: FaultKind = FaultKind {
     name: "voters-changed",
-    description: "all nodes are stopped cleanly and started again with one controller less, or with it again",
+    description: "all nodes are stopped cleanly and restarted with one voter removed, or added back",
     create: |target| Box::new(VotersChanged { node: target.node, ticks_left: SHUTDOWN_TICKS }),
     strength: None,
     max_duration_ms: 4_000,
@@ -19,7 +19,7 @@ pub const VOTERS_CHANGED: FaultKind = FaultKind {
 /// Restores all controllers from a backup, which loses the metadata that was committed while the fault lasted.
 pub const RESTORE: FaultKind = FaultKind {
     name: "restore-quorum",
-    description: "all controllers go on for a while, are stopped, and start again from a backup; other brokers keep running",
+    description: "all controllers keep running, are stopped, and restart from an earlier backup; other brokers stay up",
     create: |_| Box::new(Restore { backup: None, ticks_left: SHUTDOWN_TICKS }),
     strength: None,
     max_duration_ms: 12_000,
@@ -54,7 +54,7 @@ struct VotersChanged {
 impl Fault for VotersChanged {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         if !cluster.may_change_voter(self.node) {
-            return BeginResult::Skipped("it is no controller or the only one, or a voter is catching up");
+            return BeginResult::Skipped("the node is not a controller or is the only one, or a voter is catching up");
         }
         for id in cluster.nodes() {
             cluster.stop(id);
@@ -95,7 +95,7 @@ impl Fault for Restore {
         if !bring_down(cluster, &voters, &mut self.ticks_left) {
             return EndResult::Pending;
         }
-        cluster.restore_quorum(self.backup.take().expect("a fault ends once, after it began"));
+        cluster.restore_quorum(self.backup.take().expect("a fault ends once, after it has begun"));
         voters.into_iter().for_each(|id| cluster.start(id));
         EndResult::Done
     }

@@ -6,7 +6,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `restart` fault. A node that is still shutting down when the fault ends may be killed.
 pub const KIND: FaultKind = FaultKind {
     name: "restart",
-    description: "the node is stopped in good order and started again",
+    description: "the node is shut down cleanly and restarted",
     create: |target| Box::new(Restart { node: target.node }),
     strength: None,
     max_duration_ms: 6_000,
@@ -21,7 +21,7 @@ impl Fault for Restart {
         if cluster.stop(self.node) {
             BeginResult::Injected(format!("stop {}", self.node))
         } else {
-            BeginResult::Skipped("it was not running")
+            BeginResult::Skipped("the node is not running")
         }
     }
 

@@ -6,7 +6,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `slow-link` fault, which affects one direction of a link.
 pub const KIND: FaultKind = FaultKind {
     name: "slow-link",
-    description: "what one node sends to another takes long; the strength is the delay in milliseconds",
+    description: "traffic from one node to another is delayed; the strength is the delay in milliseconds",
     create: |target| Box::new(SlowLink { target }),
     strength: Some((5, 1_500)),
     max_duration_ms: 15_000,

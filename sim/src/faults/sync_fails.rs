@@ -15,7 +15,7 @@ use runtime::simulation::disk::DiskFaults;
 /// The `sync-fails` fault. By default every fsync of the data disks fails.
 pub const KIND: FaultKind = FaultKind {
     name: "sync-fails",
-    description: "syncs fail with EIO and drop what they covered; the strength is how many of a thousand",
+    description: "syncs fail with EIO and drop the dirty pages; the strength is the rate per thousand",
     create: |target| Box::new(SyncFails { node: target.node, per_thousand: target.strength.unwrap_or(1000) }),
     strength: Some((50, 1_000)),
     max_duration_ms: 8000,

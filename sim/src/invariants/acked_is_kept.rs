@@ -14,7 +14,7 @@ impl Invariant for AckedIsKept {
     }
 
     fn description(&self) -> &'static str {
-        "25: a record that was acknowledged by all in-sync replicas is never lost"
+        "25: a record acknowledged with acks=all is never lost"
     }
 
     fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
@@ -35,7 +35,7 @@ impl Invariant for AckedIsKept {
         let Some((tag, partition, offset)) = lost.next() else { return Ok(()) };
         let lost = 1 + lost.count();
         let offset = offset.map_or_else(String::new, |offset| format!(" offset {offset}"));
-        Err(format!("record {tag} was acknowledged at {partition}{offset} and is gone ({lost} in all)"))
+        Err(format!("record {tag} was acknowledged at {partition}{offset} but is lost ({lost} lost in total)"))
     }
 }
 

@@ -19,7 +19,7 @@ impl Invariant for AcknowledgedIsReplicated {
     }
 
     fn description(&self) -> &'static str {
-        "20: what acks=all acknowledges is below the high watermark and on enough replicas"
+        "20: a batch acknowledged with acks=all is below the high watermark and on min.insync.replicas replicas"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -42,7 +42,7 @@ impl Invariant for AcknowledgedIsReplicated {
         let leader = observed.broker;
         let violation =
             |reason: String| Err(format!("{partition}: leader {leader} acknowledged offset {base_offset}, {reason}"));
-        let Some(replica) = ledger.replica(leader, *partition) else { return violation("and has no log".into()) };
+        let Some(replica) = ledger.replica(leader, *partition) else { return violation("but has no log".into()) };
         // A group coordinator waits for its last record, which may be anywhere in a batch.
         let batch = replica.log.containing(*base_offset);
         // Producer state outlives retention: a leader detects the retry of a batch that was deleted before it
@@ -55,11 +55,11 @@ impl Invariant for AcknowledgedIsReplicated {
             return Ok(());
         }
         if high_watermark <= last_offset {
-            return violation(format!("and its high watermark is {high_watermark}"));
+            return violation(format!("but its high watermark is {high_watermark}"));
         }
         if replica.leading != Some(*leader_epoch) {
             return violation(format!(
-                "appended in leader epoch {leader_epoch}, and it leads {:?} now",
+                "appended in leader epoch {leader_epoch}, but now leads in {:?}",
                 replica.leading
             ));
         }
@@ -81,7 +81,7 @@ impl Invariant for AcknowledgedIsReplicated {
         let holders = replicas.filter(holds).count();
         let needed = ledger.min_isr.get(partition).copied().unwrap_or(1).max(ledger.min_isr_lower_bound(*partition));
         if holders < needed {
-            return violation(format!("which is on {holders} replicas of the {needed} that it needs"));
+            return violation(format!("which is on {holders} replicas, but {needed} are required"));
         }
         Ok(())
     }

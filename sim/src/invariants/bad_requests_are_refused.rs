@@ -21,7 +21,7 @@ impl Invariant for BadRequestsAreRefused {
     }
 
     fn description(&self) -> &'static str {
-        "80: malformed batches and clients' writes to internal topics are refused, and large requests are served"
+        "80: malformed batches and client writes to internal topics are rejected, and large requests are served"
     }
 
     fn check_kinds(&self) -> EventKinds {

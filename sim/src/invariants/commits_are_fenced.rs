@@ -31,7 +31,7 @@ impl Invariant for CommitsAreFenced {
     }
 
     fn description(&self) -> &'static str {
-        "55: no commit of an older generation or member epoch is accepted"
+        "55: an offset commit with a stale generation or member epoch is never accepted"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -60,11 +60,11 @@ impl Invariant for CommitsAreFenced {
                 let sent_in = invoked_in.max(*generation).max(reached);
                 if current == REMOVED {
                     return Err(format!(
-                        "{member} committed in generation {sent_in}, after it had left or was thrown out"
+                        "{member} committed in generation {sent_in}, after it had left or was removed"
                     ));
                 }
                 if sent_in < current {
-                    return Err(format!("{member} committed in generation {sent_in}, and {current} was there before"));
+                    return Err(format!("{member} committed in generation {sent_in}, but the group was in {current}"));
                 }
             }
             MemberAction::Assigned { generation, .. } => drop(self.reached.insert(member.clone(), *generation)),

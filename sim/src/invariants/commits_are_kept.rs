@@ -31,7 +31,7 @@ impl Invariant for CommitsAreKept {
     }
 
     fn description(&self) -> &'static str {
-        "57: a commit that was accepted is committed, and whoever asks later is told it or a newer one"
+        "57: an acknowledged offset commit is durable, and a later offset fetch returns it or a newer one"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -93,7 +93,7 @@ fn is_committed(
     }
     let (offset, metadata) = expected;
     Err(format!(
-        "{member} was told that offset {offset} ({metadata}) of {tp} is committed, and up to {committed} it is not"
+        "{member}: commit of offset {offset} ({metadata}) for {tp} succeeded, but is not in the log below {committed}"
     ))
 }
 
@@ -117,9 +117,9 @@ fn is_fresh(
         return Ok(());
     }
     let fetched = fetched.map_or("nothing".to_owned(), |(offset, metadata)| format!("{offset} ({metadata})"));
-    let floor = floor.map_or("nothing".to_owned(), |floor| format!("what ends at {floor}"));
+    let floor = floor.map_or("nothing".to_owned(), |floor| format!("the batch ending at {floor}"));
     Err(format!(
-        "{member} was told {fetched} of {tp}, when it asked {floor} was committed, and up to {committed} nothing newer is"
+        "{member} fetched {fetched} for {tp}, but the last commit was {floor} and none below {committed} matches"
     ))
 }
 
@@ -191,7 +191,7 @@ mod tests {
         let newer = || fetching().groups(2, 1, vec![commit(9, "c")]);
         let committed = newer().high_watermark(1, 1, 3, &[1, 2, 3], &[1, 2, 3]);
         assert!(committed.member(fetch_response(offsets(9, "c"))).verdict.is_ok());
-        assert!(newer().member(fetch_response(offsets(9, "c"))).verdict.is_err(), "it is not committed");
+        assert!(newer().member(fetch_response(offsets(9, "c"))).verdict.is_err(), "the offset is not committed");
         assert!(fetching().member(fetch_response(offsets(5, "a"))).verdict.is_err());
         assert!(fetching().member(fetch_response(offsets(7, ""))).verdict.is_err());
         assert!(fetching().member(fetch_response(BTreeMap::new())).verdict.is_err());

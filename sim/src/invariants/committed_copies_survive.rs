@@ -124,7 +124,7 @@ impl CommittedCopiesSurvive {
             Some(Loss::Directory) => ", which lost a log directory,",
             Some(Loss::Restore) => ", whose disk was restored from a backup,",
             Some(Loss::Power) => ", which lost power,",
-            Some(Loss::Corruption) => ", where something rotted,",
+            Some(Loss::Corruption) => ", whose log was corrupted,",
             None => "",
         };
         Err(format!(
@@ -147,8 +147,8 @@ impl CommittedCopiesSurvive {
         };
         match committed_batches(ledger, (broker, tp), self.deleted(ledger, tp), end).find(is_only_copy) {
             Some(lost) => Err(format!(
-                "{tp}: broker {broker} recovers its log up to {end} and gives up committed offset {}, which is sound there and \
-                 which no other replica has",
+                "{tp}: broker {broker} recovers its log up to {end} and discards committed offset {}, which is \
+                 intact and which no other replica has",
                 lost.base_offset
             )),
             None => Ok(()),
@@ -333,7 +333,7 @@ mod tests {
         let truncates = |fixture| follows(fixture, 3, 2).truncate(3, 2, 1).verdict;
         let incomplete = || fixture().append(2, 0, 0, 7, AppendOrigin::Follower);
         assert!(truncates(incomplete().record(elected(2, None))).is_err());
-        assert!(truncates(incomplete()).is_ok(), "broker 1 leads by now, and has it");
+        assert!(truncates(incomplete()).is_ok(), "broker 1 is the current leader and has the record");
         let complete = incomplete().append(2, 1, 0, 8, AppendOrigin::Follower).record(elected(2, None));
         assert!(truncates(complete).is_ok());
         let corrupt = |leader_epoch| {
@@ -343,7 +343,7 @@ mod tests {
                 .inject(corrupted)
                 .record(elected(2, None))
         };
-        assert!(truncates(corrupt(1)).is_ok(), "only its leader epoch changed");
+        assert!(truncates(corrupt(1)).is_ok(), "only the batch's leader epoch is corrupt");
         assert!(truncates(corrupt(0)).is_err());
     }
 
@@ -423,14 +423,14 @@ mod tests {
         assert!(truncates(true, true, &[2]).is_ok());
         assert!(truncates(true, false, &[2]).is_err());
         assert!(truncates(false, true, &[2]).is_err());
-        assert!(truncates(true, true, &[2, 3]).is_err(), "it has been in sync since");
+        assert!(truncates(true, true, &[2, 3]).is_err(), "broker 3 has rejoined the ISR");
     }
 
     #[test]
     fn check_requires_quarantine_when_broker_was_unregistered_during_election() {
         let returns = || {
             let fixture = fixture().append(2, 0, 0, 7, AppendOrigin::Follower);
-            let broker_epoch = fixture.ledger.image.broker(BrokerId(3)).expect("it is registered").epoch;
+            let broker_epoch = fixture.ledger.image.broker(BrokerId(3)).expect("broker 3 is registered").epoch;
             let fixture =
                 fixture.record(metadata::record::Record::UnregisterBroker { broker_id: BrokerId(3), broker_epoch });
             follows(fixture.record(elected(2, Some(LeaderRecoveryState::Recovering))).lead(2, 1, 1), 3, 2)

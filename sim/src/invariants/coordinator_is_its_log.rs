@@ -29,7 +29,7 @@ impl Invariant for CoordinatorIsItsLog {
     }
 
     fn description(&self) -> &'static str {
-        "59: a coordinator begins with what was written of its groups, compacted or not"
+        "59: a coordinator loads the group state that was written, with or without compaction"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -46,7 +46,7 @@ impl Invariant for CoordinatorIsItsLog {
         let Some(expected) = self.replay(ledger, observed.broker, *partition, *end) else { return Ok(()) };
         match recorded.difference(&expected) {
             Some(difference) => Err(format!(
-                "{} has read {partition} up to {end}, and {difference}, in what was written",
+                "{} loaded {partition} up to {end}, but its state differs from the written records: {difference}",
                 observed.broker
             )),
             None => Ok(()),

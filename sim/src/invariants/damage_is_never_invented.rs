@@ -17,7 +17,7 @@ impl Invariant for DamageIsNeverInvented {
     }
 
     fn description(&self) -> &'static str {
-        "68: a replica is found damaged only where something rotted"
+        "68: a replica is reported as corrupt only if its data was corrupted"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -29,7 +29,7 @@ impl Invariant for DamageIsNeverInvented {
         if ledger.is_corrupt(observed.broker, *partition) {
             return Ok(());
         }
-        Err(format!("{partition}: broker {} finds its replica damaged, and nothing rotted there", observed.broker))
+        Err(format!("{partition}: broker {} reports its replica as corrupt, but it is intact", observed.broker))
     }
 }
 

@@ -44,7 +44,7 @@ impl Invariant for DamageIsNeverSent {
     }
 
     fn description(&self) -> &'static str {
-        "68: what rots on a disk is noticed there, and sent to nobody"
+        "68: a broker detects on-disk corruption and never sends it to a client or follower"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -71,12 +71,12 @@ impl Invariant for DamageIsNeverSent {
                 (*partition, format!("broker {}", observed.broker))
             }
             AnyEvent::Client(ClientEvent::PolledCorrupt { from, offset }) => {
-                (from.by_id(), format!("a reader at offset {offset}"))
+                (from.by_id(), format!("a consumer at offset {offset}"))
             }
             _ => return Ok(()),
         };
         if !self.is_exempt(ledger, partition) {
-            return Err(format!("{partition}: {receiver} was sent a batch that is not what was written"));
+            return Err(format!("{partition}: {receiver} received a corrupt batch"));
         }
         Ok(())
     }
@@ -101,9 +101,9 @@ mod tests {
         let event = || ReplicaEvent::CorruptBatch { partition: orders() };
         assert!(corrupted().replica(2, event()).verdict.is_err());
         let intact = || Fixture::new(DamageIsNeverSent::default()).cluster();
-        assert!(intact().replica(2, event()).verdict.is_err(), "no disk is damaged, and no log was truncated");
+        assert!(intact().replica(2, event()).verdict.is_err(), "no disk is corrupt, and no log was truncated");
         assert!(intact().lead(1, 1, 0).truncate(1, 1, 0).replica(2, event()).verdict.is_ok());
-        assert!(intact().truncate(3, 1, 0).replica(2, event()).verdict.is_err(), "it never led");
+        assert!(intact().truncate(3, 1, 0).replica(2, event()).verdict.is_err(), "broker 3 never led");
     }
 
     #[test]
@@ -119,7 +119,7 @@ mod tests {
             fixture.replica(3, ReplicaEvent::CorruptBatch { partition: orders() }).verdict
         };
         assert!(sent(1).is_err());
-        assert!(sent(3).is_ok(), "it never led");
+        assert!(sent(3).is_ok(), "broker 3 never led");
     }
 
     #[test]

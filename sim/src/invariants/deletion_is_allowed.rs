@@ -74,14 +74,14 @@ impl Retention {
         let by_age = self
             .ms
             .zip(youngest_ms)
-            .map(|(ms, age_ms)| format!("and a record there is {age_ms} ms old, with a retention of {ms} ms"));
+            .map(|(ms, age_ms)| format!("but a deleted record is {age_ms} ms old and retention.ms is {ms}"));
         let by_size = self
             .bytes
             .zip(kept_bytes)
-            .map(|(bytes, kept_bytes)| format!("and keeps {kept_bytes} bytes, with a retention of {bytes} bytes"));
+            .map(|(bytes, kept_bytes)| format!("but only {kept_bytes} bytes remain and retention.bytes is {bytes}"));
         let reasons: Vec<String> = by_age.into_iter().chain(by_size).collect();
         Some(if reasons.is_empty() {
-            "which nobody asked for, and the topic retains everything".into()
+            "but no client requested it and the topic has unlimited retention".into()
         } else {
             reasons.join(", ")
         })
@@ -107,12 +107,12 @@ impl DeletionIsAllowed {
         let committed = ledger.committed.get(&tp).map_or(Offset::ZERO, |committed| committed.true_high_watermark);
         if to > committed {
             return Err(format!(
-                "{tp}: broker {broker} deletes up to {to}, and offsets from {committed} on are not committed"
+                "{tp}: broker {broker} deletes up to {to}, but offsets from {committed} on are not committed"
             ));
         }
         let before = self.starts.insert((broker, tp), to);
         if before.is_some_and(|before| before > to) {
-            return Err(format!("{tp}: the log start of broker {broker} went back from {before:?} to {to}"));
+            return Err(format!("{tp}: log start offset of broker {broker} decreased from {before:?} to {to}"));
         }
         if self.delete_all_until.get(&tp).is_some_and(|until| ledger.now <= *until) {
             self.note_request(tp, to);
@@ -230,8 +230,8 @@ impl DeletionIsAllowed {
             let start = ledger.replica(replica, tp).map_or(Offset::ZERO, |replica| replica.log_start_offset);
             if start < low_watermark {
                 return Err(format!(
-                    "{tp}: a deletion up to {low_watermark} was acknowledged, and the log of broker {replica}, which was in \
-                     sync all the while, begins at {start}"
+                    "{tp}: deletion up to {low_watermark} was acknowledged, but the log of broker {replica}, \
+                     which stayed in the ISR, starts at {start}"
                 ));
             }
         }
@@ -279,7 +279,7 @@ impl Invariant for DeletionIsAllowed {
     }
 
     fn description(&self) -> &'static str {
-        "62: what is deleted is committed and not retained, and stays deleted"
+        "62: only committed records are deleted, by retention or on request, and they stay deleted"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -332,7 +332,7 @@ impl Invariant for DeletionIsAllowed {
             AnyEvent::Log(LogEvent::Restarted { partition, at })
                 if *at > ledger.deleted.get(partition).copied().unwrap_or(Offset::ZERO) =>
             {
-                Err(format!("{partition}: broker {broker} begins its log at {at}, and no replica deleted up to there"))
+                Err(format!("{partition}: broker {broker} resets its log to {at}, but no replica deleted that far"))
             }
             AnyEvent::Log(LogEvent::Restarted { partition, .. } | LogEvent::Deleted { partition }) => {
                 self.starts.remove(&(broker, *partition));
@@ -347,8 +347,8 @@ impl Invariant for DeletionIsAllowed {
                 let start = ledger.replica(broker, *partition).map_or(Offset::ZERO, |replica| replica.log_start_offset);
                 match self.min_start.get(&(broker, *partition)) {
                     Some(min_start) if start < *min_start => Err(format!(
-                        "{partition}: records before {min_start} were deleted on every live replica, and broker {broker} leads \
-                         with those from {start} on"
+                        "{partition}: all live replicas deleted the records below {min_start}, but broker \
+                         {broker} became leader with log start offset {start}"
                     )),
                     _ => Ok(()),
                 }
@@ -534,7 +534,7 @@ mod tests {
             fixture.wait(1).log(1, to(1)).verdict
         };
         assert!(deletes(false).is_err());
-        assert!(deletes(true).is_ok(), "it cannot know that its clock is wrong");
+        assert!(deletes(true).is_ok(), "the broker cannot detect that its clock is wrong");
     }
 
     #[test]

@@ -29,7 +29,7 @@ impl EpochsAdvance {
     ) -> Result<(), String> {
         match self.on_replica.insert((broker, partition), leader_epoch) {
             Some(before) if before > leader_epoch => {
-                Err(format!("{partition}: leader epoch went from {before} back to {leader_epoch} on broker {broker}"))
+                Err(format!("{partition}: leader epoch decreased from {before} to {leader_epoch} on broker {broker}"))
             }
             _ => Ok(()),
         }
@@ -67,7 +67,7 @@ impl Invariant for EpochsAdvance {
     }
 
     fn description(&self) -> &'static str {
-        "6: partition epochs rise by one with each change, leader epochs with each leader"
+        "6: the partition epoch increases by one with each change, and the leader epoch with each new leader"
     }
 
     fn check_kinds(&self) -> EventKinds {

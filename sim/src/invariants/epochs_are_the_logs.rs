@@ -61,7 +61,7 @@ impl Invariant for EpochsAreTheLogs {
     }
 
     fn description(&self) -> &'static str {
-        "19: the leader epochs that a log knows are those of its batches"
+        "19: a log's leader epoch cache matches its batches"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -117,7 +117,7 @@ impl Invariant for EpochsAreTheLogs {
             return Ok(());
         }
         Err(format!(
-            "{partition}: broker {} knows epochs {cached:?} of a log that has {expected:?} and ends at {end}",
+            "{partition}: broker {} has epoch cache {cached:?}, but its log has {expected:?} and ends at {end}",
             observed.broker
         ))
     }
@@ -222,7 +222,7 @@ mod tests {
     #[test]
     fn check_fails_when_cache_does_not_match_batches() {
         assert!(verdict(&[(2, 0), (5, 2)]).is_ok());
-        assert!(verdict(&[(2, 0), (5, 2), (7, 3)]).is_ok(), "a leader that has written nothing yet");
+        assert!(verdict(&[(2, 0), (5, 2), (7, 3)]).is_ok(), "a new leader has not appended yet");
         assert!(verdict(&[(2, 0), (5, 2), (7, 4)]).is_err());
         assert!(verdict(&[(2, 0), (5, 2), (7, 3), (8, 3)]).is_err());
         assert!(verdict(&[(2, 0), (5, 1)]).is_err());

@@ -24,7 +24,7 @@ impl Invariant for FailureIsFinal {
     }
 
     fn description(&self) -> &'static str {
-        "69: after a failed write or sync a log takes nothing more before it is opened again"
+        "69: after a failed write or sync, a log accepts no appends or syncs until it is reopened"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -46,7 +46,7 @@ impl Invariant for FailureIsFinal {
                 if self.failed.contains(&(broker, *partition)) =>
             {
                 let kind = event.kind();
-                return Err(format!("{partition}: {kind} at {offset} on broker {broker} after a failure"));
+                return Err(format!("{partition}: {kind} at {offset} on broker {broker} after an I/O error"));
             }
             _ => {}
         }
@@ -72,7 +72,7 @@ mod tests {
     fn check_fails_when_append_follows_io_error() {
         assert!(failed().verdict.is_ok());
         assert!(failed().append(1, 1, 0, 9, AppendOrigin::Leader).verdict.is_err());
-        assert!(failed().append(2, 0, 0, 9, AppendOrigin::Follower).verdict.is_ok(), "another broker's log is another");
+        assert!(failed().append(2, 0, 0, 9, AppendOrigin::Follower).verdict.is_ok(), "other brokers are unaffected");
     }
 
     #[test]

@@ -23,7 +23,7 @@ impl Invariant for FencedLeadsNothing {
     }
 
     fn description(&self) -> &'static str {
-        "8: a fenced broker, or one that is shutting down, is in no in-sync set and leads nothing"
+        "8: a broker that is fenced or shutting down is neither a leader nor in an ISR"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -52,7 +52,7 @@ impl Invariant for FencedLeadsNothing {
             for (partition, state) in topic.partitions() {
                 if let Some(broker) = state.isr.iter().chain(&state.leader).find(|broker| inactive.contains(broker)) {
                     return Err(format!(
-                        "broker {broker} is fenced or shutting down, and {}-{partition} has leader {:?} and in-sync replicas {:?}",
+                        "broker {broker} is fenced or shutting down, but {}-{partition} has leader {:?} and ISR {:?}",
                         topic.name, state.leader, state.isr
                     ));
                 }

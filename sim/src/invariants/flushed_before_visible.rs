@@ -45,7 +45,7 @@ impl Invariant for FlushedBeforeVisible {
     }
 
     fn description(&self) -> &'static str {
-        "79: where every record is flushed, consumers read only what is on the device"
+        "79: with flush.messages=1, consumers read only records that are synced to disk"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -73,7 +73,7 @@ impl Invariant for FlushedBeforeVisible {
             return Ok(());
         }
         Err(format!(
-            "{from}: a consumer read offset {offset}, and the log of leader {leader} is on the device up to {synced}"
+            "{from}: a consumer read offset {offset}, but the log of leader {leader} is synced only up to {synced}"
         ))
     }
 }

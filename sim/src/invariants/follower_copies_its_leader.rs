@@ -33,7 +33,7 @@ impl Invariant for FollowerCopiesItsLeader {
     }
 
     fn description(&self) -> &'static str {
-        "18: what a follower holds when it copies is the beginning of its leader's log"
+        "18: when a follower appends, its log is a prefix of its leader's log"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -84,8 +84,8 @@ impl Invariant for FollowerCopiesItsLeader {
                     };
                     if !leader.log.at(batch.base_offset).map_or_else(is_removed, same) {
                         return Err(format!(
-                            "{partition}: follower {follower} copies up to {to} and holds batch {:08x} of leader epoch {} at \
-                             offset {}, which its leader {} does not",
+                            "{partition}: follower {follower} appends up to {to} and has batch {:08x} of leader \
+                             epoch {} at offset {}, which its leader {} does not have",
                             batch.crc, batch.leader_epoch, batch.base_offset, following.leader
                         ));
                     }

@@ -18,7 +18,7 @@ impl Invariant for FollowerHighWatermarkIsCommitted {
     }
 
     fn description(&self) -> &'static str {
-        "23: a follower's high watermark is within what was committed and what it shares with it"
+        "23: a follower has only committed records below its high watermark"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -38,7 +38,8 @@ impl Invariant for FollowerHighWatermarkIsCommitted {
         let start = ledger.replica(broker, *partition).map_or(Offset::ZERO, |replica| replica.log_start_offset);
         if *high_watermark > committed.max(start) {
             return Err(format!(
-                "{partition}: follower {broker} has high watermark {high_watermark}, and {committed} was ever committed"
+                "{partition}: follower {broker} has high watermark {high_watermark}, above committed offset \
+                 {committed}"
             ));
         }
         ledger.matches_committed(broker, *partition, *high_watermark).map_err(|difference| {

@@ -21,7 +21,7 @@ impl Invariant for GenerationsAdvance {
     }
 
     fn description(&self) -> &'static str {
-        "56: a group's generation or epoch never goes back, and is committed before anybody is told"
+        "56: a group's generation or epoch never decreases, and is committed before a member receives it"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -79,7 +79,7 @@ fn check_monotonic(ledger: &Ledger, base_offset: Offset, record: &Record) -> Res
         _ => return Ok(()),
     };
     match before {
-        Some(before) if before > after => Err(format!("{subject} was {before} and is {after} now")),
+        Some(before) if before > after => Err(format!("{subject} decreased from {before} to {after}")),
         Some(_) | None => Ok(()),
     }
 }
@@ -106,7 +106,10 @@ mod tests {
         // The new coordinator never had generation 4, and no member received it.
         assert!(fixture().groups(0, 2, vec![generation(3)]).verdict.is_ok());
         let replaced = fixture().groups(0, 2, vec![generation(5)]).groups(1, 2, vec![generation(6)]);
-        assert!(replaced.groups(2, 1, vec![generation(5)]).verdict.is_ok(), "it is never committed");
+        assert!(
+            replaced.groups(2, 1, vec![generation(5)]).verdict.is_ok(),
+            "a stale coordinator's write is never committed"
+        );
     }
 
     #[test]

@@ -42,7 +42,7 @@ impl Invariant for GroupsKeepTheirPartition {
             let first = *self.partitions.entry(record.group().clone()).or_insert(*partition);
             if first != *partition {
                 return Err(format!(
-                    "{} was in {first}, and broker {} writes of it in {partition}",
+                    "{} was stored in {first}, but broker {} writes its records to {partition}",
                     record.group(),
                     observed.broker
                 ));

@@ -47,7 +47,7 @@ impl Invariant for GroupsSkipNothing {
     }
 
     fn description(&self) -> &'static str {
-        "71: a group commits only what it has read all of, and reads everything in the end"
+        "71: a group commits only offsets that it has read up to, and eventually reads every record"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -94,7 +94,7 @@ impl Invariant for GroupsSkipNothing {
                     let Record::Offset { group, topic, partition, value: Some(value) } = record else { continue };
                     let tp = PartitionName::new(topic, *partition);
                     if let Some(read) = ledger.group_max_read_offset(group, &tp).filter(|read| *read < value.offset) {
-                        return Err(format!("{group} commits {} of {tp}, and has not read {read}", value.offset));
+                        return Err(format!("{group} commits {} for {tp}, but has not read {read}", value.offset));
                     }
                 }
             }
@@ -115,7 +115,7 @@ impl Invariant for GroupsSkipNothing {
                 let late = self.first_late.get(&tp.by_id()).copied().unwrap_or(last);
                 let last = last.min(late.max(self.acknowledged_end.get(&tp.by_id()).copied().unwrap_or_default()));
                 if let Some(read) = ledger.group_read_offset(group, &tp).filter(|read| *read < last) {
-                    return Err(format!("{group} never read {read} of {tp}, which ends at {last}"));
+                    return Err(format!("{group} never read offset {read} of {tp}, which ends at {last}"));
                 }
             }
         }
@@ -175,7 +175,7 @@ mod tests {
             action: MemberAction::Revoked { partitions: vec![orders_name()], lost: false },
         };
         let late = || reads(started(), 0).member(left()).append(1, 1, 0, 7, AppendOrigin::Leader);
-        assert!(ends(late()).is_ok(), "it arrived after the members had left");
+        assert!(ends(late()).is_ok(), "the record arrived after the members had left");
         assert!(ends(late().acknowledged(1, 1)).is_err());
         let stopped = || MemberEvent { member: member(1), action: MemberAction::StoppedPolling };
         let closing = || reads(started(), 0).member(stopped()).append(1, 1, 0, 7, AppendOrigin::Leader);
@@ -204,6 +204,6 @@ mod tests {
             fixture.client(last).end(&RunEnd { unsettled: None, drained: true })
         };
         assert!(ends(true).is_err());
-        assert!(ends(false).is_ok(), "there is no such partition");
+        assert!(ends(false).is_ok(), "the partition does not exist");
     }
 }

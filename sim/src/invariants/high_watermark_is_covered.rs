@@ -23,7 +23,7 @@ impl Invariant for HighWatermarkIsCovered {
     }
 
     fn description(&self) -> &'static str {
-        "15: the high watermark is what all in-sync replicas hold, and only moves while enough are in sync"
+        "15: all ISR members have the records below the high watermark, which does not advance under min ISR"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -62,18 +62,19 @@ impl Invariant for HighWatermarkIsCovered {
                     && before > *high_watermark
                 {
                     return Err(format!(
-                        "{partition}: high watermark went back from {before} to {high_watermark} on {broker}"
+                        "{partition}: high watermark decreased from {before} to {high_watermark} on {broker}"
                     ));
                 }
                 let min_isr = ledger.min_isr_lower_bound(*partition);
                 if *effective_min_isr < min_isr {
                     return Err(format!(
-                        "{partition}: leader {broker} asks for {effective_min_isr} in sync, and its topic for {min_isr}"
+                        "{partition}: leader {broker} uses min ISR {effective_min_isr}, but the topic needs {min_isr}"
                     ));
                 }
                 if isr.len() < *effective_min_isr {
                     return Err(format!(
-                        "{partition}: high watermark moved to {high_watermark} with {isr:?} in sync, fewer than {effective_min_isr}"
+                        "{partition}: high watermark advanced to {high_watermark} with ISR {isr:?}, below min \
+                         ISR {effective_min_isr}"
                     ));
                 }
                 let others = maximal_isr.iter().filter(|member| **member != broker && ledger.is_current(**member));
@@ -81,7 +82,8 @@ impl Invariant for HighWatermarkIsCovered {
                     let Some(replica) = ledger.replica(*member, *partition) else { continue };
                     if replica.log_end_offset < *high_watermark {
                         return Err(format!(
-                            "{partition}: high watermark {high_watermark} of leader {broker}, and {member} ends at {}",
+                            "{partition}: leader {broker} has high watermark {high_watermark}, but {member} \
+                             ends at {}",
                             replica.log_end_offset
                         ));
                     }
@@ -226,7 +228,7 @@ mod tests {
         };
         assert!(verdict("2", &[1, 2, 3], false).is_ok());
         assert!(verdict("3", &[1, 2, 3], false).is_err());
-        assert!(verdict("2", &[1, 2, 3], true).is_err(), "nobody else is in sync");
-        assert!(verdict("2", &[1], true).is_ok(), "it has one replica");
+        assert!(verdict("2", &[1, 2, 3], true).is_err(), "only the leader is in the ISR");
+        assert!(verdict("2", &[1], true).is_ok(), "the partition has one replica");
     }
 }

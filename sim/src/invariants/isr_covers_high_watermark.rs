@@ -29,11 +29,11 @@ impl IsrCoversHighWatermark {
                     continue;
                 }
                 return Err(format!(
-                    "{partition}: broker {candidate} may be elected, {to} was committed, and it has no log"
+                    "{partition}: broker {candidate} is electable at committed offset {to}, but has no log"
                 ));
             }
             ledger.matches_committed(candidate, partition, to).map_err(|difference| {
-                format!("{partition}: broker {candidate} may be elected, {to} was committed, and it holds {difference}")
+                format!("{partition}: broker {candidate} is electable at committed offset {to}, but holds {difference}")
             })?;
         }
         Ok(())
@@ -46,7 +46,7 @@ impl Invariant for IsrCoversHighWatermark {
     }
 
     fn description(&self) -> &'static str {
-        "11: whoever may be elected holds everything that was committed"
+        "11: every replica in the ISR or ELR has all records below the high watermark"
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -31,7 +31,7 @@ impl Invariant for JoinersFetch {
     }
 
     fn description(&self) -> &'static str {
-        "15: who is to join the ISR has fetched of late"
+        "15: a follower is added to the ISR only if it has fetched recently"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -53,7 +53,7 @@ impl Invariant for JoinersFetch {
                     if idle > DRIFT_FACTOR * self.lag_max + SLACK {
                         let seconds = idle as f64 / 1e9;
                         return Err(format!(
-                            "{joining} is to join the ISR of {partition}, and has not fetched for {seconds:.1} s"
+                            "{joining} is proposed for the ISR of {partition}, but has not fetched for {seconds:.1} s"
                         ));
                     }
                 }

@@ -71,7 +71,7 @@ impl Invariant for LastValuesStay {
     }
 
     fn description(&self) -> &'static str {
-        "63, 65: a key's last record stays, one that deletes it for a while, and a deleted value does not come back"
+        "63, 65: compaction keeps each key's latest record and unexpired tombstones, and resurrects no value"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -176,7 +176,7 @@ impl LastValuesStay {
     ) -> Result<(), String> {
         let committed = ledger.committed.get(&tp).map_or(Offset::ZERO, |committed| committed.true_high_watermark);
         if to > committed {
-            return Err(format!("{tp}: broker {broker} cleans up to {to}, and {committed} is committed"));
+            return Err(format!("{tp}: broker {broker} compacts up to {to}, past committed offset {committed}"));
         }
         let Some(topic) = ledger.image.topic(tp.topic_id) else { return Ok(()) };
         let is_compacted =
@@ -198,11 +198,11 @@ impl LastValuesStay {
             }
             let age_ms = ledger.now.saturating_sub(known.sent_at) / 1_000_000;
             if !is_tombstone {
-                return Err(format!("{name}: broker {broker} took out {offset}, the last value of key {key}"));
+                return Err(format!("{name}: broker {broker} removed {offset}, the latest value of key {key}"));
             }
             if !self.clocks_differ && age_ms < delete_retention_ms(ledger, &name.topic) {
                 return Err(format!(
-                    "{name}: broker {broker} took out {offset}, which deleted key {key} {age_ms} ms ago"
+                    "{name}: broker {broker} removed {offset}, a tombstone for key {key}, after only {age_ms} ms"
                 ));
             }
         }
@@ -231,10 +231,10 @@ impl LastValuesStay {
                 continue;
             }
             if !known.keyed.is_tombstone {
-                return Err(format!("{name}: {last}, the last value of key {key}, is gone"));
+                return Err(format!("{name}: offset {last}, the latest value of key {key}, is missing"));
             }
             if let Some((stale, _)) = earlier.iter().find(|(_, known)| known.is_read && !known.keyed.is_tombstone) {
-                return Err(format!("{name}: key {key} was deleted at {last}, and {stale} is there again"));
+                return Err(format!("{name}: key {key} was deleted at {last}, but its value at {stale} reappeared"));
             }
         }
         Ok(())

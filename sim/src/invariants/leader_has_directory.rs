@@ -28,7 +28,7 @@ impl Invariant for LeaderHasDirectory {
     }
 
     fn description(&self) -> &'static str {
-        "85: no replica leads whose log directory has failed"
+        "85: a replica in a failed log directory is never the leader"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -50,7 +50,7 @@ impl Invariant for LeaderHasDirectory {
             if let (Some(directory), Some(broker)) = (directory, broker)
                 && !broker.directories.contains(&directory)
             {
-                return Err(format!("{tp}: broker {leader} leads, and the log directory with its replica has failed"));
+                return Err(format!("{tp}: broker {leader} is the leader, but its log directory has failed"));
             }
         }
         Ok(())
@@ -94,11 +94,12 @@ mod tests {
     fn check_fails_when_leader_directory_is_not_registered() {
         let verdict = |broker_id| {
             let fixture = Fixture::new(LeaderHasDirectory::default()).cluster();
-            let leader = fixture.ledger.image.partition(orders()).and_then(|state| state.leader).expect("it has one");
+            let leader =
+                fixture.ledger.image.partition(orders()).and_then(|state| state.leader).expect("leader is set");
             let other = if leader.0 == 1 { 2 } else { 1 };
             fixture.record(placed(if broker_id == 0 { leader.0 } else { other })).record(Record::NoOp).verdict
         };
         assert!(verdict(0).is_err());
-        assert!(verdict(1).is_ok(), "a follower's");
+        assert!(verdict(1).is_ok(), "only a follower's directory failed");
     }
 }

@@ -17,7 +17,7 @@ impl Invariant for LeaderIsComplete {
     }
 
     fn description(&self) -> &'static str {
-        "12: a new leader holds everything that was committed"
+        "12: a new leader has all committed records"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -38,7 +38,8 @@ impl Invariant for LeaderIsComplete {
         ledger.matches_committed(observed.broker, *partition, to).map_err(|difference| {
             let broker = observed.broker;
             format!(
-                "{partition}: broker {broker} leads epoch {leader_epoch}, {to} was committed, and it holds {difference}"
+                "{partition}: broker {broker} leads epoch {leader_epoch}, but below committed offset {to} has \
+                 {difference}"
             )
         })
     }
@@ -70,7 +71,9 @@ mod tests {
     fn check_ignores_leader_of_stale_epoch_or_deleted_topic() {
         let fixture = |current_epoch: i32| {
             let mut record = partition_record(&[1, 2, 3]);
-            let Record::Partition { leader_epoch, .. } = &mut record else { unreachable!("it is one") };
+            let Record::Partition { leader_epoch, .. } = &mut record else {
+                unreachable!("in_sync returns a PartitionChange")
+            };
             *leader_epoch = LeaderEpoch(current_epoch);
             let fixture = Fixture::new(LeaderIsComplete).append(1, 0, 0, 9, AppendOrigin::Leader);
             let fixture = fixture.high_watermark(1, 0, 1, &[1, 2], &[1, 2]);

@@ -28,7 +28,7 @@ impl Invariant for LogIsItsTopics {
     }
 
     fn description(&self) -> &'static str {
-        "24: a log holds what was written to its topic, and nothing of another one of that name"
+        "24: a log holds only records of its topic id, never those of an earlier topic of the same name"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -50,14 +50,14 @@ impl Invariant for LogIsItsTopics {
                 }) && !is_written(ledger, (*partition, *base_offset, *leader_epoch, *crc)) =>
             {
                 Err(format!(
-                    "{partition}: broker {broker} found batch {crc:08x} of leader epoch {leader_epoch} at offset \
-                     {base_offset} in its log, which nobody wrote to this topic"
+                    "{partition}: broker {broker} recovered batch {crc:08x} of leader epoch {leader_epoch} at \
+                     offset {base_offset}, which was never written to this topic"
                 ))
             }
             AnyEvent::Log(LogEvent::Opened { partition, log_start_offset, log_end_offset, .. }) => {
                 if self.known.insert((broker, *partition)) && log_end_offset > log_start_offset {
                     return Err(format!(
-                        "{partition}: broker {broker} never had this topic, and opened a log of it from \
+                        "{partition}: broker {broker} never hosted this topic, but opened a log with offsets \
                          {log_start_offset} to {log_end_offset}"
                     ));
                 }

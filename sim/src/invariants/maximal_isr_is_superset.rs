@@ -17,7 +17,7 @@ impl Invariant for MaximalIsrIsSuperset {
     }
 
     fn description(&self) -> &'static str {
-        "14: a leader waits for everyone who could be elected"
+        "14: a leader's maximal ISR includes every replica that the controller could elect"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -42,7 +42,8 @@ impl Invariant for MaximalIsrIsSuperset {
         let stale = state.leader_epoch != *leader_epoch || state.leader != Some(observed.broker);
         if isr.len() < *effective_min_isr {
             return Err(format!(
-                "{partition}: high watermark moved to {high_watermark} with {isr:?} in sync, fewer than {effective_min_isr}"
+                "{partition}: high watermark advanced to {high_watermark} with ISR {isr:?}, below min ISR \
+                 {effective_min_isr}"
             ));
         }
         if stale {
@@ -50,8 +51,8 @@ impl Invariant for MaximalIsrIsSuperset {
         }
         match state.isr.iter().chain(&state.elr).find(|electable| !maximal_isr.contains(electable)) {
             Some(missed) => Err(format!(
-                "{partition}: broker {missed} could be elected, and the leader moved its high watermark to {high_watermark} \
-                 waiting for {maximal_isr:?} only"
+                "{partition}: broker {missed} is electable, but the leader advanced its high watermark to \
+                 {high_watermark} with maximal ISR {maximal_isr:?}"
             )),
             None => Ok(()),
         }

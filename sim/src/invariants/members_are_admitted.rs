@@ -20,7 +20,7 @@ impl Invariant for MembersAreAdmitted {
     }
 
     fn description(&self) -> &'static str {
-        "91: a coordinator admits every member that asks as its protocol says"
+        "91: a coordinator admits every member that follows the group protocol"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -30,7 +30,7 @@ impl Invariant for MembersAreAdmitted {
     fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Member(MemberEvent { member, action: MemberAction::Rejected { error } }) => {
-                Err(format!("{member} is refused by its group: {error}"))
+                Err(format!("{member} was rejected by the coordinator: {error}"))
             }
             _ => Ok(()),
         }

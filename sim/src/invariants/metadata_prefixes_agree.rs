@@ -26,7 +26,7 @@ impl Invariant for MetadataPrefixesAgree {
     }
 
     fn description(&self) -> &'static str {
-        "5: all nodes apply the same metadata in the same order"
+        "5: all nodes apply the same metadata records in the same order"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -62,7 +62,7 @@ impl Invariant for MetadataPrefixesAgree {
                 let is_broker = matches!(observed.event, AnyEvent::Replica(_));
                 if is_wrong && !(is_broker && ledger.is_lost_image(*next, *digest)) {
                     return Err(format!(
-                        "the image before metadata offset {next} on {broker} is not what the records make"
+                        "the image at metadata offset {next} on {broker} differs from a replay of the records"
                     ));
                 }
                 Ok(())
@@ -102,7 +102,10 @@ mod tests {
         assert!(holds(backup().record(term(1)).ledger.image));
         assert!(holds(backup().record(term(2)).record(term(3)).ledger.image));
         assert!(!holds(backup().record(term(1)).record(term(3)).ledger.image));
-        assert!(!holds(backup().record(term(2)).record(term(3)).record(term(4)).ledger.image), "it is not committed");
+        assert!(
+            !holds(backup().record(term(2)).record(term(3)).record(term(4)).ledger.image),
+            "the offset is uncommitted"
+        );
     }
 
     #[test]

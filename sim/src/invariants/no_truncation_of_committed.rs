@@ -59,7 +59,7 @@ impl Invariant for NoTruncationOfCommitted {
     }
 
     fn description(&self) -> &'static str {
-        "17: no replica cuts a committed batch from its log"
+        "17: no replica truncates a committed batch"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -93,7 +93,7 @@ impl Invariant for NoTruncationOfCommitted {
                 && !self.is_stale_follower(ledger, observed.broker, *partition, batch.base_offset)
             {
                 return Err(format!(
-                    "{partition}: broker {} cuts its log at {to}, and offset {} is committed",
+                    "{partition}: broker {} truncates its log to {to}, but offset {} is committed",
                     observed.broker, batch.base_offset
                 ));
             }

@@ -17,7 +17,7 @@ impl Invariant for NodeRunsUntilStopped {
     }
 
     fn description(&self) -> &'static str {
-        "90: a node's process ends by itself only where its disks fail"
+        "90: a node exits without being stopped only if its disks fail"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -27,7 +27,7 @@ impl Invariant for NodeRunsUntilStopped {
     fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::Exited { broker, justified: false }) => {
-                Err(format!("the process of node {broker} ended by itself, and nothing is wrong with its disks"))
+                Err(format!("node {broker} exited unexpectedly, although its disks are healthy"))
             }
             _ => Ok(()),
         }

@@ -23,7 +23,7 @@ impl Invariant for NothingIsUncommitted {
     }
 
     fn description(&self) -> &'static str {
-        "4: nothing is answered or published from metadata that is not committed and applied"
+        "4: no response or image reflects metadata that is not committed and applied"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -42,24 +42,25 @@ impl Invariant for NothingIsUncommitted {
             | AnyEvent::Replica(
                 ReplicaEvent::MetadataSnapshot { next, .. } | ReplicaEvent::MetadataImage { next, .. },
             ) if *next > self.applied => Err(format!(
-                "{broker} has an image up to metadata offset {next}, and controllers have applied those below {}",
+                "{broker} has an image up to metadata offset {next}, but controllers applied only offsets below {}",
                 self.applied
             )),
             AnyEvent::Replica(ReplicaEvent::MetadataApplied { offset, .. }) if *offset >= self.applied => Err(format!(
-                "broker {broker} applied metadata offset {offset}, and controllers have applied those below {}",
+                "broker {broker} applied metadata offset {offset}, but controllers applied only offsets below {}",
                 self.applied
             )),
             AnyEvent::Replica(ReplicaEvent::Registered { broker_epoch }) if broker_epoch.0 >= self.applied.0 => {
                 Err(format!(
-                    "broker {broker} was registered under epoch {broker_epoch}, and controllers have applied offsets below {}",
+                    "broker {broker} registered with epoch {broker_epoch}, but controllers applied only offsets \
+                     below {}",
                     self.applied
                 ))
             }
             AnyEvent::Replica(ReplicaEvent::IsrCommitted { partition, partition_epoch, isr, .. }) => {
                 match ledger.image.partition(*partition) {
                     Some(state) if state.partition_epoch < *partition_epoch => Err(format!(
-                        "{partition}: leader {broker} has {isr:?} in sync at partition epoch {partition_epoch}, and {} is the \
-                         last that is committed",
+                        "{partition}: leader {broker} has ISR {isr:?} at partition epoch {partition_epoch}, but \
+                         the last committed epoch is {}",
                         state.partition_epoch
                     )),
                     _ => Ok(()),

@@ -43,7 +43,7 @@ impl Invariant for OffsetsBelongToTopic {
     }
 
     fn description(&self) -> &'static str {
-        "58: the committed offsets that a group gets are those of the topic that has the name now"
+        "58: fetched offsets belong to the topic that currently has the name"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -79,7 +79,8 @@ impl Invariant for OffsetsBelongToTopic {
                     }
                     if let Some(read) = ledger.group_read_offset(&member.group, &tp).filter(|read| read < offset) {
                         return Err(format!(
-                            "{member} is to go on at {offset} of {tp}, and of this topic its group has read what is below {read}"
+                            "{member} fetched offset {offset} for {tp}, but its group has read this topic only \
+                             up to {read}"
                         ));
                     }
                 }

@@ -33,7 +33,7 @@ impl Invariant for OffsetsStay {
     }
 
     fn description(&self) -> &'static str {
-        "58: what a group has committed of a topic stays while members of it read the topic"
+        "58: a group's committed offsets are retained while a member subscribes to the topic"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -64,7 +64,9 @@ impl Invariant for OffsetsStay {
         }
         for (group, topic) in removed {
             if let Some(subscriber) = subscriber(ledger, group, topic, *base_offset) {
-                return Err(format!("{group} forgets what it committed of {topic}, which {subscriber} reads"));
+                return Err(format!(
+                    "{group} lost its committed offsets for {topic}, which {subscriber} subscribes to"
+                ));
             }
         }
         Ok(())
@@ -109,7 +111,7 @@ mod tests {
 
     fn tombstone() -> GroupRecord {
         let GroupRecord::Offset { group, topic, partition, .. } = commit(5, "") else {
-            unreachable!("it is an offset")
+            unreachable!("not an Offset record")
         };
         GroupRecord::Offset { group, topic, partition, value: None }
     }

@@ -26,7 +26,7 @@ impl Invariant for OneBrokerEpoch {
     }
 
     fn description(&self) -> &'static str {
-        "7: a broker epoch names one life of one broker"
+        "7: a broker epoch identifies one incarnation of one broker"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -45,12 +45,13 @@ impl Invariant for OneBrokerEpoch {
                 let (owner, first) = *self.owners.entry(*broker_epoch).or_insert((broker, incarnation));
                 if (owner, first) != (broker, incarnation) {
                     return Err(format!(
-                        "broker epoch {broker_epoch} is life {first} of {owner} and life {incarnation} of {broker}"
+                        "broker epoch {broker_epoch} is used by incarnation {first} of {owner} and incarnation \
+                         {incarnation} of {broker}"
                     ));
                 }
                 match self.largest.insert(broker, *broker_epoch) {
                     Some(before) if before > *broker_epoch => {
-                        Err(format!("broker {broker} went from broker epoch {before} to {broker_epoch}"))
+                        Err(format!("broker epoch of {broker} decreased from {before} to {broker_epoch}"))
                     }
                     _ => Ok(()),
                 }

@@ -25,7 +25,7 @@ impl Invariant for OneCoordinator {
     }
 
     fn description(&self) -> &'static str {
-        "60: who writes of groups has read all of them, in the leader epoch in which it writes"
+        "60: a coordinator writes only after it has loaded its whole partition in the current leader epoch"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -50,7 +50,7 @@ impl Invariant for OneCoordinator {
                     && epoch == leader_epoch
                     && end < start
                 {
-                    return Err(format!("{broker} has read {partition} up to {end}, and its log went up to {start}"));
+                    return Err(format!("{broker} loaded {partition} up to {end}, but its log ended at {start}"));
                 }
                 let committed = ledger.committed.get(partition).map(|committed| committed.true_high_watermark);
                 // A stale leader loads only its local log, which is harmless because it cannot commit.
@@ -58,7 +58,7 @@ impl Invariant for OneCoordinator {
                     ledger.image.partition(*partition).is_some_and(|state| state.leader_epoch > *leader_epoch);
                 match committed.filter(|committed| committed > end && !is_superseded) {
                     Some(committed) => {
-                        Err(format!("{broker} has read {partition} up to {end}, and {committed} is committed"))
+                        Err(format!("{broker} loaded {partition} up to {end}, but {committed} is committed"))
                     }
                     None => Ok(()),
                 }
@@ -67,9 +67,9 @@ impl Invariant for OneCoordinator {
                 match self.loaded.get(&(broker, *partition)) {
                     Some(loaded) if loaded == leader_epoch => Ok(()),
                     Some(loaded) => {
-                        Err(format!("{broker} writes to {partition} in epoch {leader_epoch}, and read it in {loaded}"))
+                        Err(format!("{broker} writes to {partition} in epoch {leader_epoch}, but loaded in {loaded}"))
                     }
-                    None => Err(format!("{broker} writes to {partition} and has not read it")),
+                    None => Err(format!("{broker} writes to {partition} without loading it")),
                 }
             }
             AnyEvent::Simulator(ClusterEvent::Started { broker }) => {

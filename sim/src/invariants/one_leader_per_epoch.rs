@@ -22,7 +22,7 @@ impl Invariant for OneLeaderPerEpoch {
     }
 
     fn description(&self) -> &'static str {
-        "16: in one leader epoch one broker appends, and an offset holds the same bytes everywhere"
+        "16: one broker appends per leader epoch, and an offset in that epoch holds the same batch on all replicas"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -49,7 +49,8 @@ impl Invariant for OneLeaderPerEpoch {
         // This also detects a leader that lost unsynced data and then leads again in the same epoch.
         if known != crc {
             return Err(format!(
-                "{partition}: offset {base_offset} of leader epoch {leader_epoch} is {known:08x} and, on broker {}, {crc:08x}",
+                "{partition}: offset {base_offset} of leader epoch {leader_epoch} has CRC {known:08x}, but on \
+                 broker {} has {crc:08x}",
                 observed.broker
             ));
         }

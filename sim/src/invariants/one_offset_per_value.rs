@@ -17,7 +17,7 @@ impl Invariant for OneOffsetPerValue {
     }
 
     fn description(&self) -> &'static str {
-        "27: a record of an idempotent producer is written once"
+        "27: a record from an idempotent producer is never duplicated"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -36,7 +36,7 @@ impl Invariant for OneOffsetPerValue {
             // acknowledgement.
             Some(_) if sent.to.topic_id != tp.topic_id => Ok(()),
             Some(first) if (&sent.to, first) != (tp, *offset) => {
-                Err(format!("record {tag} stands at {} offset {first} and at {tp} offset {offset}", sent.to))
+                Err(format!("record {tag} appears at {} offset {first} and at {tp} offset {offset}", sent.to))
             }
             _ => Ok(()),
         }

@@ -32,7 +32,7 @@ impl Invariant for OneOwner {
     }
 
     fn description(&self) -> &'static str {
-        "54: in one generation a partition is read by one member"
+        "54: within a generation, each partition is consumed by at most one member"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -69,7 +69,7 @@ impl Invariant for OneOwner {
                 self.joined.insert(member.clone(), (id.clone(), observed.at));
                 if let Some((tp, taker)) = self.overtaken.get(&(member.clone(), *generation)) {
                     return Err(format!(
-                        "{member} is in generation {generation}, in which {taker} took {tp} while it had it"
+                        "{member} is in generation {generation}, in which {taker} got {tp} before it was revoked"
                     ));
                 }
                 let others = self.owned.iter().filter(|(other, _)| *other != member && other.group == member.group);
@@ -86,7 +86,7 @@ impl Invariant for OneOwner {
                 for tp in owned.iter() {
                     let owner = owners.entry(tp.clone()).or_insert_with(|| member.clone());
                     if owner != member {
-                        return Err(format!("{member} has {tp} in generation {generation}, and so has {owner}"));
+                        return Err(format!("{member} and {owner} both own {tp} in generation {generation}"));
                     }
                 }
             }
@@ -127,7 +127,7 @@ impl OneOwner {
         let Some(member) = self.members.get(&reader) else { return Ok(()) };
         match self.owned.get(member) {
             Some(owned) if owned.contains(from) => Ok(()),
-            _ => Err(format!("{member} reads {from}, which it does not have")),
+            _ => Err(format!("{member} consumes {from}, which it does not own")),
         }
     }
 }
@@ -144,7 +144,7 @@ fn check_disjoint(ledger: &Ledger, group: &str) -> Result<(), String> {
             for partition in partitions {
                 if let Some(other) = owners.insert((topic, partition), member) {
                     return Err(format!(
-                        "the coordinator of {group} gave {topic}-{partition} to {member} and to {other}"
+                        "the coordinator of {group} assigned {topic}-{partition} to both {member} and {other}"
                     ));
                 }
             }
@@ -220,7 +220,9 @@ mod tests {
     fn check_allows_only_static_member_to_stay_after_missed_rebalance() {
         let verdict = |instance: Option<&str>, seconds| {
             let mut record = generation(4);
-            let Record::ClassicGroup { value: Some(group), .. } = &mut record else { unreachable!("it is one") };
+            let Record::ClassicGroup { value: Some(group), .. } = &mut record else {
+                unreachable!("in_sync returns a PartitionChange")
+            };
             group.members.push(groups::record::ClassicMemberValue {
                 member: "".into(),
                 instance: instance.map(Into::into),

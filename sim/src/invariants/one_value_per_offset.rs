@@ -24,7 +24,7 @@ impl Invariant for OneValuePerOffset {
     }
 
     fn description(&self) -> &'static str {
-        "26: every client sees the same record at one offset"
+        "26: all clients see the same record at a given offset"
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -17,7 +17,7 @@ impl Invariant for OutOfRangeIsTrue {
     }
 
     fn description(&self) -> &'static str {
-        "37: no reader is sent away from an offset that is there"
+        "37: OFFSET_OUT_OF_RANGE is never returned for an offset that exists"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -34,7 +34,7 @@ impl Invariant for OutOfRangeIsTrue {
             return Ok(());
         }
         let broker = observed.broker;
-        Err(format!("{partition}: broker {broker} calls offset {offset} out of range; its log holds {start} to {end}"))
+        Err(format!("{partition}: broker {broker} reports offset {offset} out of range; its log is {start} to {end}"))
     }
 }
 
@@ -55,6 +55,6 @@ mod tests {
         };
         assert!(verdict(2, true).is_ok());
         assert!(verdict(1, true).is_err());
-        assert!(verdict(2, false).is_err(), "a follower cannot know");
+        assert!(verdict(2, false).is_err(), "a follower may be behind its leader");
     }
 }

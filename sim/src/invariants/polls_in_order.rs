@@ -23,7 +23,7 @@ impl Invariant for PollsInOrder {
     }
 
     fn description(&self) -> &'static str {
-        "29: a reader gets every record once, in order, but for what was deleted"
+        "29: a consumer receives every record once and in order, except for deleted records"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -47,7 +47,7 @@ impl Invariant for PollsInOrder {
         if *offset >= expected && (expected.0..offset.0).all(|skipped| is_removed(Offset(skipped))) {
             return Ok(());
         }
-        Err(format!("{from}: reader {reader} wanted offset {expected} and got {offset}"))
+        Err(format!("{from}: consumer {reader} expected offset {expected} but received {offset}"))
     }
 }
 

@@ -26,7 +26,7 @@ impl Invariant for ProcessedOnce {
     }
 
     fn description(&self) -> &'static str {
-        "71: what a member commits before it processes it, its group processes once"
+        "71: a group that commits before it processes never processes a record twice"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -42,7 +42,7 @@ impl Invariant for ProcessedOnce {
                 let Some(group) = self.groups.get(reader) else { return Ok(()) };
                 let processed = self.processed.entry(group.clone()).or_default();
                 if !processed.entry(from.clone()).or_default().insert(*offset) {
-                    return Err(format!("{group} processes the record at {offset} of {from} again"));
+                    return Err(format!("{group} processes offset {offset} of {from} twice"));
                 }
             }
             AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, records, .. })
@@ -92,13 +92,15 @@ mod tests {
 
     #[test]
     fn check_allows_reprocessing_after_offset_is_removed() {
-        let Record::Offset { group, topic, partition, .. } = commit(5, "") else { unreachable!("it is an offset") };
+        let Record::Offset { group, topic, partition, .. } = commit(5, "") else {
+            unreachable!("not an Offset record")
+        };
         let tombstone = Record::Offset { group, topic, partition, value: None };
         let reprocess = |tombstone_epoch| {
             let fixture = processes(fixture(&[1, 2]), 1, 4).groups(0, 2, vec![commit(5, "")]);
             processes(fixture.groups(1, tombstone_epoch, vec![tombstone.clone()]), 2, 4).verdict
         };
         assert!(reprocess(2).is_ok());
-        assert!(reprocess(1).is_err(), "that coordinator was replaced");
+        assert!(reprocess(1).is_err(), "the tombstone is from a stale coordinator");
     }
 }

@@ -27,7 +27,7 @@ impl Invariant for ProducerSequence {
     }
 
     fn description(&self) -> &'static str {
-        "38: a producer's committed batches have every sequence once, in order"
+        "38: a producer's committed batches have contiguous sequence numbers without duplicates"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -56,7 +56,7 @@ impl Invariant for ProducerSequence {
             };
             if expected.is_some_and(|expected| expected != batch.base_sequence) {
                 return Err(format!(
-                    "{partition}: producer {} wrote sequence {} at offset {} where {} was next",
+                    "{partition}: producer {} wrote sequence {} at offset {}, but {} was expected",
                     batch.producer_id,
                     batch.base_sequence,
                     batch.base_offset,

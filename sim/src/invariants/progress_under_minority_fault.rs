@@ -225,11 +225,11 @@ impl ProgressUnderMinorityFault {
         let stalled = stalls.iter().filter(|(_, (since, _))| now > since + STALL_MAX / 2);
         let each = stalled.map(|(tp, (since, tag))| {
             format!(
-                "{tp} has acknowledged nothing to a producer for {:.1} s, and {tag} waits",
+                "{tp} has sent a producer no acknowledgement for {:.1} s, and {tag} is pending",
                 (now - since) as f64 / 1e9
             )
         });
-        Err(format!("{}; they can spare what is impaired", each.collect::<Vec<_>>().join("; ")))
+        Err(format!("{}; the impaired nodes are within the fault tolerance", each.collect::<Vec<_>>().join("; ")))
     }
 
     fn client_event(&mut self, ledger: &Ledger, host: BrokerId, event: &ClientEvent, at: u64) {
@@ -310,7 +310,7 @@ impl Invariant for ProgressUnderMinorityFault {
     }
 
     fn description(&self) -> &'static str {
-        "75: while a partition can spare what is impaired, it goes on acknowledging with acks=all"
+        "75: a partition keeps acknowledging acks=all writes while it can tolerate the impaired nodes"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -564,7 +564,7 @@ mod tests {
     fn check_does_not_count_failed_sends_as_progress() {
         assert!(failed_sends(9, 0).is_ok());
         assert!(failed_sends(13, 0).is_err());
-        assert!(failed_sends(13, 3).is_ok(), "nothing is sent for longer than a retry takes");
+        assert!(failed_sends(13, 3).is_ok(), "the producer is idle for longer than the retry backoff");
     }
 
     #[test]

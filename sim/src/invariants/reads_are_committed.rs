@@ -18,7 +18,7 @@ impl Invariant for ReadsAreCommitted {
     }
 
     fn description(&self) -> &'static str {
-        "34: no consumer reads what is not committed"
+        "34: consumers read only committed records"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -39,7 +39,7 @@ impl Invariant for ReadsAreCommitted {
         if *offset < committed {
             return Ok(());
         }
-        Err(format!("{from}: a record was read at offset {offset}, and nothing from {committed} on is committed"))
+        Err(format!("{from}: a record was read at offset {offset}, but only offsets below {committed} are committed"))
     }
 }
 

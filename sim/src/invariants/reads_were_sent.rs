@@ -17,7 +17,7 @@ impl Invariant for ReadsWereSent {
     }
 
     fn description(&self) -> &'static str {
-        "68: whatever is read was sent, and to that partition"
+        "68: every consumed record was produced to the partition that it was read from"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -28,13 +28,13 @@ impl Invariant for ReadsWereSent {
         if let AnyEvent::Client(ClientEvent::PolledForeign { from, offset, .. }) = observed.event
             && ledger.untagged_topics.as_ref().is_some_and(|foreign| !foreign.contains(&*from.topic))
         {
-            return Err(format!("a record without a tag was read from {from} at {offset}, and nobody sent it"));
+            return Err(format!("an untagged record was read from {from} at {offset}, but was never sent"));
         }
         let AnyEvent::Client(ClientEvent::Polled { from, offset, tag, .. }) = observed.event else { return Ok(()) };
         match ledger.sent.get(*tag) {
             Some(sent) if sent.to.has_same_name(from) => Ok(()),
-            Some(sent) => Err(format!("record {tag} was read from {from} at {offset}, and was sent to {}", sent.to)),
-            None => Err(format!("record {tag} was read from {from} at {offset}, and nobody sent it")),
+            Some(sent) => Err(format!("record {tag} was read from {from} at {offset}, but was sent to {}", sent.to)),
+            None => Err(format!("record {tag} was read from {from} at {offset}, but was never sent")),
         }
     }
 }

@@ -24,7 +24,7 @@ impl Invariant for RealTimeOrder {
     }
 
     fn description(&self) -> &'static str {
-        "33: what was acknowledged before another record was sent has the smaller offset"
+        "33: a record acknowledged before another is sent has the lower offset"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -46,7 +46,8 @@ impl Invariant for RealTimeOrder {
                 *largest = (*largest).max(*offset);
                 match before {
                     Some((topic_id, before)) if topic_id == to.topic_id && before >= *offset => Err(format!(
-                        "{to}: offset {before} was acknowledged before {tag} was sent, yet {tag} stands at offset {offset}"
+                        "{to}: offset {before} was acknowledged before {tag} was sent, but {tag} is at offset \
+                         {offset}"
                     )),
                     _ => Ok(()),
                 }

@@ -27,7 +27,7 @@ impl ReassignmentEndsInSync {
             return Ok(());
         }
         Err(format!(
-            "{tp}: a move to {target:?} from {original:?} ended with replicas {replicas:?} and {isr:?} in sync"
+            "{tp}: reassignment to {target:?} from {original:?} ended with replicas {replicas:?} and ISR {isr:?}"
         ))
     }
 }
@@ -38,7 +38,7 @@ impl Invariant for ReassignmentEndsInSync {
     }
 
     fn description(&self) -> &'static str {
-        "22: a move of replicas is over only when all that stay are in sync"
+        "22: a reassignment completes only when all target replicas are in the ISR"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn check_fails_when_reassignment_ends_at_neither_target_nor_origin() {
         assert!(run(change(&[2, 1, 3], &[], &[], &[1, 2, 3])).is_ok());
-        assert!(run(change(&[2, 1, 3], &[], &[], &[1, 2, 4])).is_err(), "4 is no replica any more");
+        assert!(run(change(&[2, 1, 3], &[], &[], &[1, 2, 4])).is_err(), "broker 4 is no longer a replica");
         assert!(run(change(&[4, 1], &[], &[], &[1])).is_err());
     }
 

@@ -35,7 +35,7 @@ fn recovered(ledger: &Ledger, broker: BrokerId, event: &LogEvent) -> Result<(), 
     let written = ledger.written_crc(*partition, *base_offset, *crc);
     match replica.log.at(*base_offset) {
         Some(held) if held.crc != written || held.leader_epoch != *leader_epoch => Err(format!(
-            "{partition}: broker {broker} had batch {:08x} of leader epoch {} at offset {base_offset} on its device and \
+            "{partition}: broker {broker} synced batch {:08x} of leader epoch {} at offset {base_offset}, but \
              recovered {written:08x} of leader epoch {leader_epoch}",
             held.crc, held.leader_epoch
         )),
@@ -49,7 +49,7 @@ impl Invariant for RecoveryKeepsSynced {
     }
 
     fn description(&self) -> &'static str {
-        "66: recovery keeps everything that was synced, and invents nothing"
+        "66: log recovery keeps all synced records and adds none that were not written"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -78,7 +78,7 @@ impl Invariant for RecoveryKeepsSynced {
         let start = replica.log_start_offset.max(deleted);
         if *log_start_offset > start {
             return Err(format!(
-                "{partition}: broker {broker} recovers a log that begins at {log_start_offset}, and it began at {start}"
+                "{partition}: broker {broker} recovered log start offset {log_start_offset}, but it was {start}"
             ));
         }
         let lost_power = self.lost_power.contains(&(broker, *partition));
@@ -111,14 +111,14 @@ impl Invariant for RecoveryKeepsSynced {
         let floor = ledger.cleaned(*partition).map_or(floor, |cleaned| cleaned.removed_run_start(floor));
         if *log_end_offset < floor {
             return Err(format!(
-                "{partition}: broker {broker} had {floor} on its device and recovered {log_end_offset}"
+                "{partition}: broker {broker} had records up to {floor}, but recovered up to {log_end_offset}"
             ));
         }
         // An unsynced truncation may be undone, and a partial write may have left complete batches.
         let untruncated = replica.unsynced_truncation.map_or(Offset::ZERO, |(_, from)| from);
         let before = replica.log_end_offset.max(untruncated).max(replica.failed_write_end);
         if *log_end_offset > before {
-            return Err(format!("{partition}: broker {broker} had written {before} and recovered {log_end_offset}"));
+            return Err(format!("{partition}: broker {broker} wrote up to {before}, but recovered {log_end_offset}"));
         }
         Ok(())
     }
@@ -188,7 +188,7 @@ mod tests {
         };
         assert!(recovers(9, 2).is_ok());
         assert!(recovers(8, 2).is_err());
-        assert!(recovers(8, 1).is_ok(), "a truncation that was not synced may be undone");
+        assert!(recovers(8, 1).is_ok(), "an unsynced truncation may be undone");
     }
 
     #[test]
@@ -218,8 +218,8 @@ mod tests {
         };
         assert!(opens(2, 2).is_ok());
         assert!(opens(0, 2).is_err(), "another batch is corrupt");
-        assert!(opens(2, 1).is_err(), "a sound batch before the corrupt one is gone");
-        assert!(opens(1, 1).is_err(), "a sound batch after the corrupt one is gone");
+        assert!(opens(2, 1).is_err(), "an intact batch before the corrupt one is missing");
+        assert!(opens(1, 1).is_err(), "an intact batch after the corrupt one is missing");
     }
 
     #[test]

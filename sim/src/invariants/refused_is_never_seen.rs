@@ -17,7 +17,7 @@ impl Invariant for RefusedIsNeverSeen {
     }
 
     fn description(&self) -> &'static str {
-        "36: a record that was refused is never read"
+        "36: a rejected record is never read"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -32,7 +32,7 @@ impl Invariant for RefusedIsNeverSeen {
         };
         match ledger.sent.get(*tag) {
             Some(sent) if sent.rejected && sent.read => {
-                Err(format!("record {tag} was refused, and was read from {tp}"))
+                Err(format!("record {tag} was rejected, but was read from {tp}"))
             }
             _ => Ok(()),
         }

@@ -22,7 +22,7 @@ impl Invariant for SendOrder {
     }
 
     fn description(&self) -> &'static str {
-        "31: one producer's records stand in the order in which it sent them"
+        "31: an idempotent producer's records appear in send order"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -36,7 +36,7 @@ impl Invariant for SendOrder {
             {
                 match self.last.insert((from.clone(), tag.writer), (*tag, *offset)) {
                     Some((earlier, at)) if earlier.operation >= tag.operation => {
-                        Err(format!("{from}: record {earlier} at offset {at} stands before {tag} at offset {offset}"))
+                        Err(format!("{from}: record {earlier} at offset {at} precedes {tag} at offset {offset}"))
                     }
                     _ => Ok(()),
                 }

@@ -13,7 +13,7 @@ impl Invariant for Settles {
     }
 
     fn description(&self) -> &'static str {
-        "70: once healed, the cluster becomes whole again in time"
+        "70: after all faults are healed, the cluster recovers before the deadline"
     }
 
     fn at_end(&mut self, _ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {

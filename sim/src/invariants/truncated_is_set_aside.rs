@@ -59,7 +59,8 @@ impl TruncatedIsSetAside {
             removed.filter(|batch| committed.contains(&identity(batch)) && !has(batch) && !is_corrupt(broker, batch));
         match lost.find(|batch| !is_quarantined(batch)) {
             Some(lost) => Err(format!(
-                "{tp}: broker {broker} removes committed offset {}, which leader {leader} lacks, and has not set it aside",
+                "{tp}: broker {broker} removes committed offset {}, which leader {leader} is missing, without \
+                 quarantining it",
                 lost.base_offset
             )),
             None => Ok(()),
@@ -73,7 +74,7 @@ impl Invariant for TruncatedIsSetAside {
     }
 
     fn description(&self) -> &'static str {
-        "87: committed records that a leader lacks are set aside before a follower truncates or deletes them"
+        "87: a follower quarantines committed records that its leader is missing before it removes them"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -143,7 +144,7 @@ mod tests {
         let quarantined = |from| ReplicaEvent::Quarantined { partition: orders(), from: Offset(from) };
         assert!(unclean_election().truncate(3, 2, 1).verdict.is_err());
         assert!(unclean_election().replica(3, quarantined(1)).truncate(3, 2, 1).verdict.is_ok());
-        assert!(unclean_election().replica(1, quarantined(1)).truncate(3, 2, 1).verdict.is_err(), "another's copy");
+        assert!(unclean_election().replica(1, quarantined(1)).truncate(3, 2, 1).verdict.is_err(), "wrong broker");
     }
 
     #[test]

@@ -31,7 +31,7 @@ impl Invariant for TruncationEnds {
     }
 
     fn description(&self) -> &'static str {
-        "74: a follower finds in four rounds where its log parts from its leader's"
+        "74: a follower finds the divergence point within four truncation rounds"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -63,7 +63,8 @@ impl Invariant for TruncationEnds {
                 if rounds.1 > ROUNDS_MAX {
                     let (broker, count) = (observed.broker, rounds.1);
                     return Err(format!(
-                        "{partition}: broker {broker} cut its log {count} times in leader epoch {leader_epoch}, at {truncated_to} last"
+                        "{partition}: broker {broker} truncated its log {count} times in leader epoch \
+                         {leader_epoch}, last to {truncated_to}"
                     ));
                 }
                 Ok(())

@@ -19,7 +19,7 @@ impl Invariant for UncleanElectionIsDeclared {
     }
 
     fn description(&self) -> &'static str {
-        "10: an active broker is elected, and one that may lack records only where that is declared"
+        "10: an elected leader is active, and is in the ISR or ELR unless the election is declared unclean"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -34,7 +34,7 @@ impl Invariant for UncleanElectionIsDeclared {
         let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
         let (Some(old), Some(new)) = (before.partition(tp), ledger.image.partition(tp)) else { return Ok(()) };
         if !ledger.image.is_active(*leader) {
-            return Err(format!("{tp}: broker {leader} was elected, which is fenced, shutting down or unknown"));
+            return Err(format!("{tp}: broker {leader} was elected although it is fenced, shutting down or unknown"));
         }
         // The record that completes a reassignment may elect a replica that it adds to the ISR: that replica was in the
         // leader's maximal ISR.
@@ -45,7 +45,8 @@ impl Invariant for UncleanElectionIsDeclared {
         let complete = old.isr.contains(leader) || old.elr.contains(leader) || reassigned;
         if !complete && new.leader_recovery_state != LeaderRecoveryState::Recovering {
             return Err(format!(
-                "{tp}: broker {leader} was elected without a declaration, from outside {:?} in sync and {:?} eligible",
+                "{tp}: broker {leader} was elected from outside ISR {:?} and ELR {:?}, but the election was not \
+                 declared unclean",
                 old.isr, old.elr
             ));
         }
@@ -88,7 +89,9 @@ mod tests {
     fn added_replica_may_lead_only_when_reassignment_completes() {
         let reassign = |to: &[i32], adding: &[i32], removing: &[i32], leader: Option<i32>, isr: &[i32]| {
             let ids = |ids: &[i32]| Some(ids.iter().copied().map(BrokerId).collect::<Vec<_>>());
-            let Record::PartitionChange { topic_id, partition, .. } = in_sync(isr) else { unreachable!("it is one") };
+            let Record::PartitionChange { topic_id, partition, .. } = in_sync(isr) else {
+                unreachable!("in_sync returns a PartitionChange")
+            };
             Record::PartitionChange {
                 topic_id,
                 partition,
@@ -109,7 +112,7 @@ mod tests {
         assert!(reassigning().record(reassign(&[4, 2], &[], &[], Some(4), &[4, 2])).verdict.is_ok());
         assert!(
             reassigning().record(reassign(&[2, 1, 3], &[], &[], Some(4), &[4, 2])).verdict.is_err(),
-            "it was cancelled"
+            "the reassignment was cancelled"
         );
     }
 

@@ -70,7 +70,7 @@ impl Invariant for UncleanIsExcluded {
     }
 
     fn description(&self) -> &'static str {
-        "21: whoever starts again after a crash may not be elected before it has caught up"
+        "21: a broker that restarts after a crash cannot be elected until it has caught up"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -90,7 +90,8 @@ impl Invariant for UncleanIsExcluded {
             let Some(state) = ledger.image.partition(*tp) else { continue };
             if state.isr.contains(broker) || state.elr.contains(broker) || state.leader == Some(*broker) {
                 return Err(format!(
-                    "{tp}: broker {broker} has not caught up since its crash, and leader is {:?}, in sync {:?}, eligible {:?}",
+                    "{tp}: broker {broker} has not caught up since its crash, but the leader is {:?}, the ISR \
+                     {:?} and the ELR {:?}",
                     state.leader, state.isr, state.elr
                 ));
             }
@@ -276,7 +277,7 @@ mod tests {
             ..
         } = register(id)
         else {
-            unreachable!("that is what it makes")
+            unreachable!("register returns a RegisterBroker")
         };
         let incarnation_id = IncarnationId(uuid::Uuid::from_u128(incarnation));
         Record::RegisterBroker {

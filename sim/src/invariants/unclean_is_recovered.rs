@@ -25,7 +25,7 @@ impl Invariant for UncleanIsRecovered {
     }
 
     fn description(&self) -> &'static str {
-        "67: after an unclean end, what was not on the device for certain is gone through again"
+        "67: after an unclean shutdown, log recovery scans every batch that may not be durable"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -62,8 +62,8 @@ impl Invariant for UncleanIsRecovered {
             return Ok(());
         }
         Err(format!(
-            "{partition}: broker {broker} crashed with its log on the device up to {durable_end}, and opened it up to \
-             {log_end_offset} after going through {recovered:?}"
+            "{partition}: broker {broker} crashed with its log durable up to {durable_end}, and opened it up to \
+             {log_end_offset} after recovering only {recovered:?}"
         ))
     }
 
@@ -195,7 +195,7 @@ mod tests {
         for removal in removals {
             let fixture = opens(removal);
             assert!(fixture.verdict.is_ok());
-            let replica = fixture.ledger.replica(BrokerId(1), orders()).expect("it is back");
+            let replica = fixture.ledger.replica(BrokerId(1), orders()).expect("the replica exists again");
             assert_eq!(replica.log.all().len(), 3);
         }
     }

@@ -17,7 +17,7 @@ impl Invariant for UnregisteredAreGone {
     }
 
     fn description(&self) -> &'static str {
-        "86: only a broker that is gone is unregistered"
+        "86: only a fenced broker is unregistered"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -28,7 +28,7 @@ impl Invariant for UnregisteredAreGone {
         let Some((_, Record::UnregisterBroker { broker_id, .. }, before)) = &ledger.new_record else { return Ok(()) };
         let is_active = before.broker(*broker_id).is_some_and(|broker| !broker.fenced);
         if is_active {
-            return Err(format!("broker {broker_id} is unregistered while it runs"));
+            return Err(format!("broker {broker_id} was unregistered while it was not fenced"));
         }
         Ok(())
     }

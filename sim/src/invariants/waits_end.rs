@@ -59,7 +59,7 @@ impl Invariant for WaitsEnd {
     }
 
     fn description(&self) -> &'static str {
-        "73: whoever waits for the in-sync replicas is answered in time"
+        "73: a produce request that waits for the ISR gets a response by its timeout"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -74,7 +74,8 @@ impl Invariant for WaitsEnd {
         let mut overdue = self.waiting.iter().take_while(|(due, ..)| observed.at > *due);
         match overdue.find(|(_, broker, ..)| !self.is_paused(*broker)) {
             Some((_, broker, partition, required, _)) => Err(format!(
-                "{partition}: a produce waits on broker {broker} for offset {required} since it should have been answered"
+                "{partition}: a produce request on broker {broker} still waits for offset {required} after its \
+                 timeout"
             )),
             _ => Ok(()),
         }

@@ -25,7 +25,7 @@ impl fmt::Display for LogDivergence {
                 held.crc, held.leader_epoch, self.at
             ),
             None => {
-                write!(f, "nothing at offset {} instead of batch {crc:08x} of leader epoch {leader_epoch}", self.at)
+                write!(f, "no batch at offset {} instead of batch {crc:08x} of leader epoch {leader_epoch}", self.at)
             }
         }
     }
@@ -88,6 +88,6 @@ mod tests {
             fixture.inject(corrupted).ledger.matches_committed(BrokerId(2), orders(), Offset(2)).is_ok()
         };
         assert!(!matches_committed(7));
-        assert!(matches_committed(6), "what rotted was read back");
+        assert!(matches_committed(6), "the corrupt batch was read back");
     }
 }

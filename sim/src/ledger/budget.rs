@@ -301,9 +301,9 @@ mod tests {
         let fixture = fixture().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]);
         let without = |broker, gone| tolerates_loss_of(&fixture.ledger, broker, gone);
         assert!(without(2, &[]) && without(3, &[]));
-        assert!(!without(1, &[]), "the leader");
-        assert!(!without(3, &[2]), "two must be in sync");
-        assert!(without(4, &[2, 3]), "it has no partition");
+        assert!(!without(1, &[]), "broker 1 is the leader");
+        assert!(!without(3, &[2]), "two replicas must be in sync");
+        assert!(without(4, &[2, 3]), "broker 4 hosts no partition");
     }
 
     #[test]
@@ -330,7 +330,10 @@ mod tests {
         assert_eq!(corruption(&fixture), [Offset(0)]);
         let fixture = fixture.truncate(1, 1, 0);
         assert!(corruption(&fixture).is_empty());
-        assert!(fixture.ledger.is_corrupt(BrokerId(1), orders()), "until it was copied anew");
+        assert!(
+            fixture.ledger.is_corrupt(BrokerId(1), orders()),
+            "the replica counts as corrupt until it is re-replicated"
+        );
         let fixture =
             corrupt_batch(fixture.append(1, 0, 1, 7, AppendOrigin::Leader).append(1, 1, 1, 8, AppendOrigin::Leader), 1);
         assert_eq!(corruption(&fixture), [Offset(1)]);

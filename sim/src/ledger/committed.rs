@@ -137,7 +137,7 @@ mod tests {
             committed.map(|batch| batch.crc)
         };
         assert_eq!(crc_at_1(Budget::Beyond, false), Some(77));
-        assert_eq!(crc_at_1(Budget::Beyond, true), Some(1), "broker 2 has it still");
+        assert_eq!(crc_at_1(Budget::Beyond, true), Some(1), "broker 2 still has the original batch");
         assert_eq!(crc_at_1(Budget::Within, false), Some(1));
     }
 }

@@ -208,7 +208,7 @@ mod tests {
         let fixture = fixture.log(1, remove_batch(1, 2));
         let removed_batches =
             fixture.ledger.cleaned(orders()).map(|cleaned| cleaned.removed_between(Offset(0), Offset(3)).collect());
-        let removed_batches: Vec<_> = removed_batches.expect("something was cleaned");
+        let removed_batches: Vec<_> = removed_batches.expect("the partition has a compaction history");
         assert_eq!(
             removed_batches.iter().map(|batch| (batch.base_offset, batch.leader_epoch.0)).collect::<Vec<_>>(),
             [(Offset(1), 2)]

@@ -77,7 +77,7 @@ mod tests {
     }
 
     fn end(fixture: &Fixture<NoInvariant>) -> (Offset, bool) {
-        let replica = fixture.ledger.replica(BrokerId(2), orders()).expect("it has one");
+        let replica = fixture.ledger.replica(BrokerId(2), orders()).expect("broker 2 has a replica");
         (replica.log.end(), replica.lost_data)
     }
 

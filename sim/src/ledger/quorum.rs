@@ -48,7 +48,7 @@ impl Ledger {
     }
 
     pub(super) fn quorum_restored(&mut self, offset: MetadataOffset) {
-        self.image = self.images.get(&offset).expect("a backup is younger than the oldest image that is kept").clone();
+        self.image = self.images.get(&offset).expect("a backup is newer than the oldest retained image").clone();
         self.lost_images.get_or_insert_default().extend(self.images.split_off(&offset.next()).into_values());
     }
 

@@ -120,7 +120,7 @@ mod tests {
         assert_eq!(
             recorded_offset(true),
             Some(Offset(3)),
-            "it lies in one place, or `one_offset_per_value` reports it"
+            "the record has one offset, or `one_offset_per_value` reports it"
         );
     }
 }

@@ -51,14 +51,15 @@ fn log(event: &LogEvent) -> EventText {
     };
     match event {
         LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes } => {
-            let torn = if *truncated_bytes > 0 { format!(", {truncated_bytes} torn bytes cut") } else { String::new() };
+            let torn =
+                if *truncated_bytes > 0 { format!(", {truncated_bytes} torn bytes truncated") } else { String::new() };
             text(partition, true, format!("opens its log: offsets {log_start_offset} to {log_end_offset}{torn}"))
         }
         LogEvent::Missing { partition, from, to } => {
-            text(partition, true, format!("lacks its records from {from} to {to}"))
+            text(partition, true, format!("is missing offsets {from} to {to}"))
         }
         LogEvent::Recovered { partition, base_offset, last_offset, leader_epoch, .. } => {
-            text(partition, false, format!("finds {base_offset} to {last_offset} of epoch {leader_epoch} in its log"))
+            text(partition, false, format!("recovers {base_offset} to {last_offset} of epoch {leader_epoch}"))
         }
         LogEvent::Appended { partition, base_offset, last_offset, leader_epoch, origin, .. } => {
             let role = if *origin == storage::event::AppendOrigin::Leader { "leader" } else { "follower" };
@@ -66,22 +67,22 @@ fn log(event: &LogEvent) -> EventText {
             text(partition, false, what)
         }
         LogEvent::Truncated { partition, to, from } => {
-            text(partition, true, format!("cuts its log from {from} back to {to}"))
+            text(partition, true, format!("truncates its log from {from} to {to}"))
         }
-        LogEvent::Emptying { partition, at } => text(partition, true, format!("is to begin its log anew at {at}")),
-        LogEvent::Restarted { partition, at } => text(partition, true, format!("begins its log anew at {at}")),
-        LogEvent::Synced { partition, up_to } => text(partition, false, format!("has all below {up_to} on its device")),
-        LogEvent::Failed { partition, .. } => text(partition, true, "cannot write its log".into()),
-        LogEvent::StartAdvanced { partition, to, .. } => text(partition, false, format!("keeps nothing below {to}")),
+        LogEvent::Emptying { partition, at } => text(partition, true, format!("starts to reset its log to {at}")),
+        LogEvent::Restarted { partition, at } => text(partition, true, format!("resets its log to {at}")),
+        LogEvent::Synced { partition, up_to } => text(partition, false, format!("has synced up to {up_to}")),
+        LogEvent::Failed { partition, .. } => text(partition, true, "fails to write its log".into()),
+        LogEvent::StartAdvanced { partition, to, .. } => text(partition, false, format!("advances log start to {to}")),
         LogEvent::Cleaned { partition, from, to, batches } => {
             let removed: usize = batches.iter().map(|batch| batch.removed.len()).sum();
-            text(partition, true, format!("cleans its log from {from} to {to}, of {removed} records"))
+            text(partition, true, format!("compacts its log from {from} to {to}, removing {removed} records"))
         }
         LogEvent::Deleted { partition } => text(partition, true, "deletes its log".into()),
         LogEvent::Epochs { partition, entries } => {
             let epochs: Vec<String> =
                 entries.iter().map(|entry| format!("{} from {}", entry.leader_epoch, entry.start_offset)).collect();
-            text(partition, false, format!("knows the leader epochs {}", epochs.join(", ")))
+            text(partition, false, format!("has leader epochs {}", epochs.join(", ")))
         }
     }
 }
@@ -95,64 +96,64 @@ fn replica(event: &ReplicaEvent) -> EventText {
     };
     match event {
         ReplicaEvent::Registered { broker_epoch } => {
-            text(None, true, format!("is registered with broker epoch {broker_epoch}"))
+            text(None, true, format!("registers with broker epoch {broker_epoch}"))
         }
         ReplicaEvent::MetadataApplied { offset, record } => {
             let record = format!("{record:?}");
             let name = record.split([' ', '{', '(']).next().unwrap_or_default();
-            text(None, false, format!("learns metadata {offset}: {name}"))
+            text(None, false, format!("applies metadata record {offset}: {name}"))
         }
         ReplicaEvent::MetadataSnapshot { next, .. } | ReplicaEvent::MetadataImage { next, .. } => {
-            text(None, false, format!("knows all metadata before {next}"))
+            text(None, false, format!("has all metadata below offset {next}"))
         }
         ReplicaEvent::BecameLeader { partition, leader_epoch, isr, high_watermark, .. } => {
             let isr = list(isr);
-            let what = format!("leads in epoch {leader_epoch}: isr {isr}, high watermark {high_watermark}");
+            let what = format!("becomes leader in epoch {leader_epoch}: ISR {isr}, high watermark {high_watermark}");
             text(Some(partition), true, what)
         }
         ReplicaEvent::BecameFollower { partition, leader_epoch, leader, log_end_offset, .. } => {
-            let leader = leader.map_or("nobody".to_owned(), |leader| leader.to_string());
-            let what = format!("follows {leader} in epoch {leader_epoch}: log ends at {log_end_offset}");
+            let leader = leader.map_or("no leader".to_owned(), |leader| leader.to_string());
+            let what = format!("follows {leader} in epoch {leader_epoch}: log end offset {log_end_offset}");
             text(Some(partition), true, what)
         }
         ReplicaEvent::HighWatermark { partition, high_watermark, .. } => {
-            text(Some(partition), false, format!("has the high watermark {high_watermark}"))
+            text(Some(partition), false, format!("has high watermark {high_watermark}"))
         }
         ReplicaEvent::FollowerFetched { partition, follower, fetch_offset, .. } => {
-            text(Some(partition), false, format!("is asked by {follower} for {fetch_offset}"))
+            text(Some(partition), false, format!("receives a fetch from {follower} at offset {fetch_offset}"))
         }
         ReplicaEvent::IsrProposed { partition, isr, proposed, .. } => {
-            text(Some(partition), true, format!("asks for isr {} instead of {}", list(proposed), list(isr)))
+            text(Some(partition), true, format!("proposes ISR {} instead of {}", list(proposed), list(isr)))
         }
         ReplicaEvent::IsrCommitted { partition, isr, .. } => {
-            text(Some(partition), true, format!("is told that the isr is {}", list(isr)))
+            text(Some(partition), true, format!("applies committed ISR {}", list(isr)))
         }
         ReplicaEvent::ProduceDelayed { partition, required, .. } => {
-            text(Some(partition), false, format!("holds an answer until the high watermark is {required}"))
+            text(Some(partition), false, format!("delays a produce until the high watermark is {required}"))
         }
         ReplicaEvent::ProduceDelayEnded { partition, required } => {
-            text(Some(partition), false, format!("no longer holds the answer for {required}"))
+            text(Some(partition), false, format!("completes the delayed produce for offset {required}"))
         }
         ReplicaEvent::Acknowledged { partition, base_offset, last_offset, acks, high_watermark, .. } => {
             text(Some(partition), false, acknowledged(*base_offset, *last_offset, *acks, *high_watermark))
         }
         ReplicaEvent::OutOfRange { partition, offset, .. } => {
-            text(Some(partition), true, format!("refuses offset {offset} as out of range"))
+            text(Some(partition), true, format!("rejects offset {offset} as out of range"))
         }
         ReplicaEvent::Diverged { partition, truncated_to, .. } => {
-            text(Some(partition), true, format!("finds that its log diverges, and keeps what is below {truncated_to}"))
+            text(Some(partition), true, format!("detects log divergence and truncates to {truncated_to}"))
         }
         ReplicaEvent::Quarantined { partition, from } => {
-            text(Some(partition), true, format!("sets its records aside from {from} on"))
+            text(Some(partition), true, format!("quarantines its records from offset {from}"))
         }
-        ReplicaEvent::CorruptionFound { partition } => text(Some(partition), true, "finds its log damaged".into()),
+        ReplicaEvent::CorruptionFound { partition } => text(Some(partition), true, "detects log corruption".into()),
         ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, end, .. } => {
-            text(Some(partition), true, format!("coordinates groups in epoch {leader_epoch}: read up to {end}"))
+            text(Some(partition), true, format!("loads groups up to offset {end} in epoch {leader_epoch}"))
         }
         ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, records, .. } => {
             text(Some(partition), false, groups_written(records, *base_offset, *leader_epoch))
         }
-        ReplicaEvent::CorruptBatch { partition } => text(Some(partition), true, "is sent a broken batch".into()),
+        ReplicaEvent::CorruptBatch { partition } => text(Some(partition), true, "fetches a corrupt batch".into()),
         ReplicaEvent::Stopped { partition } => text(Some(partition), true, "stops".into()),
     }
 }
@@ -166,15 +167,15 @@ fn controller(event: &ControllerEvent) -> EventText {
     let text = |notable, what| EventText { event: event.kind(), partition: None, what, notable };
     match event {
         ControllerEvent::Voting => text(false, "votes in the quorum".into()),
-        ControllerEvent::Activated { term } => text(true, format!("is the active controller, in term {term}")),
-        ControllerEvent::Resigned { term } => text(true, format!("is no longer the active controller of term {term}")),
-        ControllerEvent::Applied { offset, .. } => text(false, format!("has committed metadata {offset}")),
+        ControllerEvent::Activated { term } => text(true, format!("becomes the active controller in term {term}")),
+        ControllerEvent::Resigned { term } => text(true, format!("resigns as active controller of term {term}")),
+        ControllerEvent::Applied { offset, .. } => text(false, format!("commits metadata record {offset}")),
         ControllerEvent::SnapshotInstalled { next, .. } => {
-            text(true, format!("takes a snapshot with all metadata before {next}"))
+            text(true, format!("installs a metadata snapshot up to offset {next}"))
         }
         ControllerEvent::BrokerDead { broker_id, refused } => {
-            let why = if *refused { "it refuses connections" } else { "it is silent" };
-            text(true, format!("takes broker {broker_id} for dead: {why}"))
+            let why = if *refused { "connection refused" } else { "session expired" };
+            text(true, format!("presumes broker {broker_id} dead: {why}"))
         }
     }
 }
@@ -184,30 +185,31 @@ fn client(event: &ClientEvent) -> EventText {
     match event {
         ClientEvent::SendInvoked { tag, .. } => text(false, format!("sends record {tag}")),
         ClientEvent::SendAcknowledged { tag, offset: Some(offset), .. } => {
-            text(false, format!("is told that record {tag} is at {offset}"))
+            text(false, format!("gets an acknowledgement for record {tag} at offset {offset}"))
         }
-        ClientEvent::SendAcknowledged { tag, offset: None, .. } => text(false, format!("is done with record {tag}")),
-        ClientEvent::SendRejected { tag, error, .. } => text(false, format!("is refused record {tag}: {error}")),
-        ClientEvent::SendUnknown { tag, .. } => text(false, format!("does not know whether record {tag} was written")),
+        ClientEvent::SendAcknowledged { tag, offset: None, .. } => text(false, format!("completes record {tag}")),
+        ClientEvent::SendRejected { tag, error, .. } => text(false, format!("has record {tag} rejected: {error}")),
+        ClientEvent::SendUnknown { tag, .. } => text(false, format!("gets no definite result for record {tag}")),
         ClientEvent::DeletionInvoked { before, .. } => {
-            let what = before.map_or("all that is committed".to_owned(), |before| format!("what is below {before}"));
+            let what =
+                before.map_or("all committed records".to_owned(), |before| format!("the records below {before}"));
             text(true, format!("deletes {what}"))
         }
         ClientEvent::DeletionAcknowledged { low_watermark, .. } => {
-            text(true, format!("is told that nothing below {low_watermark} is kept"))
+            text(true, format!("completes DeleteRecords with low watermark {low_watermark}"))
         }
         ClientEvent::Polled { offset, tag, .. } => text(false, format!("reads record {tag} at {offset}")),
-        ClientEvent::PolledForeign { offset, .. } => text(false, format!("reads a record of another's at {offset}")),
-        ClientEvent::PolledCorrupt { offset, .. } => text(true, format!("gets a damaged batch at {offset}")),
+        ClientEvent::PolledForeign { offset, .. } => text(false, format!("reads an untagged record at {offset}")),
+        ClientEvent::PolledCorrupt { offset, .. } => text(true, format!("receives a corrupt batch at {offset}")),
         ClientEvent::RawSent { request, .. } => text(true, format!("sends {request}")),
-        ClientEvent::RawReplied { request, reply, .. } => text(true, format!("has a reply to {request}: {reply}")),
+        ClientEvent::RawReplied { request, reply, .. } => text(true, format!("gets a response to {request}: {reply}")),
     }
 }
 
 fn groups_written(records: &[groups::record::Record], at: Offset, leader_epoch: LeaderEpoch) -> String {
     let groups: BTreeSet<&str> = records.iter().map(|record| &**record.group()).collect();
     let groups = groups.into_iter().collect::<Vec<_>>().join(", ");
-    format!("writes of {groups} at {at}, in epoch {leader_epoch}")
+    format!("writes records of {groups} at offset {at} in epoch {leader_epoch}")
 }
 
 fn member(event: &MemberEvent) -> EventText {
@@ -218,24 +220,24 @@ fn member(event: &MemberEvent) -> EventText {
     };
     let names = list(event.action.partitions());
     let (notable, what) = match &event.action {
-        MemberAction::CommitsFirst => (true, format!("as {who} commits everything before it processes it")),
+        MemberAction::CommitsFirst => (true, format!("as {who} commits offsets before processing")),
         MemberAction::Assigned { generation, .. } => {
-            (true, format!("as {who} takes {names} in generation {generation}"))
+            (true, format!("as {who} is assigned {names} in generation {generation}"))
         }
-        MemberAction::Revoked { lost: false, .. } => (true, format!("as {who} gives up {names}")),
-        MemberAction::Revoked { lost: true, .. } => (true, format!("as {who} has lost {names}")),
+        MemberAction::Revoked { lost: false, .. } => (true, format!("as {who} revokes {names}")),
+        MemberAction::Revoked { lost: true, .. } => (true, format!("as {who} loses {names}")),
         MemberAction::CommitInvoked { attempt, .. } => (false, format!("as {who} commits {names} ({attempt})")),
         MemberAction::CommitAcknowledged { attempt, .. } => {
-            (false, format!("as {who} is told that {attempt} is committed"))
+            (false, format!("as {who} gets an acknowledgement for commit {attempt}"))
         }
-        MemberAction::FetchInvoked { .. } => (false, format!("as {who} asks where its group is in {names}")),
+        MemberAction::FetchInvoked { .. } => (false, format!("as {who} fetches committed offsets of {names}")),
         MemberAction::FetchCompleted { offsets, .. } => {
             let at = offsets.iter().map(|(names, (offset, _))| format!("{names} at {offset}")).collect::<Vec<_>>();
-            (false, format!("as {who} is told where its group is: {}", at.join(", ")))
+            (false, format!("as {who} gets committed offsets: {}", at.join(", ")))
         }
-        MemberAction::Rejected { error } => (true, format!("as {who} is refused: {error}")),
+        MemberAction::Rejected { error } => (true, format!("as {who} is rejected: {error}")),
         MemberAction::StoppedPolling => (true, format!("as {who} stops polling")),
-        MemberAction::Ended => (true, format!("as {who} goes")),
+        MemberAction::Ended => (true, format!("as {who} exits")),
     };
     EventText { event: event.kind(), partition: None, what, notable }
 }

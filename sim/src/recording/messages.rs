@@ -102,7 +102,7 @@ impl MessageTracker {
         let Some(flow) = self.flows.get_mut(&flow_id) else { return };
         flow.delivered += bytes;
         while flow.in_flight.front().is_some_and(|(end, _)| *end <= flow.delivered) {
-            let (_, index) = flow.in_flight.pop_front().expect("there is a front");
+            let (_, index) = flow.in_flight.pop_front().expect("the queue is not empty");
             if let RecordedEvent::Message { arrives, .. } = &mut entries[index].what {
                 *arrives = Some(at);
             }

@@ -53,7 +53,7 @@ impl Runner {
             () = violated.notified() => return Err(None),
             () = running.operators_stopped() => {}
             () = sleep_until_ns(now_ns() + PROGRESS_TIMEOUT_NS) => {
-                return Err(Some("an operator's request comes to no end".into()));
+                return Err(Some("an admin operation did not complete".into()));
             }
         }
         if self.scenario.cluster.budget == Budget::Edge && self.scenario.changes_replicas() {
@@ -161,11 +161,11 @@ impl Runner {
         for (writer, topic) in &writers {
             if let Some((_, name)) = partitions(topic).into_iter().find(|(tp, _)| !survivors.has_written(*writer, *tp))
             {
-                return Some(format!("producer {writer} gets no new record acknowledged in {name}"));
+                return Some(format!("producer {writer} has no new record acknowledged in {name}"));
             }
         }
         if let Some(tag) = survivors.stuck_record(is_checked) {
-            return Some(format!("record {tag} waits for its acknowledgement"));
+            return Some(format!("record {tag} is still waiting for its acknowledgement"));
         }
         let is_written = |topic: &str| writers.iter().any(|(_, written)| *written == topic);
         let recreates = |load: &Workload, topic: &str| load.kind == WorkloadKind::Recreate && load.topic == topic;
@@ -181,7 +181,7 @@ impl Runner {
                 if is_written(topic) { survivors.has_read(reader, tp) } else { !ledger.has_records(tp, reached, end) }
             };
             if let Some((_, name)) = partitions(topic).into_iter().find(|(tp, _)| !progresses(*tp)) {
-                return Some(format!("consumer {reader} reads no new record of {name}"));
+                return Some(format!("consumer {reader} has read no new record from {name}"));
             }
         }
         for load in self.scenario.workloads.iter().filter(|load| load.kind == WorkloadKind::Group) {
@@ -197,7 +197,7 @@ impl Runner {
                     .is_some_and(|tp| ledger.group_read_same_name_topic(&load.group(), &tp))
             };
             if let Some((_, name)) = all.find(|(tp, _)| !survivors.has_processed(&load.group(), *tp) && !may_wait(tp)) {
-                return Some(format!("{} processes no new record of {name}", load.group()));
+                return Some(format!("group {} has processed no new record from {name}", load.group()));
             }
         }
         None
@@ -209,7 +209,7 @@ impl Runner {
             () = violated.notified() => return RunEnd::default(),
             stopped = running.stop() => self.program_error = stopped.err(),
             () = sleep_until_ns(now_ns() + CLIENT_STOP_TIMEOUT_NS) => {
-                return RunEnd { unsettled: Some("the clients did not come to their end".into()), drained: false };
+                return RunEnd { unsettled: Some("the clients did not stop in time".into()), drained: false };
             }
         }
         let lost = self.lost_partitions();
@@ -233,7 +233,7 @@ impl Runner {
             } else if now_ns() >= since + DRAIN_STALL_TIMEOUT_NS {
                 // The stall is a failure only if the set of lost partitions is the same as when the drain started.
                 let is_unchanged = self.lost_partitions() == lost;
-                let unsettled = is_unchanged.then(|| "the final reading stands still".to_owned());
+                let unsettled = is_unchanged.then(|| "the final drain makes no progress".to_owned());
                 return RunEnd { unsettled, drained: false };
             }
         }
@@ -253,7 +253,10 @@ impl Runner {
             self.cluster.reap_exited();
             self.cluster.stop(id);
             while self.cluster.is_stopping(id) {
-                match self.tick_or_fail(began_at + NODE_STOP_TIMEOUT_NS, || format!("node {id} does not stop")).await {
+                match self
+                    .tick_or_fail(began_at + NODE_STOP_TIMEOUT_NS, || format!("node {id} did not stop in time"))
+                    .await
+                {
                     Ok(()) => {}
                     Err(None) => return RunEnd::default(),
                     Err(unsettled) => return RunEnd { unsettled, drained },
@@ -326,10 +329,10 @@ impl Runner {
                 }
                 let tp = TopicPartition { topic_id: topic.id, partition };
                 if isr != replicas && !ledger.has_permanent_loss(tp) {
-                    return Some(format!("{}-{partition} has {isr:?} in sync, of {replicas:?}", topic.name));
+                    return Some(format!("{}-{partition} has ISR {isr:?} but replicas {replicas:?}", topic.name));
                 }
                 if state.is_reassigning() && !ledger.has_permanent_loss(tp) {
-                    return Some(format!("the move of {}-{partition} is not over", topic.name));
+                    return Some(format!("the reassignment of {}-{partition} has not completed", topic.name));
                 }
             }
         }
@@ -337,14 +340,14 @@ impl Runner {
         let brokers = self.cluster.brokers().into_iter().filter(remains).map(BrokerId);
         let mut absent = brokers.filter(|id| !ledger.is_current(*id) || !ledger.image.is_active(*id));
         if let Some(id) = absent.next() {
-            return Some(format!("broker {id} does not serve: it is fenced, or not registered"));
+            return Some(format!("broker {id} is fenced or not registered"));
         }
         if let Some(id) = self.cluster.voter_catching_up() {
-            return Some(format!("controller {id} does not vote"));
+            return Some(format!("controller {id} is still catching up and does not vote"));
         }
         let mut nodes = self.cluster.nodes().into_iter().filter(|id| remains(id) && self.cluster.has_role(*id));
         let behind = nodes.find(|id| !ledger.has_all_metadata(BrokerId(*id)));
-        behind.map(|id| format!("node {id} does not have all of the metadata"))
+        behind.map(|id| format!("node {id} has not caught up with the metadata log"))
     }
 
     /// Returns the partitions with corrupt data that no other replica can replace.

@@ -41,7 +41,7 @@ fn node_events(scenario: &Scenario) -> (RunOutcome, Vec<String>) {
 
 #[test]
 fn every_fault_kind_changes_node_or_client_events() {
-    let fault_free = Scenario::parse(SCENARIO).expect("a valid file");
+    let fault_free = Scenario::parse(SCENARIO).expect("the scenario is valid");
     let (_, without) = node_events(&fault_free);
     let mut ineffective = Vec::new();
     for kind in faults::all() {
@@ -60,7 +60,7 @@ fn every_fault_kind_changes_node_or_client_events() {
             ..TimelineStep::default()
         };
         let (outcome, with) = node_events(&Scenario { timeline: vec![step], ..fault_free.clone() });
-        assert_eq!(outcome.faults.get(kind.name), Some(&1), "{} does not begin", kind.name);
+        assert_eq!(outcome.faults.get(kind.name), Some(&1), "{} did not start", kind.name);
         if with == without {
             ineffective.push(kind.name);
         }

@@ -72,7 +72,7 @@ fn to_entry(envelope: &EventEnvelope, event: &dyn observe::Event) -> Option<Hist
 
 /// Runs a scenario that passes, and returns its events.
 fn clean_history(scenario: &str) -> History {
-    let scenario = Scenario::parse(scenario).expect("a valid file");
+    let scenario = Scenario::parse(scenario).expect("the scenario is valid");
     let history: Arc<Lock<History>> = Arc::new(Lock::new(255, Vec::new()));
     let run = simulation::run(1, simulation::SimOptions::default(), {
         let history = Arc::clone(&history);
@@ -81,7 +81,7 @@ fn clean_history(scenario: &str) -> History {
             play(scenario, None, false, None)
         }
     });
-    assert!(run.result.is_ok_and(|outcome| outcome.failure.is_none()), "the run holds");
+    assert!(run.result.is_ok_and(|outcome| outcome.failure.is_none()), "the unedited run must pass");
     let history = std::mem::take(&mut *history.lock());
     assert_eq!(first_violation(&history), None);
     history
@@ -89,7 +89,7 @@ fn clean_history(scenario: &str) -> History {
 
 #[test]
 fn just_true_lists_only_conditions_that_became_true_during_run() {
-    let scenario = Scenario::parse(SCENARIO).expect("a valid file");
+    let scenario = Scenario::parse(SCENARIO).expect("the scenario is valid");
     let conditions = run(&scenario, 1, RunOptions::default()).just_true;
     // There has been no election since the start, so there is no leader epoch to wait for.
     let [condition] = &*conditions[&0] else { panic!("{conditions:?}") };
@@ -118,7 +118,7 @@ fn first_violation(history: &History) -> Option<&'static str> {
 /// Returns the index of the middle one of the events that match `is_match`.
 fn middle(history: &History, is_match: impl Fn(&OwnedEvent) -> bool) -> usize {
     let all: Vec<usize> = (0..history.len()).filter(|at| is_match(&history[*at].event)).collect();
-    *all.get(all.len() / 2).expect("the history has such an event")
+    *all.get(all.len() / 2).expect("the history has a matching event")
 }
 
 fn is_drained(event: &OwnedEvent) -> bool {
@@ -128,7 +128,7 @@ fn is_drained(event: &OwnedEvent) -> bool {
 fn polled(entry: &mut HistoryEntry) -> (&mut Offset, &mut RecordTag) {
     match &mut entry.event {
         OwnedEvent::Client(ClientEvent::Polled { offset, tag, .. }) => (offset, tag),
-        other => panic!("{other:?} is no poll"),
+        other => panic!("{other:?} is not a poll"),
     }
 }
 
@@ -141,13 +141,15 @@ fn duplicate_record(history: &mut History) {
     let at = middle(history, is_drained);
     let mut duplicate = history[at].clone();
     polled(&mut duplicate).0.0 += 10_000;
-    let last = history.len() - history.iter().rev().position(|entry| is_drained(&entry.event)).expect("there are some");
+    let last =
+        history.len() - history.iter().rev().position(|entry| is_drained(&entry.event)).expect("records were drained");
     history.insert(last, duplicate);
 }
 
 fn swap_two_records(history: &mut History) {
     let one = middle(history, is_drained);
-    let other = one + 1 + history[one + 1..].iter().position(|entry| is_drained(&entry.event)).expect("more follow");
+    let other =
+        one + 1 + history[one + 1..].iter().position(|entry| is_drained(&entry.event)).expect("more records follow");
     let tag = *polled(&mut history[one]).1;
     *polled(&mut history[one]).1 = std::mem::replace(polled(&mut history[other]).1, tag);
 }
@@ -210,7 +212,7 @@ fn lose_records_in_recovery(history: &mut History) {
         OwnedEvent::Log(LogEvent::Opened { log_end_offset, .. }) => log_end_offset.0 > 2,
         _ => false,
     };
-    let at = history.iter().position(is_reopened).expect("the killed broker opens its log again");
+    let at = history.iter().position(is_reopened).expect("the killed broker reopens its log");
     let OwnedEvent::Log(LogEvent::Opened { log_end_offset, .. }) = &mut history[at].event else { unreachable!() };
     log_end_offset.0 -= 2;
 }
@@ -246,8 +248,8 @@ fn read_uncommitted_record(history: &mut History) {
     let is_read = |entry: &HistoryEntry| matches!(entry.event, OwnedEvent::Client(ClientEvent::Polled { .. }));
     let is_sent = |entry: &HistoryEntry| matches!(entry.event, OwnedEvent::Client(ClientEvent::SendInvoked { .. }));
     let (read, sent) = (history.iter().position(is_read), history.iter().position(is_sent));
-    let read = history.remove(read.expect("the consumer reads"));
-    history.insert(sent.expect("the producer writes") + 1, read);
+    let read = history.remove(read.expect("the consumer polls a record"));
+    history.insert(sent.expect("the producer sends a record") + 1, read);
 }
 
 /// An edit, and the invariants of which one must catch it.
@@ -282,7 +284,7 @@ fn assert_edits_are_caught(scenario: &str, edits: &[Edit]) {
         let violation = first_violation(&history);
         assert!(
             violation.is_some_and(|name| expected.contains(&name)),
-            "edit {number}: {violation:?}, not {expected:?}"
+            "edit {number}: violated {violation:?}, expected {expected:?}"
         );
     }
 }

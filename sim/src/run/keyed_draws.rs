@@ -9,7 +9,7 @@ use runtime::{rand, task, time};
 async fn bystander(_bootstrap: Vec<String>) -> Result<(), String> {
     for _ in 0..500 {
         let drawn = rand::range(1..60);
-        tracing::info!(drawn, "a line more");
+        tracing::info!(drawn, "extra log line");
         task::spawn(async move { time::sleep(Duration::from_millis(drawn)).await });
         time::sleep(Duration::from_millis(rand::range(1..90))).await;
     }

@@ -46,7 +46,7 @@ mod tests {
     fn removal_reflects_topic_configs_broker_configs_and_operations() {
         let removal = |top: &str, topic: &str| {
             let text = format!("title = \"t\"\nlasts = \"1s\"\n{top}\n[[topic]]\nname = \"orders\"\n{topic}");
-            Scenario::parse(&text).expect("a valid file").removal()
+            Scenario::parse(&text).expect("the scenario is valid").removal()
         };
         let topic = |config: &str| removal("", &format!("[topic.configs]\n{config}"));
         let operation = |what: &str| removal(&format!("timeline = [{{ at = \"0s\", operation = \"{what}\" }}]"), "");

@@ -153,7 +153,7 @@ fn steps(draws: &KeyedRng, scenario: &mut Scenario, what: &str, kinds: &[&str]) 
     let lasts_ms = scenario.lasts.0.as_millis() as u64;
     for step in 0..draws.between(&key("count"), 0, 1, 3) {
         let name = kinds[draws.draw(&key("kind"), step) as usize % kinds.len()];
-        let kind = faults::find(name).expect("it is one of the faults");
+        let kind = faults::find(name).expect("the fault kind exists");
         let on_controller = METADATA_FAULTS.contains(&name) && !scenario.cluster.combined;
         let (first, count) = match on_controller {
             true => (101, scenario.cluster.controllers),

@@ -68,7 +68,7 @@ fn options(draws: &KeyedRng, nth: u64, workload: &mut Workload) {
 fn kills(draws: &KeyedRng) -> Vec<TimelineStep> {
     let count =
         if draws.chance("client-kills", 0, 35) { draws.between("client-kills-are", 0, 1, KILLS_MAX) } else { 0 };
-    let (least, most) = client_kill::KIND.strength.expect("the strength picks the client");
+    let (least, most) = client_kill::KIND.strength.expect("the fault has a strength, which selects the client");
     let kill = |nth| TimelineStep {
         strength: Some(draws.between("client-kill-whom", nth, least, most)),
         ..step(draws, "client-kill", nth, client_kill::KIND.name, client_kill::KIND.max_duration_ms)

@@ -39,7 +39,7 @@ pub fn steps(draws: &KeyedRng, brokers: i32) -> Vec<TimelineStep> {
 
 fn step(draws: &KeyedRng, nth: u64, brokers: i32) -> TimelineStep {
     let pick = |what, among: usize| draws.draw(what, nth) as usize % among;
-    let kind = faults::find(KINDS[pick("fact-kind", KINDS.len())]).expect("a kind of fault");
+    let kind = faults::find(KINDS[pick("fact-kind", KINDS.len())]).expect("the fault kind exists");
     let any_broker = |what| draws.between(what, nth, 1, brokers as u64).to_string();
     let node = match pick("fact-whom", 6) {
         0 | 1 => "leader of orders-0".to_owned(),

@@ -23,8 +23,8 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
     let corpus = SCENARIOS.iter().filter(|(name, _)| !name.starts_with(GENERATED));
     // The scenario with the highest score gets the seed, so adding a scenario changes only the seeds that it wins.
     let most = corpus.max_by_key(|(name, _)| draws.draw(name, 0));
-    let (name, text) = most.expect("there are kept stories");
-    let base = Scenario::parse(text).expect("a kept story is valid");
+    let (name, text) = most.expect("the corpus is not empty");
+    let base = Scenario::parse(text).expect("built-in scenarios are valid");
     let steps = base.timeline.iter().enumerate();
     let mut timeline: Vec<TimelineStep> =
         steps.filter_map(|(nth, step)| vary(draws, nth as u64, step, &base)).collect();
@@ -40,7 +40,7 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
         workload.rate_per_s = draws.log_between("varied-rate", nth as u64, rate.div_ceil(2), rate * 2) as u32;
     }
     Scenario {
-        title: format!("what the swarm made of {name} with seed {:x}", draws.seed),
+        title: format!("swarm variation of {name} with seed {:x}", draws.seed),
         seeds: vec![draws.seed],
         pins: Vec::new(),
         timeline,
@@ -96,7 +96,7 @@ mod tests {
         let mut files = BTreeSet::new();
         for seed in 0..200 {
             let varied = scenario(&KeyedRng { seed });
-            assert_eq!(Scenario::parse(&varied.to_toml()).expect("a variation's own file"), varied);
+            assert_eq!(Scenario::parse(&varied.to_toml()).expect("a generated variation parses"), varied);
             files.insert(format!("{:?}", varied.timeline));
         }
         // Variations of a scenario with a single step may have identical, empty timelines.

@@ -44,10 +44,13 @@ pub(super) async fn run(
         let metadata = producer
             .send(&partition.topic, Some(partition.partition), record)
             .await
-            .map_err(|error| format!("a fresh record to {partition}: {error}"))?;
+            .map_err(|error| format!("failed to produce the final record to {partition}: {error}"))?;
         let to = NamedPartition::new(partition.clone(), metadata.topic_id);
         observe::emit(|| ClientEvent::SendAcknowledged { to, tag, offset: metadata.offset, safe: true });
-        ends.insert(partition.clone(), metadata.offset.ok_or_else(|| format!("{partition} told no offset"))?);
+        ends.insert(
+            partition.clone(),
+            metadata.offset.ok_or_else(|| format!("the produce response for {partition} has no offset"))?,
+        );
     }
     let consumer = Consumer::new(cluster.clone(), ConsumerOptions::default());
     consumer.assign(partitions.iter().cloned());
@@ -82,7 +85,7 @@ async fn disable_retention(cluster: &Cluster, topics: Vec<String>) -> Result<(),
         .into_iter()
         .find_map(|(topic, altered)| Some((topic, altered.err()?)))
     {
-        Some((topic, error)) => Err(format!("the settings of {topic:?}: {error}")),
+        Some((topic, error)) => Err(format!("failed to alter the configs of {topic:?}: {error}")),
         None => {
             time::sleep(CONFIG_PROPAGATION).await;
             Ok(())

@@ -149,7 +149,7 @@ pub(super) async fn run(
     let group = workload.group();
     let mut incarnation = 0;
     // One in four clients is a static member.
-    let name = || InstanceId::try_from(format!("instance-{number}").as_str()).expect("a name like a topic's");
+    let name = || InstanceId::try_from(format!("instance-{number}").as_str()).expect("the instance id is valid");
     let instance = instance.get_or_init(|| (rand::range(0..4) == 0).then(name)).clone();
     loop {
         let member = GroupMember {
@@ -227,13 +227,13 @@ impl MemberProcess {
         };
         let consumer = Arc::new(Consumer::new(cluster.clone(), options));
         let events = Arc::new(EventEmitter { member, attempts: AtomicU64::new(0) });
-        consumer.set_rebalance_listener(events.clone()).expect("it has a group");
+        consumer.set_rebalance_listener(events.clone()).expect("the consumer has a group");
         let subscribed = match &workload.pattern {
             None => consumer.subscribe([workload.topic.as_str()]),
             Some(pattern) if is_classic => consumer.subscribe_pattern(pattern),
             Some(pattern) => consumer.subscribe_remote_pattern(pattern),
         };
-        subscribed.expect("it has a group, and the pattern is a regular expression");
+        subscribed.expect("the consumer has a group, and the pattern is a valid regular expression");
         if delivers == DeliverySemantics::AtMostOnce {
             events.emit(|| MemberAction::CommitsFirst);
         }
@@ -382,7 +382,7 @@ impl MemberProcess {
                         acknowledged();
                     }
                 };
-                self.consumer.commit_async(offsets, done).expect("it has a group");
+                self.consumer.commit_async(offsets, done).expect("the consumer has a group");
                 false
             }
         }

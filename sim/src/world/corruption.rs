@@ -114,14 +114,15 @@ impl SimCluster {
         corruption: impl Fn(&[u8], u64) -> Option<(u64, FileCorruption)>,
     ) -> Result<String, &'static str> {
         let has_own_disks = self.log_directories(id) > 0 && !self.disks.swapped.contains(&id);
-        has_own_disks.then_some(()).ok_or("it keeps no partitions")?;
+        has_own_disks.then_some(()).ok_or("the node has no log disks that belong to it")?;
         let disks = &self.hosts[&id].log_disks;
         let all: Vec<Candidate> = disks.iter().flat_map(|disk| self.segments(id, disk, kind)).collect();
-        let Candidate { disk, name, tp, path } =
-            all.get(pick as usize % all.len().max(1)).ok_or("nothing there may be damaged within the fault budget")?;
-        let bytes = disk.written(path).filter(|bytes| !bytes.is_empty()).ok_or("the file is empty")?;
+        let Candidate { disk, name, tp, path } = all
+            .get(pick as usize % all.len().max(1))
+            .ok_or("the fault budget allows no segment on this broker to be corrupted")?;
+        let bytes = disk.written(path).filter(|bytes| !bytes.is_empty()).ok_or("the segment is empty")?;
         let at = (pick / all.len() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16;
-        let (position, corruption) = corruption(&bytes, at).ok_or("it would change nothing")?;
+        let (position, corruption) = corruption(&bytes, at).ok_or("the corruption would have no detectable effect")?;
         if matches!(corruption, FileCorruption::FlipBit { position, bit } if is_undetectable(disk, path, &bytes, position, bit))
         {
             return Err("the batch would move within a gap, and its gap index entry is not durable");
@@ -172,14 +173,15 @@ fn is_detected(written: &[u8], corrupted: &[u8]) -> bool {
 /// from a roll, repair or swap until the next sync. A power loss could then leave no record of the original offset, and
 /// no broker could detect the flip.
 fn is_undetectable(disk: &SimDisk, path: &str, segment: &[u8], position: u64, bit: u8) -> bool {
-    let stem = path.strip_suffix(".log").expect("it is a segment");
+    let stem = path.strip_suffix(".log").expect("a segment's path ends in .log");
     let base = stem.rsplit_once('/').and_then(|(_, name)| name.parse().ok()).map_or(Offset::ZERO, Offset);
     let Some((start, offset)) = moved_within_gap(segment, base, position, bit) else { return false };
     let entry = [&(start as u32).to_be_bytes()[..], &offset.0.to_be_bytes()[..]].concat();
     let moved = offset.0 ^ (1_i64 << (8 * (7 - (position - start)) + u64::from(bit)));
     // An entry written before a truncation may have a lower next base offset.
     let detects = |found: &[u8]| {
-        found.starts_with(&entry) && moved < i64::from_be_bytes(found[16..].try_into().expect("eight bytes"))
+        found.starts_with(&entry)
+            && moved < i64::from_be_bytes(found[16..].try_into().expect("the entry ends with an eight-byte offset"))
     };
     let has_entry = |index: Vec<u8>| index.chunks_exact(GAP_ENTRY_BYTES).any(detects);
     let index = format!("{stem}.gapindex");
@@ -222,7 +224,7 @@ fn valid_bytes(segment: &[u8]) -> usize {
 fn batch_starts(segment: &[u8]) -> Vec<u64> {
     let mut starts = vec![0];
     for (header, _) in batches(segment).map_while(Result::ok) {
-        starts.push(starts.last().expect("it begins somewhere") + header.size() as u64);
+        starts.push(starts.last().expect("`starts` is never empty") + header.size() as u64);
     }
     // The last element is the end of the segment, not the start of a batch.
     starts.truncate((starts.len() - 1).max(1));
@@ -288,9 +290,9 @@ mod tests {
             flipped[at] ^= 1;
             flipped
         };
-        assert!(is_detected(&segment, &flipped(segment.len() - 2)), "a record");
-        assert!(is_detected(&segment, &flipped(one.len() + 7)), "an offset");
-        assert!(is_detected(&segment, &flipped(one.len() + 11)), "a length");
+        assert!(is_detected(&segment, &flipped(segment.len() - 2)), "flip in a record");
+        assert!(is_detected(&segment, &flipped(one.len() + 7)), "flip in a base offset");
+        assert!(is_detected(&segment, &flipped(one.len() + 11)), "flip in a batch length");
         assert!(is_detected(&segment, &segment[..segment.len() - 1]));
     }
 

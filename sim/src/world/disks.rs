@@ -97,13 +97,13 @@ impl SimCluster {
         loses_unsynced: bool,
     ) -> Result<(), &'static str> {
         if self.down().contains(&id) {
-            return Err("it was down already");
+            return Err("the node is already down");
         }
         let io_errors = self.io_errors(id);
         self.disks.failing.entry(id).or_default().push(IoErrorFault { faults, loses_unsynced, io_errors });
         if !self.may_crash(id, loses_unsynced) {
             self.disks.failing.entry(id).or_default().pop();
-            return Err("it would exceed the fault budget");
+            return Err("the fault budget would be exceeded");
         }
         self.add_disk_faults(id, selector, faults);
         Ok(())
@@ -156,13 +156,13 @@ impl SimCluster {
     /// Fails if the node is not a broker or is already down, or if the fault budget would be exceeded.
     pub fn replace_disk(&mut self, id: i32) -> Result<(), &'static str> {
         if !self.hosts.get(&id).is_some_and(|host| host.is_broker) {
-            return Err("it keeps no partitions");
+            return Err("the node is not a broker");
         }
         if !self.may_lose_disk(id) {
-            return Err("it would exceed the fault budget");
+            return Err("the fault budget would be exceeded");
         }
         if !self.crash(id, true) {
-            return Err("it was down already");
+            return Err("the node is already down");
         }
         self.empty_disks(id);
         Ok(())
@@ -174,7 +174,7 @@ impl SimCluster {
     }
 
     pub(super) fn empty_disks(&mut self, id: i32) {
-        let host = self.hosts.get_mut(&id).expect("it is a broker's");
+        let host = self.hosts.get_mut(&id).expect("the broker exists");
         host.replacements += 1;
         host.io_errors += host.log_disks.iter().map(disk::SimDisk::injected_errors).sum::<u64>();
         let directories = 0..host.log_disks.len() as u64;

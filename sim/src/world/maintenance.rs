@@ -7,7 +7,7 @@ use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use runtime::{observe, simulation::disk};
 
 /// The reason for skipping a maintenance operation that could lose too much data.
-const OVER_BUDGET: &str = "it would exceed the fault budget";
+const OVER_BUDGET: &str = "the fault budget would be exceeded";
 
 fn emit_change(broker: i32, change: DiskChange) {
     observe::emit(|| ClusterEvent::DiskChanged { broker, change });
@@ -44,12 +44,12 @@ impl SimCluster {
         let count = self.hosts[&id].log_disks.len();
         let lost = self.partitions_on(id, count - 1);
         if count < 2 {
-            return Err("it has one log directory only");
+            return Err("the broker has only one log directory");
         }
         if !self.may_lose(id, &lost) {
             return Err(OVER_BUDGET);
         }
-        let host = self.hosts.get_mut(&id).expect("it is a node");
+        let host = self.hosts.get_mut(&id).expect("the node exists");
         host.io_errors += host.log_disks.pop().map_or(0, |disk| disk.injected_errors());
         emit_change(id, DiskChange::DirectoryLost(lost));
         Ok(())
@@ -61,12 +61,12 @@ impl SimCluster {
     /// Fails if the disks belong to another broker, or contain corrupt data that a restore would bring back.
     pub fn back_up_disks(&mut self, id: i32) -> Result<(), &'static str> {
         if self.disks.swapped.contains(&id) {
-            return Err("it has another broker's disks");
+            return Err("the broker has another broker's disks");
         }
         if self.shared.borrow().checker.ledger.has_corruption(BrokerId(id)) {
-            return Err("what it has is damaged");
+            return Err("the broker has corrupt data");
         }
-        let host = self.hosts.get_mut(&id).filter(|host| host.is_broker).ok_or("it keeps no partitions")?;
+        let host = self.hosts.get_mut(&id).filter(|host| host.is_broker).ok_or("the node is not a broker")?;
         host.backups = host.log_disks.iter().map(disk::SimDisk::copy).collect();
         emit_change(id, DiskChange::PartitionsBackedUp);
         Ok(())
@@ -90,9 +90,9 @@ impl SimCluster {
 
     /// Swaps the log disks of two stopped brokers. Each broker must then reject the other's disks at startup.
     pub fn swap_disks(&mut self, one: i32, other: i32) {
-        let of_other = std::mem::take(&mut self.hosts.get_mut(&other).expect("it is a node").log_disks);
-        let own = std::mem::replace(&mut self.hosts.get_mut(&one).expect("it is a node").log_disks, of_other);
-        self.hosts.get_mut(&other).expect("it is a node").log_disks = own;
+        let of_other = std::mem::take(&mut self.hosts.get_mut(&other).expect("the node exists").log_disks);
+        let own = std::mem::replace(&mut self.hosts.get_mut(&one).expect("the node exists").log_disks, of_other);
+        self.hosts.get_mut(&other).expect("the node exists").log_disks = own;
         for (id, owner) in [(one, other), (other, one)] {
             let is_own = self.disks.swapped.remove(&id) || !self.disks.swapped.insert(id);
             emit_change(id, DiskChange::SwappedWith(if is_own { id } else { owner }));
@@ -126,7 +126,7 @@ impl SimCluster {
             return false;
         }
         for (number, lost) in lost {
-            let host = self.hosts.get_mut(&id).expect("it is a broker's");
+            let host = self.hosts.get_mut(&id).expect("the broker exists");
             host.replacements += 1;
             host.io_errors += host.log_disks[number].injected_errors();
             host.log_disks[number] = log_disk(id, number as u64, host.replacements);

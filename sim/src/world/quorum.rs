@@ -38,7 +38,7 @@ impl SimCluster {
     /// # Errors
     /// Fails if the node is not a controller.
     pub fn copy_metadata(&self, id: i32) -> Result<SimDisk, &'static str> {
-        let host = self.hosts.get(&id).filter(|host| host.is_controller).ok_or("it is no controller")?;
+        let host = self.hosts.get(&id).filter(|host| host.is_controller).ok_or("the node is not a controller")?;
         Ok(host.metadata_disk.copy())
     }
 
@@ -54,14 +54,14 @@ impl SimCluster {
         // A controller cannot detect that its disk is an older copy, so it votes immediately.
         let has_all = |other: &i32| self.shared.borrow().checker.ledger.has_all_metadata(BrokerId(*other));
         if copy.is_some() && !voters.iter().filter(|other| **other != id).all(has_all) {
-            return Err("it could elect a voter that lags");
+            return Err("the controller could elect a lagging voter");
         }
         self.replace_metadata_disk(id, copy);
         Ok(())
     }
 
     fn replace_metadata_disk(&mut self, id: i32, copy: Option<SimDisk>) {
-        let host = self.hosts.get_mut(&id).expect("it is a controller");
+        let host = self.hosts.get_mut(&id).expect("the controller exists");
         host.replacements += 1;
         host.io_errors += host.metadata_disk.injected_errors();
         let empty = || SimDisk::new((host.replacements << 32) + 2 * id as u64);
@@ -105,9 +105,9 @@ impl SimCluster {
 
     /// Makes a node support every metadata version of this build, from its next start.
     pub fn upgrade(&mut self, id: i32) {
-        let properties = Arc::make_mut(self.properties.get_mut(&id).expect("it is a node"));
+        let properties = Arc::make_mut(self.properties.get_mut(&id).expect("the node exists"));
         properties
             .set(VERSION_LIMIT, &METADATA_VERSION_RANGE.max.to_string(), PropertyOrigin::CommandLine)
-            .expect("it is a level");
+            .expect("the metadata version is valid");
     }
 }

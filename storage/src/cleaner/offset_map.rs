@@ -84,7 +84,7 @@ impl OffsetMap {
 }
 
 fn hash(key: &[u8]) -> [u8; HASH_BYTES] {
-    Sha256::digest(key)[..HASH_BYTES].try_into().expect("a digest is longer")
+    Sha256::digest(key)[..HASH_BYTES].try_into().expect("a SHA-256 digest has 32 bytes")
 }
 
 #[cfg(test)]

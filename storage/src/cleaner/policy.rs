@@ -173,15 +173,11 @@ mod tests {
     #[test]
     fn cleanable_range_excludes_active_segment_and_unstable_offsets() {
         assert_eq!(bounds(at(0, 40), &compacted(), 2000), (0, 30, 0, 300));
-        assert_eq!(
-            bounds(at(0, 15), &compacted(), 2000),
-            (0, 15, 0, 100),
-            "a segment that is cleaned in part counts not"
-        );
+        assert_eq!(bounds(at(0, 15), &compacted(), 2000), (0, 15, 0, 100), "a partly cleanable segment does not count");
         assert_eq!(bounds(at(20, 40), &compacted(), 2000), (20, 30, 200, 100));
         assert_eq!(bounds(at(30, 40), &compacted(), 2000), (30, 30, 300, 0));
         assert_eq!(bounds(at(35, 40), &compacted(), 2000), (35, 35, 300, 0));
-        assert_eq!(bounds(at(20, 5), &compacted(), 2000), (20, 20, 200, 0), "the high watermark went back");
+        assert_eq!(bounds(at(20, 5), &compacted(), 2000), (20, 20, 200, 0), "the high watermark moved backwards");
     }
 
     #[test]
@@ -207,12 +203,12 @@ mod tests {
         assert!(due(at(10, 40), &half, 2000));
         assert!(!due(at(20, 40), &half, 2000));
         let exactly = LogConfig { min_cleanable_dirty_ratio: 1.0, ..compacted() };
-        assert!(!due(at(0, 40), &exactly, 2000), "more than the ratio, not as much (as LogCleanerManager)");
+        assert!(!due(at(0, 40), &exactly, 2000), "the ratio must be exceeded, as in LogCleanerManager");
         let lag = LogConfig { max_compaction_lag_ms: 500, ..exactly };
         assert!(!due(at(0, 40), &lag, 1500));
         assert!(due(at(0, 40), &lag, 1501));
-        assert!(!due(at(30, 40), &lag, 9000), "nothing is dirty but the active segment");
-        assert!(!due(at(0, 5), &lag, 9000), "nothing may be cleaned");
+        assert!(!due(at(30, 40), &lag, 9000), "only the active segment is dirty");
+        assert!(!due(at(0, 5), &lag, 9000), "no segment is cleanable");
     }
 
     proptest! {

@@ -17,13 +17,15 @@ impl Log {
         if self.recovery_point() < stored
             && let Err(error) = self.mark_truncated()
         {
-            tracing::warn!(%error, "a truncation is not noted");
+            tracing::warn!(%error, "failed to create the truncation marker file");
         }
         let is_checkpoint_valid = self.durability.recovery_point() >= self.durability.recovery_point_max();
         if self.is_truncated && is_checkpoint_valid && !self.has_unsynced_truncation() {
             match recovery::unmark_truncated(&self.disk, &self.directory) {
                 Ok(()) => self.is_truncated = false,
-                Err(error) => tracing::warn!(%error, "the next start writes the last segment again"),
+                Err(error) => {
+                    tracing::warn!(%error, "failed to delete the truncation marker file: the next start rewrites the last segment")
+                }
             }
         }
     }
@@ -49,7 +51,7 @@ impl Log {
         match recovery::mark_truncated(&self.disk, &self.directory) {
             Ok(()) => self.is_truncated = true,
             // Truncation must succeed on a full disk.
-            Err(error) if error.is_disk_full() => tracing::warn!(%error, "a truncation is not noted"),
+            Err(error) if error.is_disk_full() => tracing::warn!(%error, "failed to create the truncation marker file"),
             Err(error) => return Err(error),
         }
         Ok(())
@@ -59,7 +61,7 @@ impl Log {
     /// point too high, or `flush.messages` or `flush.ms` is reached.
     pub fn is_flush_due(&self, now: WallMillis) -> bool {
         let unflushed = self.log_end_offset().0 - self.durability.recovery_point().0;
-        let early = runtime::buggify!("a log is flushed that need not be");
+        let early = runtime::buggify!("flush a log early");
         unflushed > 0
             && (self.active().base_offset > self.recovery_point()
                 || self.is_checkpoint_ahead()

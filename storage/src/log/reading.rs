@@ -152,7 +152,7 @@ impl LogSlice {
             let (_, bytes) = read(reader.batch(at), &expected.stem, at)?.map_err(|reason| corrupt(at, reason))?;
             check_crc(&header, bytes).map_err(|error| corrupt(at, error.to_string()))?;
             if header.last_offset_delta < 0 {
-                return Err(corrupt(at, format!("a last offset delta of {}", header.last_offset_delta)));
+                return Err(corrupt(at, format!("invalid last offset delta {}", header.last_offset_delta)));
             }
             let epoch = expected.epochs.iter().rev().find(|entry| entry.start_offset <= header.base_offset);
             if let Some(epoch) = epoch.filter(|epoch| epoch.leader_epoch != header.leader_epoch) {
@@ -193,7 +193,7 @@ pub struct InvalidSlice {
 /// Maps a read error: an unexpected end of file is corruption, and any other error is an I/O error.
 pub(crate) fn read<T>(result: io::Result<T>, stem: &str, at: u64) -> Result<T, LogError> {
     result.map_err(|error| match error.kind() {
-        io::ErrorKind::UnexpectedEof => corrupt(stem, at, "the file ends here"),
+        io::ErrorKind::UnexpectedEof => corrupt(stem, at, "unexpected end of file"),
         _ => LogError::io("read", format!("{stem}.log"), error),
     })
 }
@@ -300,7 +300,7 @@ impl Log {
 
     /// Finds the batch that contains `offset`. If the offset is in a compaction gap, returns the next batch and the one
     /// before the gap. Returns `None` if the gap extends to the log end.
-    #[expect(clippy::type_complexity, reason = "read once, where it is taken apart")]
+    #[expect(clippy::type_complexity, reason = "both callers destructure the tuple")]
     fn first_batch(&self, offset: Offset) -> Result<Option<(&Segment, BatchSpan, Option<PreviousBatch>)>, LogError> {
         let at = self.segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1);
         let mut before = None;
@@ -323,7 +323,7 @@ impl Log {
             return Ok(None);
         }
         let path = self.segments[at].path("log");
-        Err(LogError::Corrupt { path, position: 0, reason: format!("offset {offset} is not in it") })
+        Err(LogError::Corrupt { path, position: 0, reason: format!("offset {offset} not found in the segment") })
     }
 }
 

@@ -65,7 +65,7 @@ impl Log {
         let partition = self.partition;
         runtime::observe::emit(|| LogEvent::Truncated { partition, to, from });
         self.emit_epochs();
-        runtime::sometimes!(removed, "a truncation removed a file");
+        runtime::sometimes!(removed, "log truncation deleted a file");
         Ok(self.durability.task(SyncPlan { dir: removed, ..SyncPlan::default() }))
     }
 

@@ -38,13 +38,13 @@ const TRAILER: &[u8] = b"gregor";
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
     /// The file is incomplete.
-    #[error("the snapshot ends early")]
+    #[error("the snapshot is truncated")]
     Truncated,
     /// The file has an unsupported format version.
-    #[error("snapshot version {0} is not known")]
+    #[error("unsupported snapshot version {0}")]
     Version(i16),
     /// The checksum does not match.
-    #[error("stored CRC {stored:#010x} is not the computed {computed:#010x}")]
+    #[error("CRC mismatch: stored {stored:#010x}, computed {computed:#010x}")]
     Crc {
         /// The CRC stored in the file.
         stored: u32,
@@ -59,7 +59,7 @@ impl ProducerState {
         let mut file = Vec::with_capacity(ENTRIES_AT + 4 + self.producers.len() * (ENTRY_BYTES + 1) + TRAILER.len());
         file.put_i16(VERSION);
         file.put_u32(0);
-        file.put_i32(i32::try_from(self.producers.len()).expect("fewer producers than a snapshot can count"));
+        file.put_i32(i32::try_from(self.producers.len()).expect("the producer count fits an i32"));
         for (producer_id, entry) in &self.producers {
             let last = entry.last_batch().unwrap_or(&BatchMetadata::NONE);
             file.put_i64(producer_id.0);

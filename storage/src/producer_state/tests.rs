@@ -15,7 +15,7 @@ fn batch(producer: (i64, i16), sequence: i32, count: i32, offset: i64) -> BatchH
     }
     let mut bytes = builder.finish(ProducerId(producer.0), ProducerEpoch(producer.1), Sequence(sequence)).to_vec();
     patch(&mut bytes, Offset(offset), LeaderEpoch(0));
-    BatchHeader::parse(&bytes).expect("just built")
+    BatchHeader::parse(&bytes).expect("the batch is valid")
 }
 
 fn transactional(mut header: BatchHeader) -> BatchHeader {
@@ -107,7 +107,7 @@ fn sequence_wraps_around_after_i32_max() {
     assert_eq!(across.last_sequence(), Sequence(1));
     assert!(
         matches!(state.check(&[across]), Ok(AppendDecision::Duplicate(_))),
-        "a batch across the wrap is recognised"
+        "a duplicate across the wraparound is detected"
     );
     assert_eq!(state.check(&[batch((2, 0), 2, 1, 0)]), Ok(AppendDecision::Append));
 }
@@ -166,12 +166,12 @@ fn unhex(text: &str) -> Vec<u8> {
 #[test]
 fn decode_reads_snapshots_written_by_kafka() {
     let state = ProducerState::decode_snapshot(&unhex(KAFKA_SNAPSHOTS[0]), Offset(28), WallMillis(0), DAY_MS)
-        .expect("it is Kafka's");
+        .expect("Kafka's snapshot decodes");
     let entry = state.get(ProducerId(1)).expect("producer 1");
     assert_eq!((entry.producer_epoch, entry.coordinator_epoch), (ProducerEpoch(14), CoordinatorEpoch(0)));
     assert_eq!((entry.last_batch(), entry.transaction_first_offset), (None, None));
     let state = ProducerState::decode_snapshot(&unhex(KAFKA_SNAPSHOTS[1]), Offset(2), WallMillis(0), DAY_MS)
-        .expect("it is Kafka's");
+        .expect("Kafka's snapshot decodes");
     let entry = state.get(ProducerId(0)).expect("producer 0");
     let last = entry.last_batch().expect("one batch");
     assert_eq!((last.first_sequence(), last.last_sequence), (Sequence(0), Sequence(1)));
@@ -231,7 +231,7 @@ proptest! {
         headers[..split_at].iter().for_each(|header| replayed.apply(header, None));
         let end = replayed.end_offset();
         let mut replayed =
-            ProducerState::decode_snapshot(&replayed.encode_snapshot(), end, WallMillis(0), DAY_MS).expect("just encoded");
+            ProducerState::decode_snapshot(&replayed.encode_snapshot(), end, WallMillis(0), DAY_MS).expect("the snapshot is valid");
         headers[split_at..].iter().for_each(|header| replayed.apply(header, None));
         prop_assert_eq!(replayed, state);
     }

@@ -83,7 +83,7 @@ pub(super) async fn repair(
     partition: TopicPartition,
     defect: LogDefect,
 ) -> Result<(), LogError> {
-    runtime::reachable!("a damaged log was repaired");
+    runtime::reachable!("recovery repaired a corrupt log");
     let at = defect.start_offset();
     let repaired = Repair { disk, directory, partition }.run(defect).await;
     repaired.map_err(|error| match error.is_disk_full() {
@@ -104,7 +104,7 @@ impl Repair<'_> {
         let directory = self.directory;
         match defect {
             LogDefect::Missing { from, to } => {
-                tracing::error!(directory, %from, ?to, "records are missing from a log: a segment is gone, or has lost its end");
+                tracing::error!(directory, %from, ?to, "log recovery found missing records: a segment is missing or truncated");
                 self.record_gap(from, to).await?;
                 match to {
                     None => drop(self.open(from, OpenMode::Create)?),
@@ -123,21 +123,25 @@ impl Repair<'_> {
             }
             LogDefect::Misplaced(base) => {
                 let path = self.path(base);
-                tracing::error!(path, "a segment has records that are in the one before it, and is set aside");
+                tracing::error!(path, "quarantining segment: its offsets overlap the previous segment");
                 self.quarantine(base).await?;
                 remove_if_present(self.disk, &path)?;
                 self.remove_indexes(base)?;
                 self.sync_directory().await
             }
             LogDefect::Superseded { base, position } => {
-                tracing::warn!(path = self.path(base), position, "a segment is truncated to where the next one begins");
+                tracing::warn!(
+                    path = self.path(base),
+                    position,
+                    "truncating segment to the base offset of the next segment"
+                );
                 self.truncate(base, position).await
             }
             LogDefect::Corrupt { base, survey, next, was_durable } => {
                 let (from, to) = (survey.first.next_offset, survey.gap_end_offset(next));
                 tracing::error!(
                     path = self.path(base), position = survey.first.end, %from, ?to,
-                    "records are missing from a log: they are not what was written"
+                    "log recovery found corrupt batches: their records are missing from the log"
                 );
                 if to != Some(from) {
                     self.record_gap(from, to).await?;

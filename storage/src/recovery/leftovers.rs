@@ -153,11 +153,11 @@ impl LogLoader {
         let (end, is_valid) = self.read_end_offset(&swap_path)?;
         // Old segments are deleted in offset order: if the first one exists, all of them do.
         if !is_valid && bases.contains(&base) {
-            tracing::error!(path = swap_path, "a cleaned segment is damaged, and those that it was made of stay");
+            tracing::error!(path = swap_path, "discarding corrupt swap segment: keeping the original segments");
             self.dir_changed = true;
             return remove_if_present(&self.disk, &swap_path);
         }
-        tracing::info!(path = swap_path, "a cleaned segment takes its place");
+        tracing::info!(path = swap_path, "completing interrupted swap of a compacted segment");
         let end = end.max(base.plus(1));
         for replaced in bases.iter().filter(|replaced| base <= **replaced && **replaced < end) {
             let is_first = *replaced == base;

@@ -41,8 +41,8 @@ pub(crate) fn latest_snapshot(log: &Log, now: WallMillis) -> Result<Option<Produ
         match ProducerState::decode_snapshot(&bytes, *offset, now, log.config.producer_id_expiration_ms) {
             Ok(state) => return Ok(Some(state)),
             Err(error) => {
-                runtime::reachable!("a producer snapshot could not be read");
-                tracing::warn!(path, %error, "a producer snapshot is not used");
+                runtime::reachable!("a producer snapshot was unreadable");
+                tracing::warn!(path, %error, "ignoring unreadable producer snapshot");
             }
         }
     }

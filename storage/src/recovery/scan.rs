@@ -144,7 +144,11 @@ impl LogLoader {
                 .map_err(|error| LogError::io("read", segment.path("log"), error))?;
         }
         match is_legacy_message(&first) {
-            true => Err(crate::segment::corrupt(segment.stem(), 0, "its records have a format from before Kafka 0.11")),
+            true => Err(crate::segment::corrupt(
+                segment.stem(),
+                0,
+                "the message format is from before Kafka 0.11 and is not supported",
+            )),
             false => Ok(()),
         }
     }
@@ -242,7 +246,7 @@ impl LogLoader {
             let path = format!("{}.log", stem(&self.directory, *base));
             let file = self.disk.open(&path, OpenMode::Existing).map_err(|error| LogError::io("open", &path, error))?;
             let size = file.len().map_err(|error| LogError::io("measure", &path, error))?;
-            tracing::warn!(path, size, "a segment after the end of the log is removed");
+            tracing::warn!(path, size, "deleting segment beyond the recovered log end offset");
             self.truncated_bytes += size;
             self.remove_files(*base)?;
         }
@@ -310,7 +314,7 @@ impl LogLoader {
                 }
                 Err(reason) => {
                     let position = segment.size;
-                    tracing::warn!(path = segment.path("log"), position, reason, "a batch is not sound");
+                    tracing::warn!(path = segment.path("log"), position, reason, "log recovery found an invalid batch");
                     segment.discard_from(BatchBoundary { position, offset: segment.end_offset })?;
                     self.truncation = Some((segment.file.clone(), position));
                     return Ok(context);

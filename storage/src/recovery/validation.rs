@@ -38,20 +38,23 @@ pub(super) fn validate_batch(
 pub(super) fn validate_header(header: &BatchHeader, expected: &BatchConstraints) -> Result<(), String> {
     let BatchConstraints { offset, first, next, last_epoch, allow_gaps } = *expected;
     if header.base_offset != offset && !(allow_gaps && header.base_offset > offset) {
-        return Err(format!("offset {} where {offset} was expected", header.base_offset));
+        return Err(format!("base offset is {}, expected {offset}", header.base_offset));
     }
     if let Some(next) = next.filter(|next| header.next_offset() > *next) {
-        return Err(format!("offset {} in a segment after which one begins at {next}", header.base_offset));
+        return Err(format!(
+            "batch at offset {} overlaps the next segment, which starts at {next}",
+            header.base_offset
+        ));
     }
     if header.last_offset_delta < 0 || header.last_offset().0 - first.0 > i64::from(i32::MAX) {
-        return Err(format!("last offset {} in a segment that begins at {first}", header.last_offset()));
+        return Err(format!("last offset {} is out of range for segment base offset {first}", header.last_offset()));
     }
     // Kafka writes -1 for a batch without a leader epoch, and nothing lower.
     if header.leader_epoch.0 < -1 {
-        return Err(format!("leader epoch {}", header.leader_epoch));
+        return Err(format!("invalid leader epoch {}", header.leader_epoch));
     }
     if let Some(last) = last_epoch.filter(|last| header.leader_epoch < *last) {
-        return Err(format!("leader epoch {} after {last}", header.leader_epoch));
+        return Err(format!("leader epoch {} is lower than the previous epoch {last}", header.leader_epoch));
     }
     Ok(())
 }

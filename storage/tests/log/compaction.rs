@@ -46,13 +46,16 @@ struct StoredBatch {
 fn contents(log: &Log) -> Vec<StoredBatch> {
     let (mut stored, mut at) = (Vec::<StoredBatch>::new(), log.log_start_offset());
     while at < log.log_end_offset() {
-        let read = log.read(at, log.log_end_offset(), 300, true).expect("it is there");
-        read.check().expect("it is sound");
-        assert!(!read.slice.is_empty() && read.next_offset > at, "a read at {at} gives something");
-        for batch in batches(&read.slice.read().expect("it can be read")) {
+        let read = log.read(at, log.log_end_offset(), 300, true).expect("offset should be in range");
+        read.check().expect("data should be valid");
+        assert!(!read.slice.is_empty() && read.next_offset > at, "read at {at} must make progress");
+        for batch in batches(&read.slice.read().expect("read should succeed")) {
             let (header, bytes) = batch.expect("whole");
             check_crc(&header, bytes).expect("sound");
-            assert!(stored.last().is_none_or(|last| last.header.next_offset() <= header.base_offset), "in order");
+            assert!(
+                stored.last().is_none_or(|last| last.header.next_offset() <= header.base_offset),
+                "batches must be in offset order"
+            );
             stored.push(StoredBatch {
                 header,
                 bytes: bytes.to_vec(),
@@ -93,7 +96,9 @@ fn aborted(stored: &[StoredBatch]) -> BTreeSet<Offset> {
 fn latest_records(stored: &[StoredBatch]) -> BTreeMap<Key, Record> {
     let aborted = aborted(stored);
     let visible = data(stored).filter(|(_, record)| !aborted.contains(&record.offset));
-    visible.map(|(_, record)| (record.key.clone().expect("a key").to_vec(), record.clone())).collect()
+    visible
+        .map(|(_, record)| (record.key.clone().expect("record should have a key").to_vec(), record.clone()))
+        .collect()
 }
 
 /// Like [`latest_records`], but without tombstones.
@@ -120,7 +125,7 @@ fn keyed(
 }
 
 fn put(log: &mut Log, pairs: &[(u8, bool)], timestamp: i64) {
-    leader_append(log, keyed(Compression::None, (-1, -1, -1), false, pairs, timestamp), 0).expect("a healthy disk");
+    leader_append(log, keyed(Compression::None, (-1, -1, -1), false, pairs, timestamp), 0).expect("disk is healthy");
 }
 
 fn marker(producer: (i64, i16), committed: bool, timestamp: i64) -> Vec<u8> {
@@ -138,7 +143,7 @@ fn marker(producer: (i64, i16), committed: bool, timestamp: i64) -> Vec<u8> {
 /// Appends a batch at the log end offset as a follower.
 fn append_as_follower(log: &mut Log, mut batch: Vec<u8>) {
     patch(&mut batch, log.log_end_offset(), LeaderEpoch(0));
-    log.append_as_follower(&batch).expect("a healthy disk");
+    log.append_as_follower(&batch).expect("disk is healthy");
 }
 
 async fn swap(log: &mut Log, disk: &Disk, segment: CleanedSegment) -> Result<(), CleanError> {
@@ -155,16 +160,16 @@ async fn clean(
     high_watermark: Offset,
     now: i64,
 ) -> Option<LogCompaction> {
-    let mut cleaning = log.begin_compaction(cleaner, high_watermark, WallMillis(now)).expect("it is compacted");
+    let mut cleaning = log.begin_compaction(cleaner, high_watermark, WallMillis(now)).expect("topic is compacted");
     if !cleaning.cleanable().is_due(log.config()) {
         return None;
     }
-    cleaning.prepare().expect("it can be read");
-    while let Some(segment) = cleaning.clean_next().expect("it can be written") {
-        swap(log, disk, segment).await.expect("a healthy disk");
+    cleaning.prepare().expect("read should succeed");
+    while let Some(segment) = cleaning.clean_next().expect("write should succeed") {
+        swap(log, disk, segment).await.expect("disk is healthy");
     }
-    log.end_compaction(&cleaning).expect("it is the same log").await.expect("a healthy disk");
-    log.mark_compacted(&cleaning).expect("it is the same log");
+    log.end_compaction(&cleaning).expect("log should be unchanged").await.expect("disk is healthy");
+    log.mark_compacted(&cleaning).expect("log should be unchanged");
     Some(cleaning)
 }
 
@@ -219,12 +224,12 @@ async fn take_step(log: &mut Log, disk: &Disk, history: &mut CompactionHistory, 
     match step {
         Step::Put { producer, pairs, codec } => {
             let identity = if producer < 0 { (-1, -1, -1) } else { (producer, 0, next_sequence(log, producer)) };
-            leader_append(log, keyed(codec, identity, false, &pairs, history.now), 0).expect("a healthy disk");
+            leader_append(log, keyed(codec, identity, false, &pairs, history.now), 0).expect("disk is healthy");
         }
         Step::Transact { producer, pairs } => {
             let identity = (producer, 0, next_sequence(log, producer));
             leader_append(log, keyed(Compression::None, identity, true, &pairs, history.now), 0)
-                .expect("a healthy disk");
+                .expect("disk is healthy");
         }
         Step::EndTransaction { producer, committed } => {
             append_as_follower(log, marker((producer, 0), committed, history.now));
@@ -253,20 +258,20 @@ async fn reopen(log: &mut Log, disk: &Disk, clean: bool, without_snapshots: bool
     let stable = log.last_stable_offset(log.log_end_offset());
     let first_dirty = log.first_dirty_offset();
     let recovery = if clean {
-        log.close().expect("a healthy disk").await.expect("a healthy disk");
+        log.close().expect("disk is healthy").await.expect("disk is healthy");
         RecoveryMode::Clean
     } else {
         RecoveryMode::Unclean { recovery_point: log.recovery_point() }
     };
     if without_snapshots {
-        for entry in disk.list(DIRECTORY).expect("it is there") {
+        for entry in disk.list(DIRECTORY).expect("directory should exist") {
             if entry.name.ends_with(".snapshot") {
-                disk.remove_file(&format!("{DIRECTORY}/{}", entry.name)).expect("it is there");
+                disk.remove_file(&format!("{DIRECTORY}/{}", entry.name)).expect("snapshot should exist");
             }
         }
     }
     // The topic configuration is not available when a log is opened.
-    let mut opened = open(disk, LogConfig { compacts: false, ..compacted() }, recovery).await.expect("it opens");
+    let mut opened = open(disk, LogConfig { compacts: false, ..compacted() }, recovery).await.expect("log should open");
     assert_eq!(contents(&opened), before);
     assert_eq!(opened.last_stable_offset(opened.log_end_offset()), stable);
     let summary = |state: &storage::ProducerState| -> Vec<_> {
@@ -276,11 +281,7 @@ async fn reopen(log: &mut Log, disk: &Disk, clean: bool, without_snapshots: bool
         });
         entries.filter(|(.., last)| last.is_some()).collect()
     };
-    assert_eq!(
-        summary(opened.producers()),
-        summary(&producers),
-        "a retry is known for one, and the next one for the next"
-    );
+    assert_eq!(summary(opened.producers()), summary(&producers), "producer state must survive a reopen");
     opened.set_config(compacted());
     opened.set_first_dirty_offset(first_dirty);
     *log = opened;
@@ -320,7 +321,7 @@ fn check_compacted(
             (old_header.base_sequence, old_header.producer_epoch)
         );
     }
-    assert_eq!(values(after), values(before), "each key has the value that it had");
+    assert_eq!(values(after), values(before), "compaction must preserve the latest value of each key");
     check_duplicates(after, end);
     check_tombstones(before, after, end, history);
     check_transactions(before, after, end);
@@ -330,7 +331,7 @@ fn check_compacted(
 fn check_duplicates(after: &[StoredBatch], end: Offset) {
     let mut seen = BTreeSet::new();
     for (_, record) in data(after).filter(|(_, record)| record.offset < end) {
-        assert!(seen.insert(record.key.clone()), "{record:?} is the only one of its key");
+        assert!(seen.insert(record.key.clone()), "{record:?} must be the only record of its key");
     }
 }
 
@@ -343,14 +344,21 @@ fn check_tombstones(before: &[StoredBatch], after: &[StoredBatch], end: Offset, 
     for (_, record) in whole.filter(|(_, record)| record.value.is_none()) {
         if retained.contains(&record.offset) {
             let first_seen = *history.tombstone_seen_at.entry(record.offset).or_insert(history.now);
-            let batch = after.iter().find(|batch| batch.records.contains(record)).expect("it is there");
-            let horizon = batch.header.delete_horizon().expect("it was given one");
-            assert!(history.now < horizon.0, "at {} it is over since {horizon}", history.now);
+            let batch = after
+                .iter()
+                .find(|batch| batch.records.contains(record))
+                .expect("retained tombstone should be in a batch");
+            let horizon = batch.header.delete_horizon().expect("batch should have a delete horizon");
+            assert!(
+                history.now < horizon.0,
+                "tombstone retained at {}, after its delete horizon {horizon}",
+                history.now
+            );
             assert_eq!(horizon.0, first_seen + DELETE_RETENTION_MS);
         } else if newest[&record.key] == record.offset {
             let first_seen = history.tombstone_seen_at.get(&record.offset);
             let is_expired = first_seen.is_some_and(|first_seen| history.now >= first_seen + DELETE_RETENTION_MS);
-            assert!(is_expired, "{record:?} goes at {} and was first seen at {first_seen:?}", history.now);
+            assert!(is_expired, "{record:?} removed too early at {}; first seen at {first_seen:?}", history.now);
         }
     }
 }
@@ -370,7 +378,7 @@ fn check_transactions(before: &[StoredBatch], after: &[StoredBatch], end: Offset
         }
         open
     };
-    assert_eq!(open(after), open(before), "a transaction that was over is over");
+    assert_eq!(open(after), open(before), "compaction must not reopen a completed transaction");
 }
 
 proptest! {
@@ -395,7 +403,7 @@ async fn dirty_log(disk: &Disk, config: LogConfig) -> Log {
         put(&mut log, &[(at % 7, at % 5 != 0), (other, true)], i64::from(at));
     }
     assert!(log.segment_count() > 5);
-    log.flush().await.expect("a healthy disk");
+    log.flush().await.expect("disk is healthy");
     log
 }
 
@@ -411,36 +419,37 @@ async fn compact_until_power_loss(
     let mut completes = async |task: std::pin::Pin<Box<dyn Future<Output = Result<(), LogError>>>>| {
         waits += 1;
         if waits < fail_at {
-            task.await.expect("a healthy disk");
+            task.await.expect("disk is healthy");
             return true;
         }
         let until = now_ns() + within;
         runtime::select! {
             done = task => {
-                done.expect("a healthy disk");
+                done.expect("disk is healthy");
                 false
             },
             () = sleep_until_ns(until) => false,
         }
     };
     let cleaner = CleanerConfig { io_buffer_bytes: 64, ..CleanerConfig::default() };
-    let mut cleaning = log.begin_compaction(cleaner, log.log_end_offset(), WallMillis(now)).expect("it is compacted");
-    cleaning.prepare().expect("it can be read");
-    while let Some(segment) = cleaning.clean_next().expect("it can be written") {
+    let mut cleaning =
+        log.begin_compaction(cleaner, log.log_end_offset(), WallMillis(now)).expect("topic is compacted");
+    cleaning.prepare().expect("read should succeed");
+    while let Some(segment) = cleaning.clean_next().expect("write should succeed") {
         let segment = std::rc::Rc::new(segment);
         let synced = segment.clone();
         if !completes(Box::pin(async move { synced.sync().await })).await {
             return (0, true);
         }
-        let segment = std::rc::Rc::into_inner(segment).expect("it is synced");
-        log.swap_in(segment).expect("a healthy disk");
+        let segment = std::rc::Rc::into_inner(segment).expect("sync should have released the segment");
+        log.swap_in(segment).expect("disk is healthy");
         states.push(contents(log));
     }
-    let durable = log.end_compaction(&cleaning).expect("it is the same log");
+    let durable = log.end_compaction(&cleaning).expect("log should be unchanged");
     if !completes(Box::pin(durable)).await {
         return (0, true);
     }
-    log.mark_compacted(&cleaning).expect("it is the same log");
+    log.mark_compacted(&cleaning).expect("log should be unchanged");
     (states.len() - 1, false)
 }
 
@@ -470,23 +479,26 @@ async fn run_with_power_loss(
     if seed.is_multiple_of(3) {
         let until = now_ns() + simulation::draw("within", seed, 1) % 3_000_000;
         runtime::select! {
-            log = open(&disk, config.clone(), recovery) => drop(log.expect("it opens")),
+            log = open(&disk, config.clone(), recovery) => drop(log.expect("log should open")),
             () = sleep_until_ns(until) => {}
         }
         device.power_loss();
     }
-    let log = open(&disk, config.clone(), recovery).await.expect("it opens");
+    let log = open(&disk, config.clone(), recovery).await.expect("log should open");
     let found = contents(&log);
-    let state = states.iter().position(|state| *state == found).expect("the log as it was, with some segments cleaned");
+    let state = states
+        .iter()
+        .position(|state| *state == found)
+        .expect("recovered log should equal the state before or after a swap");
     assert!(state >= durable);
     assert_eq!(log.producers(), &producers);
-    let names = disk.list(DIRECTORY).expect("it is there");
+    let names = disk.list(DIRECTORY).expect("directory should exist");
     let left = |name: &str| [".swap", ".cleaned", ".deleted"].iter().any(|suffix| name.ends_with(suffix));
     assert!(!names.iter().any(|entry| left(&entry.name)), "{names:?}");
     drop(log);
     device.power_loss();
-    let mut log = open(&disk, config, recovery).await.expect("it opens");
-    assert_eq!(contents(&log), found, "once more");
+    let mut log = open(&disk, config, recovery).await.expect("log should open");
+    assert_eq!(contents(&log), found, "a second recovery must change nothing");
 
     // The log remains usable: a full compaction preserves its values.
     log.set_config(compacted());
@@ -513,7 +525,7 @@ fn segment_swap_is_atomic_under_power_loss() {
         }
     }
     assert!(found.len() >= 4 && found.values().all(|count| *count > 3), "{found:?}");
-    assert!(interrupted > 5, "{interrupted} of them lay between two renames");
+    assert!(interrupted > 5, "only {interrupted} power losses interrupted a swap");
 }
 
 #[test]
@@ -521,12 +533,12 @@ fn slice_stays_readable_after_its_segment_is_compacted() {
     simulated(1, |disk, _| async move {
         let mut log = dirty_log(&disk, compacted()).await;
         let slice = log.read(Offset(0), log.log_end_offset(), 400, true).expect("in range");
-        let before = slice.slice.read().expect("it can be read");
-        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
-        slice.check().expect("it is as it was");
-        assert_eq!(slice.slice.read().expect("it can be read"), before);
+        let before = slice.slice.read().expect("read should succeed");
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
+        slice.check().expect("slice should still be valid");
+        assert_eq!(slice.slice.read().expect("read should succeed"), before);
         let again = log.read(Offset(0), log.log_end_offset(), 400, true).expect("in range");
-        assert_ne!(again.slice.read().expect("it can be read"), before);
+        assert_ne!(again.slice.read().expect("read should succeed"), before);
     });
 }
 
@@ -535,19 +547,19 @@ fn compaction_merges_small_segments() {
     simulated(1, |disk, _| async move {
         let mut log = dirty_log(&disk, compacted()).await;
         let before = (log.segment_count(), log.size());
-        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
         let once = (log.segment_count(), log.size());
         assert!(once.1 * 2 < before.1, "{once:?} of {before:?}");
         put(&mut log, &[(1, true)], 101);
-        log.roll(NOW).expect("a healthy disk");
-        compact_all(&mut log, &disk, CleanerConfig::default(), 102).await.expect("it is dirty");
+        log.roll(NOW).expect("disk is healthy");
+        compact_all(&mut log, &disk, CleanerConfig::default(), 102).await.expect("log should be dirty");
         // Each segment keeps its last batch, even if it is empty.
         assert!(log.segment_count() * 3 <= before.0 * 2, "{} of {}", log.segment_count(), before.0);
         let indexes = |log: &Log| (log.timestamp_lookup(WallMillis(58), log.log_end_offset()).run(), contents(log));
         let (found, stored) = indexes(&log);
-        assert_eq!(found.expect("it can be read").expect("a record").offset, Offset(116));
-        log.close().expect("a healthy disk").await.expect("a healthy disk");
-        let log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("it opens");
+        assert_eq!(found.expect("read should succeed").expect("lookup should find a record").offset, Offset(116));
+        log.close().expect("disk is healthy").await.expect("disk is healthy");
+        let log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("log should open");
         assert_eq!(contents(&log), stored);
     });
 }
@@ -560,13 +572,13 @@ fn compaction_takes_several_passes_when_offset_map_is_full() {
         let small = CleanerConfig { dedupe_buffer_bytes: 24 * 6, ..CleanerConfig::default() };
         let (mut rounds, mut ends) = (0, vec![Offset(0)]);
         while let Some(cleaning) = compact_all(&mut log, &disk, small, 100).await {
-            assert!(cleaning.end() > *ends.last().expect("the first"), "it gets further");
+            assert!(cleaning.end() > *ends.last().expect("list is not empty"), "compaction must make progress");
             ends.push(cleaning.end());
             assert_eq!(values(&contents(&log)), expected);
             rounds += 1;
         }
         assert!(rounds > 3, "{ends:?}");
-        assert_eq!(log.first_dirty_offset(), *ends.last().expect("the last"));
+        assert_eq!(log.first_dirty_offset(), *ends.last().expect("list is not empty"));
         check_duplicates(&contents(&log), log.first_dirty_offset());
     });
 }
@@ -578,16 +590,16 @@ fn compaction_aborts_when_log_is_truncated() {
             let mut log = dirty_log(&disk, compacted()).await;
             let cleaner = CleanerConfig::default();
             let mut cleaning = log.begin_compaction(cleaner, log.log_end_offset(), WallMillis(100)).expect("compacted");
-            cleaning.prepare().expect("it can be read");
-            let segment = cleaning.clean_next().expect("it can be written").expect("it is dirty");
-            segment.sync().await.expect("a healthy disk");
+            cleaning.prepare().expect("read should succeed");
+            let segment = cleaning.clean_next().expect("write should succeed").expect("log should be dirty");
+            segment.sync().await.expect("disk is healthy");
             let task = if fully { log.truncate_fully_and_start_at(Offset(50)) } else { log.truncate_to(Offset(70)) };
-            task.expect("a healthy disk").await.expect("a healthy disk");
+            task.expect("disk is healthy").await.expect("disk is healthy");
             assert!(matches!(log.swap_in(segment), Err(CleanError::Changed)));
             assert!(matches!(cleaning.clean_next(), Err(CleanError::Changed)));
             assert!(matches!(log.end_compaction(&cleaning), Err(CleanError::Changed)));
             assert!(matches!(log.mark_compacted(&cleaning), Err(CleanError::Changed)));
-            let names = disk.list(DIRECTORY).expect("it is there");
+            let names = disk.list(DIRECTORY).expect("directory should exist");
             assert!(!names.iter().any(|entry| entry.name.ends_with(".cleaned")), "{names:?}");
             assert!(log.first_dirty_offset() <= log.log_end_offset());
         });
@@ -598,9 +610,9 @@ fn compaction_aborts_when_log_is_truncated() {
 fn truncation_lowers_first_dirty_offset() {
     simulated(1, |disk, _| async move {
         let mut log = dirty_log(&disk, compacted()).await;
-        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
         assert!(log.first_dirty_offset() > Offset(60));
-        log.truncate_to(Offset(60)).expect("a healthy disk").await.expect("a healthy disk");
+        log.truncate_to(Offset(60)).expect("disk is healthy").await.expect("disk is healthy");
         assert_eq!(log.first_dirty_offset(), Offset(60));
     });
 }
@@ -611,16 +623,16 @@ fn compaction_aborts_when_log_is_deleted_or_reopened() {
         let log = dirty_log(&disk, compacted()).await;
         let cleaner = CleanerConfig::default();
         let mut cleaning = log.begin_compaction(cleaner, log.log_end_offset(), WallMillis(100)).expect("compacted");
-        let name = log.mark_deleted().expect("a healthy disk");
+        let name = log.mark_deleted().expect("disk is healthy");
         assert!(matches!(cleaning.prepare(), Err(CleanError::Changed)));
-        storage::directory::remove(&disk, &name).expect("a healthy disk");
+        storage::directory::remove(&disk, &name).expect("disk is healthy");
         // A reopened log with the same name rejects segments from the earlier compaction.
         let mut log = dirty_log(&disk, compacted()).await;
         let mut cleaning = log.begin_compaction(cleaner, log.log_end_offset(), WallMillis(100)).expect("compacted");
-        cleaning.prepare().expect("it can be read");
-        let segment = cleaning.clean_next().expect("it can be written").expect("it is dirty");
-        log.close().expect("a healthy disk").await.expect("a healthy disk");
-        let mut other = open(&disk, compacted(), RecoveryMode::Clean).await.expect("it opens");
+        cleaning.prepare().expect("read should succeed");
+        let segment = cleaning.clean_next().expect("write should succeed").expect("log should be dirty");
+        log.close().expect("disk is healthy").await.expect("disk is healthy");
+        let mut other = open(&disk, compacted(), RecoveryMode::Clean).await.expect("log should open");
         assert!(matches!(other.swap_in(segment), Err(CleanError::Changed)));
     });
 }
@@ -630,17 +642,17 @@ fn compaction_fails_on_corrupt_batch() {
     for position in [5, 14, 30, 70] {
         simulated(1, move |disk, device| async move {
             let mut log = dirty_log(&disk, compacted()).await;
-            log.close().expect("a healthy disk").await.expect("a healthy disk");
+            log.close().expect("disk is healthy").await.expect("disk is healthy");
             drop(log);
             let path = format!("{DIRECTORY}/{:020}.log", 0);
             assert!(device.corrupt(&path, FileCorruption::FlipBit { position, bit: 0 }));
-            let log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("it opens");
+            let log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("log should open");
             let cleaner = CleanerConfig::default();
             let mut cleaning = log.begin_compaction(cleaner, log.log_end_offset(), WallMillis(100)).expect("compacted");
             let done = cleaning.prepare().and_then(|()| cleaning.clean_next());
             let Err(CleanError::Log(error)) = done else { panic!("byte {position}: {done:?}") };
             assert!(error.is_corruption(), "{error}");
-            let names = disk.list(DIRECTORY).expect("it is there");
+            let names = disk.list(DIRECTORY).expect("directory should exist");
             assert!(!names.iter().any(|entry| entry.name.ends_with(".cleaned")), "{names:?}");
         });
     }
@@ -650,25 +662,28 @@ fn compaction_fails_on_corrupt_batch() {
 fn follower_accepts_and_recovers_offset_gaps_regardless_of_cleanup_policy() {
     simulated(1, |disk, device| async move {
         let mut leader = dirty_log(&disk, compacted()).await;
-        compact_all(&mut leader, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        compact_all(&mut leader, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
         let all = contents(&leader);
-        assert!(all.windows(2).any(|pair| pair[0].header.next_offset() < pair[1].header.base_offset), "it has gaps");
+        assert!(
+            all.windows(2).any(|pair| pair[0].header.next_offset() < pair[1].header.base_offset),
+            "compacted log must have gaps"
+        );
         let bytes: Vec<u8> = all.iter().flat_map(|batch| batch.bytes.clone()).collect();
 
         let name = "orders-4";
         let partition = protocol::ids::PartitionIndex(4);
         let created = Log::create(&disk, name, topic_id(), partition, tiny_config(), NOW).await;
-        let mut follower = created.expect("an empty disk takes a log");
-        follower.append_as_follower(&bytes).expect("the topic was compacted once");
+        let mut follower = created.expect("log should be created");
+        follower.append_as_follower(&bytes).expect("follower should accept offset gaps");
         assert_eq!(contents(&follower), all);
         assert!(follower.has_gaps());
-        follower.flush().await.expect("a healthy disk");
+        follower.flush().await.expect("disk is healthy");
         let recovery = RecoveryMode::Unclean { recovery_point: follower.recovery_point() };
         drop(follower);
         device.power_loss();
         for recovery in [recovery, RecoveryMode::Unclean { recovery_point: Offset(0) }] {
-            let follower = Log::open(&disk, name, tiny_config(), recovery, NOW).await.expect("it opens");
-            assert_eq!(contents(&follower), all, "whatever the topic's settings are by then");
+            let follower = Log::open(&disk, name, tiny_config(), recovery, NOW).await.expect("log should open");
+            assert_eq!(contents(&follower), all, "gaps must survive regardless of cleanup.policy");
         }
     });
 }
@@ -680,16 +695,16 @@ fn recovery_does_not_mistake_lost_unflushed_batch_for_compaction_gap() {
             let mut log = create(&disk, compacted()).await;
             put(&mut log, &[(1, true)], 1);
             put(&mut log, &[(2, true)], 2);
-            assert!(log.roll(NOW).expect("a healthy disk"));
+            assert!(log.roll(NOW).expect("disk is healthy"));
             put(&mut log, &[(3, true)], 3);
             drop(log);
             // The second batch is lost entirely, so the rest of its segment is valid.
             let path = format!("{DIRECTORY}/{:020}.log", 0);
-            let first = disk.open(&path, runtime::disk::OpenMode::Existing).expect("it is there");
-            first.truncate(first.len().expect("it is there") / 2).expect("a healthy disk");
+            let first = disk.open(&path, runtime::disk::OpenMode::Existing).expect("segment should exist");
+            first.truncate(first.len().expect("segment should exist") / 2).expect("disk is healthy");
             let recovery = RecoveryMode::Unclean { recovery_point: Offset(recovery_point) };
-            let log = open(&disk, compacted(), recovery).await.expect("it opens");
-            assert_eq!(log.complete_end_offset(), Offset(end), "with the recovery point {recovery_point}");
+            let log = open(&disk, compacted(), recovery).await.expect("log should open");
+            assert_eq!(log.complete_end_offset(), Offset(end), "recovery point {recovery_point}");
         });
     }
 }
@@ -701,15 +716,19 @@ fn truncation_inside_gap_keeps_earlier_batches() {
         let mut at = |base: i64, records: usize| {
             let mut batch = plain_batch(records, base);
             patch(&mut batch, Offset(base), LeaderEpoch(0));
-            log.append_as_follower(&batch).expect("a healthy disk");
+            log.append_as_follower(&batch).expect("disk is healthy");
         };
         at(0, 3);
         at(10, 2);
         let read = log.read(Offset(5), Offset(12), 1000, true).expect("in range");
-        assert_eq!((read.base_offset, read.next_offset), (Offset(10), Offset(12)), "what follows the gap");
+        assert_eq!((read.base_offset, read.next_offset), (Offset(10), Offset(12)), "read must skip the gap");
         let read = log.read(Offset(0), Offset(5), 1000, true).expect("in range");
-        assert_eq!((read.base_offset, read.next_offset), (Offset(0), Offset(5)), "up to the bound within the gap");
-        log.truncate_to(Offset(5)).expect("a healthy disk").await.expect("a healthy disk");
+        assert_eq!(
+            (read.base_offset, read.next_offset),
+            (Offset(0), Offset(5)),
+            "read must end at the bound inside the gap"
+        );
+        log.truncate_to(Offset(5)).expect("disk is healthy").await.expect("disk is healthy");
         assert_eq!(log.log_end_offset(), Offset(3));
         let left = contents(&log);
         assert_eq!(left.iter().map(|batch| batch.header.last_offset()).collect::<Vec<_>>(), [Offset(2)]);
@@ -723,9 +742,9 @@ fn log_stays_online_when_cleaner_has_no_space_for_leader_epochs() {
         let batch = |at| keyed(Compression::None, (-1, -1, -1), false, &[(0, true)], at);
         (0..60).for_each(|at| append_as_follower(&mut log, batch(at)));
         let cleaning = log.begin_compaction(CleanerConfig::default(), log.log_end_offset(), WallMillis(100));
-        let mut cleaning = cleaning.expect("it is compacted");
-        cleaning.prepare().expect("it can be read");
-        let segment = cleaning.clean_next().expect("it can be written").expect("it is dirty");
+        let mut cleaning = cleaning.expect("topic is compacted");
+        cleaning.prepare().expect("read should succeed");
+        let segment = cleaning.clean_next().expect("write should succeed").expect("log should be dirty");
         device.set_faults(DiskFaults { no_space: true, ..DiskFaults::default() });
         let error = segment.sync().await.expect_err("the disk is full");
         assert!(error.is_disk_full() && error.to_string().contains("leader-epoch"), "{error}");
@@ -743,20 +762,20 @@ fn leader_epoch_keeps_start_offset_after_compaction_and_recovery() {
             for at in 0..60 {
                 let epoch = at / 10;
                 let batch = keyed(Compression::None, (-1, -1, -1), false, &[(0, true)], i64::from(at));
-                leader_append(&mut log, batch, epoch).expect("a healthy disk");
+                leader_append(&mut log, batch, epoch).expect("disk is healthy");
             }
             let epochs = log.epochs().to_vec();
             if loses_power {
-                log.flush().await.expect("a healthy disk");
+                log.flush().await.expect("disk is healthy");
             }
-            compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+            compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
             assert_eq!(log.epochs(), epochs);
             let recovery = RecoveryMode::Unclean { recovery_point: log.recovery_point() };
             drop(log);
             if loses_power {
                 device.power_loss();
             }
-            let log = open(&disk, tiny_config(), recovery).await.expect("it opens");
+            let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
             assert_eq!(log.epochs(), epochs);
         });
     }
@@ -768,13 +787,13 @@ fn new_replica_of_compacted_log_learns_leader_epoch_start_offsets() {
         let mut log = create(&disk, compacted()).await;
         for at in 0..60 {
             let batch = keyed(Compression::None, (-1, -1, -1), false, &[(0, true)], i64::from(at));
-            leader_append(&mut log, batch, 1 + at / 7).expect("a healthy disk");
+            leader_append(&mut log, batch, 1 + at / 7).expect("disk is healthy");
         }
-        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
         let created = Log::create(&disk, "other-0", topic_id(), PartitionIndex(0), compacted(), NOW);
-        let mut replica = created.await.expect("it is new");
+        let mut replica = created.await.expect("log should be created");
         for batch in contents(&log) {
-            replica.append_as_follower(&batch.bytes).expect("a healthy disk");
+            replica.append_as_follower(&batch.bytes).expect("disk is healthy");
         }
         for epoch in 1..=9 {
             let entry = replica.epochs().iter().find(|entry| entry.leader_epoch == LeaderEpoch(epoch));
@@ -788,18 +807,19 @@ fn recovery_does_not_restore_truncated_leader_epoch_inside_gap() {
     simulated(1, |disk, _| async move {
         let mut log = create(&disk, compacted()).await;
         let batch = || keyed(Compression::None, (-1, -1, -1), false, &[(0, true)], 1);
-        leader_append(&mut log, batch(), 0).expect("a healthy disk");
-        leader_append(&mut log, batch(), 1).expect("a healthy disk");
-        log.flush().await.expect("a healthy disk");
-        log.truncate_to(Offset(1)).expect("a healthy disk").await.expect("a healthy disk");
+        leader_append(&mut log, batch(), 0).expect("disk is healthy");
+        leader_append(&mut log, batch(), 1).expect("disk is healthy");
+        log.flush().await.expect("disk is healthy");
+        log.truncate_to(Offset(1)).expect("disk is healthy").await.expect("disk is healthy");
         let mut fetched = batch();
         fetched[..8].copy_from_slice(&5i64.to_be_bytes());
         fetched[12..16].copy_from_slice(&2i32.to_be_bytes());
-        log.append_as_follower(&fetched).expect("a healthy disk");
+        log.append_as_follower(&fetched).expect("disk is healthy");
         let epochs = log.epochs().to_vec();
         drop(log);
-        let log =
-            open(&disk, compacted(), RecoveryMode::Unclean { recovery_point: Offset(0) }).await.expect("it opens");
+        let log = open(&disk, compacted(), RecoveryMode::Unclean { recovery_point: Offset(0) })
+            .await
+            .expect("log should open");
         assert_eq!(log.epochs(), epochs);
     });
 }
@@ -812,9 +832,9 @@ fn max_timestamp_lookup_ignores_batches_that_compaction_emptied() {
             leader_append(&mut log, keyed(Compression::None, (-1, -1, -1), false, &[(key, true)], timestamp), 1)
                 .expect("healthy");
         }
-        log.roll(NOW).expect("a healthy disk");
-        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
-        let found = log.max_timestamp_lookup(Offset(3)).and_then(|lookup| lookup.run()).expect("a healthy disk");
+        log.roll(NOW).expect("disk is healthy");
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
+        let found = log.max_timestamp_lookup(Offset(3)).and_then(|lookup| lookup.run()).expect("disk is healthy");
         assert_eq!(found.map(|found| found.offset), Some(Offset(1)));
     });
 }
@@ -825,7 +845,7 @@ fn recovery_does_not_mistake_corrupt_base_offset_for_compaction_gap() {
         let mut log = create(&disk, compacted()).await;
         put(&mut log, &[(1, true)], 1);
         put(&mut log, &[(2, true)], 2);
-        assert!(log.roll(NOW).expect("a healthy disk"));
+        assert!(log.roll(NOW).expect("disk is healthy"));
         put(&mut log, &[(3, true)], 3);
         let second = contents(&log)[0].bytes.len() as u64;
         drop(log);
@@ -833,7 +853,7 @@ fn recovery_does_not_mistake_corrupt_base_offset_for_compaction_gap() {
         let corruption = runtime::simulation::disk::FileCorruption::FlipBit { position: second + 6, bit: 0 };
         assert!(device.corrupt(&format!("{DIRECTORY}/{:020}.log", 0), corruption));
         let recovery = RecoveryMode::Unclean { recovery_point: Offset(0) };
-        let log = open(&disk, compacted(), recovery).await.expect("it opens");
+        let log = open(&disk, compacted(), recovery).await.expect("log should open");
         assert_eq!(log.complete_end_offset(), Offset(1));
     });
 }
@@ -843,9 +863,9 @@ fn full_truncation_deletes_leader_epoch_checkpoint_immediately() {
     simulated(1, |disk, _| async move {
         let mut log = create(&disk, compacted()).await;
         put(&mut log, &[(1, true)], 1);
-        log.assign_epoch(LeaderEpoch(3), log.log_end_offset()).await.expect("a healthy disk");
+        log.assign_epoch(LeaderEpoch(3), log.log_end_offset()).await.expect("disk is healthy");
         assert!(disk.exists(&format!("{DIRECTORY}/leader-epoch-checkpoint")));
-        let _undurable = log.truncate_fully_and_start_at(Offset(9)).expect("a healthy disk");
+        let _undurable = log.truncate_fully_and_start_at(Offset(9)).expect("disk is healthy");
         assert!(!disk.exists(&format!("{DIRECTORY}/leader-epoch-checkpoint")));
     });
 }
@@ -858,14 +878,14 @@ fn compaction_retains_last_batch_of_producer_as_empty_batch() {
             .expect("healthy");
         leader_append(&mut log, keyed(Compression::None, (7, 3, 2), false, &[(0, true)], 2), 0).expect("healthy");
         put(&mut log, &[(0, true), (1, true)], 3);
-        log.roll(NOW).expect("a healthy disk");
-        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        log.roll(NOW).expect("disk is healthy");
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
         let all: Vec<_> =
             contents(&log).iter().map(|batch| (batch.header.base_offset.0, batch.records.len())).collect();
         assert_eq!(all, [(2, 0), (3, 2)]);
         reopen(&mut log, &disk, false, true).await;
         leader_append(&mut log, keyed(Compression::None, (7, 3, 3), false, &[(0, true)], 4), 0)
-            .expect("the next sequence");
+            .expect("next sequence should be accepted");
     });
 }
 
@@ -888,9 +908,9 @@ fn compaction_aborts_when_retention_deletes_its_segments() {
         let mut log = dirty_log(&disk, config).await;
         let cleaner = CleanerConfig::default();
         let mut cleaning = log.begin_compaction(cleaner, log.log_end_offset(), WallMillis(100)).expect("compacted");
-        cleaning.prepare().expect("it can be read");
-        let segment = cleaning.clean_next().expect("it can be written").expect("it is dirty");
-        segment.sync().await.expect("a healthy disk");
+        cleaning.prepare().expect("read should succeed");
+        let segment = cleaning.clean_next().expect("write should succeed").expect("log should be dirty");
+        segment.sync().await.expect("disk is healthy");
         let high_watermark = log.log_end_offset();
         assert!(delete_old_segments(&mut log, WallMillis(1030), high_watermark) > 0);
         let stored = contents(&log);
@@ -905,28 +925,28 @@ fn compaction_retains_abort_marker_while_transaction_has_batches() {
         let mut log = create(&disk, compacted()).await;
         put(&mut log, &[(1, true)], 1);
         leader_append(&mut log, keyed(Compression::None, (10, 0, 0), true, &[(1, true)], 2), 0)
-            .expect("a healthy disk");
+            .expect("disk is healthy");
         append_as_follower(&mut log, marker((10, 0), false, 3));
-        log.roll(NOW).expect("a healthy disk");
+        log.roll(NOW).expect("disk is healthy");
         // The first compaction sets the delete horizon, and the next one runs after it has passed.
         for (now, key) in [(100, 2), (1000, 3), (2000, 4)] {
             put(&mut log, &[(key, true)], now);
-            compact_all(&mut log, &disk, CleanerConfig::default(), now).await.expect("it is dirty");
+            compact_all(&mut log, &disk, CleanerConfig::default(), now).await.expect("log should be dirty");
             let all: Vec<_> =
                 contents(&log).iter().map(|batch| (batch.header.base_offset.0, batch.records.len())).collect();
             assert_eq!(all[..3], [(0, 1), (1, 0), (2, 1)], "at {now}");
-            log.roll(NOW).expect("a healthy disk");
+            log.roll(NOW).expect("disk is healthy");
         }
         // Once the producer has a later batch, compaction removes the transaction's empty batch first and its marker
         // afterwards.
         leader_append(&mut log, keyed(Compression::None, (10, 0, 1), true, &[(5, true)], 3000), 0)
-            .expect("a healthy disk");
+            .expect("disk is healthy");
         append_as_follower(&mut log, marker((10, 0), true, 3000));
         let mut left = Vec::new();
         for (now, key) in [(4000, 6), (4100, 7), (5000, 8)] {
-            log.roll(NOW).expect("a healthy disk");
+            log.roll(NOW).expect("disk is healthy");
             put(&mut log, &[(key, true)], now);
-            compact_all(&mut log, &disk, CleanerConfig::default(), now).await.expect("it is dirty");
+            compact_all(&mut log, &disk, CleanerConfig::default(), now).await.expect("log should be dirty");
             let transaction = contents(&log).into_iter().filter(|batch| (1..=2).contains(&batch.header.base_offset.0));
             left.push(transaction.map(|batch| (batch.header.base_offset.0, batch.records.len())).collect::<Vec<_>>());
         }
@@ -940,15 +960,15 @@ fn compaction_keeps_transaction_marker_when_data_record_has_same_key() {
     simulated(1, |disk, _| async move {
         let mut log = create(&disk, compacted()).await;
         leader_append(&mut log, keyed(Compression::None, (10, 0, 0), true, &[(1, true)], 2), 0)
-            .expect("a healthy disk");
+            .expect("disk is healthy");
         append_as_follower(&mut log, marker((10, 0), true, 3));
         let mut builder = BatchBuilder::new(Compression::None);
         builder.push(WallMillis(4), Some(&[0, 0, 0, 1]), Some(b"a client's"), &[]);
         let batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec();
-        leader_append(&mut log, batch, 0).expect("a healthy disk");
-        log.roll(NOW).expect("a healthy disk");
+        leader_append(&mut log, batch, 0).expect("disk is healthy");
+        log.roll(NOW).expect("disk is healthy");
         put(&mut log, &[(2, true)], 5);
-        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
         let all: Vec<_> =
             contents(&log).iter().map(|batch| (batch.header.base_offset.0, batch.records.len())).collect();
         assert_eq!(all, [(0, 1), (1, 1), (2, 1), (3, 1)]);
@@ -961,16 +981,16 @@ fn compaction_retains_last_cleanable_batch_as_empty_batch() {
         let mut log = create(&disk, compacted()).await;
         put(&mut log, &[(1, true)], 1);
         leader_append(&mut log, keyed(Compression::None, (-1, -1, -1), false, &[(2, false)], 2), 0)
-            .expect("a healthy disk");
-        log.roll(NOW).expect("a healthy disk");
+            .expect("disk is healthy");
+        log.roll(NOW).expect("disk is healthy");
         put(&mut log, &[(3, true)], 3);
         for now in [100, 1000] {
             log.set_first_dirty_offset(Offset(0));
-            compact_all(&mut log, &disk, CleanerConfig::default(), now).await.expect("it is dirty");
+            compact_all(&mut log, &disk, CleanerConfig::default(), now).await.expect("log should be dirty");
         }
         let all: Vec<_> =
             contents(&log).iter().map(|batch| (batch.header.base_offset.0, batch.records.len())).collect();
-        assert_eq!(all, [(0, 1), (1, 0), (2, 1)], "where the segment ends is known");
+        assert_eq!(all, [(0, 1), (1, 0), (2, 1)], "the last batch must preserve the segment's end offset");
     });
 }
 
@@ -982,14 +1002,14 @@ fn recovery_loses_no_records_when_swap_segment_is_corrupt() {
             let (before, recovery) = (contents(&log), RecoveryMode::Unclean { recovery_point: log.recovery_point() });
             drop(log);
             let first = format!("{DIRECTORY}/{:020}.log", 0);
-            let swapped = disk.open(&format!("{first}.swap"), OpenMode::CreateNew).expect("a healthy disk");
-            let whole = disk.read(&first).expect("a healthy disk");
-            swapped.append(&whole).expect("a healthy disk");
-            swapped.append(&[255; 100]).expect("a healthy disk");
+            let swapped = disk.open(&format!("{first}.swap"), OpenMode::CreateNew).expect("disk is healthy");
+            let whole = disk.read(&first).expect("disk is healthy");
+            swapped.append(&whole).expect("disk is healthy");
+            swapped.append(&[255; 100]).expect("disk is healthy");
             if is_original_deleted {
                 device.corrupt(&first, FileCorruption::Remove);
             }
-            let log = open(&disk, compacted(), recovery).await.expect("it opens");
+            let log = open(&disk, compacted(), recovery).await.expect("log should open");
             assert_eq!(contents(&log), before);
         });
     }
@@ -1005,10 +1025,11 @@ fn undecodable_batch_is_skipped_by_lookups_and_kept_by_compaction() {
         BatchHeader { crc: crc32c(&poisoned[21..]), ..header(&poisoned) }.write(&mut poisoned);
         append_as_follower(&mut log, poisoned);
         put(&mut log, &[(1, true)], 3);
-        let found = log.timestamp_lookup(WallMillis(2), Offset(5)).run().expect("the disk is not at fault");
+        let found =
+            log.timestamp_lookup(WallMillis(2), Offset(5)).run().expect("an undecodable batch is not a disk error");
         assert_eq!(found.map(|found| found.offset), Some(Offset(4)));
-        log.roll(NOW).expect("a healthy disk");
-        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("it is dirty");
+        log.roll(NOW).expect("disk is healthy");
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
         let bytes = log.read(Offset(0), Offset(5), 1 << 20, true).expect("in range").slice.read().expect("healthy");
         let counts: Vec<_> = batches(&bytes).map(|batch| batch.expect("whole").0.record_count).collect();
         assert_eq!(counts, [1, 2, 1], "key 0 keeps its readable value");
@@ -1021,7 +1042,7 @@ fn compaction_aborts_when_log_is_closed() {
         let mut log = dirty_log(&disk, compacted()).await;
         let mut cleaning =
             log.begin_compaction(CleanerConfig::default(), log.log_end_offset(), NOW).expect("compacted");
-        log.close().expect("a healthy disk").await.expect("a healthy disk");
+        log.close().expect("disk is healthy").await.expect("disk is healthy");
         assert!(matches!(cleaning.prepare(), Err(CleanError::Changed)));
     });
 }

@@ -22,7 +22,7 @@ struct History {
 
 impl History {
     fn model(&self) -> &LogModel {
-        self.states.last().expect("there is always a state")
+        self.states.last().expect("history is never empty")
     }
 
     fn appended(&mut self, batch: &[u8], leader_epoch: i32) {
@@ -124,7 +124,7 @@ async fn run_script(
         let history = script(&disk, &device, seed, &mut power).await;
         let _ = ended.send((history, power.lost_power));
     });
-    end.await.expect("the script ends")
+    end.await.expect("script should finish")
 }
 
 async fn take_step(
@@ -194,7 +194,7 @@ fn check(log: &Log, history: &History) -> LogModel {
     let emptied = history.durable.is_none() && found.batches.is_empty();
     assert!(
         emptied || history.states.iter().any(|state| found.is_prefix_of(state)),
-        "offsets up to {} are a beginning of what was written",
+        "offsets up to {} must be a prefix of a written state",
         found.end()
     );
     if let Some(durable) = &history.durable {
@@ -216,21 +216,21 @@ async fn run_with_power_loss(disk: Disk, device: simulation::disk::SimDisk, seed
     if seed.is_multiple_of(3) {
         let until = now_ns() + simulation::draw("within", seed, 1) % 4_000_000;
         runtime::select! {
-            log = open_as_follower(&disk, tiny_config(), recovery) => drop(log.expect("it opens")),
+            log = open_as_follower(&disk, tiny_config(), recovery) => drop(log.expect("log should open")),
             () = sleep_until_ns(until) => {}
         }
         device.power_loss();
     }
-    let log = open_as_follower(&disk, tiny_config(), recovery).await.expect("it opens");
+    let log = open_as_follower(&disk, tiny_config(), recovery).await.expect("log should open");
     let found = check(&log, &history);
     drop(log);
 
     // Recovery is idempotent, also across another power loss.
-    let log = open_as_follower(&disk, tiny_config(), recovery).await.expect("it opens");
+    let log = open_as_follower(&disk, tiny_config(), recovery).await.expect("log should open");
     assert_eq!(check(&log, &history), found);
     drop(log);
     device.power_loss();
-    let mut log = open_as_follower(&disk, tiny_config(), recovery).await.expect("it opens");
+    let mut log = open_as_follower(&disk, tiny_config(), recovery).await.expect("log should open");
     assert_eq!(check(&log, &history), found);
 
     // The log accepts appends again and survives a clean shutdown.
@@ -238,10 +238,10 @@ async fn run_with_power_loss(disk: Disk, device: simulation::disk::SimDisk, seed
     let batch = plain_batch(4, 0);
     let epoch = log.latest_epoch().map_or(0, |epoch| epoch.0);
     model.append(&batch, epoch);
-    leader_append(&mut log, batch, epoch).expect("a healthy disk");
-    log.close().expect("a healthy disk").await.expect("a healthy disk");
+    leader_append(&mut log, batch, epoch).expect("disk is healthy");
+    log.close().expect("disk is healthy").await.expect("disk is healthy");
     device.power_loss();
-    let log = open(&disk, tiny_config(), RecoveryMode::Clean).await.expect("it opens");
+    let log = open(&disk, tiny_config(), RecoveryMode::Clean).await.expect("log should open");
     assert_matches_model(&log, &model);
     lost_power
 }
@@ -253,7 +253,7 @@ fn synced_records_survive_power_loss_at_every_fsync() {
         while simulated(seed * 1000 + fail_at, move |disk, device| run_with_power_loss(disk, device, seed, fail_at)) {
             fail_at += 1;
         }
-        assert!(fail_at > 5, "the script syncs often: {fail_at}");
+        assert!(fail_at > 5, "script has too few fsyncs: {fail_at}");
     }
 }
 
@@ -264,7 +264,7 @@ fn log_loses_no_records_after_process_crash() {
             let power = PowerFailure { fail_at: 10, tasks: 0, lost_power: false, within: 1_000_000 };
             let (history, _) = run_script(&disk, &device, seed, power).await;
             let recovery = RecoveryMode::Unclean { recovery_point: history.stored_recovery_point };
-            let log = open_as_follower(&disk, tiny_config(), recovery).await.expect("it opens");
+            let log = open_as_follower(&disk, tiny_config(), recovery).await.expect("log should open");
             // The only allowed difference: an interrupted truncation may leave the records that it was about to remove.
             let found = check(&log, &history);
             let failed = seed % 4 == 1;
@@ -281,7 +281,7 @@ fn log_creation_is_atomic_under_power_loss() {
             let until = now_ns() + simulation::draw("within", seed, 0) % 12_000_000;
             let done = runtime::select! {
                 log = Log::create(&disk, DIRECTORY, topic_id(), protocol::ids::PartitionIndex(3), tiny_config(), NOW) => {
-                    log.expect("a healthy disk");
+                    log.expect("disk is healthy");
                     true
                 }
                 () = sleep_until_ns(until) => false,
@@ -313,9 +313,9 @@ fn log_stays_contiguous_when_power_loss_undoes_segment_deletion() {
             for at in 0..60 {
                 let batch = plain_batch(3, at);
                 model.append(&batch, 0);
-                leader_append(&mut log, batch, 0).expect("a healthy disk");
+                leader_append(&mut log, batch, 0).expect("disk is healthy");
             }
-            log.flush().await.expect("a healthy disk");
+            log.flush().await.expect("disk is healthy");
             let recovery_point = log.recovery_point();
             let high_watermark = log.log_end_offset();
             delete_old_segments(&mut log, WallMillis(1030), high_watermark);
@@ -324,7 +324,7 @@ fn log_stays_contiguous_when_power_loss_undoes_segment_deletion() {
             device.power_loss();
             let log = Log::open(&disk, DIRECTORY, config, RecoveryMode::Unclean { recovery_point }, NOW)
                 .await
-                .expect("it opens");
+                .expect("log should open");
             assert!(log.log_start_offset() <= start);
             let found = LogModel::from_log(&log);
             assert!(model.batches.ends_with(&found.batches));
@@ -338,16 +338,16 @@ fn flushed_records_survive_power_loss_when_crashed_process_created_segment() {
     for seed in 0..40 {
         simulated(seed, |disk, device| async move {
             let mut log = create(&disk, tiny_config()).await;
-            leader_append(&mut log, producer_batch((7, 0, 0), 1, 0), 0).expect("a healthy disk");
-            log.flush().await.expect("a healthy disk");
+            leader_append(&mut log, producer_batch((7, 0, 0), 1, 0), 0).expect("disk is healthy");
+            log.flush().await.expect("disk is healthy");
             let unclean = RecoveryMode::Unclean { recovery_point: log.recovery_point() };
-            assert!(log.roll(NOW).expect("a healthy disk"));
+            assert!(log.roll(NOW).expect("disk is healthy"));
             drop(log);
-            let mut log = open(&disk, tiny_config(), unclean).await.expect("it opens");
-            leader_append(&mut log, plain_batch(1, 0), 0).expect("a healthy disk");
-            log.flush().await.expect("a healthy disk");
+            let mut log = open(&disk, tiny_config(), unclean).await.expect("log should open");
+            leader_append(&mut log, plain_batch(1, 0), 0).expect("disk is healthy");
+            log.flush().await.expect("disk is healthy");
             device.power_loss();
-            assert_eq!(open(&disk, tiny_config(), unclean).await.expect("it opens").log_end_offset(), Offset(2));
+            assert_eq!(open(&disk, tiny_config(), unclean).await.expect("log should open").log_end_offset(), Offset(2));
         });
     }
 }
@@ -358,17 +358,17 @@ fn truncated_segments_stay_deleted_after_process_crash_and_power_loss() {
         simulated(seed, |disk, device| async move {
             let mut log = create(&disk, tiny_config()).await;
             for _ in 0..3 {
-                leader_append(&mut log, plain_batch(2, 0), 0).expect("a healthy disk");
-                assert!(log.roll(NOW).expect("a healthy disk"));
+                leader_append(&mut log, plain_batch(2, 0), 0).expect("disk is healthy");
+                assert!(log.roll(NOW).expect("disk is healthy"));
             }
-            log.flush().await.expect("a healthy disk");
+            log.flush().await.expect("disk is healthy");
             let unclean = RecoveryMode::Unclean { recovery_point: Offset(2) };
-            drop(log.truncate_to(Offset(2)).expect("a healthy disk"));
+            drop(log.truncate_to(Offset(2)).expect("disk is healthy"));
             drop(log);
-            let end = open(&disk, tiny_config(), unclean).await.expect("it opens").log_end_offset();
+            let end = open(&disk, tiny_config(), unclean).await.expect("log should open").log_end_offset();
             assert!(end < Offset(6));
             device.power_loss();
-            assert_eq!(open(&disk, tiny_config(), unclean).await.expect("it opens").log_end_offset(), end);
+            assert_eq!(open(&disk, tiny_config(), unclean).await.expect("log should open").log_end_offset(), end);
         });
     }
 }

@@ -27,7 +27,7 @@ use storage::{
 fn log_goes_offline_after_failed_append() {
     simulated(1, |disk, device| async move {
         let mut log = create(&disk, tiny_config()).await;
-        leader_append(&mut log, plain_batch(2, 0), 0).expect("a healthy disk");
+        leader_append(&mut log, plain_batch(2, 0), 0).expect("disk is healthy");
         device.set_faults(DiskFaults { short_write: 1000, ..DiskFaults::default() });
         assert!(matches!(leader_append(&mut log, plain_batch(2, 0), 0), Err(AppendError::Log(LogError::Io { .. }))));
         device.set_faults(DiskFaults::default());
@@ -39,10 +39,11 @@ fn log_goes_offline_after_failed_append() {
         assert!(matches!(log.append_as_follower(&plain_batch(2, 0)), Err(AppendError::Log(LogError::Offline { .. }))));
         assert!(matches!(log.truncate_to(Offset(0)), Err(LogError::Offline { .. })));
         assert!(matches!(log.close(), Err(LogError::Offline { .. })));
-        assert_eq!(log.log_end_offset(), Offset(2), "what was appended before can be read");
+        assert_eq!(log.log_end_offset(), Offset(2), "earlier appends must remain readable");
         assert_eq!(LogModel::from_log(&log).batches.len(), 1);
-        let log =
-            open(&disk, tiny_config(), RecoveryMode::Unclean { recovery_point: Offset(0) }).await.expect("it opens");
+        let log = open(&disk, tiny_config(), RecoveryMode::Unclean { recovery_point: Offset(0) })
+            .await
+            .expect("log should open");
         assert_eq!(log.log_end_offset(), Offset(2));
     });
 }
@@ -51,7 +52,7 @@ fn log_goes_offline_after_failed_append() {
 fn log_goes_offline_unchanged_when_full_truncation_fails() {
     simulated(1, |disk, device| async move {
         let mut log = create(&disk, tiny_config()).await;
-        leader_append(&mut log, plain_batch(2, 0), 0).expect("a healthy disk");
+        leader_append(&mut log, plain_batch(2, 0), 0).expect("disk is healthy");
         device.set_faults(DiskFaults { offline: true, ..DiskFaults::default() });
         assert!(log.truncate_fully_and_start_at(Offset(50)).is_err());
         assert!(log.is_offline());
@@ -63,7 +64,7 @@ fn log_goes_offline_unchanged_when_full_truncation_fails() {
 fn log_goes_offline_after_failed_fsync() {
     simulated(1, |disk, device| async move {
         let mut log = create(&disk, tiny_config()).await;
-        leader_append(&mut log, plain_batch(2, 0), 0).expect("a healthy disk");
+        leader_append(&mut log, plain_batch(2, 0), 0).expect("disk is healthy");
         device.set_faults(DiskFaults { sync_error: 1000, ..DiskFaults::default() });
         assert!(matches!(log.flush().await, Err(LogError::Io { .. })));
         device.set_faults(DiskFaults::default());
@@ -79,7 +80,7 @@ fn rejected_batch_leaves_log_unchanged() {
         let mut model = LogModel::default();
         let first = producer_batch((1, 0, 0), 2, 0);
         model.append(&first, 3);
-        leader_append(&mut log, first, 3).expect("a healthy disk");
+        leader_append(&mut log, first, 3).expect("disk is healthy");
 
         let gap = leader_append(&mut log, producer_batch((1, 0, 5), 2, 0), 3);
         let expected = ProducerError::OutOfOrderSequence {
@@ -114,14 +115,14 @@ fn log_rejects_appends_until_deletion_of_truncated_segments_is_durable() {
     simulated(1, |disk, _| async move {
         let mut log = create(&disk, tiny_config()).await;
         for at in 0..20 {
-            leader_append(&mut log, plain_batch(3, at), 0).expect("a healthy disk");
+            leader_append(&mut log, plain_batch(3, at), 0).expect("disk is healthy");
         }
-        let task = log.truncate_to(Offset(6)).expect("a healthy disk");
+        let task = log.truncate_to(Offset(6)).expect("disk is healthy");
         assert!(matches!(
             leader_append(&mut log, plain_batch(3, 0), 0),
             Err(AppendError::Log(LogError::SyncPending { .. }))
         ));
-        task.await.expect("a healthy disk");
+        task.await.expect("disk is healthy");
         leader_append(&mut log, plain_batch(3, 0), 0).expect("settled");
     });
 }
@@ -144,12 +145,12 @@ fn recovery_tolerates_missing_and_corrupt_indexes() {
                     for at in 0..40 {
                         let batch = producer_batch((1, 0, at * 2), 2, i64::from(at));
                         model.append(&batch, 0);
-                        leader_append(&mut log, batch, 0).expect("a healthy disk");
+                        leader_append(&mut log, batch, 0).expect("disk is healthy");
                     }
-                    log.close().expect("a healthy disk").await.expect("a healthy disk");
+                    log.close().expect("disk is healthy").await.expect("disk is healthy");
                     let files: Vec<_> = device.files().into_iter().filter(|path| path.ends_with(suffix)).collect();
                     assert!(files.iter().filter(|path| device.corrupt(path, corruption)).count() > 3);
-                    let log = open(&disk, tiny_config(), recovery).await.expect("it opens");
+                    let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
                     assert_matches_model(&log, &model);
                     for timestamp in 0..40 {
                         let found = log.timestamp_lookup(protocol::ids::WallMillis(timestamp), model.end()).run();
@@ -176,25 +177,29 @@ fn recovery_rebuilds_producer_state_and_epochs_and_ignores_unknown_files() {
                 for at in 0..40 {
                     let batch = producer_batch((1, 0, at * 2), 2, i64::from(at));
                     model.append(&batch, at / 10);
-                    leader_append(&mut log, batch, at / 10).expect("a healthy disk");
+                    leader_append(&mut log, batch, at / 10).expect("disk is healthy");
                 }
-                log.close().expect("a healthy disk").await.expect("a healthy disk");
+                log.close().expect("disk is healthy").await.expect("disk is healthy");
                 drop(log);
                 let unknown_files =
                     [format!("{DIRECTORY}/notes.txt"), format!("{DIRECTORY}/0.log.bak"), "README".to_owned()];
                 for path in &unknown_files {
                     disk.open(path, OpenMode::CreateNew)
-                        .expect("a healthy disk")
+                        .expect("disk is healthy")
                         .append(b"mine")
-                        .expect("a healthy disk");
+                        .expect("disk is healthy");
                 }
-                disk.create_directory(&format!("{DIRECTORY}/00000000000000000000.log.d")).expect("a healthy disk");
+                disk.create_directory(&format!("{DIRECTORY}/00000000000000000000.log.d")).expect("disk is healthy");
                 let small = |path: &String| path.ends_with(".snapshot") || path.ends_with("leader-epoch-checkpoint");
                 let files: Vec<_> = device.files().into_iter().filter(small).collect();
                 assert!(files.iter().filter(|path| device.corrupt(path, corruption)).count() > 3);
                 for _ in 0..2 {
-                    assert_matches_model(&open(&disk, tiny_config(), recovery).await.expect("it opens"), &model);
-                    assert!(unknown_files.iter().all(|path| disk.read(path).expect("it is there") == b"mine"));
+                    assert_matches_model(&open(&disk, tiny_config(), recovery).await.expect("log should open"), &model);
+                    assert!(
+                        unknown_files
+                            .iter()
+                            .all(|path| disk.read(path).expect("unknown file should be kept") == b"mine")
+                    );
                     assert!(disk.exists(&format!("{DIRECTORY}/00000000000000000000.log.d")));
                 }
             });
@@ -207,13 +212,14 @@ fn recovery_ignores_corrupt_segments_below_checkpointed_log_start_offset() {
     simulated(1, |disk, device| async move {
         let mut log = create(&disk, tiny_config()).await;
         for at in 0..40 {
-            leader_append(&mut log, plain_batch(3, at), 0).expect("a healthy disk");
+            leader_append(&mut log, plain_batch(3, at), 0).expect("disk is healthy");
         }
-        log.flush().await.expect("a healthy disk");
+        log.flush().await.expect("disk is healthy");
         let recovery_point = log.recovery_point();
         let segments: Vec<_> = device.files().into_iter().filter(|path| path.ends_with(".log")).collect();
         drop(log);
-        let base = |path: &str| Offset(path[DIRECTORY.len() + 1..][..20].parse().expect("an offset"));
+        let base =
+            |path: &str| Offset(path[DIRECTORY.len() + 1..][..20].parse().expect("file name should be an offset"));
         let start = base(&segments[3]).plus(1);
         assert!(
             device.corrupt(&segments[1], FileCorruption::Remove)
@@ -221,7 +227,7 @@ fn recovery_ignores_corrupt_segments_below_checkpointed_log_start_offset() {
         );
         let start_state = (RecoveryMode::Unclean { recovery_point }, start);
         for _ in 0..2 {
-            let log = Log::open_from(&disk, DIRECTORY, tiny_config(), start_state, NOW).await.expect("it opens");
+            let log = Log::open_from(&disk, DIRECTORY, tiny_config(), start_state, NOW).await.expect("log should open");
             assert_eq!((log.log_start_offset(), log.log_end_offset()), (start, Offset(120)));
             assert_eq!(log.segment_count(), segments.len() - 3);
         }
@@ -236,11 +242,11 @@ fn recovery_rebuilds_leader_epochs_when_checkpoint_is_lost() {
             for at in 0..40 {
                 let batch = plain_batch(2, at);
                 model.append(&batch, at as i32 / 9);
-                leader_append(&mut log, batch, at as i32 / 9).expect("a healthy disk");
+                leader_append(&mut log, batch, at as i32 / 9).expect("disk is healthy");
             }
-            log.close().expect("a healthy disk").await.expect("a healthy disk");
+            log.close().expect("disk is healthy").await.expect("disk is healthy");
             assert!(device.corrupt("orders-3/leader-epoch-checkpoint", FileCorruption::Remove));
-            let log = open(&disk, tiny_config(), recovery).await.expect("it opens");
+            let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
             assert_matches_model(&log, &model);
         });
     }
@@ -265,12 +271,12 @@ fn log_detects_retries_of_last_five_batches_after_restart() {
     simulated(1, |disk, _| async move {
         let mut log = create(&disk, tiny_config()).await;
         for at in 0..9 {
-            leader_append(&mut log, producer_batch((1, 0, at), 1, 0), 0).expect("a healthy disk");
+            leader_append(&mut log, producer_batch((1, 0, at), 1, 0), 0).expect("disk is healthy");
         }
-        log.close().expect("a healthy disk").await.expect("a healthy disk");
-        let mut log = open(&disk, tiny_config(), RecoveryMode::Clean).await.expect("it opens");
+        log.close().expect("disk is healthy").await.expect("disk is healthy");
+        let mut log = open(&disk, tiny_config(), RecoveryMode::Clean).await.expect("log should open");
         for at in 4..9 {
-            let again = leader_append(&mut log, producer_batch((1, 0, at), 1, 0), 0).expect("a retry");
+            let again = leader_append(&mut log, producer_batch((1, 0, at), 1, 0), 0).expect("retry should be accepted");
             assert_eq!((again.base_offset, again.duplicate), (Offset(i64::from(at)), true));
         }
     });
@@ -281,17 +287,19 @@ fn mutant_z13_loses_producer_state_after_last_snapshot() {
     let options = SimOptions { mutant: Some("Z13".to_owned()), ..SimOptions::default() };
     let outcome = run_with(1, options, |disk, _| async move {
         let mut log = create(&disk, tiny_config()).await;
-        leader_append(&mut log, producer_batch((1, 0, 0), 1, 0), 0).expect("a healthy disk");
+        leader_append(&mut log, producer_batch((1, 0, 0), 1, 0), 0).expect("disk is healthy");
         let mut log = {
             drop(log);
-            open(&disk, tiny_config(), RecoveryMode::Unclean { recovery_point: Offset(0) }).await.expect("it opens")
+            open(&disk, tiny_config(), RecoveryMode::Unclean { recovery_point: Offset(0) })
+                .await
+                .expect("log should open")
         };
         assert_eq!(log.producers().get(ProducerId(1)), None);
-        leader_append(&mut log, producer_batch((2, 0, 0), 1, 0), 0).expect("a healthy disk");
-        log.assign_epoch(LeaderEpoch(1), log.log_end_offset()).await.expect("a healthy disk");
+        leader_append(&mut log, producer_batch((2, 0, 0), 1, 0), 0).expect("disk is healthy");
+        log.assign_epoch(LeaderEpoch(1), log.log_end_offset()).await.expect("disk is healthy");
         assert_eq!(log.producers().iter().count(), 0);
     });
-    outcome.result.expect("the scenario holds");
+    outcome.result.expect("scenario should pass");
     assert_eq!(outcome.diverged.get("Z13"), Some(&2));
 }
 
@@ -302,7 +310,7 @@ fn read_all(log: &Log, chunk_bytes: usize) -> Result<Vec<u8>, ReadError> {
         let found = log.read(at, log.log_end_offset(), chunk_bytes, true)?;
         found.check()?;
         assert!(found.next_offset > at, "{found:?}");
-        bytes.extend(found.slice.read().expect("a healthy disk"));
+        bytes.extend(found.slice.read().expect("disk is healthy"));
         at = found.next_offset;
     }
     Ok(bytes)
@@ -322,19 +330,19 @@ fn read_detects_every_bit_flip_in_closed_segment() {
         for (at, epoch) in (0..20).map(|at| (at, if at < 3 { 0 } else { 2 + at / 10 })) {
             let batch = producer_batch((1, 0, at * 2), 2, i64::from(at));
             model.append(&batch, epoch);
-            leader_append(&mut log, batch, epoch).expect("a healthy disk");
+            leader_append(&mut log, batch, epoch).expect("disk is healthy");
         }
-        log.flush().await.expect("a healthy disk");
+        log.flush().await.expect("disk is healthy");
         assert!(log.segment_count() > 1, "{} bytes", log.size());
-        assert_eq!(read_all(&log, 1).expect("it is sound"), model.bytes());
-        assert_eq!(read_all(&log, 1 << 20).expect("it is sound"), model.bytes());
-        let originals: Vec<LogSlice> = (0..40).map(|at| read_batch(&log, at).expect("it is sound")).collect();
-        let bytes: Vec<Vec<u8>> = originals.iter().map(|batch| batch.slice.read().expect("a healthy disk")).collect();
+        assert_eq!(read_all(&log, 1).expect("data should be valid"), model.bytes());
+        assert_eq!(read_all(&log, 1 << 20).expect("data should be valid"), model.bytes());
+        let originals: Vec<LogSlice> = (0..40).map(|at| read_batch(&log, at).expect("data should be valid")).collect();
+        let bytes: Vec<Vec<u8>> = originals.iter().map(|batch| batch.slice.read().expect("disk is healthy")).collect();
         let files = device.files().into_iter().filter(|path| path.ends_with(".log"));
         let mut closed: Vec<String> = files.collect();
-        closed.pop().expect("one is active");
+        closed.pop().expect("log should have an active segment");
         let bits = closed.iter().flat_map(|path| {
-            let size = device.written(path).expect("it is there").len() as u64;
+            let size = device.written(path).expect("segment should exist").len() as u64;
             (0..size * 8).map(move |bit| (path, bit / 8, (bit % 8) as u8))
         });
         for (path, position, bit) in bits {
@@ -350,11 +358,11 @@ fn read_detects_every_bit_flip_in_closed_segment() {
                 let Ok(found) = read_batch(&log, at) else { continue };
                 let offsets = |batch: &LogSlice| (batch.base_offset, batch.next_offset);
                 assert_eq!(offsets(&found), offsets(original), "bit {bit} of byte {position} of {path}, offset {at}");
-                assert_eq!(&found.slice.read().expect("a healthy disk"), bytes);
+                assert_eq!(&found.slice.read().expect("disk is healthy"), bytes);
             }
             device.corrupt(path, FileCorruption::FlipBit { position, bit });
         }
-        assert_eq!(read_all(&log, 1).expect("it is sound again"), model.bytes());
+        assert_eq!(read_all(&log, 1).expect("restored log should be valid"), model.bytes());
     });
 }
 
@@ -369,11 +377,11 @@ fn large_batch() -> Vec<u8> {
 async fn log_with_stale_recovery_point(disk: &Disk) -> Log {
     let mut log = create(disk, LogConfig { segment_bytes: 2 << 20, ..tiny_config() }).await;
     for at in 0..50 {
-        leader_append(&mut log, plain_batch(3, at), 0).expect("a healthy disk");
+        leader_append(&mut log, plain_batch(3, at), 0).expect("disk is healthy");
     }
-    log.flush().await.expect("a healthy disk");
+    log.flush().await.expect("disk is healthy");
     log.recovery_point_stored(log.recovery_point());
-    log.truncate_to(Offset(2)).expect("a healthy disk").await.expect("a healthy disk");
+    log.truncate_to(Offset(2)).expect("disk is healthy").await.expect("disk is healthy");
     log
 }
 
@@ -381,11 +389,13 @@ async fn log_with_stale_recovery_point(disk: &Disk) -> Log {
 fn segment_awaiting_flush_rejects_appends_beyond_hard_limit() {
     simulated(1, |disk, _| async move {
         let mut log = log_with_stale_recovery_point(&disk).await;
-        let error = (0..99).find_map(|_| leader_append(&mut log, large_batch(), 0).err()).expect("it is full");
+        let error = (0..99)
+            .find_map(|_| leader_append(&mut log, large_batch(), 0).err())
+            .expect("segment should reach its hard limit");
         assert!(matches!(error, AppendError::Log(LogError::SyncPending { .. })), "{error}");
         assert_eq!((log.is_offline(), log.segment_count(), log.size() >> 20), (false, 1, 31));
-        log.flush().await.expect("a healthy disk");
-        leader_append(&mut log, large_batch(), 0).expect("the next segment takes it");
+        log.flush().await.expect("disk is healthy");
+        leader_append(&mut log, large_batch(), 0).expect("log should roll after the flush");
         assert_eq!(log.segment_count(), 2);
     });
 }
@@ -396,11 +406,11 @@ fn follower_appends_prefix_that_fits_segment_awaiting_flush() {
         let mut log = log_with_stale_recovery_point(&disk).await;
         let mut model = LogModel::default();
         let sent: Vec<Vec<u8>> = (0..40).map(|_| model.append(&large_batch(), 1)).collect();
-        let appended = log.append_as_follower(&sent.concat()).expect("a part of it fits");
+        let appended = log.append_as_follower(&sent.concat()).expect("a prefix should fit");
         assert_eq!((appended.last_offset, log.segment_count()), (Offset(30), 1));
         assert!(log.append_as_follower(&sent[31..].concat()).is_err());
-        log.flush().await.expect("a healthy disk");
-        log.append_as_follower(&sent[31..].concat()).expect("the next segments take it");
+        log.flush().await.expect("disk is healthy");
+        log.append_as_follower(&sent[31..].concat()).expect("log should roll after the flush");
         assert_eq!(log.log_end_offset(), Offset(40));
     });
 }
@@ -409,7 +419,7 @@ fn follower_appends_prefix_that_fits_segment_awaiting_flush() {
 fn log_goes_offline_when_fsync_fails_after_caller_cancelled() {
     simulated(1, |disk, device| async move {
         let mut log = create(&disk, tiny_config()).await;
-        leader_append(&mut log, plain_batch(2, 0), 0).expect("a healthy disk");
+        leader_append(&mut log, plain_batch(2, 0), 0).expect("disk is healthy");
         device.set_faults(DiskFaults { sync_error: 1000, ..DiskFaults::default() });
         let mut flush = log.flush();
         assert!(poll_fn(|context| Poll::Ready(Pin::new(&mut flush).poll(context).is_pending())).await);
@@ -426,16 +436,16 @@ fn retention_uses_file_modification_time_when_records_have_no_timestamp() {
     simulated(1, |disk, _| async move {
         let config = LogConfig { retention_ms: 1000, ..tiny_config() };
         let mut log = create(&disk, config.clone()).await;
-        leader_append(&mut log, plain_batch(1, -1), 0).expect("a healthy disk");
+        leader_append(&mut log, plain_batch(1, -1), 0).expect("disk is healthy");
         let written = runtime::time::wall_now();
-        log.close().expect("a healthy disk").await.expect("a healthy disk");
+        log.close().expect("disk is healthy").await.expect("disk is healthy");
         drop(log);
         for (later, deleted) in [(900, 0), (1100, 1)] {
             let now = WallMillis(written + later);
             let log = Log::open(&disk, DIRECTORY, config.clone(), RecoveryMode::Clean, now).await;
-            let mut log = log.expect("it was closed cleanly");
+            let mut log = log.expect("log should open after a clean shutdown");
             assert_eq!(delete_old_segments(&mut log, now, Offset(1)), deleted);
-            log.close().expect("a healthy disk").await.expect("a healthy disk");
+            log.close().expect("disk is healthy").await.expect("disk is healthy");
         }
     });
 }
@@ -447,24 +457,24 @@ fn truncated_records_do_not_reappear_before_newer_ones_after_power_loss() {
             let recovery = RecoveryMode::Unclean { recovery_point: Offset::ZERO };
             let mut log = create(&disk, tiny_config()).await;
             for at in 0..10 {
-                leader_append(&mut log, plain_batch(2, at), 0).expect("a healthy disk");
+                leader_append(&mut log, plain_batch(2, at), 0).expect("disk is healthy");
             }
             // Simulate kernel writeback of all files, without a flush by the log.
             for path in device.files() {
-                disk.open(&path, OpenMode::Existing).expect("a file").sync().await.expect("a healthy disk");
+                disk.open(&path, OpenMode::Existing).expect("file should exist").sync().await.expect("disk is healthy");
             }
-            log.truncate_to(Offset(18)).expect("a healthy disk").await.expect("a healthy disk");
-            leader_append(&mut log, plain_batch(2, 10), 1).expect("a healthy disk");
+            log.truncate_to(Offset(18)).expect("disk is healthy").await.expect("disk is healthy");
+            leader_append(&mut log, plain_batch(2, 10), 1).expect("disk is healthy");
             if seed % 2 == 0 {
                 drop(log);
-                log = open(&disk, tiny_config(), recovery).await.expect("it opens");
+                log = open(&disk, tiny_config(), recovery).await.expect("log should open");
             }
-            log.roll(WallMillis(0)).expect("a healthy disk");
-            leader_append(&mut log, plain_batch(2, 11), 1).expect("a healthy disk");
-            disk.sync_directory(DIRECTORY).await.expect("a healthy disk");
+            log.roll(WallMillis(0)).expect("disk is healthy");
+            leader_append(&mut log, plain_batch(2, 11), 1).expect("disk is healthy");
+            disk.sync_directory(DIRECTORY).await.expect("disk is healthy");
             drop(log);
             device.power_loss();
-            let log = open(&disk, tiny_config(), recovery).await.expect("it opens");
+            let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
             let epochs: Vec<i32> =
                 LogModel::from_log(&log).batches.iter().skip(9).map(|(header, _)| header.leader_epoch.0).collect();
             assert_ne!(epochs, [0, 1], "seed {seed}");
@@ -477,10 +487,10 @@ fn batches_appended_after_truncation_survive_earlier_failed_fsync() {
     simulated(1, |disk, device| async move {
         let mut log = log_with_stale_recovery_point(&disk).await;
         let recovery = RecoveryMode::Unclean { recovery_point: Offset(150) };
-        leader_append(&mut log, plain_batch(3, 0), 1).expect("a healthy disk");
-        log.flush().await.expect("a healthy disk");
+        leader_append(&mut log, plain_batch(3, 0), 1).expect("disk is healthy");
+        log.flush().await.expect("disk is healthy");
         for at in 1..10 {
-            leader_append(&mut log, plain_batch(3, at), 1).expect("a healthy disk");
+            leader_append(&mut log, plain_batch(3, at), 1).expect("disk is healthy");
         }
         let model = LogModel::from_log(&log);
         device.set_faults(DiskFaults { sync_error: 1000, ..DiskFaults::default() });
@@ -488,14 +498,15 @@ fn batches_appended_after_truncation_survive_earlier_failed_fsync() {
         device.set_faults(DiskFaults::default());
         drop(log);
         // After the failed fsync, the page cache still serves the unwritten data until the power fails.
-        let mut log = open(&disk, tiny_config(), recovery).await.expect("it opens");
-        log.flush().await.expect("a healthy disk");
+        let mut log = open(&disk, tiny_config(), recovery).await.expect("log should open");
+        log.flush().await.expect("disk is healthy");
         log.recovery_point_stored(log.recovery_point());
         drop(log);
         device.power_loss();
         assert!(!disk.exists(&format!("{DIRECTORY}/truncated")));
-        let log =
-            open(&disk, tiny_config(), RecoveryMode::Unclean { recovery_point: model.end() }).await.expect("it opens");
+        let log = open(&disk, tiny_config(), RecoveryMode::Unclean { recovery_point: model.end() })
+            .await
+            .expect("log should open");
         assert_eq!(LogModel::from_log(&log), model);
     });
 }

@@ -35,14 +35,14 @@ fn keyed(key: i64) -> Vec<u8> {
 fn append_as_follower(log: &mut Log, offset: i64) {
     let mut batch = keyed(offset);
     patch(&mut batch, Offset(offset), LeaderEpoch(0));
-    log.append_as_follower(&batch).expect("a healthy disk");
+    log.append_as_follower(&batch).expect("disk is healthy");
 }
 
 /// Creates a follower's log with a closed segment of [`OFFSETS`], and offset 16 in the active segment.
 async fn replicated(disk: &Disk) -> Log {
     let mut log = create(disk, compacted()).await;
     OFFSETS.into_iter().for_each(|offset| append_as_follower(&mut log, offset));
-    assert!(log.roll(NOW).expect("a healthy disk"));
+    assert!(log.roll(NOW).expect("disk is healthy"));
     append_as_follower(&mut log, 16);
     log
 }
@@ -51,21 +51,22 @@ async fn replicated(disk: &Disk) -> Log {
 async fn cleaned(disk: &Disk) -> Log {
     let mut log = create(disk, compacted()).await;
     for offset in 0..16 {
-        leader_append(&mut log, keyed(if OFFSETS.contains(&offset) { offset } else { 15 }), 0).expect("a healthy disk");
+        leader_append(&mut log, keyed(if OFFSETS.contains(&offset) { offset } else { 15 }), 0)
+            .expect("disk is healthy");
     }
-    assert!(log.roll(NOW).expect("a healthy disk"));
-    leader_append(&mut log, keyed(16), 0).expect("a healthy disk");
-    let mut cleaning = log.begin_compaction(CleanerConfig::default(), Offset(17), NOW).expect("it is compacted");
-    cleaning.prepare().expect("it is sound");
-    while let Some(segment) = cleaning.clean_next().expect("it is sound") {
-        segment.sync().await.expect("a healthy disk");
-        log.swap_in(segment).expect("it is the same log").remove(disk).expect("a healthy disk");
+    assert!(log.roll(NOW).expect("disk is healthy"));
+    leader_append(&mut log, keyed(16), 0).expect("disk is healthy");
+    let mut cleaning = log.begin_compaction(CleanerConfig::default(), Offset(17), NOW).expect("topic is compacted");
+    cleaning.prepare().expect("data should be valid");
+    while let Some(segment) = cleaning.clean_next().expect("data should be valid") {
+        segment.sync().await.expect("disk is healthy");
+        log.swap_in(segment).expect("log should be unchanged").remove(disk).expect("disk is healthy");
     }
     log
 }
 
 async fn close(mut log: Log) {
-    log.close().expect("a healthy disk").await.expect("a healthy disk");
+    log.close().expect("disk is healthy").await.expect("disk is healthy");
 }
 
 /// Flips the lowest bit of the base offset of a batch of the closed segment.
@@ -85,9 +86,9 @@ fn is_corrupt_at(log: &Log, offset: i64) -> bool {
 fn base_offsets(log: &Log) -> Vec<i64> {
     let (mut at, mut found) = (log.log_start_offset(), Vec::new());
     while at < log.log_end_offset() {
-        let read = log.read(at, log.log_end_offset(), 1 << 20, true).expect("it is there");
-        read.check().expect("it is sound");
-        let bytes = read.slice.read().expect("it can be read");
+        let read = log.read(at, log.log_end_offset(), 1 << 20, true).expect("offset should be in range");
+        read.check().expect("data should be valid");
+        let bytes = read.slice.read().expect("read should succeed");
         found.extend(batches(&bytes).map(|batch| batch.expect("whole").0.base_offset.0));
         at = read.next_offset.max(at.plus(1));
     }
@@ -100,7 +101,7 @@ fn all_offsets() -> Vec<i64> {
 
 #[test]
 fn read_reports_corruption_when_batch_moved_within_gap() {
-    #[allow(clippy::needless_range_loop, reason = "the number of the batch is used too")]
+    #[allow(clippy::needless_range_loop, reason = "the batch index is used too")]
     for batch in 0..OFFSETS.len() {
         for is_cleaned in [false, true] {
             simulated(1, move |disk, device| async move {
@@ -119,7 +120,7 @@ fn read_reports_moved_batch_after_clean_restart() {
     simulated(1, |disk, device| async move {
         close(cleaned(&disk).await).await;
         flip(&device, 3);
-        let log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("it opens");
+        let log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("log should open");
         assert!(is_corrupt_at(&log, 8) && !is_corrupt_at(&log, 12));
     });
 }
@@ -132,16 +133,16 @@ fn read_reports_moved_batch_when_gap_followed_restart_or_truncation() {
             append_as_follower(&mut log, 0);
             if truncates {
                 append_as_follower(&mut log, 1);
-                log.truncate_to(Offset(1)).expect("a healthy disk").await.expect("a healthy disk");
-                log.flush().await.expect("a healthy disk");
+                log.truncate_to(Offset(1)).expect("disk is healthy").await.expect("disk is healthy");
+                log.flush().await.expect("disk is healthy");
             } else {
                 close(log).await;
-                log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("it opens");
+                log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("log should open");
             }
             append_as_follower(&mut log, 3);
             close(log).await;
             flip(&device, 0);
-            let log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("it opens");
+            let log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("log should open");
             assert!(is_corrupt_at(&log, 0), "truncates: {truncates}");
         });
     }
@@ -176,14 +177,14 @@ fn cleaner_reports_corruption_when_batch_moved_within_gap() {
     simulated(1, |disk, device| async move {
         let log = replicated(&disk).await;
         flip(&device, 3);
-        let mut cleaning = log.begin_compaction(CleanerConfig::default(), Offset(17), NOW).expect("it is compacted");
+        let mut cleaning = log.begin_compaction(CleanerConfig::default(), Offset(17), NOW).expect("topic is compacted");
         assert!(matches!(cleaning.prepare(), Err(CleanError::Log(error)) if error.is_corruption()));
     });
 }
 
 #[test]
 fn recovery_removes_only_moved_batch_when_it_scans_or_rebuilds_index() {
-    #[allow(clippy::needless_range_loop, reason = "the number of the batch is used too")]
+    #[allow(clippy::needless_range_loop, reason = "the batch index is used too")]
     for batch in 0..OFFSETS.len() {
         for recovery in [CHECK_ALL, RecoveryMode::Clean] {
             simulated(1, move |disk, device| async move {
@@ -193,7 +194,7 @@ fn recovery_removes_only_moved_batch_when_it_scans_or_rebuilds_index() {
                 let mut others = all_offsets();
                 others.remove(batch);
                 for recovery in [recovery, CHECK_ALL] {
-                    let log = open(&disk, compacted(), recovery).await.expect("it opens");
+                    let log = open(&disk, compacted(), recovery).await.expect("log should open");
                     assert_eq!(base_offsets(&log), others, "batch {batch}, {recovery:?}");
                     let gap = log.first_gap().expect("a record is missing");
                     assert!((gap.from.0..gap.to.0).contains(&OFFSETS[batch]), "batch {batch}: {gap:?}");
@@ -211,7 +212,7 @@ fn log_stays_valid_when_gap_index_is_corrupt_or_lost() {
             close(replicated(&disk).await).await;
             assert!(device.corrupt(&path("gapindex"), corruption));
             for recovery in [RecoveryMode::Clean, CHECK_ALL] {
-                let log = open(&disk, compacted(), recovery).await.expect("it opens");
+                let log = open(&disk, compacted(), recovery).await.expect("log should open");
                 assert_eq!((base_offsets(&log), log.is_missing_records()), (all_offsets(), false), "{corruption:?}");
             }
         });
@@ -223,11 +224,11 @@ fn log_stays_valid_when_another_program_compacted_segment() {
     simulated(1, |disk, device| async move {
         close(replicated(&disk).await).await;
         // Remove the batch at offset 8, so that the one at 12, which differs in one bit, takes its position.
-        let (bytes, size) = (device.written(&path("log")).expect("a file"), keyed(0).len());
+        let (bytes, size) = (device.written(&path("log")).expect("file should exist"), keyed(0).len());
         let rewritten = [&bytes[..3 * size], &bytes[4 * size..]].concat();
-        disk.write_atomically(&path("log"), &rewritten).await.expect("a healthy disk");
+        disk.write_atomically(&path("log"), &rewritten).await.expect("disk is healthy");
         for recovery in [RecoveryMode::Clean, CHECK_ALL] {
-            let log = open(&disk, compacted(), recovery).await.expect("it opens");
+            let log = open(&disk, compacted(), recovery).await.expect("log should open");
             assert_eq!((base_offsets(&log), log.is_missing_records()), (vec![0, 3, 4, 12, 15, 16], false));
         }
     });
@@ -240,16 +241,16 @@ fn log_stays_valid_when_identical_batch_took_position_of_compacted_one() {
         for offset in [0, 8, 9, 10] {
             let mut batch = keyed(0);
             patch(&mut batch, Offset(offset), LeaderEpoch(0));
-            log.append_as_follower(&batch).expect("a healthy disk");
+            log.append_as_follower(&batch).expect("disk is healthy");
         }
-        assert!(log.roll(NOW).expect("a healthy disk"));
+        assert!(log.roll(NOW).expect("disk is healthy"));
         append_as_follower(&mut log, 11);
         close(log).await;
-        let (bytes, size) = (device.written(&path("log")).expect("a file"), keyed(0).len());
+        let (bytes, size) = (device.written(&path("log")).expect("file should exist"), keyed(0).len());
         let rewritten = [&bytes[..size], &bytes[2 * size..]].concat();
-        disk.write_atomically(&path("log"), &rewritten).await.expect("a healthy disk");
+        disk.write_atomically(&path("log"), &rewritten).await.expect("disk is healthy");
         for recovery in [RecoveryMode::Clean, CHECK_ALL] {
-            let log = open(&disk, compacted(), recovery).await.expect("it opens");
+            let log = open(&disk, compacted(), recovery).await.expect("log should open");
             assert_eq!((base_offsets(&log), log.is_missing_records()), (vec![0, 9, 10, 11], false));
         }
     });
@@ -259,7 +260,7 @@ fn log_stays_valid_when_identical_batch_took_position_of_compacted_one() {
 fn log_removes_gap_index_when_truncation_left_no_entries() {
     simulated(1, |disk, _| async move {
         let mut log = replicated(&disk).await;
-        log.truncate_to(Offset(0)).expect("a healthy disk").await.expect("a healthy disk");
+        log.truncate_to(Offset(0)).expect("disk is healthy").await.expect("disk is healthy");
         close(log).await;
         assert!(!disk.exists(&path("gapindex")));
     });

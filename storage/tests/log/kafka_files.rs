@@ -49,7 +49,7 @@ async fn open_fixture(disk: &Disk, fixture: Fixture, recovery: RecoveryMode) -> 
     install(disk, fixture);
     Log::open(disk, fixture.0, LogConfig::default(), recovery, WallMillis(1_795_252_300_000))
         .await
-        .expect("it is a log")
+        .expect("fixture should open as a log")
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn partition_directory_matches_kafka_layout() {
             Some(&b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAKg"[..])
         );
         for at in 0..10 {
-            leader_append(&mut log, producer_batch((1, 0, at * 3), 3, i64::from(at)), 0).expect("a healthy disk");
+            leader_append(&mut log, producer_batch((1, 0, at * 3), 3, i64::from(at)), 0).expect("disk is healthy");
         }
         log.close().expect("healthy").await.expect("healthy");
         let files: Vec<String> = device.files().iter().map(|path| path.replace("orders-3/", "")).collect();

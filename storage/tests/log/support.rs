@@ -36,7 +36,7 @@ where
     T: Send + 'static,
     F: Future<Output = T> + 'static,
 {
-    run_with(seed, SimOptions::default(), scenario).result.expect("the scenario holds")
+    run_with(seed, SimOptions::default(), scenario).result.expect("scenario should pass")
 }
 
 pub fn run_with<T, F>(
@@ -55,7 +55,7 @@ where
 }
 
 pub async fn create(disk: &Disk, config: LogConfig) -> Log {
-    Log::create(disk, DIRECTORY, topic_id(), PartitionIndex(3), config, NOW).await.expect("an empty disk takes a log")
+    Log::create(disk, DIRECTORY, topic_id(), PartitionIndex(3), config, NOW).await.expect("log should be created")
 }
 
 pub async fn open(disk: &Disk, config: LogConfig, recovery: RecoveryMode) -> Result<Log, LogError> {
@@ -86,7 +86,7 @@ pub fn plain_batch(records: usize, timestamp: i64) -> Vec<u8> {
 }
 
 pub fn header(batch: &[u8]) -> BatchHeader {
-    BatchHeader::parse(batch).expect("a batch")
+    BatchHeader::parse(batch).expect("batch header should parse")
 }
 
 /// Appends one produced batch as the leader.
@@ -102,9 +102,9 @@ pub fn leader_append(
 /// Applies retention without checkpointing the log start offset. Returns the number of deleted segments.
 pub fn delete_old_segments(log: &mut Log, now: WallMillis, high_watermark: Offset) -> usize {
     let before = log.segment_count();
-    log.apply_retention(now, high_watermark).expect("a healthy disk");
+    log.apply_retention(now, high_watermark).expect("disk is healthy");
     let rolled = log.segment_count() - before;
-    log.delete_segments_below(log.log_start_offset()).expect("a healthy disk");
+    log.delete_segments_below(log.log_start_offset()).expect("disk is healthy");
     before + rolled - log.segment_count()
 }
 
@@ -161,12 +161,17 @@ impl LogModel {
         let mut model = Self { batches: Vec::new(), start_offset: log.log_start_offset() };
         let mut at = log.log_start_offset();
         while at < log.log_end_offset() {
-            let read = log.read(at, log.log_end_offset(), 300, true).expect("it is there");
-            let bytes = read.slice.read().expect("it can be read");
-            assert!(!bytes.is_empty(), "a read at {at} of {} gives something", log.log_end_offset());
-            let headers = validate_replicated(&bytes, read.base_offset).expect("whole, sound and without a gap");
+            let read = log.read(at, log.log_end_offset(), 300, true).expect("offset should be in range");
+            let bytes = read.slice.read().expect("read should succeed");
+            assert!(!bytes.is_empty(), "read at {at} of {} must make progress", log.log_end_offset());
+            let headers = validate_replicated(&bytes, read.base_offset)
+                .expect("batches should be complete, valid and contiguous");
             assert_eq!(headers.last().map(BatchHeader::next_offset), Some(read.next_offset));
-            assert_eq!(headers.iter().map(BatchHeader::size).sum::<usize>(), bytes.len(), "no batch is cut");
+            assert_eq!(
+                headers.iter().map(BatchHeader::size).sum::<usize>(),
+                bytes.len(),
+                "read must not return a partial batch"
+            );
             for batch in batches(&bytes) {
                 let (header, batch) = batch.expect("just checked");
                 model.batches.push((header, batch.to_vec()));
@@ -188,5 +193,5 @@ pub fn assert_matches_model(log: &Log, model: &LogModel) {
     for entry in log.epochs().iter().filter(|entry| entry.start_offset < log.log_end_offset()) {
         epochs.assign(entry.leader_epoch, entry.start_offset);
     }
-    assert_eq!(epochs, model.epochs(), "the epochs are those of the batches");
+    assert_eq!(epochs, model.epochs(), "leader epochs must match the batches");
 }

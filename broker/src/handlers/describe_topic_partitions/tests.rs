@@ -97,7 +97,11 @@ fn cursor_resumes_at_next_topic_when_past_last_partition() {
 #[test]
 fn unknown_topics_get_errors_without_counting_toward_page_limit() {
     let request = request_for(&["b", "gone", "no/name"], 2);
-    assert_eq!(page(&cluster(), &request, LIMIT), "b[0, 1] -> gone-0", "the page is full, and the rest follows");
+    assert_eq!(
+        page(&cluster(), &request, LIMIT),
+        "b[0, 1] -> gone-0",
+        "the page is full, so the cursor points at the remaining topics"
+    );
     assert_eq!(
         page(&cluster(), &with_cursor(request, "gone", 0), LIMIT),
         "gone UNKNOWN_TOPIC_OR_PARTITION no/name INVALID_TOPIC_EXCEPTION"
@@ -119,7 +123,7 @@ fn pagination_lists_each_partition_once() {
         loop {
             let response = describe(view, &request, LIMIT);
             for topic in &response.topics {
-                let name = topic.name.as_ref().expect("it has a name").to_string();
+                let name = topic.name.as_ref().expect("the topic has a name").to_string();
                 seen.extend(topic.partitions.iter().map(|partition| (name.clone(), partition.partition_index)));
             }
             let Some(next) = response.next_cursor else { break };

@@ -138,7 +138,7 @@ impl Fixture {
     }
 
     fn responded(mut self, response: IsrResponse) -> Self {
-        let proposal = self.proposal.clone().expect("something was proposed");
+        let proposal = self.proposal.clone().expect("an ISR change was proposed");
         let responded = self.state.on_isr_response(proposal.id, proposal.leader_epoch, &response, self.now);
         writeln!(self.trace, "-> {}", format!("{responded:?}").split('(').next().unwrap()).unwrap();
         let effects = self.state.reevaluate(self.now, &self.cluster);
@@ -147,7 +147,7 @@ impl Fixture {
     }
 
     fn committed(self, partition_epoch: i32) -> Self {
-        let proposal = self.proposal.clone().expect("something was proposed");
+        let proposal = self.proposal.clone().expect("an ISR change was proposed");
         let (leader_epoch, partition_epoch) = (proposal.leader_epoch, PartitionEpoch(partition_epoch));
         self.responded(IsrResponse::Committed { leader_epoch, partition_epoch, isr: proposal.isr() })
     }
@@ -391,7 +391,7 @@ fn proposal_stays_in_flight_after_ambiguous_error() {
     leads  leader_epoch 0  partition_epoch 0  high_watermark 0  log_end_offset 5
     isr 1,2  maximal 1,2
     -> propose 1
-    -> Repeat
+    -> Retry
     ");
 }
 
@@ -417,7 +417,7 @@ fn isr_response_is_ignored_when_proposal_is_no_longer_in_flight() {
     leads  leader_epoch 0  partition_epoch 1  high_watermark 0  log_end_offset 5
     isr 1,2  maximal 1,2
     -> propose 1
-    -> Late
+    -> Stale
     ");
 }
 
@@ -427,8 +427,8 @@ fn follower_joins_isr_only_when_unfenced_with_current_broker_epoch() {
     let proposes = |fixture: Fixture| fixture.proposal.is_some();
     assert!(proposes(leads().fetched(2, 0)));
     assert!(!proposes(leads().broker(2, 200, false).fetched(2, 0)), "fenced");
-    assert!(!proposes(leads().fetched_as(2, 0, BrokerEpoch(201))), "the metadata is behind");
-    assert!(!proposes(leads().fetched_as(2, 0, BrokerEpoch::UNKNOWN)), "an old request");
+    assert!(!proposes(leads().fetched_as(2, 0, BrokerEpoch(201))), "the metadata is stale");
+    assert!(!proposes(leads().fetched_as(2, 0, BrokerEpoch::UNKNOWN)), "old request version");
 }
 
 #[test]
@@ -508,19 +508,19 @@ fn fetch_checks_run_in_kafka_order() {
         plan.map_err(FetchRejection::error_code)
     };
     use ErrorCode as Code;
-    assert_eq!(plan(Some(2), 9, 0, 0, None), Err(Code::FencedLeaderEpoch), "before all else");
+    assert_eq!(plan(Some(2), 9, 0, 0, None), Err(Code::FencedLeaderEpoch), "the epoch is checked first");
     assert_eq!(plan(Some(4), 9, 0, 0, None), Err(Code::UnknownLeaderEpoch));
-    assert_eq!(plan(Some(3), 9, 900, 0, None), Err(Code::UnknownLeaderEpoch), "an unknown replica");
-    assert_eq!(plan(None, 9, 900, 0, None), Err(Code::NotLeaderOrFollower), "an unknown replica, an old request");
-    assert_eq!(plan(Some(3), 2, 199, 0, None), Err(Code::NotLeaderOrFollower), "an earlier life of broker 2");
-    assert_eq!(plan(Some(3), 2, 200, 1, Some(7)), Err(Code::OffsetOutOfRange), "below the start, although diverging");
-    assert_eq!(plan(Some(3), 2, 200, 5, Some(0)), Err(Code::OffsetOutOfRange), "an epoch that cannot be compared");
+    assert_eq!(plan(Some(3), 9, 900, 0, None), Err(Code::UnknownLeaderEpoch), "unknown replica");
+    assert_eq!(plan(None, 9, 900, 0, None), Err(Code::NotLeaderOrFollower), "unknown replica, old request version");
+    assert_eq!(plan(Some(3), 2, 199, 0, None), Err(Code::NotLeaderOrFollower), "stale broker epoch");
+    assert_eq!(plan(Some(3), 2, 200, 1, Some(7)), Err(Code::OffsetOutOfRange), "below the log start, diverging");
+    assert_eq!(plan(Some(3), 2, 200, 5, Some(0)), Err(Code::OffsetOutOfRange), "epoch without an end offset");
     let diverges = |epoch, offset| {
         Ok(FetchPlan::Diverges(EpochEnd { leader_epoch: LeaderEpoch(epoch), end_offset: Offset(offset) }))
     };
-    assert_eq!(plan(Some(3), 2, 200, 5, Some(1)), diverges(1, 4), "past the end of its epoch");
-    assert_eq!(plan(Some(3), 2, 200, 5, Some(3)), diverges(2, 10), "an epoch that the leader never had");
-    assert_eq!(plan(Some(3), 2, 200, 11, None), Err(Code::OffsetOutOfRange), "past the end");
+    assert_eq!(plan(Some(3), 2, 200, 5, Some(1)), diverges(1, 4), "past the end of the epoch");
+    assert_eq!(plan(Some(3), 2, 200, 5, Some(3)), diverges(2, 10), "epoch unknown to the leader");
+    assert_eq!(plan(Some(3), 2, 200, 11, None), Err(Code::OffsetOutOfRange), "past the log end");
     assert_eq!(plan(Some(3), 2, 200, 10, Some(2)), Ok(FetchPlan::Read { upto: Offset(10) }));
 }
 
@@ -539,7 +539,7 @@ fn consumer_fetch_stops_at_high_watermark_on_leader_and_follower() {
     let upto = |offset| Ok(FetchPlan::Read { upto: Offset(offset) });
     assert_eq!(plan(&leader, ReadUncommitted, true, 3), upto(8));
     assert_eq!(plan(&leader, ReadCommitted, true, 3), upto(6));
-    assert_eq!(plan(&leader, ReadUncommitted, true, 9), upto(8), "a new leader may know less than the last one");
+    assert_eq!(plan(&leader, ReadUncommitted, true, 9), upto(8), "a new leader's high watermark may lag");
     assert_eq!(plan(&leader, ReadUncommitted, true, 11), Err(ErrorCode::OffsetOutOfRange));
     assert_eq!(plan(&follower, ReadUncommitted, true, 3), Err(ErrorCode::NotLeaderOrFollower));
     assert_eq!(plan(&follower, ReadUncommitted, false, 3), upto(8));
@@ -551,7 +551,7 @@ fn consumer_fetch_stops_at_high_watermark_on_leader_and_follower() {
 fn follower_caps_high_watermark_at_log_end_offset() {
     let mut fixture = replica(&[1, 2], 5, 3).metadata(2, 0, 0, &[1, 2]);
     assert_eq!(fixture.state.on_follower_append(Offset(8), Offset(20)), Some(Offset(8)));
-    assert_eq!(fixture.state.on_follower_append(Offset(9), Offset(4)), None, "a new leader knows less");
+    assert_eq!(fixture.state.on_follower_append(Offset(9), Offset(4)), None, "a new leader's high watermark lags");
     assert_eq!(fixture.state.high_watermark(), Offset(8));
     fixture.state.on_truncated(Offset(0), Offset(6));
     assert_eq!((fixture.state.high_watermark(), fixture.state.log_end_offset()), (Offset(6), Offset(6)));
@@ -681,7 +681,7 @@ impl Model {
             }
             Step::Fence(follower) | Step::Register(follower) => {
                 let id = FOLLOWERS[*follower];
-                let registration = self.registrations.get_mut(&id).expect("all are registered");
+                let registration = self.registrations.get_mut(&id).expect("every follower is registered");
                 registration.1 = matches!(step, Step::Register(_));
                 if matches!(step, Step::Register(_)) {
                     // An unclean restart: the new incarnation has lost half of its log.
@@ -720,23 +720,23 @@ impl Model {
     fn check(&mut self) -> Result<(), TestCaseError> {
         let state = &self.fixture.state;
         let (high_watermark, progress) =
-            (state.high_watermark(), state.follower_progress().expect("it leads throughout"));
-        prop_assert!(high_watermark >= self.highest, "it went back to {high_watermark}");
+            (state.high_watermark(), state.follower_progress().expect("broker 1 is always the leader"));
+        prop_assert!(high_watermark >= self.highest, "high watermark regressed to {high_watermark}");
         prop_assert!(high_watermark <= state.log_end_offset());
         let has_min_isr = progress.isr().len() >= state.effective_min_isr();
         let maximal = progress.maximal_isr();
         if has_min_isr && !self.isr.is_subset(&maximal) {
-            prop_assert!(false, "the controller's ISR {:?} is not within {maximal:?}", self.isr);
+            prop_assert!(false, "the controller's ISR {:?} is not a subset of {maximal:?}", self.isr);
         }
         if high_watermark > self.highest {
-            prop_assert!(has_min_isr, "it rose to {high_watermark} with {:?} in sync", progress.isr());
+            prop_assert!(has_min_isr, "high watermark advanced to {high_watermark} with ISR {:?}", progress.isr());
         }
         self.highest = high_watermark;
         for (id, log_end) in FOLLOWERS.iter().zip(self.log_ends) {
             // Every replica that the controller could elect has all committed records.
             prop_assert!(
                 !self.isr.contains(id) || Offset(log_end) >= high_watermark,
-                "{id} has {log_end} of {high_watermark}"
+                "broker {id} ends at {log_end}, below the high watermark {high_watermark}"
             );
         }
         Ok(())

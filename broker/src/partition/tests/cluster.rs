@@ -128,7 +128,7 @@ impl TestCluster {
     }
 
     fn state(&self) -> PartitionImage {
-        self.image.partition(tp()).expect("it is never deleted").clone()
+        self.image.partition(tp()).expect("the partition is never deleted").clone()
     }
 
     fn commit(&mut self, record: &Record) {
@@ -188,7 +188,7 @@ impl TestCluster {
             let has = contents.get(offset).map(|(_, value)| *value);
             if has != Some(*value) {
                 return Err(format!(
-                    "{value} was acknowledged at {offset}, and broker {leader} can be elected with {has:?}"
+                    "value {value} was acknowledged at offset {offset}, but electable broker {leader} has {has:?}"
                 ));
             }
         }
@@ -226,7 +226,7 @@ impl TestCluster {
     /// Fences a broker, or unfences it if it is fenced.
     fn fence(&mut self, broker_id: BrokerId) -> Result<(), Violation> {
         let state = self.state();
-        let broker = self.image.broker(broker_id).expect("it is registered");
+        let broker = self.image.broker(broker_id).expect("the broker is registered");
         let (broker_epoch, fenced) = (broker.epoch, broker.fenced);
         if fenced {
             self.commit(&Record::UnfenceBroker { broker_id, broker_epoch });
@@ -435,7 +435,7 @@ impl TestCluster {
             for election in std::mem::take(&mut self.elections) {
                 election.finish().await;
             }
-            self.produce(self.state().leader.expect("there is always one in sync"));
+            self.produce(self.state().leader.expect("the partition always has a leader"));
             for id in REPLICAS {
                 self.fetch(id);
                 for in_flight in std::mem::take(&mut self.in_flight) {
@@ -458,11 +458,11 @@ impl TestCluster {
         }
         let isr: BTreeSet<BrokerId> = self.state().isr.into_iter().collect();
         if isr != BTreeSet::from(REPLICAS) {
-            return Err(format!("only {isr:?} are in sync in the end"));
+            return Err(format!("the final ISR is only {isr:?}"));
         }
         let newest = self.waiting.iter().map(|(offset, ..)| *offset).min();
         if let Some(stuck) = newest.filter(|stuck| self.acknowledged.keys().any(|later| later > stuck)) {
-            return Err(format!("the produce at {stuck} was never told"));
+            return Err(format!("the produce at offset {stuck} never completed"));
         }
         for id in REPLICAS {
             self.check_elected(id)?;
@@ -528,9 +528,9 @@ fn elected_leader_has_all_acknowledged_records_under_random_faults() {
         "a new leader starts with a stale high watermark",
         "a produce with acks=all waited when its leader stepped down",
         "the ISR shrank",
-        "what a leader sent came too late to be used",
+        "follower discarded a stale fetch response",
     ] {
-        assert!(reached.contains(state), "it never came that {state}: {reached:?}");
+        assert!(reached.contains(state), "coverage point not reached: {state}; reached: {reached:?}");
     }
 }
 
@@ -541,6 +541,6 @@ fn scenario_detects_mutants_that_lose_acknowledged_records() {
     for mutant in ["Z01", "Z10", "S01", "S02"] {
         let options = || SimOptions { mutant: Some(mutant.to_owned()), ..SimOptions::default() };
         let noticed = (0..400).find(|seed| !matches!(simulate(*seed, options(), scenario).result, Ok(Ok(_))));
-        assert!(noticed.is_some(), "{mutant} was not noticed");
+        assert!(noticed.is_some(), "mutant {mutant} was not detected");
     }
 }

@@ -39,7 +39,7 @@ async fn wait_for_copy() {
 fn follower_quarantines_committed_records_before_truncation() {
     run(|| async {
         let fixture = follower().await;
-        assert_eq!(truncate(&fixture, 1), 4, "they are being copied");
+        assert_eq!(truncate(&fixture, 1), 4, "the quarantine copy is in progress");
         assert!(fixture.partition.fetch_pause().is_some());
         wait_for_copy().await;
         assert_eq!((fixture.partition.fetch_pause(), strays(&fixture)), (None, 1));
@@ -88,7 +88,7 @@ fn follower_quarantines_after_unclean_election_when_last_epoch_is_corrupt() {
         drop(fixture.partition.replica.lock().log.assign_epoch(LeaderEpoch(64), Offset(4)));
         assert_eq!(fixture.partition.latest_epoch(), Some(LeaderEpoch(64)));
         elect_uncleanly(&fixture);
-        assert_eq!(truncate(&fixture, 3), 4, "the last record is being copied");
+        assert_eq!(truncate(&fixture, 3), 4, "the last record is being quarantined");
         wait_for_copy().await;
         assert_eq!((truncate(&fixture, 3), strays(&fixture)), (3, 1));
     });

@@ -75,7 +75,7 @@ fn cleaner_compacts_log_and_checkpoints_first_dirty_offset() {
         assert_eq!(
             (cleaner_checkpoint(&fixture).as_str(), next.first_dirty_offset()),
             ("0\n0\n", None),
-            "it is another one's"
+            "the checkpoint belonged to the deleted topic"
         );
     });
 }
@@ -144,7 +144,7 @@ fn cleaner_skips_records_above_high_watermark() {
         fixture.partitions().compact_due_logs().await;
         assert!(partition.first_dirty_offset().unwrap() <= high_watermark);
         let bytes = partition.status().size;
-        assert!(bytes > 60 * 70, "{bytes}: the later half is as it was");
+        assert!(bytes > 60 * 70, "{bytes}: the uncommitted half must not be compacted");
     });
 }
 
@@ -152,7 +152,7 @@ fn cleaner_skips_records_above_high_watermark() {
 fn metric(fixture: &Fixture, name: &str) -> Option<f64> {
     let samples = report::cleaner(fixture.partitions());
     let mut found = samples.iter().filter(|sample: &&Sample| sample.name.ends_with(name)).map(|sample| sample.value);
-    found.next().inspect(|_| assert!(found.next().is_none(), "there is one directory"))
+    found.next().inspect(|_| assert!(found.next().is_none(), "only one log directory reports the metric"))
 }
 
 /// Appends a batch with a valid CRC whose records cannot be decompressed.
@@ -194,7 +194,7 @@ fn cleaner_reports_uncleanable_log_and_does_not_retry() {
         assert!(metric(&fixture, "max_dirty_percent").unwrap() > 99.0);
         assert_eq!(metric(&fixture, "uncleanable_partitions_count"), Some(1.0));
         assert!(metric(&fixture, "uncleanable_bytes").unwrap() > 60.0 * 70.0);
-        assert!(partition.due_compaction().is_some() && !partition.is_corrupt(), "it serves as before");
+        assert!(partition.due_compaction().is_some() && !partition.is_corrupt(), "the replica stays usable");
         time::sleep(Duration::from_secs(2)).await;
         fixture.partitions().compact_due_logs().await;
         assert_eq!((metric(&fixture, "max_dirty_percent"), metric(&fixture, "recopy_percent")), (Some(0.0), None));

@@ -18,7 +18,7 @@ fn read(partition: &Arc<Partition>, from: i64) -> Result<LogReadResult, FetchErr
     partition
         .verify(runtime::disk::DiskWork::Read, &mut fetched)
         .now_or_never()
-        .expect("it is cached")
+        .expect("the data is in the page cache")
         .map(|()| fetched)
 }
 
@@ -32,9 +32,9 @@ async fn corrupt_leader() -> (Fixture, Arc<Partition>) {
     fixture.create_topic(1, 1);
     let partition = fixture.await_leader(1).await;
     (0..60).for_each(|_| append(&partition));
-    read(&partition, 0).expect("it is sound");
+    read(&partition, 0).expect("the log is still intact");
     fixture.disk.corrupt(FIRST_SEGMENT, FileCorruption::FlipBit { position: 200, bit: 3 });
-    assert_eq!(sent_assignments(&mut fixture).len(), 1, "it has said where the replica is");
+    assert_eq!(sent_assignments(&mut fixture).len(), 1, "the broker has reported the replica's directory");
     (fixture, partition)
 }
 
@@ -49,7 +49,7 @@ fn lost_assignment() -> Record {
 
 /// Returns the directory assignments that the broker has queued for the controller since the last call.
 fn sent_assignments(fixture: &mut Fixture) -> Vec<DirectoryId> {
-    let assignments = &mut fixture.channels.as_mut().expect("it was started").assignments;
+    let assignments = &mut fixture.channels.as_mut().expect("the broker is started").assignments;
     std::iter::from_fn(|| assignments.try_recv().ok()).map(|assigned| assigned.directory).collect()
 }
 
@@ -61,12 +61,12 @@ async fn settle() {
 fn fetch_returns_valid_batches_before_corrupt_one() {
     run(|| async {
         let (mut broker, partition) = corrupt_leader().await;
-        let records = read(&partition, 0).expect("two batches are sound").records.expect("records");
+        let records = read(&partition, 0).expect("two batches are valid").records.expect("records");
         assert_eq!((records.next_offset, records.slice.length), (Offset(2), 2 * 73));
         assert_eq!(sent_assignments(&mut broker), [DirectoryId::LOST]);
         // The base offset of the second batch becomes 3. The CRC does not cover that field.
         broker.disk.corrupt(FIRST_SEGMENT, FileCorruption::FlipBit { position: 73 + 7, bit: 1 });
-        assert_eq!(read(&partition, 0).expect("one is sound").records.expect("records").next_offset, Offset(1));
+        assert_eq!(read(&partition, 0).expect("one batch is valid").records.expect("records").next_offset, Offset(1));
     });
 }
 
@@ -76,7 +76,7 @@ fn corrupt_leader_serves_valid_batches_and_reports_corruption_once_per_second() 
         let (mut fixture, partition) = corrupt_leader().await;
         for _ in 0..2 {
             for _ in 0..5 {
-                let rejected = read(&partition, 2).expect_err("it is damaged");
+                let rejected = read(&partition, 2).expect_err("the batch is corrupt");
                 assert_eq!(rejected.error_code(), ErrorCode::KafkaStorageError);
             }
             assert_eq!(sent_assignments(&mut fixture), [DirectoryId::LOST]);
@@ -84,7 +84,7 @@ fn corrupt_leader_serves_valid_batches_and_reports_corruption_once_per_second() 
         }
         assert!(partition.status().is_leader);
         append(&partition);
-        assert!(read(&partition, 58).expect("that is sound").records.is_some());
+        assert!(read(&partition, 58).expect("the last segment is intact").records.is_some());
         assert!(sent_assignments(&mut fixture).is_empty() && fixture.partitions().failed_directories().is_empty());
     });
 }
@@ -93,14 +93,14 @@ fn corrupt_leader_serves_valid_batches_and_reports_corruption_once_per_second() 
 fn corrupt_replica_is_rebuilt_after_leader_failover() {
     run(|| async {
         let (mut fixture, partition) = corrupt_leader().await;
-        read(&partition, 2).expect_err("it is damaged");
+        read(&partition, 2).expect_err("the batch is corrupt");
         // The broker may receive the two changes in separate metadata updates.
         fixture.publish(&[lost_assignment()]);
         assert!(partition.status().is_leader);
         sent_assignments(&mut fixture);
         follow_broker_2(&mut fixture);
         settle().await;
-        let recreated = fixture.partitions().get(tp(1)).expect("it has a log again");
+        let recreated = fixture.partitions().get(tp(1)).expect("the replica has a new log");
         assert!(!Arc::ptr_eq(&recreated, &partition) && recreated.status().log_end_offset == Offset(0));
         assert_eq!(sent_assignments(&mut fixture), fixture.partitions().online_directories());
         let directories = fixture.directories();
@@ -109,7 +109,7 @@ fn corrupt_replica_is_rebuilt_after_leader_failover() {
         follow_broker_2(&mut fixture);
         settle().await;
         assert_eq!(sent_assignments(&mut fixture), fixture.partitions().online_directories());
-        assert!(Arc::ptr_eq(&recreated, &fixture.partitions().get(tp(1)).expect("it stays")));
+        assert!(Arc::ptr_eq(&recreated, &fixture.partitions().get(tp(1)).expect("the replica is still hosted")));
     });
 }
 
@@ -117,14 +117,14 @@ fn corrupt_replica_is_rebuilt_after_leader_failover() {
 fn corrupt_replica_is_rebuilt_after_restart_when_broker_stops_before_failover() {
     run(|| async {
         let (mut fixture, partition) = corrupt_leader().await;
-        read(&partition, 2).expect_err("it is damaged");
+        read(&partition, 2).expect_err("the batch is corrupt");
         fixture.partitions().shutdown(None).await;
         fixture.start().await;
         fixture.publish(&[lost_assignment()]);
         follow_broker_2(&mut fixture);
         fixture.register();
         settle().await;
-        let recreated = fixture.partitions().get(tp(1)).expect("it has a log");
+        let recreated = fixture.partitions().get(tp(1)).expect("the replica has a new log");
         assert_eq!(recreated.status().log_end_offset, Offset(0));
     });
 }
@@ -144,13 +144,13 @@ fn unopenable_log_is_kept_while_partition_has_no_leader() {
         fixture.register();
         settle().await;
         assert!(fixture.partitions().get(tp(1)).is_none());
-        assert_eq!(fixture.directories(), ["orders-0"], "it may be all that there is");
+        assert_eq!(fixture.directories(), ["orders-0"], "the log may be the only copy");
         assert_eq!(sent_assignments(&mut fixture), [DirectoryId::LOST]);
         assert_eq!(fixture.partitions().without_log().into_iter().collect::<Vec<_>>(), [(tp(1), false)]);
         fixture.partitions().checkpoint_recovery_points().await;
         let disk = Disk::simulated(fixture.disk.clone());
-        let points = Checkpoint::read(&disk, storage::checkpoint::RECOVERY_POINT).expect("it can be read");
-        assert!(points.get("orders", PartitionIndex(0)) > Some(Offset::ZERO), "what is durable of it is still known");
+        let points = Checkpoint::read(&disk, storage::checkpoint::RECOVERY_POINT).expect("the checkpoint is readable");
+        assert!(points.get("orders", PartitionIndex(0)) > Some(Offset::ZERO), "the log's recovery point is kept");
     });
 }
 
@@ -217,7 +217,7 @@ fn removed_replica_is_quarantined_after_unclean_election() {
 fn corrupt_log_on_full_disk_is_kept_and_repaired_at_next_start() {
     run(|| async {
         let (mut fixture, partition) = corrupt_leader().await;
-        read(&partition, 2).expect_err("it is damaged");
+        read(&partition, 2).expect_err("the batch is corrupt");
         fixture.partitions().shutdown(None).await;
         fixture.disk.set_faults(simulated::DiskFaults { no_space: true, ..Default::default() });
         fixture.start().await;
@@ -226,7 +226,11 @@ fn corrupt_log_on_full_disk_is_kept_and_repaired_at_next_start() {
         time::sleep(Duration::from_secs(15)).await;
         assert!(fixture.partitions().get(tp(1)).is_none() && fixture.partitions().online_directories().len() == 1);
         let without_log = fixture.partitions().without_log();
-        assert_eq!(without_log.into_iter().collect::<Vec<_>>(), [(tp(1), true)], "it has records");
+        assert_eq!(
+            without_log.into_iter().collect::<Vec<_>>(),
+            [(tp(1), true)],
+            "the log has records and awaits repair"
+        );
         // The disk has space again, but a clean shutdown file would wrongly cover this log.
         fixture.disk.set_faults(simulated::DiskFaults::default());
         fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
@@ -237,7 +241,7 @@ fn corrupt_log_on_full_disk_is_kept_and_repaired_at_next_start() {
         fixture.start().await;
         fixture.register();
         settle().await;
-        let repaired = fixture.partitions().get(tp(1)).expect("it has a log again");
+        let repaired = fixture.partitions().get(tp(1)).expect("the log is open again");
         assert_eq!(repaired.status().log_end_offset, Offset(60));
         assert!(repaired.is_missing_records());
     });

@@ -18,7 +18,7 @@ async fn two_directories() -> (Fixture, Arc<Partition>) {
 
 /// Acts as the controller: publishes each queued directory assignment in the metadata.
 pub(super) fn publish_assignments(fixture: &mut Fixture) {
-    while let Ok(assigned) = fixture.channels.as_mut().expect("it was started").assignments.try_recv() {
+    while let Ok(assigned) = fixture.channels.as_mut().expect("the broker is started").assignments.try_recv() {
         let DirAssignment { partition: TopicPartition { topic_id, partition }, directory } = assigned;
         fixture.publish(&[Record::ReplicaDirectory { topic_id, partition, broker_id: LOCAL, directory }]);
     }
@@ -59,14 +59,14 @@ fn move_keeps_all_records_under_concurrent_writes() {
         fixture.partitions().start_move(partition.clone(), 1);
         assert_eq!(fixture.partitions().future_replicas(1).len(), 1);
         let written = write_until_moved(&mut fixture, &partition).await;
-        assert!(written > 0, "producers are served meanwhile");
+        assert!(written > 0, "appends succeed during the move");
         assert_eq!(record_count(&partition), 50 + written);
         append(&partition);
         settle().await;
         assert!(fixture.partitions().future_replicas(1).is_empty());
         publish_assignments(&mut fixture);
         let assigned = fixture.partitions().directories[1].id;
-        assert_eq!(fixture.image.partition(tp(1)).expect("it exists").directories[0], assigned);
+        assert_eq!(fixture.image.partition(tp(1)).expect("the partition exists").directories[0], assigned);
         // After a restart the log is loaded from the new directory.
         fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
         assert_eq!(fixture.start().await, Some(BrokerEpoch(7)));
@@ -121,11 +121,11 @@ fn cancelled_move_removes_future_log() {
         settle().await;
         assert_eq!(partition.directory(), 0);
         assert!(fixture.partitions().future_replicas(1).is_empty());
-        let listed = fixture.partitions().directories[1].disk.list("").expect("the disk works");
+        let listed = fixture.partitions().directories[1].disk.list("").expect("the disk is online");
         assert!(listed.iter().all(|entry| !entry.name.contains("orders")), "{listed:?}");
         append(&partition);
         assert_eq!(
-            fixture.image.partition(tp(1)).expect("it exists").directories[0],
+            fixture.image.partition(tp(1)).expect("the partition exists").directories[0],
             fixture.partitions().directories[0].id
         );
     });
@@ -141,7 +141,7 @@ fn topic_deletion_during_move_removes_both_logs() {
         fixture.publish(&[Record::RemoveTopic { topic_id: topic_id(1) }]);
         time::sleep(Duration::from_secs(90)).await;
         for directory in &fixture.partitions().directories {
-            let listed = directory.disk.list("").expect("the disk works");
+            let listed = directory.disk.list("").expect("the disk is online");
             assert!(listed.iter().all(|entry| !entry.name.contains("orders")), "{listed:?}");
         }
     });
@@ -176,7 +176,7 @@ fn move_stops_and_reports_corruption_when_batch_fails_check() {
         settle().await;
         assert!(fixture.partitions().future_replicas(1).is_empty());
         assert_eq!(partition.directory(), 0);
-        let assigned = fixture.channels.as_mut().expect("it was started").assignments.try_recv();
+        let assigned = fixture.channels.as_mut().expect("the broker is started").assignments.try_recv();
         assert!(assigned.is_ok_and(|assigned| assigned.directory == protocol::ids::DirectoryId::LOST));
     });
 }

@@ -150,7 +150,7 @@ mod tests {
         let folder = std::env::temp_dir().join(format!("gregor-proxy-{test}-{}", std::process::id()));
         let size = ClusterSize { brokers: 1, controllers: None };
         let created = LocalCluster::create_behind_proxy(&folder, size, 29_092, &BTreeMap::new()).await;
-        let cluster = created.map_err(|failure| failure.to_string()).expect("the folder can be written");
+        let cluster = created.map_err(|failure| failure.to_string()).expect("the temporary directory is writable");
         // No node is started, so the directory is not needed.
         let _ = std::fs::remove_dir_all(&folder);
         let echo = Listener::bind("127.0.0.1:0").await.expect("a port is free");
@@ -159,7 +159,7 @@ mod tests {
             while let Ok((mut stream, _)) = echo.accept().await {
                 let mut received = BytesMut::new();
                 while let Ok(1..) = stream.read(&mut received).await {
-                    stream.send(&received.split(), &[]).await.expect("it listens");
+                    stream.send(&received.split(), &[]).await.expect("the peer is still connected");
                 }
             }
         });
@@ -167,12 +167,12 @@ mod tests {
         let listener = Listener::bind("127.0.0.1:0").await.expect("a port is free");
         let address = listener.local_address().to_string();
         task::spawn(proxy.clone().serve(listener, target, NODE));
-        (proxy, Stream::connect(&address).await.expect("the proxy listens"))
+        (proxy, Stream::connect(&address).await.expect("the proxy is listening"))
     }
 
     async fn receive(stream: &mut Stream, within: Duration) -> Option<BytesMut> {
         let mut received = BytesMut::new();
-        time::timeout(within, stream.read(&mut received)).await.ok()?.expect("the connection stays");
+        time::timeout(within, stream.read(&mut received)).await.ok()?.expect("the connection stays open");
         Some(received)
     }
 
@@ -181,13 +181,17 @@ mod tests {
         block_on_real(async {
             let (proxy, mut stream) = connect_through_proxy("cuts").await;
             for link in [(CLIENTS, NODE), (NODE, CLIENTS)] {
-                stream.send(b"before", &[]).await.expect("it is open");
+                stream.send(b"before", &[]).await.expect("the connection is open");
                 assert_eq!(receive(&mut stream, Duration::from_secs(10)).await.as_deref(), Some(&b"before"[..]));
                 (0..2).for_each(|_| proxy.block(link.0, link.1));
-                stream.send(b"after", &[]).await.expect("it is open");
+                stream.send(b"after", &[]).await.expect("the connection is open");
                 assert_eq!(receive(&mut stream, Duration::from_millis(100)).await, None, "{link:?}");
                 proxy.unblock(link.0, link.1);
-                assert_eq!(receive(&mut stream, Duration::from_millis(100)).await, None, "{link:?} is cut once more");
+                assert_eq!(
+                    receive(&mut stream, Duration::from_millis(100)).await,
+                    None,
+                    "{link:?} still has one block"
+                );
                 proxy.unblock(link.0, link.1);
                 assert_eq!(receive(&mut stream, Duration::from_secs(10)).await.as_deref(), Some(&b"after"[..]));
             }
@@ -198,8 +202,8 @@ mod tests {
     fn proxy_attributes_connection_to_clients_when_no_node_owns_socket() {
         block_on_real(async {
             let (proxy, stream) = connect_through_proxy("holder").await;
-            let port = stream.local_address().expect("it is open").port();
-            let socket = procfs::socket_with_port(port).expect("it is open");
+            let port = stream.local_address().expect("the connection is open").port();
+            let socket = procfs::socket_with_port(port).expect("the connection is open");
             assert!(procfs::has_open(std::process::id() as i32, &socket));
             assert_eq!(proxy.port_owner(port), CLIENTS);
         });

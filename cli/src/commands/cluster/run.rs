@@ -66,9 +66,9 @@ const SUPPORTED_FAULTS: [&str; 12] = [
 
 /// The arguments of `gregor cluster run`.
 #[derive(clap::Args)]
-#[command(
-    after_help = "Examples:\n  gregor cluster run isr/leader-power-loss\n  gregor cluster run my.toml\n\nIts nodes live in a folder of their own, whatever --dir says, which goes with them unless the command fails.\nWhat it cannot do to real processes (failing disks, wrong clocks) is the simulator's: gregor sim run"
-)]
+#[command(after_help = "Examples:\n  gregor cluster run isr/leader-power-loss\n  gregor cluster run my.toml\n\nThe \
+         nodes use a temporary directory instead of --dir. It is removed at the end, unless the run aborts with an \
+         error.\nDisk and clock faults are available only in the simulator: use gregor sim run.")]
 pub struct ClusterRunArgs {
     /// Name of a built-in scenario, or path to a scenario file
     scenario: String,
@@ -164,11 +164,9 @@ impl ClusterRunArgs {
                 println!("      {history}");
                 println!(
                     "{}",
-                    failed
-                        .as_deref()
-                        .map_or("every claim about what clients were told holds".into(), |message| format!(
-                            "FAIL {message}"
-                        ))
+                    failed.as_deref().map_or("the client history satisfies all invariants".into(), |message| format!(
+                        "FAIL {message}"
+                    ))
                 );
             }
             OutputFormat::Json => print_json(&serde_json::json!({
@@ -191,7 +189,7 @@ fn check_faults_supported(scenario: &Scenario) -> Result<(), CliError> {
     let unsupported: Vec<&str> = faults.filter(|fault| !SUPPORTED_FAULTS.contains(fault)).collect();
     match unsupported.first() {
         Some(fault) => Err(CliError::usage(format!(
-            "'{fault}' cannot be done to real processes, which know {}: run this with `gregor sim run`",
+            "fault '{fault}' is not supported on real processes (supported: {}): use `gregor sim run`",
             SUPPORTED_FAULTS.join(", ")
         ))),
         None => Ok(()),
@@ -265,7 +263,7 @@ impl ScenarioRunner {
             workloads::drain_with(client, &self.scenario).await
         };
         let drained = time::timeout(SETTLE_TIMEOUT, end).await;
-        drained.map_err(|_| "the final drain did not come to its end".to_owned())??;
+        drained.map_err(|_| "the final drain timed out".to_owned())??;
         self.print_event("SETTLED", "");
         Ok(())
     }
@@ -353,7 +351,7 @@ impl ScenarioRunner {
         let kind = active.step.fault.as_deref().unwrap_or_default();
         for id in &active.nodes {
             // A real host cannot be powered off, so the process is killed instead.
-            let note = if matches!(kind, "power-loss" | "crash-loop") { ", as a kill" } else { "" };
+            let note = if matches!(kind, "power-loss" | "crash-loop") { " (injected as a kill)" } else { "" };
             self.print_event("FAULT", &format!("{kind} {id}{note}"));
             match kind {
                 "kill" | "power-loss" | "crash-loop" => drop(self.cluster.kill(*id)),
@@ -441,7 +439,7 @@ impl ScenarioRunner {
         loop {
             let reason = match find_unhealthy_partition(&self.admin).await {
                 Ok(None) => return Ok(()),
-                Ok(Some(partition)) => format!("{partition} has not all of its replicas in sync"),
+                Ok(Some(partition)) => format!("{partition} is offline or under-replicated"),
                 Err(failure) => failure.to_string(),
             };
             if time::now() > deadline {
@@ -502,8 +500,8 @@ mod tests {
     #[test]
     fn scenario_is_rejected_when_fault_needs_simulator() {
         let text = "title = \"t\"\nlasts = \"1s\"\ntimeline = [{ at = \"0s\", fault = \"bit-flip\" }]\n[[topic]]\nname = \"a\"\n";
-        let error = check_faults_supported(&Scenario::parse(text).expect("a valid file"))
-            .expect_err("bits of real disks are ours");
-        assert!(error.to_string().contains("'bit-flip' cannot be done"), "{error}");
+        let error = check_faults_supported(&Scenario::parse(text).expect("the scenario is valid"))
+            .expect_err("disk faults need the simulator");
+        assert!(error.to_string().contains("'bit-flip' is not supported"), "{error}");
     }
 }

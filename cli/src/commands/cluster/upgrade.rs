@@ -14,9 +14,9 @@ use std::path::Path;
 
 /// The arguments of `gregor cluster upgrade`.
 #[derive(clap::Args)]
-#[command(
-    after_help = "No older build can join the cluster afterwards. With --dir, it upgrades that local cluster and ignores GREGOR_BOOTSTRAP.\n\nExamples:\n  gregor cluster upgrade --dry-run\n  gregor cluster upgrade --bootstrap broker-1:9092"
-)]
+#[command(after_help = "Older builds cannot join the cluster afterwards. With --dir, the command upgrades that local \
+         cluster and ignores GREGOR_BOOTSTRAP.\n\nExamples:\n  gregor cluster upgrade --dry-run\n  gregor cluster \
+         upgrade --bootstrap broker-1:9092")]
 pub struct UpgradeArgs {
     #[command(flatten)]
     bootstrap: BootstrapArgs,
@@ -35,7 +35,7 @@ impl UpgradeArgs {
     /// Upgrades the local cluster in `dir` if one is given, and otherwise the cluster at the bootstrap servers.
     pub async fn run(self, dir: Option<&Path>) -> Result<(), CliError> {
         if dir.is_some() && has_bootstrap_argument() {
-            return Err(CliError::usage("--dir and --bootstrap both name a cluster: write only one of them"));
+            return Err(CliError::usage("--dir and --bootstrap both select a cluster: specify only one of them"));
         }
         let options = match dir {
             Some(dir) => ClusterOptions::new(LocalCluster::open(dir)?.bootstrap()),

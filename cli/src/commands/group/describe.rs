@@ -24,9 +24,10 @@ use std::{
 /// topic has message.timestamp.type=LogAppendTime. A dash marks a value that is unknown or absent: no committed offset,
 /// no leader, or no assigned member.
 #[derive(clap::Args)]
-#[command(
-    after_help = "Examples:\n  gregor group describe billing\n  gregor group describe --all --state\n  gregor group describe billing --members -o json\n\n  A copy of what is committed, for reset-offsets --from-file:\n  gregor group describe billing -o json | jq -r '.[] | select(.current_offset) | [.topic, .partition, .current_offset] | @csv'"
-)]
+#[command(after_help = "Examples:\n  gregor group describe billing\n  gregor group describe --all --state\n  gregor \
+         group describe billing --members -o json\n\n  Export the committed offsets for reset-offsets \
+         --from-file:\n  gregor group describe billing -o json | jq -r '.[] | select(.current_offset) | [.topic, \
+         .partition, .current_offset] | @csv'")]
 pub struct DescribeGroupsArgs {
     /// Groups to describe
     #[arg(required_unless_present = "all")]
@@ -86,12 +87,12 @@ async fn print_lags(
         let ages = groups.unread_ages(&lags).await;
         rows.extend(lags.iter().map(|lag| row(&group, lag, ages.get(&lag.partition))));
         match described[&group].state {
-            GroupState::Empty => eprintln!("group {group} has no members"),
+            GroupState::Empty => eprintln!("group {group} has no active members"),
             GroupState::Stable | GroupState::Dead | GroupState::Other(_) => {}
             GroupState::PreparingRebalance
             | GroupState::CompletingRebalance
             | GroupState::Assigning
-            | GroupState::Reconciling => eprintln!("group {group} is being rebalanced"),
+            | GroupState::Reconciling => eprintln!("group {group} is rebalancing"),
         }
     }
     let headings = [
@@ -149,7 +150,7 @@ fn print_members(described: &GroupDescriptions, format: OutputFormat) -> Result<
             ]
         }));
         if description.members.is_empty() {
-            eprintln!("group {group} has no members");
+            eprintln!("group {group} has no active members");
         }
     }
     let headings = [

@@ -88,7 +88,7 @@ impl ResetTargetArgs {
             let plan =
                 parse_plan(&text, group).map_err(|error| CliError::usage(format!("{}: {error}", file.display())))?;
             if plan.is_empty() {
-                return Err(CliError::usage(format!("{}: it says nothing of group {group}", file.display())));
+                return Err(CliError::usage(format!("{}: no offsets found for group {group}", file.display())));
             }
             return Ok(ResetTarget::Plan(plan));
         }
@@ -113,7 +113,9 @@ impl ResetOffsetsArgs {
             (ResetTarget::Plan(_), ..) => ResetScope::Plan,
             (_, true, _) => ResetScope::Committed,
             (_, false, topics) if !topics.is_empty() => ResetScope::Topics(topics),
-            _ => return Err(CliError::usage("which topics? write --topic TOPIC[:PARTITION,..] or --all-topics")),
+            _ => {
+                return Err(CliError::usage("no topics selected: specify --topic TOPIC[:PARTITION,..] or --all-topics"));
+            }
         };
         groups.check_empty(&self.group).await?;
         let plan = groups.plan(&self.group, &scope, &target).await?;
@@ -127,7 +129,7 @@ impl ResetOffsetsArgs {
             &rows,
         )?;
         if !self.execute {
-            eprintln!("nothing was changed: this is what --execute would do");
+            eprintln!("dry run: no offsets were changed; add --execute to apply this plan");
         }
         Ok(())
     }
@@ -135,10 +137,10 @@ impl ResetOffsetsArgs {
 
 fn row(group: &str, reset: &PartitionReset) -> Vec<Value> {
     let remark = reset.adjustment.map(|correction| match correction {
-        OffsetAdjustment::AboveEnd { requested } => format!("{requested} is beyond the end of the log"),
-        OffsetAdjustment::BelowStart { requested } => format!("{requested} is before the first record"),
-        OffsetAdjustment::NoRecordAfterTime => "no record is that late: the end of the log".to_owned(),
-        OffsetAdjustment::NoCommittedOffset => "nothing was committed: the end of the log".to_owned(),
+        OffsetAdjustment::AboveEnd { requested } => format!("{requested} is above the log end offset"),
+        OffsetAdjustment::BelowStart { requested } => format!("{requested} is below the log start offset"),
+        OffsetAdjustment::NoRecordAfterTime => "no record at or after that time: using the log end offset".to_owned(),
+        OffsetAdjustment::NoCommittedOffset => "no committed offset: using the log end offset".to_owned(),
     });
     vec![
         group.into(),

@@ -71,15 +71,14 @@ impl DumpArgs {
         let (stem, suffix) = name.rsplit_once('.').unwrap_or((&name, ""));
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         if !path.is_file() {
-            return Err(io::Error::new(io::ErrorKind::NotFound, "there is no such file"));
+            return Err(io::Error::new(io::ErrorKind::NotFound, "no such file"));
         }
         let base_offset = stem.parse().map(Offset);
         if !["log", "index", "timeindex", "txnindex", "snapshot"].contains(&suffix) {
             problems.push(format!("Ignoring unknown file {display_path}"));
             return Ok(());
         }
-        let invalid_name =
-            || io::Error::new(io::ErrorKind::InvalidInput, "its name is not that of a file of a segment");
+        let invalid_name = || io::Error::new(io::ErrorKind::InvalidInput, "the file name is not a base offset");
         let segment = SegmentFiles {
             disk: Disk::real(folder)?,
             stem: stem.into(),

@@ -82,7 +82,7 @@ pub fn dump_time_index(
     let (mut missing, mut mismatched, mut unordered) = (DumpProblems::new(), DumpProblems::new(), DumpProblems::new());
     let mut previous = -1;
     for (number, entry) in entries.iter().enumerate() {
-        let timestamp = i64::from_be_bytes(entry[..8].try_into().expect("eight bytes"));
+        let timestamp = i64::from_be_bytes(entry[..8].try_into().expect("the slice has 8 bytes"));
         let offset = Offset(segment.base_offset.0 + i64::from(int(&entry[8..])));
         if offset == segment.base_offset && number > 0 {
             break;
@@ -114,7 +114,7 @@ pub fn dump_time_index(
 /// Dumps a transaction index, which lists the aborted transactions of a segment (`AbortedTxn`).
 pub fn dump_txn_index(segment: &SegmentFiles, out: &mut impl Write) -> io::Result<()> {
     for entry in entries(segment, "txnindex", ABORTED_ENTRY_BYTES)? {
-        let long = |at: usize| i64::from_be_bytes(entry[at..at + 8].try_into().expect("eight bytes"));
+        let long = |at: usize| i64::from_be_bytes(entry[at..at + 8].try_into().expect("the slice has 8 bytes"));
         writeln!(
             out,
             "version: {} producerId: {} firstOffset: {} lastOffset: {} lastStableOffset: {}",
@@ -179,14 +179,17 @@ fn add_problems(problems: &mut DumpProblems, heading: String, mismatches: DumpPr
 fn entries(segment: &SegmentFiles, suffix: &str, entry_bytes: usize) -> io::Result<Vec<Vec<u8>>> {
     let bytes = segment.disk.read(&format!("{}.{suffix}", segment.stem))?;
     if bytes.len() % entry_bytes != 0 {
-        let message = format!("an index of {} bytes is corrupt: an entry has {entry_bytes}", bytes.len());
+        let message = format!(
+            "corrupt index: its size of {} bytes is not a multiple of the entry size {entry_bytes}",
+            bytes.len()
+        );
         return Err(io::Error::new(io::ErrorKind::InvalidData, message));
     }
     Ok(bytes.chunks_exact(entry_bytes).map(<[u8]>::to_vec).collect())
 }
 
 fn int(bytes: &[u8]) -> i32 {
-    i32::from_be_bytes(bytes.try_into().expect("four bytes"))
+    i32::from_be_bytes(bytes.try_into().expect("the slice has 4 bytes"))
 }
 
 fn last_offset_at(log: &File, position: u64, length: u64) -> io::Result<Option<Offset>> {

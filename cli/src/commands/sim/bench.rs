@@ -35,7 +35,7 @@ pub(super) fn run(format: OutputFormat) -> Result<ExitCode, CliError> {
     let idle = Scenario::parse(IDLE).map_err(CliError::new)?;
     let loads: [(&str, Vec<Scenario>); 3] = [
         ("idle: 3 nodes", vec![idle]),
-        ("swarm: as in a sweep", (1..=SEEDS).map(swarm::scenario).collect()),
+        ("swarm: the scenarios of a sweep", (1..=SEEDS).map(swarm::scenario).collect()),
         ("load: 500 records/s, 5 brokers, 3 controllers, faults", (1..=SEEDS).map(swarm::benchmark).collect()),
     ];
     let mut rows = Vec::new();
@@ -57,7 +57,7 @@ pub(super) fn run(format: OutputFormat) -> Result<ExitCode, CliError> {
     output::print_rows(format, &headings, &rows)?;
     if format == OutputFormat::Table {
         let peak_kib = procfs::own_status("VmHWM:").unwrap_or(0);
-        println!("most memory at a time: {} MiB", peak_kib / 1024);
+        println!("peak memory: {} MiB", peak_kib / 1024);
     }
     Ok(ExitCode::SUCCESS)
 }

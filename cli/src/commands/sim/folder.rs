@@ -20,7 +20,7 @@ use std::{
 
 const RUN: &str = "run.json";
 const TIMELINE: &str = "timeline.jsonl";
-const EVENT_LOG: &str = "story.txt";
+const EVENT_LOG: &str = "events.txt";
 const REPORT: &str = "report.html";
 const SCENARIO: &str = "scenario.toml";
 
@@ -36,7 +36,7 @@ pub fn name(job: &SimJob) -> String {
 pub async fn write(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
     let path = std::path::absolute(path)?;
     let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else {
-        return Err(CliError::usage(format!("{} is no file", path.display())));
+        return Err(CliError::usage(format!("{} is not a file path", path.display())));
     };
     Disk::real(folder)?.write_atomically(&name.to_string_lossy(), bytes).await?;
     Ok(())
@@ -98,7 +98,7 @@ impl ShowArgs {
         let path = |name| self.folder.join(name);
         if !path(RUN).is_file() {
             let folder = self.folder.display();
-            return Err(CliError::usage(format!("{folder} is no folder of a run: it has no {RUN}")));
+            return Err(CliError::usage(format!("{folder} is not the output directory of a run: it has no {RUN}")));
         }
         let disk = Disk::real(&self.folder)?;
         let summary: RunSummary = serde_json::from_slice(&disk.read(RUN)?)?;
@@ -111,7 +111,7 @@ impl ShowArgs {
         );
         let rows = [
             ("run", summary.token.clone()),
-            ("claim", summary.invariant.unwrap_or_else(|| "everything held".into())),
+            ("claim", summary.invariant.unwrap_or_else(|| "no violation".into())),
             ("records", summary.history),
             ("report", path(REPORT).display().to_string()),
         ];

@@ -32,7 +32,7 @@ pub fn xml(suite: &str, results: &[JobResult], seconds: f64) -> String {
                 escaped(&replay)
             );
         } else if let Some(other) = &done.other_hash {
-            let message = format!("not the same twice: {} and {other}", outcome.hash);
+            let message = format!("trace hashes of two runs differ: {} and {other}", outcome.hash);
             let _ = write!(
                 text,
                 "<failure type=\"not deterministic\" message=\"{}\">{}</failure>",

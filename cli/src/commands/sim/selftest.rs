@@ -96,7 +96,7 @@ impl SelftestArgs {
         Ok(match results.iter().find_map(failing) {
             Some((job, failure)) => {
                 let expected = mutant.expected.contains(&failure.invariant.as_str());
-                let result = if expected { "caught" } else { "caught by another" };
+                let result = if expected { "caught" } else { "caught by another invariant" };
                 let seeds = if job.source == SWARM { job.seed.to_string() } else { job.source.clone() };
                 (row(result, &failure.invariant, seeds, ReplayToken::of(&job).to_string()), true)
             }
@@ -129,7 +129,7 @@ fn selection(names: &[String]) -> Result<Selection, CliError> {
         } else if let Some(canary) = canaries::find(name) {
             selection.canaries.push(canary);
         } else {
-            let message = format!("there is no mutant or canary '{name}'; `gregor sim list` shows them");
+            let message = format!("unknown mutant or canary '{name}': see `gregor sim list`");
             return Err(CliError::usage(message));
         }
     }
@@ -174,5 +174,5 @@ async fn test_canary(canary: &Canary) -> Result<(Vec<String>, bool), CliError> {
 async fn first_difference(job: &SimJob, canary: &Canary) -> Result<String, CliError> {
     let difference = driver::find_divergence(job, Some(canary.name)).await?;
     let first = difference.and_then(|difference| difference.after[0].first().cloned());
-    Ok(first.unwrap_or_else(|| "the hashes differ, the traces do not".into()))
+    Ok(first.unwrap_or_else(|| "the hashes differ, but the traces are identical".into()))
 }

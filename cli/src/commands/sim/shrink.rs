@@ -57,7 +57,7 @@ pub struct PinArgs {
 fn job(token: &str) -> Result<Result<SimJob, ExitCode>, CliError> {
     let token = ReplayToken::parse(token).map_err(CliError::usage)?;
     if token.code_version != CODE_VERSION {
-        println!("this is code version {CODE_VERSION}, the run was seen with {}", token.code_version);
+        println!("code version mismatch: this build is {CODE_VERSION}, but the token is from {}", token.code_version);
         return Ok(Err(ExitCode::from(EXIT_VERSION_MISMATCH)));
     }
     let mut job = token.job;
@@ -130,10 +130,7 @@ impl ShrinkArgs {
             println!("{} does not fail", self.token);
             return Ok(ExitCode::from(EXIT_NOT_REPRODUCED));
         };
-        println!(
-            "{violated} broke; looking for the smallest scenario in which it does, for {} minutes at most",
-            self.minutes
-        );
+        println!("{violated} was violated; minimizing the scenario for up to {} minutes", self.minutes);
         let mut runner = CandidateRunner::new(job.clone(), parallel(self.jobs))?;
         let mut shrinker = shrink::Shrinker::new(scenario.clone());
         let deadline = time::now() + Duration::from_secs(60 * self.minutes);
@@ -156,7 +153,7 @@ impl ShrinkArgs {
         };
         let best = replace_times_with_conditions(&mut runner, shrinker.best.clone(), &violated, deadline).await?;
         let minimized = Scenario {
-            title: format!("What was left of {}, in which {violated} breaks", self.token),
+            title: format!("Minimized from {}, which violates {violated}", self.token),
             seeds: vec![job.seed],
             pins: job.mutant.iter().cloned().collect(),
             ..best
@@ -164,17 +161,18 @@ impl ShrinkArgs {
         let reruns = runner.run(&vec![minimized.clone(); CONFIRMATION_RUNS]).await?;
         let reproduced = reruns.iter().filter(|outcome| violated_invariant(outcome) == Some(&*violated)).count();
         folder::write(&self.out, minimized.to_toml().as_bytes()).await?;
-        let small = reruns.first().ok_or_else(|| CliError::new("the result was not run"))?;
+        let small = reruns.first().ok_or_else(|| CliError::new("the minimized scenario was not run"))?;
         println!("{}", comparison_table((&scenario, &first), (&minimized, small)));
-        let stop_reason = if complete { "nothing more can go" } else { "the time is over" };
+        let stop_reason = if complete { "no further reduction is possible" } else { "the time limit expired" };
         println!(
-            "{} candidates were run: {stop_reason}; it fails {reproduced} times out of {CONFIRMATION_RUNS}",
+            "ran {} candidates: {stop_reason}; the result reproduces the failure in {reproduced} of \
+             {CONFIRMATION_RUNS} runs",
             shrinker.evaluated
         );
         let source = self.out.to_string_lossy().into_owned();
         let token = ReplayToken::of(&SimJob { source, ..job });
         println!(
-            "written to {}\nreplay:  gregor sim replay {token}\nkeep:    gregor sim pin {token} --name NAME",
+            "wrote {}\nreplay:  gregor sim replay {token}\npin:     gregor sim pin {token} --name NAME",
             self.out.display()
         );
         Ok(if reproduced == CONFIRMATION_RUNS { ExitCode::SUCCESS } else { ExitCode::from(EXIT_NOT_REPRODUCED) })
@@ -205,7 +203,7 @@ async fn replace_times_with_conditions(
 fn show_progress(shrinker: &shrink::Shrinker) {
     if std::io::stderr().is_terminal() {
         let (steps, evaluated) = (shrinker.best.timeline.len(), shrinker.evaluated);
-        eprint!("\rshrink  {evaluated} candidates  {steps} steps left  {} of story ", shrinker.best.lasts);
+        eprint!("\rshrink  {evaluated} candidates  {steps} steps left  duration {} ", shrinker.best.lasts);
         std::io::stderr().flush().ok();
     }
 }
@@ -217,8 +215,8 @@ fn comparison_table(before: (&Scenario, &RunOutcome), after: (&Scenario, &RunOut
     };
     let sent = |history: &str| history.split_whitespace().nth(1).unwrap_or("0").to_owned();
     let rows = [
-        row("faults begun", &|_, outcome| outcome.faults.values().sum::<u64>().to_string()),
-        row("steps of the timeline", &|scenario, _| scenario.timeline.len().to_string()),
+        row("faults injected", &|_, outcome| outcome.faults.values().sum::<u64>().to_string()),
+        row("timeline steps", &|scenario, _| scenario.timeline.len().to_string()),
         row("length", &|scenario, _| scenario.lasts.to_string()),
         row("clients", &|scenario, _| scenario.workloads.iter().map(|load| load.clients).sum::<i32>().to_string()),
         row("records sent", &|_, outcome| sent(&outcome.history)),
@@ -233,7 +231,9 @@ impl PinArgs {
     /// token's mutant, if any.
     pub fn run(self) -> Result<ExitCode, CliError> {
         if !Path::new("scenarios").is_dir() {
-            return Err(CliError::usage("there is no folder 'scenarios' here: run this where gregor's source is"));
+            return Err(CliError::usage(
+                "directory 'scenarios' not found: run this command at the root of gregor's source tree",
+            ));
         }
         match job(&self.token)? {
             Ok(job) => block_on_real(self.pin(job)),
@@ -252,20 +252,20 @@ impl PinArgs {
             regression.pins.is_empty() || ran.first().is_some_and(|outcome| violated_invariant(outcome).is_some());
         if !passes || !catches {
             let reason = if passes {
-                "the planted bug is not caught"
+                "the scenario does not catch the mutant"
             } else {
-                "it fails without a planted bug: mend that first"
+                "the scenario fails without a mutant: fix that failure first"
             };
-            println!("not kept: {reason}");
+            println!("not saved: {reason}");
             return Ok(ExitCode::from(EXIT_NOT_REPRODUCED));
         }
         let path = Path::new(REGRESSIONS).join(format!("{}.toml", self.name));
         folder::write(&path, regression.to_toml().as_bytes()).await?;
         let path = path.display();
-        println!("kept as {path}: `gregor sim run {path}` runs it, and so does its name once gregor is built anew");
-        println!("`make bless` builds it and writes the story down");
+        println!("saved {path}: run it with `gregor sim run {path}`, or by name after rebuilding gregor");
+        println!("run `make bless` to rebuild and to record its expected output");
         if regression.pins.is_empty() {
-            println!("it pins no planted bug: nothing says when it has lost its point");
+            println!("the scenario pins no mutant, so no check will notice if it stops exercising the bug");
         }
         Ok(ExitCode::SUCCESS)
     }

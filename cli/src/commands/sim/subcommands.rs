@@ -107,7 +107,7 @@ fn hexadecimal(text: &str) -> Result<u64, String> {
 
 fn seconds(text: &str) -> Result<f64, String> {
     let number = text.trim_end_matches('s').parse::<f64>().ok().filter(|seconds| *seconds >= 0.0);
-    number.ok_or_else(|| format!("'{text}' is not a time: write it as 12.3s"))
+    number.ok_or_else(|| format!("invalid time '{text}': expected seconds, such as 12.3s"))
 }
 
 impl SimCommand {
@@ -159,7 +159,8 @@ impl ReplayArgs {
         };
         if code_version != CODE_VERSION {
             println!(
-                "this is code version {CODE_VERSION}, the run was seen with {code_version}: it may go another way here"
+                "code version mismatch: this build is {CODE_VERSION}, but the token is from {code_version}; the \
+                 replay may differ"
             );
         }
         let keep = self.trace.then_some(0..u64::MAX);
@@ -169,7 +170,7 @@ impl ReplayArgs {
         print_outcome(&job, &outcome);
         if let Some(path) = &self.out {
             folder::record(path, &job, &outcome)?;
-            println!("      written to {}", path.display());
+            println!("      wrote {}", path.display());
         }
         let code = match (&outcome.failure, code_version == CODE_VERSION) {
             (_, false) => EXIT_VERSION_MISMATCH,
@@ -194,7 +195,7 @@ fn print_outcome(job: &SimJob, outcome: &RunOutcome) {
     println!("      {} events  hash {}", outcome.events, outcome.hash);
     if let Some(failure) = &outcome.failure {
         println!(
-            "FAIL {} at {:.3} s virtual, after {} faults",
+            "FAIL {} at virtual time {:.3} s, after {} faults",
             failure.invariant, failure.at_seconds, failure.after_faults
         );
         println!("     {}", failure.what);

@@ -117,7 +117,7 @@ impl Shard {
         let parts = text.split_once('/').and_then(|(number, total)| Some((number.parse().ok()?, total.parse().ok()?)));
         match parts {
             Some((number, total)) if (1..=total).contains(&number) => Ok(Self { number, total }),
-            _ => Err(format!("'{text}' is not a part of a sweep: write it as 3/8, the first being 1/8")),
+            _ => Err(format!("invalid shard '{text}': expected K/N with K from 1 to N, such as 3/8")),
         }
     }
 
@@ -310,16 +310,19 @@ async fn record_failures(all: &mut [JobResult], args: &BatchArgs) -> Result<BTre
         if done.other_hash.is_some() {
             print_divergence(done, args).await?;
         }
-        print_status(args, format!("{}  story and report: {}", ReplayToken::of(&done.job), path.display()));
+        print_status(args, format!("{}  event log and report: {}", ReplayToken::of(&done.job), path.display()));
         folders.insert(done.job.clone(), path);
     }
     Ok(folders)
 }
 
 async fn print_divergence(done: &JobResult, args: &BatchArgs) -> Result<(), CliError> {
-    print_status(args, format!("{} is not the same twice; looking for where it differs", ReplayToken::of(&done.job)));
+    print_status(
+        args,
+        format!("{} is not deterministic; searching for the first event that differs", ReplayToken::of(&done.job)),
+    );
     let Some(difference) = driver::find_divergence(&done.job, None).await? else {
-        print_status(args, "     two more runs were equal: it does not differ each time".into());
+        print_status(args, "     two further runs were identical: the difference is intermittent".into());
         return Ok(());
     };
     difference.before.iter().for_each(|line| print_status(args, format!("       {line}")));
@@ -359,7 +362,7 @@ fn check_pins(jobs: &[SimJob], args: &BatchArgs) -> Result<usize, CliError> {
             if let (SimJob { source, seed, mutant: Some(pin) }, Some(failure)) = (done.job, done.outcome.failure) {
                 print_status(
                     args,
-                    format!("pin {pin} of {source}: caught by {} with seed {seed:x}", failure.invariant),
+                    format!("mutant {pin} pinned by {source}: caught by {} with seed {seed:x}", failure.invariant),
                 );
                 uncaught.remove(&(source, pin));
             }
@@ -443,7 +446,8 @@ fn show_progress(label: &str, progress: &JobProgress, started_at: time::Instant,
     let left = by_count.into_iter().chain(by_time).fold(f64::INFINITY, f64::min);
     let total = total.filter(|total| *total < 1 << 40).map_or(String::new(), |total| format!("/{total}"));
     eprint!(
-        "\r{label}  {done}{total}  {failed} failed  {hours:.2} virtual hours  {rate:.0} virtual seconds a CPU second  {left:.0} s left  "
+        "\r{label}  {done}{total}  {failed} failed  {hours:.2} virtual hours  {rate:.0} virtual seconds per CPU \
+         second  {left:.0} s left  "
     );
     std::io::stderr().flush().ok();
 }
@@ -452,11 +456,11 @@ fn print_failure(done: &JobResult) {
     if let Some(failure) = &done.outcome.failure {
         println!("FAIL {}  seed {:x} of {}", failure.invariant, done.job.seed, done.job.source);
         println!("     {}", failure.what);
-        println!("     at {:.3} s virtual, after {} faults", failure.at_seconds, failure.after_faults);
+        println!("     at virtual time {:.3} s, after {} faults", failure.at_seconds, failure.after_faults);
     }
     if let Some(other) = &done.other_hash {
         println!(
-            "NOT DETERMINISTIC  seed {:x} of {}: {} and {other}",
+            "NOT DETERMINISTIC  seed {:x} of {}: trace hashes {} and {other}",
             done.job.seed, done.job.source, done.outcome.hash
         );
     }
@@ -485,10 +489,13 @@ fn print_summary(all: &[JobResult], label: &str, twice: bool, seconds: f64) {
         all.len()
     );
     if twice {
-        println!("run twice in different surroundings: {} equal, {different} not", all.len() - different);
+        println!(
+            "determinism check (each run executed twice): {} identical, {different} different",
+            all.len() - different
+        );
     }
     let changed = all.iter().filter(|done| done.outcome.leader_changes > 0).count();
-    println!("a leader changed in {changed} of {} runs", all.len());
+    println!("leader changes in {changed} of {} runs", all.len());
     let rows: Vec<Vec<String>> =
         injected_faults(all).iter().map(|(kind, count)| vec![(*kind).to_string(), count.to_string()]).collect();
     print!("{}", output::table(&["FAULT", "INJECTED"], &rows));
@@ -499,10 +506,14 @@ fn print_summary(all: &[JobResult], label: &str, twice: bool, seconds: f64) {
 /// Prints the coverage of a sweep, with the missed and the rarest coverage points.
 fn print_coverage(coverage: &Coverage) {
     let missing = coverage.missing();
-    println!("reached {} of {} marks and faults", coverage.names.len() - missing.len(), coverage.names.len());
-    missing.iter().for_each(|name| println!("  not reached, or too seldom: {name}"));
+    println!(
+        "coverage: reached {} of {} coverage points and faults",
+        coverage.names.len() - missing.len(),
+        coverage.names.len()
+    );
+    missing.iter().for_each(|name| println!("  missed, or reached too rarely: {name}"));
     for (name, runs) in coverage.rarest(RAREST_SHOWN) {
-        println!("  in {runs} runs only: {name}");
+        println!("  reached in only {runs} runs: {name}");
     }
 }
 

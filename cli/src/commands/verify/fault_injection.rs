@@ -109,7 +109,7 @@ impl FaultTarget {
         time::sleep(downtime).await;
         self.cluster.start(victim).await?;
         self.cluster.wait_ready(victim).await?;
-        let role_note = if controller == Some(victim) { ", the active controller's" } else { "" };
+        let role_note = if controller == Some(victim) { " (the active controller)" } else { "" };
         Ok(format!("killed node {victim}{role_note}"))
     }
 
@@ -119,8 +119,8 @@ impl FaultTarget {
         self.cluster.pause(victim);
         time::sleep(PAUSE).await;
         self.cluster.resume(victim);
-        let role_note = if controller == Some(victim) { ", the active controller's" } else { "" };
-        Ok(format!("froze node {victim}{role_note}, for {} s", PAUSE.as_secs()))
+        let role_note = if controller == Some(victim) { " (the active controller)" } else { "" };
+        Ok(format!("paused node {victim}{role_note} for {} s", PAUSE.as_secs()))
     }
 
     async fn blackout(&self, downtime: Duration) -> Result<String, CliError> {
@@ -144,7 +144,7 @@ impl FaultTarget {
             self.cluster.wait_ready(node.id).await?;
             self.wait_healthy().await?;
         }
-        Ok("restarted all nodes in turn".into())
+        Ok("restarted all nodes one at a time".into())
     }
 
     /// Returns the leader of the first partition, or any broker if it has none.
@@ -168,7 +168,9 @@ impl FaultTarget {
         while !self.is_healthy().await {
             if time::now() > deadline {
                 let seconds = RECOVERY_TIMEOUT.as_secs();
-                return Err(CliError::new(format!("not all replicas are in sync again after {seconds} s")));
+                return Err(CliError::new(format!(
+                    "partitions are still offline or under-replicated after {seconds} s"
+                )));
             }
             time::sleep(Duration::from_millis(100)).await;
         }

@@ -57,11 +57,12 @@ impl Default for MessageFormatter {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatterError {
     /// The property is unknown.
-    #[error("{0} is no property of the formatter")]
+    #[error("unknown formatter property {0}")]
     UnknownProperty(String),
     /// The deserializer class is not supported.
     #[error(
-        "there is no deserializer {0}: write StringDeserializer, ByteArrayDeserializer, or one of Short, Integer, Long, Float, Double"
+        "unsupported deserializer {0}: use StringDeserializer, ByteArrayDeserializer, or the deserializer for \
+         Short, Integer, Long, Float or Double"
     )]
     UnsupportedDeserializer(String),
 }
@@ -175,7 +176,7 @@ mod tests {
 
     fn printed(properties: &[(&str, &str)], key: Option<&[u8]>, headers: Vec<RecordHeader>) -> String {
         let mut formatter = MessageFormatter::default();
-        properties.iter().for_each(|(key, value)| formatter.set(key, value).expect("a property"));
+        properties.iter().for_each(|(key, value)| formatter.set(key, value).expect("the property is valid"));
         let record = ConsumerRecord {
             topic: "orders".into(),
             topic_id: TopicId::ZERO,

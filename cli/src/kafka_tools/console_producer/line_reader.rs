@@ -60,7 +60,7 @@ pub enum LineReaderError {
         marker: String,
     },
     /// The property is unknown, or it sets an empty separator.
-    #[error("'{0}' is no property of the line reader, or is empty")]
+    #[error("line reader property '{0}' is unknown or has an empty value")]
     InvalidProperty(String),
 }
 
@@ -151,7 +151,7 @@ mod tests {
 
     fn reader(properties: &[(&str, &str)]) -> LineReader {
         let mut reader = LineReader::default();
-        properties.iter().for_each(|(key, value)| reader.set(key, value).expect("a property"));
+        properties.iter().for_each(|(key, value)| reader.set(key, value).expect("the property is valid"));
         reader
     }
 
@@ -168,7 +168,7 @@ mod tests {
     fn line_reader_parses_headers_key_and_null_marker_as_configured() {
         let all = [("parse.key", "true"), ("parse.headers", "true"), ("key.separator", "::"), ("null.marker", "NULL")];
         let read = |properties: &[(&str, &str)], line: &str| {
-            text(&reader(properties).record(line.as_bytes(), 1).expect("a record"))
+            text(&reader(properties).record(line.as_bytes(), 1).expect("the line is valid"))
         };
         assert_eq!(read(&[], "k\tv"), "[] null k\tv");
         assert_eq!(read(&[("parse.key", "true")], "k\tv\tw"), "[] k v\tw");
@@ -180,10 +180,10 @@ mod tests {
     #[test]
     fn line_reader_reports_missing_separator_with_line_number() {
         let keyed = reader(&[("parse.key", "true")]);
-        let message = keyed.record(b"abc", 4).expect_err("no key").to_string();
+        let message = keyed.record(b"abc", 4).expect_err("the key separator is missing").to_string();
         assert_eq!(message, "No key separator found on line number 4: 'abc'");
         let with_headers = reader(&[("parse.headers", "true")]);
-        let message = with_headers.record(b"a\tv", 2).expect_err("no value").to_string();
+        let message = with_headers.record(b"a\tv", 2).expect_err("the header has no value").to_string();
         assert_eq!(message, "No header key separator found in pair 'a' on line number 2");
         assert!(LineReader::default().set("parse.keys", "true").is_err());
     }

@@ -233,12 +233,12 @@ mod tests {
         ] {
             let written = csv(&resets(group, topic), true);
             assert_eq!(written, line);
-            assert_eq!(parse_plan(&written, group).expect("a plan").len(), 1);
+            assert_eq!(parse_plan(&written, group).expect("the plan is valid").len(), 1);
         }
         let written = csv(&resets("a,\"b\"", "orders"), false);
         assert_eq!(written, "\"a,\"\"b\"\"\",orders,1,7\n");
-        assert_eq!(parse_plan(&written, "a,\"b\"").expect("a plan").len(), 1);
-        assert_eq!(parse_plan(&written, "other").expect("a plan").len(), 0);
+        assert_eq!(parse_plan(&written, "a,\"b\"").expect("the plan is valid").len(), 1);
+        assert_eq!(parse_plan(&written, "other").expect("the plan is valid").len(), 0);
     }
 
     #[test]

@@ -65,7 +65,7 @@ impl Admin {
     async fn call_for_group<Q: AdminApiHandler>(&self, handler: &Q, group: &str) -> Result<Q::Output, ClientError> {
         let deadline = time::now() + self.timeout;
         let mut results = self.call_coordinators(handler, &BTreeSet::from([group.to_owned()]), deadline).await;
-        results.remove(group).expect("every group that was asked about has an outcome")
+        results.remove(group).expect("every requested group has a result")
     }
 }
 
@@ -289,7 +289,7 @@ mod tests {
         let result = partition_results(moved.into_iter());
         assert_eq!(result.map_err(|error| error.code()), Err(Some(ErrorCode::NotCoordinator)));
         let rejected = [(name(0), 0), (name(1), ErrorCode::UnknownMemberId.code())];
-        let results = partition_results(rejected.into_iter()).expect("each for itself");
+        let results = partition_results(rejected.into_iter()).expect("errors are reported per partition");
         assert_eq!(results[&name(0)], Ok(()));
         assert!(results[&name(1)].is_err());
     }

@@ -37,11 +37,11 @@ fn code_of<T>(outcome: &Result<T, ClientError>) -> Option<ErrorCode> {
 async fn member(cluster: &FakeCluster) -> Consumer {
     let options = ConsumerOptions { group: Some(GroupOptions::new(GROUP)), ..ConsumerOptions::default() };
     let consumer = Consumer::new(cluster.client(), options);
-    consumer.subscribe([TOPIC]).expect("it has a group");
+    consumer.subscribe([TOPIC]).expect("the consumer has a group");
     let deadline = time::now() + LONG;
     while consumer.assignment().is_empty() {
-        assert!(time::now() < deadline, "nothing is assigned");
-        consumer.poll(Duration::from_millis(50)).await.expect("no errors");
+        assert!(time::now() < deadline, "timed out waiting for an assignment");
+        consumer.poll(Duration::from_millis(50)).await.expect("poll succeeds");
     }
     consumer
 }
@@ -71,7 +71,12 @@ fn admin_lists_and_describes_group_despite_coordinator_errors() {
         );
         cluster
             .inject(api::DESCRIBE_GROUPS, [RequestFault::Reject(ErrorCode::NotCoordinator), RequestFault::Disconnect]);
-        let described = admin.describe_groups(&names([GROUP])).await.remove(GROUP).expect("an outcome").expect("it is");
+        let described = admin
+            .describe_groups(&names([GROUP]))
+            .await
+            .remove(GROUP)
+            .expect("the group has a result")
+            .expect("the group exists");
         assert_eq!((described.coordinator, described.state), (BrokerId(3), GroupState::Stable));
         assert_eq!((described.group_type, described.assignor.as_str()), (GroupType::Classic, "range"));
         assert_eq!(described.members.len(), 1);

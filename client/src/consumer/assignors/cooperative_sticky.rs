@@ -27,7 +27,7 @@ pub(super) fn assign(members: &[&MemberInfo], counts: &PartitionCounts) -> Group
     builder.balance(&partitions);
     let mut assignments = empty_assignment(members);
     for (partition, owner) in builder.owner {
-        assignments.get_mut(&members[owner].member_id).expect("every member is in it").insert(partition);
+        assignments.get_mut(&members[owner].member_id).expect("every member has an entry").insert(partition);
     }
     if runtime::mutant!("S23") {
         runtime::mutant_diverged!("S23");
@@ -133,6 +133,6 @@ fn withhold_moved(members: &[&MemberInfo], owners: &BTreeMap<PartitionName, usiz
             (None, Some(claims)) => claims.iter().all(|claimant| *claimant == index),
             (None, None) => true,
         };
-        assignments.get_mut(&member.member_id).expect("every member is in it").retain(is_free);
+        assignments.get_mut(&member.member_id).expect("every member has an entry").retain(is_free);
     }
 }

@@ -16,7 +16,7 @@ pub(super) fn assign(members: &[&MemberInfo], counts: &PartitionCounts) -> Group
         let mut next = 0;
         for (rank, subscriber) in (0..).zip(subscribers) {
             let end = next + quota + i32::from(rank < extra);
-            let assigned = assignments.get_mut(&subscriber.member_id).expect("every member is in it");
+            let assigned = assignments.get_mut(&subscriber.member_id).expect("every member has an entry");
             assigned.extend((next..end).map(|index| topic_partition(topic, index)));
             next = end;
         }

@@ -14,7 +14,7 @@ pub(super) fn assign(members: &[&MemberInfo], counts: &PartitionCounts) -> Group
             cursor += 1;
         }
         let assignee = &members[cursor % members.len()].member_id;
-        assignments.get_mut(assignee).expect("every member is in it").insert(partition);
+        assignments.get_mut(assignee).expect("every member has an entry").insert(partition);
         cursor += 1;
     }
     assignments

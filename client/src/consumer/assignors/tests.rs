@@ -146,12 +146,12 @@ fn groups() -> impl Strategy<Value = (Vec<MemberInfo>, PartitionCounts)> {
 fn check_assignment(members: &[MemberInfo], counts: &PartitionCounts, assignments: &GroupAssignment) {
     let all: Vec<PartitionName> = assignments.values().flatten().cloned().collect();
     let distinct: BTreeSet<PartitionName> = all.iter().cloned().collect();
-    assert_eq!(all.len(), distinct.len(), "nothing twice: {}", render(assignments));
+    assert_eq!(all.len(), distinct.len(), "a partition is assigned twice: {}", render(assignments));
     let sorted: Vec<&MemberInfo> = members.iter().collect();
     assert_eq!(
         distinct,
         subscribed_partitions(&sorted, counts).into_iter().collect(),
-        "everything: {}",
+        "every subscribed partition must be assigned: {}",
         render(assignments)
     );
     for member in members {
@@ -196,7 +196,7 @@ proptest! {
                 for poor in members {
                     let movable = rich.subscription.owned.iter().any(|partition| poor.subscribes_to(partition));
                     let (rich, poor) = (rich.subscription.owned.len(), poor.subscription.owned.len());
-                    assert!(!movable || rich <= poor + 1, "{rich} and {poor}: {}", render(&stable));
+                    assert!(!movable || rich <= poor + 1, "unbalanced loads {rich} and {poor}: {}", render(&stable));
                 }
             }
         };
@@ -210,7 +210,7 @@ proptest! {
             // With identical subscriptions, the remaining members keep their partitions when a member leaves.
             let is_uniform = kept.iter().all(|member| member.subscription.topics == kept[0].subscription.topics);
             for member in members.iter().filter(|_| is_uniform) {
-                let before = kept.iter().find(|kept| kept.member_id == member.member_id).expect("it was there");
+                let before = kept.iter().find(|kept| kept.member_id == member.member_id).expect("the member was in the group before");
                 assert!(member.subscription.owned.is_superset(&before.subscription.owned));
             }
         }

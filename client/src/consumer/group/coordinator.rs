@@ -98,8 +98,8 @@ pub(super) async fn leave(cluster: &Cluster, broker: BrokerId, leave_group: &Lea
     };
     match sent.await {
         Ok(0) => {}
-        Ok(code) => tracing::debug!(%broker, code, "the coordinator did not let the member leave"),
-        Err(error) => tracing::debug!(%broker, %error, "the coordinator does not know that the member has left"),
+        Ok(code) => tracing::debug!(%broker, code, "coordinator rejected the request to leave the group"),
+        Err(error) => tracing::debug!(%broker, %error, "request to leave the group failed"),
     }
 }
 

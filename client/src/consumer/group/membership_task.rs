@@ -147,7 +147,7 @@ fn deliver(shared: &Shared, incarnation: Incarnation, response: Option<Membershi
 
 async fn find_coordinator(shared: &Shared, incarnation: Incarnation) {
     let Err(error) = coordinator::ensure_known(shared).await else { return };
-    tracing::debug!(%error, "the group's coordinator is not found");
+    tracing::debug!(%error, "group coordinator lookup failed");
     let mut state = shared.state.lock();
     let membership = &mut state.group().membership;
     match error.code() {
@@ -166,12 +166,12 @@ async fn call<R: Request>(
     let coordinator = shared.state.lock().group().membership.session().coordinator();
     let result = match coordinator {
         Some(broker) => send(shared, broker, request, timeout).await,
-        None => Err(ClientError::NoBroker { last: "the coordinator is not known any more".to_owned() }),
+        None => Err(ClientError::NoBroker { last: "the coordinator is unknown".to_owned() }),
     };
     match result {
         Ok(response) => Some(response),
         Err(error) => {
-            tracing::debug!(%error, "no answer from the group's coordinator");
+            tracing::debug!(%error, "request to the group coordinator failed");
             let mut state = shared.state.lock();
             let membership = &mut state.group().membership;
             match error {

@@ -50,15 +50,15 @@ pub enum CommitError {
     NoGroup,
     /// The group is rebalancing. Poll, then commit the partitions that are still assigned
     /// (`RebalanceInProgressException`).
-    #[error("the group is being rebalanced")]
+    #[error("the group is rebalancing")]
     RebalanceInProgress,
     /// The member epoch was bumped while the commit was in flight, and nothing was committed. Retry the commit: the
     /// next heartbeat returns the new epoch.
-    #[error("the member epoch has risen meanwhile")]
+    #[error("the member epoch is stale")]
     StaleMemberEpoch,
     /// The consumer is no longer a group member. Other members may have resumed from the last committed offsets
     /// (`CommitFailedException`).
-    #[error("the consumer is no member of its group any more")]
+    #[error("the consumer is no longer a member of its group")]
     NotMember,
     /// A later commit of this consumer for one of the partitions was sent first, and is not known to have succeeded.
     /// That partition's offset may or may not be committed; the others are. Commit the current positions, not the same
@@ -209,7 +209,7 @@ pub(super) fn maybe_auto_commit(shared: &Arc<Shared>) -> Option<MonotonicMillis>
         let commits = &mut state.group().commits;
         commits.auto_commit_in_flight = false;
         if let Err(error) = outcome {
-            tracing::debug!(%error, "an automatic commit failed");
+            tracing::debug!(%error, "offset auto-commit failed");
             if error.is_retriable() {
                 let backoff = shared.options.retry_backoff.after(1, rand::next());
                 commits.due_at =
@@ -252,7 +252,7 @@ impl Shared {
             Err(error) => Err(error),
         };
         if let Err(error) = outcome {
-            tracing::debug!(%error, "what was read before a rebalance is not committed");
+            tracing::debug!(%error, "offset auto-commit before revocation failed");
         }
     }
 
@@ -404,7 +404,7 @@ fn request(sender: &ConsumerGroupMetadata, offsets: &OffsetMap) -> OffsetCommitR
 
 fn timeout_error(commit: &Commit) -> CommitError {
     let partitions: Vec<String> = commit.offsets.keys().map(ToString::to_string).collect();
-    ClientError::NoBroker { last: format!("no commit of {} in time", partitions.join(", ")) }.into()
+    ClientError::NoBroker { last: format!("timed out committing offsets for {}", partitions.join(", ")) }.into()
 }
 
 #[cfg(test)]

@@ -49,7 +49,8 @@ impl Consumer {
         }
         let deadline = time::now() + timeout;
         let mut failures = 0u32;
-        let mut last = CommitError::Client(ClientError::NoBroker { last: "no coordinator in time".to_owned() });
+        let mut last =
+            CommitError::Client(ClientError::NoBroker { last: "timed out waiting for the coordinator".to_owned() });
         loop {
             match time::timeout_at(deadline, fetch(shared, partitions)).await {
                 Err(_) => return Err(last),
@@ -99,7 +100,7 @@ pub(in crate::consumer) async fn init_positions(shared: Arc<Shared>, awaiting: V
     let (mut results, fatal_code) = match results {
         Ok(results) => (results, None),
         Err(error) => {
-            tracing::debug!(%error, "no committed offsets from the coordinator");
+            tracing::debug!(%error, "fetching committed offsets failed");
             (BTreeMap::new(), error.code().filter(|code| is_fatal(*code)))
         }
     };

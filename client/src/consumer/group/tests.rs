@@ -86,8 +86,8 @@ fn member(cluster: &FakeCluster, options: GroupOptions) -> (Consumer, RecordingL
     let options = ConsumerOptions { group: Some(options), ..ConsumerOptions::default() };
     let consumer = Consumer::new(cluster.client(), options);
     let listener = RecordingListener(Arc::new(Lock::new(10, Vec::new())));
-    consumer.set_rebalance_listener(Arc::new(listener.clone())).expect("it has a group");
-    consumer.subscribe([TOPIC]).expect("it has a group");
+    consumer.set_rebalance_listener(Arc::new(listener.clone())).expect("the consumer has a group");
+    consumer.subscribe([TOPIC]).expect("the consumer has a group");
     (consumer, listener)
 }
 
@@ -99,7 +99,7 @@ async fn poll_until(
     let deadline = time::now() + LONG;
     let mut read = Vec::new();
     while !condition(&read) {
-        assert!(time::now() < deadline, "in vain, after {} records", read.len());
+        assert!(time::now() < deadline, "timed out after {} records", read.len());
         for consumer in consumers {
             read.extend(consumer.poll(SHORT).await.expect("no errors"));
         }
@@ -119,7 +119,7 @@ fn members_consume_all_records_and_split_partitions_with_every_assignor() {
             (0..4).for_each(|partition| append(&cluster, partition, 5));
             let (one, _) = member(&cluster, options(assignor));
             let read = poll_until(&[&one], |read| read.len() == 20).await;
-            assert_eq!(read.len(), 20, "each once");
+            assert_eq!(read.len(), 20, "each record is consumed once");
             let (two, _) = member(&cluster, options(assignor));
             poll_until(&[&one, &two], |_| owned(&one) == 2 && owned(&two) == 2).await;
             let both: BTreeSet<_> = one.assignment().into_iter().chain(two.assignment()).collect();
@@ -140,7 +140,7 @@ fn cooperative_member_revokes_only_moved_partitions() {
         poll_until(&[&one, &two], |_| owned(&one) == 2 && owned(&two) == 2).await;
         let revoked: Vec<String> = listener.events().into_iter().filter(|line| line.starts_with("revoked")).collect();
         assert_eq!(revoked.len(), 1, "{:?}", listener.events());
-        assert_eq!(revoked[0].split(' ').count(), 3, "two of four: {revoked:?}");
+        assert_eq!(revoked[0].split(' ').count(), 3, "two of four partitions are revoked: {revoked:?}");
     });
 }
 
@@ -154,7 +154,7 @@ fn next_member_resumes_from_auto_commit_on_close() {
         poll_until(&[&one], |read| read.len() == 10).await;
         one.close(LONG).await;
         assert_eq!(listener.events(), ["assigned 0 1", "revoked 0 1"]);
-        assert!(cluster.group(|group| group.members().is_empty()), "it has said goodbye");
+        assert!(cluster.group(|group| group.members().is_empty()), "the member has left the group");
         let (two, _) = member(&cluster, auto_commit);
         append(&cluster, 0, 3);
         let read = poll_until(&[&two], |read| read.len() >= 3).await;
@@ -193,9 +193,9 @@ fn member_commit_is_not_sent_after_leaving_group() {
             let one = one.clone();
             async move { one.commit_offsets(offsets, LONG).await }
         });
-        wait_until("it is told to come again", || !cluster.versions_seen(api::OFFSET_COMMIT).is_empty()).await;
+        wait_until("the first commit attempt arrives", || !cluster.versions_seen(api::OFFSET_COMMIT).is_empty()).await;
         one.unsubscribe(LONG).await;
-        assert_eq!(committing.await.expect("it does not panic"), Err(CommitError::NotMember));
+        assert_eq!(committing.await.expect("the commit task does not panic"), Err(CommitError::NotMember));
     });
 }
 
@@ -222,7 +222,7 @@ fn manual_commit_is_retried_and_returned_by_offset_fetch() {
         other.assign([orders(0)]);
         append(&cluster, 0, 1);
         let read = poll_until(&[&other], |read| !read.is_empty()).await;
-        assert_eq!(read[0].offset, Offset(5), "whoever assigns by hand begins there too");
+        assert_eq!(read[0].offset, Offset(5), "manual assignment also starts at the committed offset");
     });
 }
 
@@ -286,8 +286,10 @@ fn poll_reports_rejected_join_and_fenced_instance_id() {
     run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         cluster.inject(api::JOIN_GROUP, [RequestFault::Reject(ErrorCode::GroupMaxSizeReached)]);
-        let static_member =
-            GroupOptions { instance_id: Some("i".try_into().expect("a name")), ..options(Assignor::Range) };
+        let static_member = GroupOptions {
+            instance_id: Some("i".try_into().expect("a valid instance id")),
+            ..options(Assignor::Range)
+        };
         let (one, listener) = member(&cluster, static_member);
         let full = ConsumerError::Group(GroupError::Rejected { code: ErrorCode::GroupMaxSizeReached, message: None });
         assert_eq!(one.poll(LONG).await, Err(full));
@@ -308,9 +310,13 @@ fn member_leaves_after_max_poll_interval_and_rejoins_on_next_poll() {
         let short_interval = GroupOptions { max_poll_interval: Duration::from_millis(500), ..options(Assignor::Range) };
         let (one, listener) = member(&cluster, short_interval);
         poll_until(&[&one], |_| owned(&one) == 1).await;
-        assert_eq!(one.poll(Duration::from_millis(800)).await, Ok(Vec::new()), "a long poll is no absence");
+        assert_eq!(
+            one.poll(Duration::from_millis(800)).await,
+            Ok(Vec::new()),
+            "time inside a poll does not count against max.poll.interval.ms"
+        );
         assert_eq!(owned(&one), 1);
-        wait_until("it has left", || cluster.group(|group| group.members().is_empty())).await;
+        wait_until("the member has left the group", || cluster.group(|group| group.members().is_empty())).await;
         poll_until(&[&one], |_| listener.events().len() == 3).await;
         assert_eq!(listener.events(), ["assigned 0", "lost 0", "assigned 0"]);
     });
@@ -323,10 +329,10 @@ fn pattern_subscription_matches_whole_topic_name() {
         let group = Some(options(Assignor::Range));
         let consumer = Consumer::new(cluster.client(), ConsumerOptions { group, ..ConsumerOptions::default() });
         assert!(matches!(consumer.subscribe_pattern("("), Err(ConsumerError::InvalidPattern(_))));
-        consumer.subscribe_pattern("rder").expect("a pattern");
+        consumer.subscribe_pattern("rder").expect("a valid pattern");
         poll_until(&[&consumer], |_| cluster.group(|group| group.stable_generation()).is_some()).await;
-        assert_eq!(owned(&consumer), 0, "a part of the name is not enough");
-        consumer.subscribe_pattern("or.*s").expect("a pattern");
+        assert_eq!(owned(&consumer), 0, "a partial match does not subscribe");
+        consumer.subscribe_pattern("or.*s").expect("a valid pattern");
         poll_until(&[&consumer], |_| owned(&consumer) == 2).await;
     });
 }
@@ -357,7 +363,7 @@ fn consumer_follows_reset_strategy_without_committed_offset() {
             cluster.client(),
             ConsumerOptions { auto_offset_reset: None, group, ..ConsumerOptions::default() },
         );
-        consumer.subscribe([TOPIC]).expect("it has a group");
+        consumer.subscribe([TOPIC]).expect("the consumer has a group");
         let error = loop {
             match consumer.poll(SHORT).await {
                 Ok(records) => assert_eq!(records, []),
@@ -370,7 +376,11 @@ fn consumer_follows_reset_strategy_without_committed_offset() {
         let consumer =
             Consumer::new(cluster.client(), ConsumerOptions { auto_offset_reset, group, ..ConsumerOptions::default() });
         consumer.assign([orders(0)]);
-        assert_eq!(consumer.poll(Duration::from_millis(300)).await, Ok(Vec::new()), "all records are of 1970");
+        assert_eq!(
+            consumer.poll(Duration::from_millis(300)).await,
+            Ok(Vec::new()),
+            "all records have timestamps in 1970"
+        );
         assert_eq!(consumer.position(&orders(0)).map(|position| position.offset), Some(Offset(5)));
     });
 }

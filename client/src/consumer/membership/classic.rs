@@ -85,7 +85,7 @@ impl ClassicMembership {
     /// # Panics
     /// If no assignor is configured.
     pub fn new(session: MemberSession, protocol: ClassicProtocol) -> Self {
-        assert!(!protocol.assignors.is_empty(), "a member offers at least one assignor");
+        assert!(!protocol.assignors.is_empty(), "at least one assignor must be configured");
         Self {
             session,
             protocol,
@@ -263,7 +263,9 @@ impl Membership for ClassicMembership {
     /// # Panics
     /// If given a pattern, which a classic coordinator cannot evaluate.
     fn subscribe(&mut self, subscription: TopicSubscription, now: MonotonicMillis) {
-        let TopicSubscription::Topics(topics) = subscription else { panic!("a classic member wants {subscription:?}") };
+        let TopicSubscription::Topics(topics) = subscription else {
+            panic!("the classic protocol does not support {subscription:?}")
+        };
         match &self.state {
             MemberState::Unsubscribed | MemberState::Failed(_) => {
                 self.reset(true);
@@ -285,12 +287,12 @@ impl Membership for ClassicMembership {
     fn on_metadata_update(&mut self, metadata: &SubscriptionMetadata) {
         if metadata.topics != self.topics && self.is_subscribed() {
             self.topics = metadata.topics.clone();
-            self.request_rejoin("the topics that match have changed");
+            self.request_rejoin("the topics matching the pattern have changed");
         }
         if let (MemberState::Stable { .. }, Some(snapshot)) = (&self.state, &self.snapshot) {
             let counts = counts_of(&snapshot.topics, &metadata.counts);
             if counts != snapshot.counts {
-                self.request_rejoin("the topics' partitions have changed");
+                self.request_rejoin("the partition counts have changed");
             }
         }
     }
@@ -342,7 +344,7 @@ impl Membership for ClassicMembership {
                 *pending = None;
                 self.owned = assigned.clone();
                 if has_revoked {
-                    self.request_rejoin("partitions were given up");
+                    self.request_rejoin("partitions were revoked");
                 }
             }
             MemberState::Unsubscribed => {}
@@ -414,7 +416,9 @@ impl Membership for ClassicMembership {
                 MembershipAction::Heartbeat(incarnation, Box::new(self.heartbeat_request()))
             }
             MemberState::Stable { .. } => self.session.wait_until(self.heartbeat_at),
-            MemberState::Unsubscribed | MemberState::Unjoined | MemberState::Failed(_) => unreachable!("these wait"),
+            MemberState::Unsubscribed | MemberState::Unjoined | MemberState::Failed(_) => {
+                unreachable!("these states returned early")
+            }
         }
     }
 
@@ -457,7 +461,7 @@ impl Membership for ClassicMembership {
             return;
         }
         match code {
-            ErrorCode::RebalanceInProgress => self.request_rejoin("a commit met a rebalance"),
+            ErrorCode::RebalanceInProgress => self.request_rejoin("a commit failed with REBALANCE_IN_PROGRESS"),
             ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::FencedInstanceId => {
                 self.handle_error(code, now, random);
             }

@@ -103,7 +103,7 @@ impl ConsumerProtocolMembership {
     /// # Panics
     /// If `member_id` is empty.
     pub fn new(session: MemberSession, protocol: ConsumerProtocol, member_id: MemberId) -> Self {
-        assert!(member_id.is_known(), "a member by KIP-848 brings its own id");
+        assert!(member_id.is_known(), "a consumer protocol member must generate its member id");
         Self {
             session,
             protocol,

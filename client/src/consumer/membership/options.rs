@@ -31,7 +31,7 @@ pub struct InstanceId(Arc<str>);
 
 /// The error for an invalid `group.instance.id`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("'{name}' cannot be a group.instance.id: {cause}")]
+#[error("invalid group.instance.id '{name}': {cause}")]
 pub struct InstanceIdError {
     /// The rejected id.
     pub name: String,
@@ -121,7 +121,7 @@ mod tests {
         }
         for name in ["", ".", "..", "a b", "a/b", "r\u{e9}ader", &format!("{longest}i")] {
             let error = InstanceId::try_from(name).expect_err(name);
-            assert!(error.to_string().starts_with(&format!("'{name}' cannot be a group.instance.id: ")), "{error}");
+            assert!(error.to_string().starts_with(&format!("invalid group.instance.id '{name}': ")), "{error}");
         }
     }
 }

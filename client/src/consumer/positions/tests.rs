@@ -36,13 +36,13 @@ impl Fixture {
     fn next_request(&mut self) -> Option<(FetchToken, RequestKind)> {
         let leader = self.leader;
         let mut requests = self.positions.plan(self.now, |_| Some(leader)).requests;
-        assert!(requests.len() <= 1, "one question about one partition: {requests:?}");
+        assert!(requests.len() <= 1, "at most one request per partition: {requests:?}");
         requests.pop().map(|request| (request.token, request.kind))
     }
 
     /// Asserts that this request is due, and returns its token.
     fn requested(&mut self, kind: RequestKind) -> FetchToken {
-        let (token, requested) = self.next_request().expect("something is asked");
+        let (token, requested) = self.next_request().expect("a request is due");
         assert_eq!(requested, kind);
         token
     }
@@ -103,7 +103,7 @@ fn broker_has_one_fetch_in_flight() {
     assert_eq!(positions.plan(NOW, |_| Some(leader(1, 0))).requests.len(), 1);
     positions.seek(&partition(1), at(0, None));
     assert_eq!(positions.plan(NOW, |_| Some(leader(1, 0))).requests.len(), 0);
-    assert_eq!(positions.plan(NOW, |_| Some(leader(2, 0))).requests.len(), 1, "another broker is free");
+    assert_eq!(positions.plan(NOW, |_| Some(leader(2, 0))).requests.len(), 1, "another broker has no fetch in flight");
 }
 
 #[test]
@@ -129,8 +129,8 @@ fn truncation_is_reported_once_and_stops_fetching_until_seek() {
         let token = fixture.requested(RequestKind::EpochEnd(LeaderEpoch(4)));
         fixture.positions.on_epoch_end(&partition(0), token, end);
         assert_eq!(fixture.failure(), Some(PositionError::Truncated { position: at(10, Some(4)), diverges_at }));
-        assert_eq!(fixture.next_request(), None, "it rests");
-        assert_eq!(fixture.failure(), None, "it is said once");
+        assert_eq!(fixture.next_request(), None, "the partition is not fetched after the error");
+        assert_eq!(fixture.failure(), None, "the error is reported once");
         assert!(fixture.positions.seek(&partition(0), at(7, None)));
         fixture.requested(RequestKind::Fetch(at(7, None)));
     }
@@ -182,9 +182,9 @@ fn not_leader_error_requests_metadata_and_backs_off_until_new_leader() {
     let mut fixture = consuming();
     let token = fixture.requested(RequestKind::Fetch(at(10, Some(4))));
     assert!(fixture.fail(token, ErrorCode::NotLeaderOrFollower));
-    assert_eq!(fixture.next_request(), None, "the same leader would say the same");
+    assert_eq!(fixture.next_request(), None, "the same leader is retried only after the backoff");
     fixture.leader = leader(2, 5);
-    assert!(fixture.next_request().is_some(), "a newer leader is asked at once");
+    assert!(fixture.next_request().is_some(), "a newer leader ends the backoff");
 }
 
 #[test]
@@ -304,10 +304,10 @@ fn broker_is_not_fetched_while_its_records_are_buffered() {
 fn member_starts_at_committed_offset() {
     let mut fixture = Fixture::new(Some(OffsetResetStrategy::Earliest));
     fixture.positions.assign_committed([partition(1)]);
-    assert_eq!(fixture.next_request(), None, "no leader is asked before the coordinator");
+    assert_eq!(fixture.next_request(), None, "no leader request before the committed offset is known");
     let (requested, _) = fixture.positions.plan_committed(NOW);
     let token = requested[0].1;
-    assert!(fixture.positions.plan_committed(NOW).0.is_empty(), "it is asked once at a time");
+    assert!(fixture.positions.plan_committed(NOW).0.is_empty(), "only one OffsetFetch is in flight");
     fixture.positions.on_error(&partition(1), token, None, NOW, 50);
     assert_eq!(fixture.positions.plan_committed(NOW), (Vec::new(), Some(NOW.plus(50))));
     assert_eq!(fixture.positions.plan_committed(NOW.plus(50)).0, requested);
@@ -344,13 +344,13 @@ fn seek_overrides_committed_offset() {
 fn paused_partition_is_not_fetched_until_resumed() {
     let mut fixture = Fixture::new(Some(OffsetResetStrategy::Earliest));
     fixture.positions.seek(&partition(0), at(3, None));
-    let (token, _) = fixture.next_request().expect("it is read");
+    let (token, _) = fixture.next_request().expect("the partition is fetched");
     assert!(fixture.positions.pause(&partition(0)));
-    assert!(!fixture.positions.is_current(&partition(0), token), "what arrives now is not handed out");
+    assert!(!fixture.positions.is_current(&partition(0), token), "the in-flight fetch is discarded");
     fixture.positions.on_fetch_done(BrokerId(1));
     assert_eq!(fixture.next_request(), None);
     fixture.positions.seek(&partition(0), at(5, None));
-    assert_eq!(fixture.next_request(), None, "a seek does not resume");
+    assert_eq!(fixture.next_request(), None, "a seek does not resume the partition");
     assert_eq!(fixture.positions.paused().collect::<Vec<_>>(), [&partition(0)]);
     assert!(fixture.positions.resume(&partition(0)));
     assert_eq!(fixture.next_request().map(|(_, kind)| kind), Some(RequestKind::Fetch(at(5, None))));
@@ -360,7 +360,7 @@ fn paused_partition_is_not_fetched_until_resumed() {
 fn by_duration_reset_falls_back_to_latest_when_no_record_is_recent() {
     let reset = OffsetResetStrategy::ByDuration(Duration::from_secs(60));
     let mut fixture = Fixture::new(Some(reset));
-    let (token, kind) = fixture.next_request().expect("it begins");
+    let (token, kind) = fixture.next_request().expect("an offset reset is due");
     assert_eq!(kind, RequestKind::ListOffsets(reset));
     fixture.positions.on_timestamp_not_found(&partition(0), token);
     assert_eq!(

@@ -143,15 +143,15 @@ fn batch_lingers_until_full() {
     fixture.send(3);
     assert_eq!(fixture.plan()[0].records, [1], "the next record did not fit, so the batch is full");
     fixture.advance(50);
-    assert!(fixture.plan().is_empty(), "until the first is acknowledged there is no second");
+    assert!(fixture.plan().is_empty(), "the second batch waits until the first is acknowledged");
 }
 
 #[test]
 fn flush_sends_lingering_batch_immediately() {
     let mut fixture = Fixture::new(AccumulatorConfig { linger_ms: 50, batch_bytes: 10_000, ..config() });
     fixture.send(1);
-    let newest = fixture.batches.begin_flush().expect("a batch waits");
-    let batch = fixture.plan().pop().expect("nothing lingers");
+    let newest = fixture.batches.begin_flush().expect("a batch is waiting");
+    let batch = fixture.plan().pop().expect("the batch does not linger");
     assert!(!fixture.batches.is_finished(newest));
     fixture.respond(batch, appended(0));
     assert!(fixture.batches.is_finished(newest));
@@ -194,7 +194,7 @@ fn batch_is_retried_with_identical_bytes_after_disconnect() {
     let mut first = fixture.plan().pop().expect("one batch");
     let bytes = first.encode();
     fixture.respond(first, disconnected());
-    assert!(fixture.plan().is_empty(), "it waits");
+    assert!(fixture.plan().is_empty(), "the batch waits for the retry backoff");
     fixture.advance(100);
     let mut again = fixture.plan().pop().expect("one batch");
     assert_eq!(again.encode(), bytes);
@@ -248,9 +248,13 @@ fn later_batches_retry_with_bumped_epoch_when_earlier_batch_is_rejected() {
     let (third, second, first) = (sent.pop().expect("3"), sent.pop().expect("2"), sent.pop().expect("1"));
     fixture.respond(first, rejected(ErrorCode::InvalidRecord));
     fixture.respond(second, rejected(ErrorCode::OutOfOrderSequenceNumber));
-    assert!(fixture.plan().is_empty(), "the third is under way still");
+    assert!(fixture.plan().is_empty(), "the third batch is still in flight");
     fixture.respond(third, rejected(ErrorCode::OutOfOrderSequenceNumber));
-    assert_eq!(sequences(&fixture.plan()), [(2, 1, 0)], "one at a time until the leader remembers the new epoch");
+    assert_eq!(
+        sequences(&fixture.plan()),
+        [(2, 1, 0)],
+        "only one batch is in flight until the new epoch is acknowledged"
+    );
     assert_eq!(fixture.outcomes(), [(1, "refused".to_owned())]);
 }
 
@@ -287,7 +291,7 @@ fn sent_record_has_unknown_outcome_after_delivery_timeout() {
     fixture.send(2);
     fixture.respond(batch, disconnected());
     fixture.advance(60);
-    assert_eq!(sequences(&fixture.plan()), [(2, 1, 0)], "the lost sequence is left behind");
+    assert_eq!(sequences(&fixture.plan()), [(2, 1, 0)], "the epoch bump skips the unresolved sequence");
     assert_eq!(fixture.outcomes(), [(1, "unknown".to_owned())]);
 }
 
@@ -314,7 +318,7 @@ fn batches_start_at_sequence_zero_in_order_when_topic_is_recreated() {
     }
     fixture.topic_id = topic_id(2);
     fixture.advance(100);
-    assert!(fixture.plan().is_empty(), "it waits for another producer id");
+    assert!(fixture.plan().is_empty(), "the batches wait for a new producer id");
     fixture.batches.set_producer_id(identity(8));
     for (record, sequence) in [(1, 0), (2, 1)] {
         let mut sent = fixture.plan();
@@ -333,7 +337,7 @@ fn queue_detects_recreated_topic_after_route_without_topic_id() {
     fixture.respond(batch, appended(1));
     fixture.topic_id = topic_id(2);
     fixture.send(2);
-    assert!(fixture.plan().is_empty(), "it waits for another producer id");
+    assert!(fixture.plan().is_empty(), "the batch waits for a new producer id");
 }
 
 #[test]
@@ -360,7 +364,7 @@ fn sequence_error_fails_batch_immediately_without_idempotence() {
     assert_eq!(sent.len(), 3);
     let third = sent.pop().expect("three");
     fixture.respond(third, rejected(ErrorCode::OutOfOrderSequenceNumber));
-    assert_eq!(fixture.outcomes(), [(3, "refused".to_owned())], "it means nothing without sequences");
+    assert_eq!(fixture.outcomes(), [(3, "refused".to_owned())], "a sequence error is not retried without idempotence");
 }
 
 /// An event in the model: an action of the producer, the leader or the network. The `usize` selects an open connection.
@@ -458,7 +462,7 @@ impl Model {
             self.append(at);
         }
         if let Some((batch, attempt)) = self.connections[at].batches.pop_front() {
-            self.fixture.respond(batch, change(attempt.expect("the leader took it")));
+            self.fixture.respond(batch, change(attempt.expect("the leader processed the request")));
         }
     }
 
@@ -470,7 +474,7 @@ impl Model {
             }
             ModelEvent::Plan => {
                 let sent = self.fixture.plan().into_iter().map(|batch| (batch, None));
-                self.connections.last_mut().expect("one leads to the leader").batches.extend(sent);
+                self.connections.last_mut().expect("the current leader has a connection").batches.extend(sent);
             }
             ModelEvent::Append(at) => self.append(at),
             ModelEvent::Respond(at) => self.respond(at, |attempt| attempt),
@@ -481,7 +485,7 @@ impl Model {
             ModelEvent::Reject(at, code) => {
                 let at = at % self.connections.len();
                 if matches!(self.connections[at].batches.front(), Some((_, None))) {
-                    let (batch, _) = self.connections[at].batches.pop_front().expect("it was just there");
+                    let (batch, _) = self.connections[at].batches.pop_front().expect("the front was just checked");
                     self.fixture.respond(batch, rejected(code));
                 }
             }
@@ -511,25 +515,25 @@ impl Model {
             ModelEvent::Advance(millis) => self.fixture.advance(millis),
             ModelEvent::NewLeader => {
                 self.fixture.leader_epoch += 1;
-                self.connections.last_mut().expect("one leads to the leader").leads_to_old_leader = true;
+                self.connections.last_mut().expect("the current leader has a connection").leads_to_old_leader = true;
                 self.connections.push(ModelConnection::default());
             }
         }
         let outcomes = self.fixture.outcomes();
         for (record, outcome) in outcomes {
-            assert!(self.outcomes.insert(record, outcome).is_none(), "record {record} has one fate");
+            assert!(self.outcomes.insert(record, outcome).is_none(), "record {record} completes only once");
         }
     }
 
     /// Checks that the log is ordered, has no duplicates and matches the reported outcomes.
     fn check(&self) {
-        let number = |value: Bytes| u32::from_be_bytes(*value.first_chunk().expect("a number"));
+        let number = |value: Bytes| u32::from_be_bytes(*value.first_chunk().expect("the value starts with a number"));
         let log: Vec<u32> = self.leader.values().into_iter().map(number).collect();
-        assert!(log.is_sorted_by(|one, next| one < next), "in order and once each: {log:?}");
+        assert!(log.is_sorted_by(|one, next| one < next), "the log is ordered and has no duplicates: {log:?}");
         for record in 0..self.next {
             let at = log.iter().position(|known| *known == record);
             match self.outcomes.get(&record).map(String::as_str) {
-                Some("refused") => assert_eq!(at, None, "record {record} was refused"),
+                Some("refused") => assert_eq!(at, None, "record {record} was rejected"),
                 Some("unknown") | None => {}
                 Some(offset) => assert_eq!(at.map(|at| format!("at {at}")).as_deref(), Some(offset), "record {record}"),
             }
@@ -557,7 +561,7 @@ proptest! {
             model.apply(ModelEvent::DeliverLate);
         }
         model.check();
-        prop_assert_eq!(model.outcomes.len(), model.next as usize, "each record has a fate");
+        prop_assert_eq!(model.outcomes.len(), model.next as usize, "every record has an outcome");
         prop_assert!(model.fixture.batches.is_empty());
     }
 }
@@ -594,6 +598,6 @@ fn model_leader_returns_original_offset_for_duplicate_batch() {
     batch.stamp.as_mut().expect("stamped").base_sequence = Sequence(0);
     let bytes = batch.encode();
     assert_eq!(model.append(&bytes), Ok(Offset(0)));
-    assert_eq!(model.append(&bytes), Ok(Offset(0)), "a duplicate has the offset of the first");
+    assert_eq!(model.append(&bytes), Ok(Offset(0)), "a duplicate returns the original offset");
     assert_eq!(model.end(), Offset(1));
 }

@@ -26,7 +26,7 @@ fn resource(resource_type: i8, name: &str, changes: &[(&str, i8, Option<&str>)])
 }
 
 fn outcome(name: &StrBytes, code: i16, message: Option<StrBytes>) -> String {
-    let code = ErrorCode::from_code(code).expect("a code of Kafka's");
+    let code = ErrorCode::from_code(code).expect("the error code is known");
     let message = message.map(|message| message.to_string()).unwrap_or_default();
     format!("{:?} {code} {message}", name.as_str()).trim_end().to_owned()
 }
@@ -37,7 +37,7 @@ fn change(fixture: &mut Fixture, resources: Vec<AlterConfigsResource>) -> String
     let ControlResponse::IncrementalAlterConfigs(response) =
         fixture.decide(ControlRequest::IncrementalAlterConfigs(request))
     else {
-        panic!("another request's response")
+        panic!("unexpected response type")
     };
     let line = |one: incremental_alter_configs_response::AlterConfigsResourceResponse| {
         outcome(&one.resource_name, one.error_code, one.error_message)
@@ -55,9 +55,9 @@ fn replace(fixture: &mut Fixture, resource_type: i8, name: &str, configs: &[(&st
         .with_configs(configs.iter().map(config).collect());
     let request = AlterConfigsRequest::default().with_resources(vec![resource]);
     let ControlResponse::AlterConfigs(response) = fixture.decide(ControlRequest::AlterConfigs(request)) else {
-        panic!("another request's response")
+        panic!("unexpected response type")
     };
-    let one = response.responses.into_iter().next().expect("one resource, one outcome");
+    let one = response.responses.into_iter().next().expect("the response has one resource");
     outcome(&one.resource_name, one.error_code, one.error_message)
 }
 
@@ -97,7 +97,7 @@ fn incremental_alter_applies_set_delete_append_and_subtract() {
     let changes = [("cleanup.policy", SUBTRACT, Some("delete")), ("retention.ms", DELETE, None)];
     change(&mut fixture, vec![resource(TOPIC, "orders", &changes)]);
     assert_eq!(fixture.image.configs.get(&orders(), "cleanup.policy"), Some("compact"));
-    assert_eq!(fixture.records.len(), 1, "what is not there need not be taken back: {:?}", fixture.records);
+    assert_eq!(fixture.records.len(), 1, "deleting an unset config writes no record: {:?}", fixture.records);
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn incremental_alter_writes_nothing_when_validate_only() {
         let resources = vec![resource(TOPIC, "orders", &[("retention.ms", SET, Some(value))])];
         let request = IncrementalAlterConfigsRequest::default().with_resources(resources).with_validate_only(true);
         let response = fixture.decide(ControlRequest::IncrementalAlterConfigs(request));
-        let ControlResponse::IncrementalAlterConfigs(response) = response else { panic!("another response") };
+        let ControlResponse::IncrementalAlterConfigs(response) = response else { panic!("unexpected response type") };
         let rejected = response.responses[0].error_code == ErrorCode::InvalidConfig.code();
         assert_eq!(rejected, value == "five");
         assert!(fixture.records.is_empty());
@@ -241,11 +241,11 @@ fn elr_is_cleared_before_topic_min_isr_is_lowered() {
         change(fixture, vec![resource(TOPIC, "orders", &[(MIN_INSYNC_REPLICAS, SET, Some(min))])]);
     };
     change_to(&mut fixture, "3");
-    assert_eq!(fixture.partition("orders").elr.len(), 2, "one in sync was not enough, and is not now");
+    assert_eq!(fixture.partition("orders").elr.len(), 2, "the ISR is still below min.insync.replicas");
     change_to(&mut fixture, "1");
     assert!(fixture.partition("orders").elr.is_empty());
     let names: Vec<&str> = fixture.records.iter().map(Record::name).collect();
-    assert_eq!(names, ["PartitionChange", "Config"], "never both enough in sync and somebody eligible");
+    assert_eq!(names, ["PartitionChange", "Config"], "the ELR is cleared before min.insync.replicas is lowered");
 }
 
 #[test]

@@ -16,9 +16,9 @@ use uuid::Uuid;
 
 fn code(fixture: &mut Fixture, request: BrokerRegistrationRequest) -> ErrorCode {
     let ControlResponse::RegisterBroker(response) = fixture.decide(ControlRequest::RegisterBroker(request)) else {
-        panic!("another request's response")
+        panic!("unexpected response type")
     };
-    ErrorCode::from_code(response.error_code).expect("a code of Kafka's")
+    ErrorCode::from_code(response.error_code).expect("the error code is known")
 }
 
 #[test]
@@ -159,10 +159,14 @@ fn controlled_shutdown_completes_after_active_brokers_apply_leader_change() {
     orders-0  leader 2 epoch 1  isr 2,3
     ");
     let offset = fixture.image.broker(BrokerId(1)).and_then(|broker| broker.controlled_shutdown_offset);
-    assert_eq!(offset, Some(MetadataOffset(fixture.image.offset().0 - 1)), "the mark is the last of the batch");
+    assert_eq!(
+        offset,
+        Some(MetadataOffset(fixture.image.offset().0 - 1)),
+        "the controlled shutdown record is last in its batch"
+    );
     fixture.send_heartbeat(2);
     fixture.send(lagging);
-    assert!(!fixture.request_shutdown(1).should_shut_down, "3 does not know yet");
+    assert!(!fixture.request_shutdown(1).should_shut_down, "broker 3 has not applied the leader change yet");
     fixture.send_heartbeat(3);
     assert!(fixture.request_shutdown(1).should_shut_down);
     insta::assert_snapshot!(fixture.show(), @"
@@ -180,7 +184,7 @@ fn broker_registers_immediately_after_completed_shutdown() {
     let epoch = fixture.epoch(2);
     assert!(fixture.request_shutdown(2).should_shut_down);
     assert_eq!(fixture.register(2, 2, Some(epoch)).error_code, 0);
-    assert_eq!(fixture.partition("orders").elr, [BrokerId(2)], "it stopped cleanly");
+    assert_eq!(fixture.partition("orders").elr, [BrokerId(2)], "broker 2 shut down cleanly");
 }
 
 #[test]
@@ -213,7 +217,7 @@ fn fenced_broker_shuts_down_immediately() {
     fixture.fence(1);
     let response = fixture.request_shutdown(1);
     assert!(response.should_shut_down && response.is_fenced);
-    assert!(fixture.records.is_empty(), "it is fenced already");
+    assert!(fixture.records.is_empty(), "the broker is already fenced");
 }
 
 #[test]
@@ -251,7 +255,7 @@ fn controller_spreads_replicas_over_log_directories() {
     let (fixture, directories) = two_directories();
     let chosen = ["a", "b", "c", "d"].map(|topic| fixture.partition(topic).directories.clone());
     assert_eq!(chosen.each_ref().map(|chosen| chosen[0].0), [directories, directories].concat()[..]);
-    assert!(chosen.iter().all(|chosen| chosen[1].0 == Uuid::from_u128(1002)), "a broker with one has no choice");
+    assert!(chosen.iter().all(|chosen| chosen[1].0 == Uuid::from_u128(1002)), "broker 2 has only one directory");
 }
 
 #[test]
@@ -260,7 +264,8 @@ fn added_partitions_get_directories_so_directory_failure_does_not_fence_broker()
     let more = CreatePartitionsTopic::default().with_name(topic_name("a")).with_count(3).with_assignments(None);
     let request = CreatePartitionsRequest::default().with_topics(vec![more]);
     fixture.decide(ControlRequest::CreatePartitions { request, placement_seed: 0 });
-    let added = fixture.image.topic_by_name("a").expect("it is there").partitions().map(|(_, state)| state.clone());
+    let added =
+        fixture.image.topic_by_name("a").expect("the topic exists").partitions().map(|(_, state)| state.clone());
     let added: Vec<_> = added.flat_map(|state| state.directories.clone()).collect();
     assert_eq!(added.len(), 9);
     assert!(added.iter().all(|directory| !directory.0.is_nil()), "{added:?}");
@@ -276,7 +281,7 @@ fn broker_keeps_leaderships_in_healthy_directory_when_another_fails() {
     let request = broken(&fixture);
     let response = fixture.send(request);
     assert!(!response.is_fenced && response.error_code == 0);
-    assert_eq!(fixture.epoch(1), epoch, "it is the same registration");
+    assert_eq!(fixture.epoch(1), epoch, "the broker epoch is unchanged");
     for topic in ["a", "c"] {
         assert_eq!((fixture.partition(topic).leader, fixture.partition(topic).isr.len()), (Some(BrokerId(1)), 3));
     }
@@ -288,7 +293,7 @@ fn broker_keeps_leaderships_in_healthy_directory_when_another_fails() {
     }
     let request = broken(&fixture);
     assert!(!fixture.send(request).is_fenced);
-    assert!(fixture.records.is_empty(), "it is known");
+    assert!(fixture.records.is_empty(), "the failure is already recorded");
     // New replicas go to the remaining directory. An offline replica is not elected when the other brokers are fenced.
     fixture.topic("e", &[&[1, 2]], &[]);
     fixture.fence(2);
@@ -335,10 +340,10 @@ fn assign_replicas_to_dirs_validates_and_records_new_directory() {
     assert_eq!(assign(&mut fixture, epoch, directories[1], topic), (ErrorCode::None, vec![ErrorCode::None]));
     assert_eq!(fixture.partition("a").directories[0].0, directories[1]);
     assert_eq!(assign(&mut fixture, epoch, directories[1], topic), (ErrorCode::None, vec![ErrorCode::None]));
-    assert!(fixture.records.is_empty(), "it is known");
+    assert!(fixture.records.is_empty(), "the assignment is already recorded");
     assert_eq!(assign(&mut fixture, epoch - 1, directories[0], topic).0, ErrorCode::StaleBrokerEpoch);
     let foreign_dir = assign(&mut fixture, epoch, Uuid::from_u128(1002), topic);
-    assert_eq!(foreign_dir, (ErrorCode::None, vec![ErrorCode::LogDirNotFound]), "that is another broker's");
+    assert_eq!(foreign_dir, (ErrorCode::None, vec![ErrorCode::LogDirNotFound]), "the directory belongs to broker 2");
     let unknown_topic = assign(&mut fixture, epoch, directories[0], Uuid::from_u128(77));
     assert_eq!(unknown_topic, (ErrorCode::None, vec![ErrorCode::UnknownTopicId]));
     // The moved replica goes offline when its new directory fails.
@@ -393,7 +398,7 @@ fn leader_epoch_is_bumped_when_follower_reports_corruption() {
         (state.leader, &state.isr[..], state.elr.len()),
         (Some(BrokerId(2)), &[BrokerId(2), BrokerId(3)][..], 0)
     );
-    assert_eq!(state.leader_epoch.0, 1, "its leader leads in another epoch");
+    assert_eq!(state.leader_epoch.0, 1, "the leader epoch is bumped although the leader stays");
     assert_eq!(fixture.alter_as(2, stale), ErrorCode::FencedLeaderEpoch);
 }
 
@@ -462,7 +467,7 @@ fn replica_on_replaced_disk_is_not_elected_while_another_may_have_records() {
     assert_eq!(assign_as(&mut fixture, (3, epoch), directory, topic).1, [ErrorCode::None]);
     (1..=2).for_each(|id| fixture.restart(id, 2, None));
     (1..=2).for_each(|id| drop(fixture.send_heartbeat(id)));
-    assert_eq!(fixture.partition("orders").leader, None, "nobody is known to have everything");
+    assert_eq!(fixture.partition("orders").leader, None, "no replica is known to have all committed records");
 }
 
 #[test]
@@ -507,7 +512,7 @@ fn unregister_removes_broker_from_isr_and_elr_after_session_expires() {
     let running = ControlResponse::UnregisterBroker(ErrorCode::InvalidRequest);
     assert_eq!(unregister(&mut fixture, 2), running);
     fixture.fence(2);
-    assert_eq!(unregister(&mut fixture, 2), running, "its session lasts");
+    assert_eq!(unregister(&mut fixture, 2), running, "the broker's session has not expired");
     fixture.wait(TIMEOUT);
     assert_eq!(unregister(&mut fixture, 2), ControlResponse::UnregisterBroker(ErrorCode::None));
     insta::assert_snapshot!(fixture.show(), @"

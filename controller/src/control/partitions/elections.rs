@@ -109,7 +109,7 @@ fn elect_one(
             }
             ElectionChoice::NeedsRepair => {
                 let why = format!(
-                    "The only log of {name}-{partition} that can be had has to be repaired, and its disk is full: make room there, and \
+                    "The only available log of {name}-{partition} needs repair, and its disk is full: free up disk space and \
                      restart the broker"
                 );
                 return Err((not_available, why));
@@ -163,8 +163,8 @@ mod tests {
     /// Sends the request and returns the top-level error code, followed by one result line per partition.
     fn outcomes(fixture: &mut Fixture, request: ElectLeadersRequest, version: i16) -> String {
         let decided = fixture.decide(ControlRequest::ElectLeaders { request, version });
-        let ControlResponse::ElectLeaders(response) = decided else { panic!("another request's response") };
-        let code = |code| ErrorCode::from_code(code).expect("a code of Kafka's");
+        let ControlResponse::ElectLeaders(response) = decided else { panic!("unexpected response type") };
+        let code = |code| ErrorCode::from_code(code).expect("the error code is known");
         let mut lines = vec![code(response.error_code).to_string()];
         for topic in &response.replica_election_results {
             for result in &topic.partition_result {

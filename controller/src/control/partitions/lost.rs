@@ -63,7 +63,8 @@ pub(in crate::control) fn mark_replica_lost(
 /// elected.
 pub(in crate::control) fn reset_replica(draft: &mut MetadataDraft<'_>, tp: TopicPartition, broker_id: BrokerId) {
     let image = draft.image().clone();
-    let (topic, state) = image.topic(tp.topic_id).zip(image.partition(tp)).expect("its directory was just recorded");
+    let (topic, state) =
+        image.topic(tp.topic_id).zip(image.partition(tp)).expect("the replica's directory was just recorded");
     let mut next = state.clone();
     next.elr.retain(|replica| *replica != broker_id);
     next.last_known_elr.retain(|replica| *replica != broker_id);

@@ -34,13 +34,14 @@ pub(in crate::control) fn recover(
     let mut strategies = BTreeMap::new();
     for tp in request.replicas.iter().map(|info| info.partition) {
         let Some(reports) = recoveries.get(&image, tp) else { continue };
-        let (topic, state) = image.topic(tp.topic_id).zip(image.partition(tp)).expect("something is known of it");
+        let (topic, state) =
+            image.topic(tp.topic_id).zip(image.partition(tp)).expect("a partition with reports exists");
         let strategy =
             *strategies.entry(topic.id).or_insert_with(|| draft.election_config(&topic.name).unclean_recovery_strategy);
         let waits_for_all = strategy == RecoveryStrategy::Aggressive && recoveries.are_brokers_restarting(now);
         let strategy = if waits_for_all { RecoveryStrategy::Balanced } else { strategy };
         if let Some(leader) = choose_leader(&image, state, reports, strategy, now) {
-            runtime::reachable!("controller: the most complete replica is elected");
+            runtime::reachable!("controller: unclean recovery elects the most complete replica");
             elect(draft, tp, leader);
         }
     }
@@ -51,7 +52,7 @@ pub(in crate::control) fn recover(
 /// Elects `leader` by unclean recovery, without comparing its log with the others.
 pub(super) fn elect(draft: &mut MetadataDraft<'_>, tp: TopicPartition, leader: BrokerId) {
     let image = draft.image().clone();
-    let (topic, state) = image.topic(tp.topic_id).zip(image.partition(tp)).expect("it was just looked at");
+    let (topic, state) = image.topic(tp.topic_id).zip(image.partition(tp)).expect("the caller looked up the partition");
     let acceptable = |replica| is_electable(&image, state, replica);
     let mut change = ChangeBuilder::new(state, draft.election_config(&topic.name), &acceptable);
     change.election = Election::Recovery(leader);
@@ -260,19 +261,27 @@ mod tests {
         assert_eq!(
             leaders([(2, 10), (0, 30), (1, 20)]),
             [None, None, Some(1)],
-            "a later epoch has all of an earlier one"
+            "a later leader epoch wins over a longer log"
         );
         assert_eq!(leaders([(18, 10), (2, 30), (2, 20)]), [None, None, Some(2)], "epoch 18 is corrupt");
-        assert_eq!(leaders([(18, 10), (2, 30), (18, 20)]), [None, None, Some(3)], "the metadata is behind");
-        assert_eq!(leaders([(0, 10), (0, 10), (0, 10)]), [None, None, Some(3)], "it led last");
-        assert_eq!(leaders([(0, 10), (-1, 30), (-1, 0)]), [None, None, Some(2)], "its records have expired");
+        assert_eq!(
+            leaders([(18, 10), (2, 30), (18, 20)]),
+            [None, None, Some(3)],
+            "two logs with a future epoch mean that the metadata is behind"
+        );
+        assert_eq!(leaders([(0, 10), (0, 10), (0, 10)]), [None, None, Some(3)], "the last known leader wins a tie");
+        assert_eq!(
+            leaders([(0, 10), (-1, 30), (-1, 0)]),
+            [None, None, Some(2)],
+            "a log emptied by retention is ranked by its end offset"
+        );
     }
 
     #[test]
     fn recovery_prefers_log_with_corrupt_last_epoch_to_longer_diverged_log() {
         let mut fixture = crashed(&[], &[1, 2, 3]);
         leaders_after(&mut fixture, &[(1, (2, 100)), (3, (1, 150))]);
-        let (tp, _) = fixture.image.partitions().next().expect("it has one partition");
+        let (tp, _) = fixture.image.partitions().next().expect("the topic has one partition");
         let epochs = [(1, 0), (2, 50), (18, 100)].map(|(epoch, start)| (LeaderEpoch(epoch), Offset(start))).to_vec();
         fixture.report_extent(
             2,
@@ -286,7 +295,7 @@ mod tests {
     fn recovery_subtracts_missing_records_when_comparing_logs() {
         let leader_of = |ends: [((i32, i64), i64); 3]| {
             let mut fixture = crashed(&[], &[1, 2, 3]);
-            let (tp, _) = fixture.image.partitions().next().expect("it has one partition");
+            let (tp, _) = fixture.image.partitions().next().expect("the topic has one partition");
             for (id, (end, missing)) in (1..).zip(ends) {
                 assert_eq!(fixture.report_log(id, tp, end, missing), ErrorCode::None);
             }
@@ -301,7 +310,7 @@ mod tests {
     fn recovery_waits_for_log_repair_until_operator_forces_election() {
         let mut fixture = crashed(&[], &[1, 2, 3]);
         leaders_after(&mut fixture, &[(1, (0, 10)), (2, (0, 20))]);
-        let (tp, _) = fixture.image.partitions().next().expect("it has one partition");
+        let (tp, _) = fixture.image.partitions().next().expect("the topic has one partition");
         fixture.report_needs_repair(3, tp);
         assert_eq!(leader(&fixture), None);
         let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
@@ -312,15 +321,15 @@ mod tests {
     #[test]
     fn operator_election_fails_when_only_log_needs_repair() {
         let mut fixture = crashed(&[], &[1, 3]);
-        let (tp, _) = fixture.image.partitions().next().expect("it has one partition");
+        let (tp, _) = fixture.image.partitions().next().expect("the topic has one partition");
         fixture.report_no_log(1, tp);
         fixture.report_needs_repair(3, tp);
         let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
         let decided = fixture.decide(ControlRequest::ElectLeaders { request, version: 2 });
-        let ControlResponse::ElectLeaders(response) = decided else { panic!("another request's response") };
+        let ControlResponse::ElectLeaders(response) = decided else { panic!("unexpected response type") };
         let result = &response.replica_election_results[0].partition_result[0];
         assert_eq!(result.error_code, ErrorCode::EligibleLeadersNotAvailable.code());
-        assert!(result.error_message.as_ref().is_some_and(|why| why.contains("make room")), "{result:?}");
+        assert!(result.error_message.as_ref().is_some_and(|why| why.contains("free up disk space")), "{result:?}");
         assert_eq!(leader(&fixture), None);
     }
 
@@ -397,7 +406,7 @@ mod tests {
         assert_eq!(elect(&mut fixture), None);
         leaders_after(&mut fixture, &[(1, (0, 10))]);
         fixture.now = fixture.now.plus(3_600_000);
-        assert_eq!(elect(&mut fixture), None, "2 is active and not reported");
+        assert_eq!(elect(&mut fixture), None, "broker 2 is active and has not reported");
         leaders_after(&mut fixture, &[(2, (0, 20))]);
         assert_eq!(elect(&mut fixture), Some(2));
     }

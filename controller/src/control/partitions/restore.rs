@@ -39,7 +39,7 @@ pub(in crate::control) fn recover_from_restore(
         runtime::mutant_diverged!("S50");
         return;
     }
-    runtime::reachable!("controller: a broker has metadata that the quorum has lost");
+    runtime::reachable!("controller: a broker registers with metadata that the quorum lost");
     // The jump in producer ids also records that the restore was detected.
     let past = |margin: i64| ProducerId(checkpoint.next_producer_id.0.clamp(0, i64::MAX / 2) + margin);
     let is_first = image.producer_ids.next_producer_id < past(PRODUCER_ID_MARGIN / 2);
@@ -99,7 +99,7 @@ pub(super) fn bump_past_log_epochs(draft: &mut MetadataDraft<'_>, report: &Repli
 }
 
 fn bump_leader_epoch(draft: &mut MetadataDraft<'_>, tp: TopicPartition, leader_epoch: LeaderEpoch) {
-    let state = draft.image().partition(tp).expect("the caller looked it up").clone();
+    let state = draft.image().partition(tp).expect("the caller looked up the partition").clone();
     if leader_epoch <= state.leader_epoch || leader_epoch > LEADER_EPOCH_MAX {
         return;
     }
@@ -141,7 +141,7 @@ mod tests {
         let mut request = fixture.registration(id, start, Some(fixture.epoch(id)));
         checkpoint.add_to(&mut request);
         let decided = fixture.decide(ControlRequest::RegisterBroker(request));
-        let ControlResponse::RegisterBroker(response) = decided else { panic!("another request's response") };
+        let ControlResponse::RegisterBroker(response) = decided else { panic!("unexpected response type") };
         fixture.send_heartbeat(id);
         ErrorCode::from_wire(response.error_code)
     }
@@ -154,12 +154,16 @@ mod tests {
         let mut fixture = cluster(1);
         begin_term(&mut fixture, 2);
         register(&mut fixture, 2, 2, &checkpoint);
-        assert_eq!(fixture.partition("orders").leader, None, "broker 1 is in the restored ISR, and fell behind since");
+        assert_eq!(
+            fixture.partition("orders").leader,
+            None,
+            "broker 1 is in the restored ISR but has since fallen behind"
+        );
         assert!(fixture.image.producer_ids.next_producer_id > ProducerId(5_000));
         fixture.fence(2);
         fixture.fail_over(&[]);
         fixture.report_log_end(1, "orders", (0, 10));
-        assert_eq!(fixture.partition("orders").leader, None, "broker 2 restarts, and is waited for");
+        assert_eq!(fixture.partition("orders").leader, None, "recovery waits for broker 2 to restart");
         fixture.send_heartbeat(2);
         fixture.report_log_end(2, "orders", (1, 50));
         let elected = fixture.partition("orders").clone();

@@ -47,12 +47,20 @@ fn alter_partition_returns_error_code_for_each_invalid_field() {
     assert_eq!(code(&[3, 1], |proposal| proposal.partition_epoch += 1), ErrorCode::NotController);
     assert_eq!(code(&[3, 1], |proposal| proposal.leader_epoch -= 1), ErrorCode::FencedLeaderEpoch);
     assert_eq!(code(&[3, 1], |proposal| proposal.partition_epoch -= 1), ErrorCode::InvalidUpdateVersion);
-    assert_eq!(code(&[3, 4], |_| {}), ErrorCode::InvalidRequest, "4 is no replica");
+    assert_eq!(code(&[3, 4], |_| {}), ErrorCode::InvalidRequest, "broker 4 is not a replica");
     assert_eq!(code(&[3, 1, 1], |_| {}), ErrorCode::InvalidRequest, "twice");
-    assert_eq!(code(&[1, 2], |_| {}), ErrorCode::InvalidRequest, "without the leader");
-    assert_eq!(code(&[], |_| {}), ErrorCode::InvalidRequest, "nobody");
-    assert_eq!(code(&[3], |proposal| proposal.leader_recovery_state = 1), ErrorCode::InvalidRequest, "never unclean");
-    assert_eq!(code(&[3], |proposal| proposal.leader_recovery_state = 7), ErrorCode::InvalidRequest, "no such state");
+    assert_eq!(code(&[1, 2], |_| {}), ErrorCode::InvalidRequest, "the ISR omits the leader");
+    assert_eq!(code(&[], |_| {}), ErrorCode::InvalidRequest, "the ISR is empty");
+    assert_eq!(
+        code(&[3], |proposal| proposal.leader_recovery_state = 1),
+        ErrorCode::InvalidRequest,
+        "a recovered leader cannot return to recovering"
+    );
+    assert_eq!(
+        code(&[3], |proposal| proposal.leader_recovery_state = 7),
+        ErrorCode::InvalidRequest,
+        "unknown leader recovery state"
+    );
     assert_eq!(code(&[3, 1], |proposal| proposal.partition_index = 1), ErrorCode::UnknownTopicOrPartition);
     assert_eq!(
         code(&[3, 1], |proposal| proposal.new_isr_with_epochs[1].broker_epoch += 1),
@@ -61,7 +69,7 @@ fn alter_partition_returns_error_code_for_each_invalid_field() {
     assert_eq!(
         code(&[3, 1], |proposal| proposal.new_isr_with_epochs[1].broker_epoch = -1),
         ErrorCode::None,
-        "not said"
+        "broker epoch -1 is not checked"
     );
 }
 
@@ -74,7 +82,7 @@ fn alter_partition_rejects_unknown_topic_stale_sender_and_follower() {
     assert_eq!(fixture.alter_as(3, (tp, proposal.clone())), ErrorCode::UnknownTopicId);
     tp.topic_id = TopicId::ZERO;
     assert_eq!(fixture.alter_as(3, (tp, proposal.clone())), ErrorCode::UnknownTopicId);
-    assert_eq!(fixture.alter_as(9, (tp, proposal)), ErrorCode::StaleBrokerEpoch, "9 is not registered");
+    assert_eq!(fixture.alter_as(9, (tp, proposal)), ErrorCode::StaleBrokerEpoch, "broker 9 is not registered");
 }
 
 #[test]
@@ -121,7 +129,7 @@ fn alter_partition_accepts_isr_without_broker_epochs() {
 fn elr_fills_on_shrink_below_min_isr_and_clears_on_expansion() {
     let mut fixture = orders();
     fixture.isr("orders", &[3, 1]);
-    assert_eq!(fixture.partition("orders").elr, [], "two are enough, so 2 is left behind");
+    assert_eq!(fixture.partition("orders").elr, [], "the ISR has the minimum size, so broker 2 does not join the ELR");
     fixture.isr("orders", &[3]);
     assert_eq!(fixture.partition("orders").elr, [BrokerId(1)]);
     fixture.isr("orders", &[3, 2]);

@@ -28,16 +28,16 @@ fn placement_stripes_partitions_across_racks() {
         (5, Some("c"), false),
         (6, Some("c"), false),
     ]);
-    insta::assert_snapshot!(shown(place(&brokers, 1, 6, 3).expect("there are enough")), @"6,1,3  2,4,5  3,6,1  5,2,4  1,3,6  4,5,2");
+    insta::assert_snapshot!(shown(place(&brokers, 1, 6, 3).expect("there are enough brokers")), @"6,1,3  2,4,5  3,6,1  5,2,4  1,3,6  4,5,2");
 }
 
 #[test]
 fn placement_uses_fenced_broker_last() {
     let brokers = brokers(&[(1, None, false), (2, None, true), (3, None, false)]);
-    for replicas in place(&brokers, 7, 20, 3).expect("there are enough") {
+    for replicas in place(&brokers, 7, 20, 3).expect("there are enough brokers") {
         assert_eq!(replicas.last(), Some(&BrokerId(2)));
     }
-    for replicas in place(&brokers, 7, 20, 2).expect("there are enough") {
+    for replicas in place(&brokers, 7, 20, 2).expect("there are enough brokers") {
         assert!(!replicas.contains(&BrokerId(2)));
     }
 }
@@ -90,7 +90,7 @@ proptest! {
     #[test]
     fn placement_spreads_leaders_evenly_without_racks(count in 1..8_i32, seed: u64) {
         let brokers: Vec<UsableBroker> = (1..=count).map(|id| UsableBroker { id: BrokerId(id), rack: None, fenced: false }).collect();
-        let placed = place(&brokers, seed, count as usize * 3, 1).expect("there are enough");
+        let placed = place(&brokers, seed, count as usize * 3, 1).expect("there are enough brokers");
         for broker in &brokers {
             prop_assert_eq!(placed.iter().filter(|replicas| replicas[0] == broker.id).count(), 3);
         }

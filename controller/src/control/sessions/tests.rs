@@ -31,7 +31,11 @@ fn session_expires_exactly_at_timeout_without_heartbeats() {
     fixture.send_heartbeat(2);
     assert_eq!(fixture.wait(1), [fence(&fixture, 1, EXPIRED)]);
     fixture.fence(1);
-    assert_eq!(fixture.control.sessions().next_deadline(), Some(MonotonicMillis(2 * TIMEOUT - 1)), "only 2 is left");
+    assert_eq!(
+        fixture.control.sessions().next_deadline(),
+        Some(MonotonicMillis(2 * TIMEOUT - 1)),
+        "only broker 2 is unfenced"
+    );
 }
 
 #[test]
@@ -88,7 +92,11 @@ fn unreachable_broker_is_probed_until_session_expires() {
     let mut fixture = Fixture::with_brokers(&[], 1);
     disconnect(&mut fixture, 1);
     for _ in 1..TIMEOUT / PROBE_INTERVAL_MS {
-        assert_eq!(probed(&mut fixture, 1, ProbeResult::Unreachable), None, "a cut network is no death");
+        assert_eq!(
+            probed(&mut fixture, 1, ProbeResult::Unreachable),
+            None,
+            "a network partition is not evidence of a crash"
+        );
         assert_eq!(fixture.wait(PROBE_INTERVAL_MS), [probe(&fixture, 1)]);
     }
     probed(&mut fixture, 1, ProbeResult::Unreachable);
@@ -126,7 +134,7 @@ fn heartbeat_clears_suspicion() {
     assert_eq!(fixture.wait(PROBE_INTERVAL_MS), []);
     disconnect(&mut fixture, 1);
     fixture.send_heartbeat(1);
-    assert_eq!(probed(&mut fixture, 1, ProbeResult::Refused), None, "the probe was older than the heartbeat");
+    assert_eq!(probed(&mut fixture, 1, ProbeResult::Refused), None, "the heartbeat overrides the earlier probe");
 }
 
 #[test]
@@ -142,7 +150,7 @@ fn broker_has_at_most_one_probe_in_flight() {
     let mut fixture = Fixture::with_brokers(&[], 1);
     assert!(disconnect(&mut fixture, 1).is_some());
     assert_eq!(disconnect(&mut fixture, 1), None);
-    assert_eq!(disconnect(&mut fixture, 9), None, "nobody knows 9");
+    assert_eq!(disconnect(&mut fixture, 9), None, "broker 9 is not registered");
 }
 
 #[test]
@@ -180,7 +188,7 @@ fn all_applied_considers_only_active_brokers() {
     let mut fixture = Fixture::with_brokers(&[], 3);
     let end = MetadataOffset(fixture.image.offset().0 - 1);
     let all_applied = |fixture: &Fixture| fixture.control.sessions().all_applied(&fixture.image, end);
-    assert!(!all_applied(&fixture), "1 and 2 said so before 3 was unfenced");
+    assert!(!all_applied(&fixture), "brokers 1 and 2 last reported before broker 3 was unfenced");
     fixture.send_heartbeat(1);
     assert!(!all_applied(&fixture));
     fixture.send_heartbeat(3);
@@ -204,7 +212,7 @@ fn never_reached_broker_gets_grace_period_before_fencing() {
         assert_eq!(fenced_after(&mut fixture, result), after_failover);
         fixture.send_heartbeat(1);
         disconnect(&mut fixture, 1);
-        assert_eq!(fenced_after(&mut fixture, result), RECONNECT_MS, "it was killed");
+        assert_eq!(fenced_after(&mut fixture, result), RECONNECT_MS, "the broker crashed after a heartbeat");
     }
 }
 

@@ -79,7 +79,7 @@ fn expand_one(
     let topic = image.topic_by_name(requested.name.as_str()).ok_or_else(|| (unknown, unknown.message().to_owned()))?;
     let existing = topic.partition_count();
     let additional = check_count(topic, requested.count)?;
-    let first = topic.partition(PartitionIndex(0)).expect("partitions are counted from zero, and no topic has none");
+    let first = topic.partition(PartitionIndex(0)).expect("every topic has partition 0");
     let replication_factor = first.replication_factor();
     let assignments = match &requested.assignments {
         Some(given) => read_assignments(&image, given, additional, replication_factor)?,
@@ -168,9 +168,11 @@ mod tests {
     fn outcomes(fixture: &mut Fixture, topics: Vec<CreatePartitionsTopic>, validate_only: bool) -> String {
         let request = CreatePartitionsRequest::default().with_topics(topics).with_validate_only(validate_only);
         let decided = fixture.decide(ControlRequest::CreatePartitions { request, placement_seed: 1 });
-        let ControlResponse::CreatePartitions(response) = decided else { panic!("another request's response") };
+        let ControlResponse::CreatePartitions(response) = decided else {
+            panic!("expected a CreatePartitions response")
+        };
         let line = |result: CreatePartitionsTopicResult| {
-            let code = ErrorCode::from_code(result.error_code).expect("a code of Kafka's");
+            let code = ErrorCode::from_code(result.error_code).expect("the error code is known");
             let message = result.error_message.map(|message| message.to_string()).unwrap_or_default();
             format!("{} {code} {message}", result.name.as_str()).trim_end().to_owned()
         };
@@ -178,7 +180,7 @@ mod tests {
     }
 
     fn partitions(fixture: &Fixture, name: &str) -> String {
-        let topic = fixture.image.topic_by_name(name).expect("the story has it");
+        let topic = fixture.image.topic_by_name(name).expect("the topic exists");
         topic.partitions().map(|(_, state)| line(state)).collect::<Vec<_>>().join("\n")
     }
 
@@ -187,7 +189,7 @@ mod tests {
         let mut fixture = Fixture::with_brokers(&[], 3);
         fixture.topic("orders", &[&[1, 2]], &[]);
         assert_eq!(outcomes(&mut fixture, vec![grow_to("orders", 3)], false), "orders NONE");
-        let topic = fixture.image.topic_by_name("orders").expect("it is there");
+        let topic = fixture.image.topic_by_name("orders").expect("the topic exists");
         assert_eq!(topic.partitions().map(|(_, state)| state.replicas.len()).collect::<Vec<_>>(), [2, 2, 2]);
         assert_eq!(topic.partitions().map(|(index, _)| index.0).collect::<Vec<_>>(), [0, 1, 2]);
     }

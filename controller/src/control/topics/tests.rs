@@ -28,7 +28,7 @@ fn assigned(name: &str, replicas: &[(i32, &[i32])]) -> CreatableTopic {
 fn outcomes(fixture: &mut Fixture, topics: Vec<CreatableTopic>) -> String {
     let response = fixture.create(CreateTopicsRequest::default().with_topics(topics));
     let line = |result: CreatableTopicResult| {
-        let code = ErrorCode::from_code(result.error_code).expect("a code of Kafka's");
+        let code = ErrorCode::from_code(result.error_code).expect("the error code is known");
         let message = result.error_message.map(|message| message.to_string()).unwrap_or_default();
         format!("{} {code} {message}", result.name.as_str()).trim_end().to_owned()
     };
@@ -43,8 +43,9 @@ fn create_topics_applies_overrides_and_defaults() {
     let created = &response.topics[0];
     assert_eq!((created.error_code, created.num_partitions, created.replication_factor), (0, 2, 3));
     assert_eq!(created.topic_id, Uuid::from_u128(1));
-    let configs = created.configs.as_ref().expect("version 5 tells them");
-    let find = |name: &str| configs.iter().find(|config| config.name.as_str() == name).expect("every key is told");
+    let configs = created.configs.as_ref().expect("version 5 returns the configs");
+    let find =
+        |name: &str| configs.iter().find(|config| config.name.as_str() == name).expect("every config key is returned");
     let value_and_source = |name: &str| (find(name).value.as_ref().map(ToString::to_string), find(name).config_source);
     assert_eq!(value_and_source("retention.ms"), (Some("1000".into()), 1));
     assert_eq!(value_and_source("segment.bytes"), (Some("1073741824".into()), 5));
@@ -137,7 +138,7 @@ fn create_topics_rejects_invalid_manual_assignments() {
     i INVALID_REQUEST A manual partition assignment was specified, but replication factor was not set to -1.
     j NONE
     ");
-    let created = fixture.image.topic_by_name("j").expect("it is fine");
+    let created = fixture.image.topic_by_name("j").expect("the valid topic was created");
     let lines: Vec<String> = created.partitions().map(|(_, state)| line(state)).collect();
     insta::assert_snapshot!(lines.join("\n"), @"
     leader 1 epoch 0  isr 1
@@ -170,10 +171,10 @@ fn create_topics_rejects_invalid_configs() {
 fn deletions(fixture: &mut Fixture, request: DeleteTopicsRequest, version: i16) -> String {
     let ControlResponse::DeleteTopics(response) = fixture.decide(ControlRequest::DeleteTopics { request, version })
     else {
-        panic!("another request's response")
+        panic!("expected a DeleteTopics response")
     };
     let line = |result: DeletableTopicResult| {
-        let code = ErrorCode::from_code(result.error_code).expect("a code of Kafka's");
+        let code = ErrorCode::from_code(result.error_code).expect("the error code is known");
         let name = result.name.map_or("-".to_owned(), |name| name.to_string());
         let message = result.error_message.map(|message| message.to_string()).unwrap_or_default();
         format!("{name} {} {code} {message}", TopicId(result.topic_id)).trim_end().to_owned()
@@ -229,7 +230,7 @@ fn recreated_topic_gets_new_id_and_no_old_configs() {
     let first = fixture.image.topic_by_name("orders").map(|topic| topic.id);
     deletions(&mut fixture, DeleteTopicsRequest::default().with_topic_names(vec![topic_name_of("orders")]), 5);
     fixture.topic("orders", &[&[1]], &[]);
-    let topic = fixture.image.topic_by_name("orders").expect("created again");
+    let topic = fixture.image.topic_by_name("orders").expect("the topic was recreated");
     assert_ne!(Some(topic.id), first);
     let is_topic = |resource: &ConfigResource| matches!(resource, ConfigResource::Topic(_));
     assert!(!fixture.image.configs.iter().any(|(resource, _)| is_topic(resource)));

@@ -68,7 +68,7 @@ pub struct LogSummary {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum LogInconsistency {
     /// An entry does not have the next index, or its term is lower than the previous entry's.
-    #[error("entry {got} follows {last:?}")]
+    #[error("entry {got} cannot follow {last:?}")]
     Gap {
         /// The last entry in the log.
         last: Option<LogId>,
@@ -76,7 +76,7 @@ pub enum LogInconsistency {
         got: LogId,
     },
     /// A truncation would remove committed entries.
-    #[error("a truncation to {after:?} would drop entries up to {committed}, which are committed")]
+    #[error("truncation to {after:?} would remove committed entries up to {committed}")]
     TruncatesCommitted {
         /// The last entry to keep.
         after: Option<LogId>,
@@ -84,7 +84,7 @@ pub enum LogInconsistency {
         committed: LogId,
     },
     /// A segment's header does not match the end of the preceding segment.
-    #[error("a segment continues {expected:?}, but the one before it ends with {found:?}")]
+    #[error("the segment header expects {expected:?}, but the preceding segment ends with {found:?}")]
     HeaderMismatch {
         /// The log state recorded in the segment header.
         expected: Box<LogSummary>,
@@ -92,16 +92,16 @@ pub enum LogInconsistency {
         found: Box<LogSummary>,
     },
     /// A segment's header is missing or is not its first frame.
-    #[error("a segment does not begin with its opening")]
+    #[error("the segment header is missing or misplaced")]
     MissingHeader,
     /// The log belongs to a different node or cluster.
-    #[error("the log is that of node {} of cluster {}", .0.node_id, .0.cluster_id)]
+    #[error("the log belongs to node {} of cluster {}", .0.node_id, .0.cluster_id)]
     WrongOwner(LogOwner),
     /// This build does not support the format version.
-    #[error("the log has format {0}, and only {FORMAT} is known")]
+    #[error("the log has format version {0}, but only version {FORMAT} is supported")]
     UnknownFormat(u8),
     /// Segments with unpurged entries are missing.
-    #[error("entries up to {needed} are missing; purged are only those up to {purged:?}")]
+    #[error("entries up to {needed} are missing, but the log was only purged up to {purged:?}")]
     Missing {
         /// The last missing entry.
         needed: LogId,

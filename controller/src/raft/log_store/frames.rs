@@ -41,7 +41,7 @@ pub enum FileTail {
 /// # Panics
 /// If the payload is 4 GiB or larger.
 pub fn write(into: &mut Vec<u8>, durable_bytes: u64, payload: &[u8]) {
-    let length = u32::try_from(payload.len()).expect("a frame is far smaller than 4 GiB");
+    let length = u32::try_from(payload.len()).expect("a frame is smaller than 4 GiB");
     into.extend_from_slice(&MAGIC);
     into.extend_from_slice(&length.to_le_bytes());
     let crc_at = into.len();

@@ -21,11 +21,12 @@ const NEWEST_SEGMENT: &str = "newest-segment";
 #[derive(Debug, Error)]
 pub enum LogOpenError {
     /// A disk operation failed.
-    #[error("the disk of the metadata log")]
+    #[error("I/O error in the metadata log directory")]
     Io(#[from] io::Error),
     /// Data that had been synced is corrupt.
     #[error(
-        "{file} is damaged at byte {position}; if other controllers run, move its directory away, else restore a backup"
+        "{file} is corrupt at byte {position}; if other controllers are running, move its directory away, \
+         otherwise restore a backup"
     )]
     Corrupt {
         /// The path of the segment.
@@ -35,14 +36,15 @@ pub enum LogOpenError {
     },
     /// The newest segment is missing, so acknowledged votes and entries may be lost.
     #[error(
-        "the newest segment in {directory} is missing; if other controllers run, move the directory away, else restore a backup"
+        "the newest segment in {directory} is missing; if other controllers are running, move the directory \
+         away, otherwise restore a backup"
     )]
     NewestSegmentMissing {
         /// The path of the log directory.
         directory: String,
     },
     /// A frame has a valid checksum, but this build cannot decode it.
-    #[error("{file} holds a frame that this version cannot read: {reason}")]
+    #[error("{file} contains a frame that this version cannot decode: {reason}")]
     Unreadable {
         /// The path of the segment.
         file: String,
@@ -50,7 +52,7 @@ pub enum LogOpenError {
         reason: String,
     },
     /// Replay found a frame that contradicts the log's state.
-    #[error("{file} does not fit what comes before it")]
+    #[error("cannot replay {file}")]
     Inconsistent {
         /// The path of the segment.
         file: String,
@@ -156,8 +158,13 @@ impl SegmentDirectory {
         } else {
             let file = self.disk.open(&self.file(*last), OpenMode::Existing)?;
             if end == FileTail::Torn {
-                runtime::reachable!("controller: the metadata log's torn tail is cut");
-                tracing::info!(file = self.file(*last), valid_bytes, length = file.len()?, "a torn tail is cut");
+                runtime::reachable!("controller: the metadata log's torn tail is truncated");
+                tracing::info!(
+                    file = self.file(*last),
+                    valid_bytes,
+                    length = file.len()?,
+                    "truncating torn tail of metadata log"
+                );
                 file.truncate(valid_bytes as u64)?;
             }
             file.sync().await?;
@@ -233,7 +240,7 @@ impl SegmentDirectory {
     async fn initialize_segment(&self, ordinal: u64, contents: &mut LogContents) -> io::Result<ActiveSegment> {
         let header = contents.segment_header();
         let active = self.create_segment(ordinal, &header).await?;
-        contents.apply(header).expect("an opening continues the contents that made it");
+        contents.apply(header).expect("a header matches the contents that produced it");
         Ok(active)
     }
 
@@ -285,5 +292,5 @@ impl SealedSegment {
 
 /// Serializes a frame's payload.
 pub fn encode(frame: &LogFrame) -> Vec<u8> {
-    postcard::to_stdvec(frame).expect("a frame has no type that postcard cannot encode")
+    postcard::to_stdvec(frame).expect("postcard can encode every frame")
 }

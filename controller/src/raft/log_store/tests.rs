@@ -185,7 +185,11 @@ async fn crash_during(seed: u64, victim: usize) {
     possible.insert(0, view);
     let mut log = open(&disk).await.unwrap();
     let recovered = LogView::read_from(&mut log).await;
-    assert!(possible.contains(&recovered), "after step {started} ({:?}) the log says {recovered:?}", steps[started]);
+    assert!(
+        possible.contains(&recovered),
+        "unexpected log state after step {started} ({:?}): {recovered:?}",
+        steps[started]
+    );
 
     // The recovered log accepts appends, and they survive a second power loss.
     let next = recovered.next();
@@ -243,12 +247,12 @@ fn appends_share_sync_and_are_readable_before_it() {
             flushed.push(receiver);
         }
         assert_eq!(log.try_get_log_entries(..).await.unwrap().len(), 100);
-        assert_eq!(time::now(), started, "an append does not wait for the device");
+        assert_eq!(time::now(), started, "an append must not wait for the sync");
         for receiver in flushed {
             receiver.await.unwrap().unwrap();
         }
         let elapsed = time::now() - started;
-        assert!(elapsed < Duration::from_millis(10), "two syncs of at most 3 ms each, not a hundred: {elapsed:?}");
+        assert!(elapsed < Duration::from_millis(10), "expected at most two syncs of up to 3 ms each, took {elapsed:?}");
     });
 }
 
@@ -341,7 +345,7 @@ fn purge_deletes_segment_files() {
         }
         let before = disk.files().len();
         log.purge(log_id(1, 35)).await.unwrap();
-        assert!(disk.files().len() < before / 2, "{before} files became {}", disk.files().len());
+        assert!(disk.files().len() < before / 2, "the purge reduced {before} files only to {}", disk.files().len());
         drop(log);
         let mut log = open(&disk).await.unwrap();
         let entries = log.try_get_log_entries(..).await.unwrap();

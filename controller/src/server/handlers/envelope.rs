@@ -59,7 +59,7 @@ pub(super) async fn handle(
             api::ALTER_CONFIGS => configs::alter(handlers, context, &head, authorized).await,
             api::INCREMENTAL_ALTER_CONFIGS => configs::alter_incrementally(handlers, context, &head, authorized).await,
             other => {
-                tracing::warn!(api = other.0, "a request that is not for controllers was forwarded");
+                tracing::warn!(api = other.0, "forwarded request rejected: not a controller API");
                 Err(ErrorCode::InvalidRequest)
             }
         }
@@ -71,13 +71,13 @@ pub(super) async fn handle(
 }
 
 fn invalid(error: protocol::frame::FrameError) -> ErrorCode {
-    tracing::warn!(%error, "a forwarded request cannot be read");
+    tracing::warn!(%error, "cannot decode forwarded request");
     ErrorCode::InvalidRequest
 }
 
 fn wrap<T: Encodable + HeaderVersion>(head: &RequestHead, response: &T) -> Result<Bytes, ErrorCode> {
     let frame = encode_response(head.correlation_id, head.api_version, response).map_err(|error| {
-        tracing::error!(api = head.api.name, version = head.api_version, %error, "a response cannot be encoded");
+        tracing::error!(api = head.api.name, version = head.api_version, %error, "failed to encode response");
         ErrorCode::UnknownServerError
     })?;
     Ok(frame.freeze().slice(LENGTH_BYTES..))

@@ -30,9 +30,9 @@ fn initial_delay_is_extended_up_to_rebalance_timeout_while_members_join() {
         fixture.join(brief(name));
     }
     assert_eq!(fixture.now, 6_500);
-    assert!(fixture.is_pending(first), "the second wait ends at 6000, and somebody had come");
+    assert!(fixture.is_pending(first), "the second delay ends at 6000, and a member joined during it");
     fixture.advance(499);
-    assert!(fixture.is_pending(first), "the third wait ends with the rebalance timeout");
+    assert!(fixture.is_pending(first), "the third delay ends at the rebalance timeout");
     fixture.advance(1);
     assert_eq!(fixture.joined(first).members.len(), 6);
 }
@@ -73,7 +73,7 @@ fn new_member_triggers_rebalance_reported_by_heartbeat() {
     assert!(fixture.is_pending(bob));
     let ann = fixture.join(consumer(&ids[0]));
     assert_eq!(fixture.joined(bob).generation, Generation(2));
-    assert_eq!(fixture.joined(ann).members.len(), 2, "it led before, and has joined: it leads");
+    assert_eq!(fixture.joined(ann).members.len(), 2, "the previous leader rejoined and stays leader");
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn member_is_removed_when_it_misses_rebalance_timeout() {
     fixture.advance_with_heartbeats(1_000, &[&ids[0]]);
     assert_eq!(fixture.heartbeat(&ids[0]), Err(ErrorCode::UnknownMemberId));
     assert_eq!(fixture.group.size(), 2);
-    assert_eq!(fixture.joined(bob).leader, ids[1], "the leader is out, and another leads");
+    assert_eq!(fixture.joined(bob).leader, ids[1], "a new leader replaces the removed one");
     assert_eq!(fixture.joined(bob).members.len(), 2);
     assert!(fixture.joined(eve).members.is_empty());
 }
@@ -331,10 +331,10 @@ fn full_group_rejects_joins_beyond_max_size() {
     assert_eq!(fixture.group.state(), ClassicGroupState::Stable);
     let ann = fixture.join(consumer(&ids[0]));
     let eve = fixture.join(new_member("eve"));
-    assert!(fixture.is_pending(eve), "one place is not taken yet");
+    assert!(fixture.is_pending(eve), "the group has room for one more join");
     let bob = fixture.join(consumer(&ids[1]));
     assert_eq!(fixture.join_error(bob), ErrorCode::GroupMaxSizeReached);
-    assert_eq!(fixture.joined(ann).members.len(), 2, "and with bob goes the reason to wait");
+    assert_eq!(fixture.joined(ann).members.len(), 2, "removing bob completes the join phase");
 }
 
 #[test]
@@ -352,11 +352,11 @@ fn pending_member_is_removed_when_group_is_full() {
 #[test]
 fn join_is_rejected_for_unknown_member_id() {
     let (mut fixture, _) = Fixture::stable(&["ann"]);
-    let ticket = fixture.join(consumer(&"nobody".into()));
+    let ticket = fixture.join(consumer(&"unknown".into()));
     assert_eq!(fixture.join_error(ticket), ErrorCode::UnknownMemberId);
-    assert_eq!(&*fixture.join_response(ticket).member, "nobody");
+    assert_eq!(&*fixture.join_response(ticket).member, "unknown");
     let mut fixture = Fixture::new();
-    let ticket = fixture.join(consumer(&"nobody".into()));
+    let ticket = fixture.join(consumer(&"unknown".into()));
     assert_eq!(fixture.join_error(ticket), ErrorCode::UnknownMemberId);
     assert_eq!(fixture.group.state(), ClassicGroupState::Empty);
 }
@@ -384,7 +384,7 @@ fn initial_delay_applies_again_after_group_was_empty() {
 fn initial_delay_continues_when_only_member_leaves() {
     let mut fixture = Fixture::new();
     let ann = fixture.join(new_member("ann"));
-    let id = fixture.group.leader().cloned().expect("there is a member");
+    let id = fixture.group.leader().cloned().expect("the group has a member");
     assert_eq!(fixture.leave(&id), ErrorCode::None);
     assert_eq!(fixture.join_error(ann), ErrorCode::UnknownMemberId);
     assert_eq!(fixture.group.state(), ClassicGroupState::PreparingRebalance);
@@ -400,14 +400,14 @@ fn initial_delay_continues_when_only_member_leaves() {
 fn rejoin_updates_metadata_and_timeouts() {
     let (mut fixture, ids) = Fixture::stable(&["ann", "bob"]);
     let ann = fixture.join(consumer(&ids[0]));
-    let protocols = vec![("range".to_owned(), "anew".into())];
+    let protocols = vec![("range".to_owned(), "updated".into())];
     fixture.join(JoinRequest {
         protocols,
         session_timeout_ms: 20_000,
         rebalance_timeout_ms: 90_000,
         ..consumer(&ids[1])
     });
-    assert_eq!(fixture.joined(ann).members[1].metadata, Bytes::from("anew"));
+    assert_eq!(fixture.joined(ann).members[1].metadata, Bytes::from("updated"));
     fixture.sync_all(&ids);
     let recorded = &fixture.recorded().members[1];
     assert_eq!((recorded.session_timeout_ms, recorded.rebalance_timeout_ms), (20_000, 90_000));
@@ -449,8 +449,8 @@ fn member_id_truncates_long_prefix() {
     assert_eq!(ids[1].len(), 249 + 37);
     fixture.sync_all(&ids);
     let (key, value) = fixture.records.last().expect("a stable group is recorded").encode();
-    let read = Record::decode(&key, value.as_deref()).expect("what was written is read");
-    assert_eq!(&read, fixture.records.last().expect("as before"));
+    let read = Record::decode(&key, value.as_deref()).expect("the record decodes");
+    assert_eq!(&read, fixture.records.last().expect("a stable group is recorded"));
 }
 
 #[test]

@@ -50,8 +50,8 @@ fn leave_returns_error_code_per_member() {
     };
     let leaving = vec![
         identity("", None),
-        identity("", Some("nobody")),
-        identity("nobody", None),
+        identity("", Some("unknown")),
+        identity("unknown", None),
         identity(&ids[1], Some("i")),
         identity("", Some("i")),
         identity(&ids[2], Some("j")),
@@ -82,6 +82,6 @@ fn pending_member_leaves_without_triggering_rebalance() {
 #[test]
 fn leave_of_unknown_member_changes_nothing() {
     let (mut fixture, _) = Fixture::stable(&["ann"]);
-    assert_eq!(fixture.leave(&"nobody".into()), ErrorCode::UnknownMemberId);
+    assert_eq!(fixture.leave(&"unknown".into()), ErrorCode::UnknownMemberId);
     assert_eq!(fixture.group.state(), ClassicGroupState::Stable);
 }

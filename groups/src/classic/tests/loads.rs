@@ -40,7 +40,8 @@ fn load_restarts_sessions() {
 fn load_keeps_first_member_when_ids_are_duplicated() {
     let (fixture, ids) = Fixture::new().stabilized(vec![static_member("i"), new_member("ann")]);
     let mut value = fixture.recorded().clone();
-    let duplicate = value.members.iter().find(|member| member.instance.is_some()).expect("one has a name").clone();
+    let duplicate =
+        value.members.iter().find(|member| member.instance.is_some()).expect("the group has a static member").clone();
     let impostor = crate::record::ClassicMemberValue { member: "impostor".into(), ..duplicate.clone() };
     value.members.extend([duplicate, impostor]);
     let loaded = load(&value, ClassicGroupConfig::default(), 500_000);
@@ -69,7 +70,7 @@ fn oversized_group_rejects_last_member_to_rejoin_after_load() {
     assert_eq!(loaded.join_error(tickets[2]), ErrorCode::GroupMaxSizeReached);
     assert_eq!(loaded.joined(tickets[0]).generation, Generation(2));
     assert_eq!(loaded.group.size(), 2);
-    assert_eq!(loaded.joined(tickets[1]).leader, loaded.group.leader().cloned().expect("one leads"));
+    assert_eq!(loaded.joined(tickets[1]).leader, loaded.group.leader().cloned().expect("the group has a leader"));
 }
 
 #[test]
@@ -77,7 +78,7 @@ fn load_accepts_record_without_fields_of_later_versions() {
     let (fixture, ids) = Fixture::stable(&["ann"]);
     let mut value = fixture.recorded().clone();
     value.members[0].rebalance_timeout_ms = -1;
-    value.leader = Some("nobody".into());
+    value.leader = Some("unknown".into());
     value.state_since = None;
     let loaded = load(&value, ClassicGroupConfig::default(), 0);
     assert_eq!(loaded.group.leader(), Some(&ids[0]));
@@ -116,7 +117,7 @@ fn unload_fails_pending_requests_with_not_coordinator() {
     fixture.apply(effects);
     assert_eq!(fixture.sync_error(sync), ErrorCode::NotCoordinator);
     assert_eq!(fixture.group.next_deadline(), None);
-    assert!(fixture.records.len() == 1, "nothing is recorded of an end that is none");
+    assert!(fixture.records.len() == 1, "unloading writes no record");
 }
 
 #[test]

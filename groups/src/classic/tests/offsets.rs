@@ -30,7 +30,7 @@ fn commit_requires_member_of_current_generation() {
     assert_eq!(commit(committer(ann, 0)), both(ErrorCode::IllegalGeneration));
     assert_eq!(commit(committer(ann, 2)), both(ErrorCode::IllegalGeneration));
     assert_eq!(commit(committer(ann, -1)), both(ErrorCode::IllegalGeneration));
-    assert_eq!(commit(committer("nobody", 1)), both(ErrorCode::UnknownMemberId));
+    assert_eq!(commit(committer("unknown", 1)), both(ErrorCode::UnknownMemberId));
     assert_eq!(commit(committer("", 1)), both(ErrorCode::UnknownMemberId));
     let with_instance = ClassicCommitter { instance: Some("i".into()), ..committer(ann, 1) };
     assert_eq!(commit(with_instance), both(ErrorCode::UnknownMemberId));
@@ -42,8 +42,8 @@ fn commit_requires_member_of_current_generation() {
 fn commit_without_generation_succeeds_when_group_is_empty() {
     let fixture = Fixture::new();
     assert_eq!(fixture.group.check_offset_commit(&committer("", -1)), Ok(()));
-    assert_eq!(fixture.group.check_offset_commit(&committer("whoever", -1)), Ok(()));
-    assert_eq!(fixture.group.check_offset_commit(&committer("whoever", 0)), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(fixture.group.check_offset_commit(&committer("unknown", -1)), Ok(()));
+    assert_eq!(fixture.group.check_offset_commit(&committer("unknown", 0)), Err(ErrorCode::UnknownMemberId));
     assert!(fixture.group.is_simple());
 }
 
@@ -59,7 +59,11 @@ fn commit_is_rejected_for_fenced_static_member() {
 fn commit_succeeds_in_join_phase_and_fails_in_completing_rebalance() {
     let (mut fixture, ids) = Fixture::stable(&["ann", "bob"]);
     fixture.join(consumer(&ids[0]));
-    assert_eq!(fixture.group.check_offset_commit(&committer(&ids[1], 1)), Ok(()), "before it joins again");
+    assert_eq!(
+        fixture.group.check_offset_commit(&committer(&ids[1], 1)),
+        Ok(()),
+        "a member can commit before it rejoins"
+    );
     fixture.join(consumer(&ids[1]));
     assert_eq!(fixture.group.check_offset_commit(&committer(&ids[1], 1)), Err(ErrorCode::IllegalGeneration));
     assert_eq!(fixture.group.check_offset_commit(&committer(&ids[1], 2)), Err(ErrorCode::RebalanceInProgress));
@@ -87,7 +91,7 @@ fn offsets_are_retained_while_topic_is_subscribed() {
     assert_eq!(fixture.group.check_offset_delete(), Ok(()));
     assert_eq!(fixture.group.offset_expiration(), Some(OffsetExpiration::SinceCommit));
     fixture.join(consumer(&ids[0]));
-    assert_eq!(fixture.group.offset_expiration(), None, "not while the members are not settled");
+    assert_eq!(fixture.group.offset_expiration(), None, "offsets do not expire during a rebalance");
     fixture.advance(1_000);
     fixture.leave(&ids[0]);
     assert!(!fixture.group.is_subscribed("orders"));

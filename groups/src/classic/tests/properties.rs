@@ -110,7 +110,7 @@ impl Run {
     fn pick(&self, pick: usize) -> MemberId {
         let members = self.fixture.group.members.ids();
         let from = if pick % 4 == 3 || members.is_empty() { &self.known } else { &members };
-        from.get(pick.checked_rem(from.len()).unwrap_or(0)).cloned().unwrap_or_else(|| "nobody".into())
+        from.get(pick.checked_rem(from.len()).unwrap_or(0)).cloned().unwrap_or_else(|| "unknown".into())
     }
 
     fn take_step(&mut self, step: Step) {
@@ -228,7 +228,7 @@ impl Run {
     /// Records that the member renewed its session.
     fn note_renewal(&mut self, member: MemberId) {
         let timeout_ms = self.fixture.group.members.get(&member).map(|member| member.session_timeout_ms);
-        let timeout_ms = timeout_ms.expect("nobody else is heard");
+        let timeout_ms = timeout_ms.expect("only members renew a session");
         self.alive_until.insert(member, self.fixture.now + millis(timeout_ms));
     }
 
@@ -242,7 +242,7 @@ impl Run {
             generation,
             is_transactional: false,
         };
-        let stale = committer("nobody".into(), Generation(generation.0 + 1));
+        let stale = committer("unknown".into(), Generation(generation.0 + 1));
         assert!(group.check_offset_commit(&stale).is_err());
         let member = self.pick(pick);
         let stale = committer(member.clone(), Generation(generation.0 + 1));
@@ -275,10 +275,10 @@ impl Run {
         let group = &self.fixture.group;
         group.assert_invariants();
         group.members.assert_consistent();
-        assert!(group.generation() >= self.generation, "{} after {}", group.generation(), self.generation);
+        assert!(group.generation() >= self.generation, "generation {} follows {}", group.generation(), self.generation);
         self.generation = group.generation();
         let waiting = self.requests.keys().filter(|ticket| self.fixture.is_pending(**ticket)).count();
-        assert_eq!(waiting, group.members.joining() + group.members.syncing(), "somebody waits and is not known");
+        assert_eq!(waiting, group.members.joining() + group.members.syncing(), "the group lost a pending request");
         for (ticket, is_join) in &self.requests {
             match self.fixture.responses.get(ticket) {
                 None => {}
@@ -296,12 +296,12 @@ impl Run {
                 let ends = format!(" in {}", group.generation());
                 assert!(
                     member.assignment.ends_with(ends.as_bytes()),
-                    "{:?} in {}",
+                    "assignment {:?} in generation {}",
                     member.assignment,
                     group.generation()
                 );
             }
-            assert_eq!(self.fixture.recorded(), &value, "a stable group is as it is recorded");
+            assert_eq!(self.fixture.recorded(), &value, "a stable group must match its record");
         } else {
             assert!(group.state() == ClassicGroupState::PreparingRebalance || group.members.joining() == 0);
         }
@@ -309,10 +309,10 @@ impl Run {
             let ends = member.session_deadline;
             assert!(
                 ends.is_none_or(|ends| ends.0 > self.fixture.now),
-                "{id} is silent since {ends:?}, and is a member"
+                "{id} is still a member after its session expired at {ends:?}"
             );
             let until = self.alive_until.get(id).copied().unwrap_or(0);
-            assert!(ends.is_none_or(|ends| ends.0 >= until), "{id} was heard of, and its session ends {ends:?}");
+            assert!(ends.is_none_or(|ends| ends.0 >= until), "the session of {id} expires too early, at {ends:?}");
         }
     }
 }
@@ -334,7 +334,7 @@ proptest! {
         run.fixture.advance(3_600_000);
         run.check();
         for ticket in run.requests.keys() {
-            prop_assert!(!run.fixture.is_pending(*ticket), "{:?} waits for ever", ticket);
+            prop_assert!(!run.fixture.is_pending(*ticket), "{:?} never got a response", ticket);
         }
         prop_assert_eq!(run.fixture.group.state(), ClassicGroupState::Empty);
         prop_assert_eq!(run.fixture.group.next_deadline(), None);

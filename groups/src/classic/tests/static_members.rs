@@ -32,7 +32,8 @@ fn static_member_restart_is_recorded_without_rebalance() {
     assert_eq!(fixture.group.state(), ClassicGroupState::Stable);
     assert_eq!(fixture.records.len(), 2);
     let value = fixture.recorded();
-    let recorded = value.members.iter().find(|member| member.member == response.member).expect("it is recorded");
+    let recorded =
+        value.members.iter().find(|member| member.member == response.member).expect("the new member id is recorded");
     assert_eq!(recorded.assignment, assignment_for(&ids[1], Generation(1)));
     assert_eq!(value.members.len(), 2);
     let sync = fixture.sync(&response.member);
@@ -69,7 +70,11 @@ fn replaced_member_is_fenced_in_requests_with_instance_id() {
     let instance = InstanceId::from("j");
     let heartbeat = fixture.group.heartbeat(&ids[1], Some(&instance), Generation(1), now);
     assert_eq!(heartbeat, Err(ErrorCode::FencedInstanceId));
-    assert_eq!(fixture.heartbeat(&ids[1]), Err(ErrorCode::UnknownMemberId), "without its name it is nobody");
+    assert_eq!(
+        fixture.heartbeat(&ids[1]),
+        Err(ErrorCode::UnknownMemberId),
+        "without the instance id, the old member id is unknown"
+    );
     let join = fixture.join(JoinRequest { instance: Some("j".into()), ..consumer(&ids[1]) });
     assert_eq!(fixture.join_error(join), ErrorCode::FencedInstanceId);
     assert_eq!(fixture.join_response(join).member, ids[1]);
@@ -118,7 +123,7 @@ fn static_member_restart_triggers_rebalance_when_protocol_changes() {
     let new = fixture.join(supporting("j", &["sticky"]));
     assert!(fixture.is_pending(new));
     assert_eq!(fixture.group.state(), ClassicGroupState::PreparingRebalance);
-    assert_eq!(fixture.records.len(), 1, "what is not stable is not recorded");
+    assert_eq!(fixture.records.len(), 1, "a rebalancing group writes no record");
 }
 
 #[test]
@@ -137,13 +142,13 @@ fn absent_static_member_survives_join_phase_but_not_sync_deadline() {
     let (mut fixture, ids) = Fixture::new().stabilized(vec![new_member("ann"), long]);
     let ann = fixture.join(consumer(&ids[0]));
     fixture.advance(REBALANCE);
-    assert_eq!(fixture.joined(ann).members.len(), 2, "whoever is dynamic would be out");
+    assert_eq!(fixture.joined(ann).members.len(), 2, "a dynamic member would have been removed");
     assert_eq!(fixture.group.size(), 2);
     fixture.sync(&ids[0]);
     fixture.advance_with_heartbeats(REBALANCE - 1_000, &[&ids[0]]);
     assert_eq!(fixture.group.size(), 2);
     fixture.advance_with_heartbeats(1_000, &[&ids[0]]);
-    assert_eq!(fixture.group.size(), 1, "it did not ask for its assignment either");
+    assert_eq!(fixture.group.size(), 1, "the absent member is removed for missing its SyncGroup");
 }
 
 #[test]
@@ -167,7 +172,7 @@ fn static_member_misses_sync_deadline_when_rebalance_timeout_is_zero() {
     let ticket = fixture.join(zero_timeout);
     fixture.advance(DELAY);
     let id = fixture.joined(ticket).member;
-    assert_eq!(fixture.group.size(), 0, "no time to sync");
+    assert_eq!(fixture.group.size(), 0, "the sync deadline expires immediately");
     assert_eq!(fixture.heartbeat(&id), Err(ErrorCode::UnknownMemberId));
     assert_eq!(fixture.group.state(), ClassicGroupState::Empty);
 }

@@ -53,7 +53,7 @@ fn follower_sync_completes_immediately_when_group_is_stable() {
 #[test]
 fn sync_gives_omitted_member_empty_assignment_and_ignores_non_members() {
     let (mut fixture, ids) = completing();
-    let assignments = vec![(ids[0].clone(), "all".into()), ("nobody".into(), "much".into())];
+    let assignments = vec![(ids[0].clone(), "all".into()), ("unknown".into(), "much".into())];
     let ann = fixture.sync_as(SyncRequest { assignments, ..sync_request(&ids[0]) });
     assert_eq!(fixture.synced(ann).assignment, Bytes::from("all"));
     let bob = fixture.sync(&ids[1]);
@@ -75,7 +75,7 @@ fn sync_ignores_assignments_from_follower() {
 fn invalid_sync_returns_matching_error_code() {
     let (mut fixture, ids) = completing();
     for (request, error) in [
-        (sync_request(&"nobody".into()), ErrorCode::UnknownMemberId),
+        (sync_request(&"unknown".into()), ErrorCode::UnknownMemberId),
         (SyncRequest { instance: Some("i".into()), ..sync_request(&ids[1]) }, ErrorCode::UnknownMemberId),
         (SyncRequest { generation: Generation(0), ..sync_request(&ids[1]) }, ErrorCode::IllegalGeneration),
         (SyncRequest { generation: Generation(2), ..sync_request(&ids[1]) }, ErrorCode::IllegalGeneration),
@@ -177,7 +177,7 @@ fn invalid_heartbeat_returns_matching_error_code() {
         fixture.group.heartbeat(member, instance.as_ref(), Generation(generation), now)
     };
     assert_eq!(heartbeat(&ids[0], None, 1), Ok(()));
-    assert_eq!(heartbeat(&"nobody".into(), None, 1), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(heartbeat(&"unknown".into(), None, 1), Err(ErrorCode::UnknownMemberId));
     assert_eq!(heartbeat(&ids[0], Some("i"), 1), Err(ErrorCode::UnknownMemberId));
     assert_eq!(heartbeat(&ids[0], None, 0), Err(ErrorCode::IllegalGeneration));
     assert_eq!(heartbeat(&ids[0], None, 2), Err(ErrorCode::IllegalGeneration));
@@ -232,7 +232,7 @@ fn sync_deadline_is_cancelled_when_rebalance_starts() {
     let eve = fixture.join(new_member("eve"));
     fixture.advance_with_heartbeats(REBALANCE / 2, &[&ids[0], &ids[1]]);
     assert!(fixture.is_pending(eve));
-    assert_eq!(fixture.group.size(), 3, "the wait for its sync ended with the generation");
+    assert_eq!(fixture.group.size(), 3, "the rebalance cancels the sync deadline");
 }
 
 #[test]
@@ -242,7 +242,7 @@ fn assignments_are_cleared_when_completing_rebalance_is_interrupted() {
         fixture.group.describe().members.iter().filter(|member| !member.assignment.is_empty()).count()
     };
     fixture.join(consumer(&ids[0]));
-    assert_eq!(assigned(&fixture), 2, "members keep what they have until all have joined");
+    assert_eq!(assigned(&fixture), 2, "members keep their assignments during the join phase");
     fixture.join(consumer(&ids[1]));
     fixture.join(new_member("eve"));
     assert_eq!(fixture.group.state(), ClassicGroupState::PreparingRebalance);

@@ -153,7 +153,7 @@ impl ConsumerFixture {
         let context = HeartbeatContext {
             topics: &self.cluster,
             config: &self.config,
-            wall: WallMillis(i64::try_from(self.now).expect("it is early")),
+            wall: WallMillis(i64::try_from(self.now).expect("the time fits into an i64")),
             random: Uuid::from_u128(self.next_uuid),
         };
         self.group.heartbeat(request, &context)
@@ -171,7 +171,7 @@ impl ConsumerFixture {
 
     /// Sends a heartbeat that must succeed, and formats the response as `member @epoch [assignment]`.
     pub fn send_ok(&mut self, request: &HeartbeatRequest) -> String {
-        let heartbeat = self.send(request).expect("it is in order");
+        let heartbeat = self.send(request).expect("the heartbeat succeeds");
         let response = &heartbeat.response;
         match &response.assignment {
             Some(assignment) => format!("{} @{} {}", response.member, response.member_epoch, self.names(assignment)),
@@ -181,7 +181,7 @@ impl ConsumerFixture {
 
     /// Sends a heartbeat that must fail, and returns the error code.
     pub fn send_err(&mut self, request: &HeartbeatRequest) -> ErrorCode {
-        self.send(request).expect_err("it is not in order").code()
+        self.send(request).expect_err("the heartbeat fails").code()
     }
 
     /// Sends a heartbeat that reports these owned partitions, and returns the formatted response.
@@ -201,7 +201,7 @@ impl ConsumerFixture {
             let name = self.cluster.name(*topic).map_or_else(|| "?".to_owned(), |name| name.to_string());
             for partition in partitions {
                 let space = if text.len() > 1 { " " } else { "" };
-                write!(text, "{space}{name}-{partition}").expect("a string takes all");
+                write!(text, "{space}{name}-{partition}").expect("writing to a String cannot fail");
             }
         }
         text + "]"
@@ -220,9 +220,11 @@ impl ConsumerFixture {
                 MemberState::UnreleasedPartitions => "unreleased",
                 MemberState::Unknown => "unknown",
             };
-            write!(text, "{name} @{epoch} {kind} {}", self.names(&current.assigned)).expect("a string takes all");
+            write!(text, "{name} @{epoch} {kind} {}", self.names(&current.assigned))
+                .expect("writing to a String cannot fail");
             if !current.pending_revocation.is_empty() {
-                write!(text, " gives back {}", self.names(&current.pending_revocation)).expect("a string takes all");
+                write!(text, " revoking {}", self.names(&current.pending_revocation))
+                    .expect("writing to a String cannot fail");
             }
             text.push('\n');
         }
@@ -252,30 +254,33 @@ impl ConsumerFixture {
     fn check_invariants(&self, before: &ReplicatedGroupState, removed: &BTreeSet<MemberId>) {
         let state = self.state();
         for member in state.targets().keys() {
-            assert!(state.members().contains_key(member), "{member} is to have something and is not there");
+            assert!(state.members().contains_key(member), "{member} has a target assignment but is not a member");
         }
         let mut owners = BTreeMap::new();
         for member in state.currents().keys() {
-            assert!(state.members().contains_key(member), "{member} has something and is not there");
+            assert!(state.members().contains_key(member), "{member} has a current assignment but is not a member");
             for partition in owned_by(state, member) {
                 let other = owners.insert(partition, member.clone());
-                assert_eq!(other, None, "{partition:?} is held twice, by {member} too");
-                let owner = state.owner(partition.0, partition.1).expect("somebody holds it");
+                assert_eq!(other, None, "{partition:?} has a second owner, {member}");
+                let owner = state.owner(partition.0, partition.1).expect("the partition has an owner");
                 assert_eq!((&owner.member, owner.member_epoch), (member, state.member_epoch(member)));
             }
         }
         for name in state.members().keys() {
             let (was, is) = (before.member_epoch(name), state.member_epoch(name));
             let stays = before.members().contains_key(name) && !removed.contains(name);
-            assert!(!stays || is >= was || is == MemberEpoch::LEAVE_STATIC, "{name} went from {was} back to {is}");
-            assert!(is.0 <= state.target_epoch().0, "{name} is at {is}");
+            assert!(
+                !stays || is >= was || is == MemberEpoch::LEAVE_STATIC,
+                "the epoch of {name} decreased from {was} to {is}"
+            );
+            assert!(is.0 <= state.target_epoch().0, "epoch {is} of {name} exceeds the target epoch");
         }
         if !state.is_absent() {
             assert!(before.group_epoch() <= state.group_epoch());
             assert!(before.target_epoch() <= state.target_epoch());
         }
         assert!(state.target_epoch() <= state.group_epoch());
-        assert_eq!(replay(&self.log).state(), state, "the log says otherwise");
+        assert_eq!(replay(&self.log).state(), state, "the replayed log differs from the state");
     }
 
     /// Advances the clock, processes each timeout at its deadline, and returns the removed members.
@@ -285,7 +290,7 @@ impl ConsumerFixture {
         while let Some(deadline) = self.group.next_deadline().filter(|deadline| deadline.0 <= end) {
             self.now = self.now.max(deadline.0);
             let expired = self.group.expire(self.now(), &self.cluster);
-            assert!(!expired.members.is_empty(), "a deadline without anybody");
+            assert!(!expired.members.is_empty(), "a deadline passed but no member expired");
             self.append(&expired.records);
             removed.extend(expired.members);
         }

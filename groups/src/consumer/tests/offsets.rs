@@ -25,7 +25,7 @@ fn commit_requires_member_with_current_epoch() {
     assert_eq!(commit(&fixture, "b", 1, 9, false), Some(ErrorCode::UnknownMemberId));
     assert_eq!(commit(&fixture, "", -1, 9, false), Some(ErrorCode::UnknownMemberId), "the group has members");
     assert_eq!(commit(&fixture, "a", 1, 8, false), Some(ErrorCode::UnsupportedVersion));
-    assert_eq!(commit(&fixture, "a", 1, 3, true), None, "a transaction has versions of its own");
+    assert_eq!(commit(&fixture, "a", 1, 3, true), None, "TxnOffsetCommit has separate version numbers");
     assert_eq!(commit(&fixture, "b", 1, 8, false), Some(ErrorCode::UnknownMemberId));
 }
 
@@ -88,7 +88,7 @@ fn describe_returns_current_and_target_assignments() {
     assert_eq!(&*a.assignment[0].topic, "t");
     fixture.cluster.set("t", 0);
     let described = fixture.group.describe(&fixture.cluster, &fixture.config);
-    assert!(described.members[0].assignment.is_empty(), "the topic has no name any more");
+    assert!(described.members[0].assignment.is_empty(), "a deleted topic is omitted");
 }
 
 #[test]

@@ -189,7 +189,7 @@ impl Run {
         let is_last = |i: usize| !log[i + 1..].iter().any(|later| key(later) == key(&log[i]));
         let kept: Vec<Record> =
             (0..log.len()).filter(|i| is_last(*i) || kept >> (i % 64) & 1 == 1).map(|i| log[i].clone()).collect();
-        assert_eq!(replay(&kept).state(), self.fixture.state(), "compacted, the log says something else");
+        assert_eq!(replay(&kept).state(), self.fixture.state(), "the compacted log replays to a different state");
         self.fixture.log = kept;
         self.fixture.reload();
     }
@@ -242,7 +242,7 @@ impl Run {
                 for partition in partitions {
                     assert!(
                         holds.contains(&(*topic, *partition)),
-                        "{member} reads {topic}-{partition} and holds {holds:?}"
+                        "{member} consumes {topic}-{partition} but owns {holds:?}"
                     );
                 }
             }
@@ -273,8 +273,8 @@ impl Run {
         for topic in state.subscribed_topics() {
             let Some(known) = self.fixture.cluster.topic(topic) else { continue };
             for partition in 0..known.partitions {
-                let partition = i32::try_from(partition).expect("it is small").into();
-                assert!(state.owner(known.id, partition).is_some(), "nobody reads {topic}-{partition}");
+                let partition = i32::try_from(partition).expect("the index fits into an i32").into();
+                assert!(state.owner(known.id, partition).is_some(), "{topic}-{partition} has no owner");
             }
         }
         for client in self.clients.iter().flatten() {
@@ -285,7 +285,7 @@ impl Run {
         let named: BTreeSet<TopicName> =
             self.clients.iter().flatten().flat_map(|client| self.subscription_of(client)).collect();
         let read: BTreeSet<TopicName> = state.subscribed_topics().cloned().collect();
-        assert!(named.is_subset(&read), "{named:?} is asked for, {read:?} is read");
+        assert!(named.is_subset(&read), "clients subscribe to {named:?}, but the group to {read:?}");
     }
 
     /// Returns the topics that a client subscribes to by name, and the existing topics that match its regular

@@ -22,7 +22,7 @@ fn partition_moves_after_revocation_is_acknowledged() {
     assert_eq!(fixture.send_owned("b", 2, &[]), "b @2");
     fixture.check(
         "Reconciling 2/2
-         a @1 unrevoked [t-0] gives back [t-1]
+         a @1 unrevoked [t-0] revoking [t-1]
          b @2 unreleased []",
     );
     assert_eq!(fixture.send_owned("a", 1, &[("t", &[0])]), "a @2");
@@ -53,7 +53,7 @@ fn one_revocation_releases_partitions_for_two_new_members() {
     fixture.send_owned("a", 1, &[("t", &[0, 1, 2, 3])]);
     fixture.check(
         "Reconciling 3/3
-         a @1 unrevoked [t-0 t-1] gives back [t-2 t-3]
+         a @1 unrevoked [t-0 t-1] revoking [t-2 t-3]
          b @2 unreleased []
          c @3 unreleased []",
     );
@@ -72,7 +72,7 @@ fn partition_keeps_owner_when_reassigned_to_revoking_member() {
     assert_eq!(fixture.send_owned("b", 1, &[("t", &[0, 1, 2])]), "b @1 [t-0 t-1]");
     fixture.check(
         "Reconciling 2/2
-         b @1 unrevoked [t-0 t-1] gives back [t-2]
+         b @1 unrevoked [t-0 t-1] revoking [t-2]
          c @2 unreleased []",
     );
     // One member leaves and another joins: the revoked partition returns to b's target, and then leaves it again.
@@ -81,14 +81,14 @@ fn partition_keeps_owner_when_reassigned_to_revoking_member() {
     fixture.send_ok(&join("d", &["t"]));
     fixture.check(
         "Reconciling 4/4
-         b @1 unrevoked [t-0 t-1] gives back [t-2]
+         b @1 unrevoked [t-0 t-1] revoking [t-2]
          d @4 unreleased []",
     );
-    assert_eq!(fixture.send_owned("d", 4, &[]), "d @4", "b has not given it back");
+    assert_eq!(fixture.send_owned("d", 4, &[]), "d @4", "b has not acknowledged the revocation");
     fixture.send_ok(&request("d", -1));
     // Member b acknowledges the revocation, and immediately gets the partition again.
     assert_eq!(fixture.send_owned("b", 1, &[("t", &[0, 1])]), "b @5 [t-0 t-1 t-2]");
-    let owner = fixture.state().owner(fixture.cluster.id("t"), 2.into()).expect("it is held");
+    let owner = fixture.state().owner(fixture.cluster.id("t"), 2.into()).expect("the partition has an owner");
     assert_eq!((&*owner.member, owner.member_epoch.0), ("b", 5));
     fixture.check("Stable 5/5\nb @5 stable [t-0 t-1 t-2]");
 }

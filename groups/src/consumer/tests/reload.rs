@@ -94,7 +94,10 @@ fn record_of_previous_owner_does_not_release_partition_of_new_owner() {
         [current(&fixture, "a", 1, &[0, 1]), current(&fixture, "b", 2, &[1]), current(&fixture, "a", 3, &[0])];
     let group = replay(&records);
     let owner = |partition| {
-        let owner = group.state().owner(fixture.cluster.id("t"), PartitionIndex(partition)).expect("somebody has it");
+        let owner = group
+            .state()
+            .owner(fixture.cluster.id("t"), PartitionIndex(partition))
+            .expect("the partition has an owner");
         (owner.member.to_string(), owner.member_epoch.0)
     };
     assert_eq!((owner(0), owner(1)), (("a".to_owned(), 3), ("b".to_owned(), 2)));
@@ -110,7 +113,7 @@ fn tombstone_of_previous_member_does_not_release_instance_id() {
 }
 
 #[test]
-#[should_panic(expected = "a record of group h came to group g")]
+#[should_panic(expected = "a record of group h was applied to group g")]
 fn apply_panics_on_record_of_another_group() {
     replay(&[Record::TargetEpoch { group: GroupId::from("h"), value: Some(GroupEpoch(1)) }]);
 }
@@ -119,7 +122,7 @@ fn apply_panics_on_record_of_another_group() {
 fn heartbeat_changes_nothing_until_records_are_applied() {
     let mut fixture = rebalancing();
     let before = (fixture.state().clone(), fixture.group.next_deadline());
-    let _ = fixture.dry_run(&join("c", &["t"])).expect("it is in order");
-    let _ = fixture.dry_run(&request("b", -1)).expect("it is in order");
+    let _ = fixture.dry_run(&join("c", &["t"])).expect("the heartbeat succeeds");
+    let _ = fixture.dry_run(&request("b", -1)).expect("the heartbeat succeeds");
     assert_eq!((fixture.state().clone(), fixture.group.next_deadline()), before);
 }

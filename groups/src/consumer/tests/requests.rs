@@ -106,7 +106,11 @@ fn previous_epoch_is_accepted_when_owned_partitions_are_assigned() {
     assert_eq!(fixture.send_owned("a", 1, &[]), "a @2");
     let all = HeartbeatRequest { owned: Some(fixture.partitions(&[("t", &[0, 1])])), ..request("a", 1) };
     assert_eq!(fixture.send_err(&all), ErrorCode::FencedMemberEpoch);
-    assert_eq!(fixture.send_err(&request("a", 1)), ErrorCode::FencedMemberEpoch, "it does not say what it owns");
+    assert_eq!(
+        fixture.send_err(&request("a", 1)),
+        ErrorCode::FencedMemberEpoch,
+        "the request omits the owned partitions"
+    );
 }
 
 #[test]
@@ -134,9 +138,9 @@ fn rejoining_member_keeps_its_assignment() {
 fn response_includes_heartbeat_interval() {
     let mut fixture = ConsumerFixture::new(&[("t", 1)]);
     fixture.config.heartbeat_interval = Duration::from_millis(77);
-    let joined = fixture.send(&join("a", &["t"])).expect("it is in order");
+    let joined = fixture.send(&join("a", &["t"])).expect("the heartbeat succeeds");
     assert_eq!(joined.response.heartbeat_interval, Duration::from_millis(77));
-    let left = fixture.send(&request("a", -1)).expect("it is in order");
+    let left = fixture.send(&request("a", -1)).expect("the heartbeat succeeds");
     assert_eq!((left.response.member_epoch, left.response.heartbeat_interval), (MemberEpoch(-1), Duration::ZERO));
     assert_eq!(left.session, None);
 }
@@ -156,7 +160,7 @@ fn response_includes_assignment_when_changed_or_request_is_full() {
 fn heartbeat_writes_no_records_when_nothing_changes() {
     let mut fixture = ConsumerFixture::new(&[("t", 1)]);
     fixture.send_ok(&join("a", &["t"]));
-    let heartbeat = fixture.dry_run(&request("a", 1)).expect("it is in order");
+    let heartbeat = fixture.dry_run(&request("a", 1)).expect("the heartbeat succeeds");
     assert_eq!(heartbeat.records, []);
 }
 

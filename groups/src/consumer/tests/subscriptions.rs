@@ -20,7 +20,7 @@ fn member_gets_partitions_of_added_topic() {
     let mut fixture = ConsumerFixture::new(&[("t", 1), ("u", 1)]);
     fixture.send_ok(&join("a", &["t"]));
     assert_eq!(fixture.send_ok(&subscribe("a", 1, &["u", "t", "u"])), "a @2 [t-0 u-0]");
-    assert_eq!(fixture.send_ok(&subscribe("a", 2, &["t", "u"])), "a @2", "it is the same");
+    assert_eq!(fixture.send_ok(&subscribe("a", 2, &["t", "u"])), "a @2", "the subscription is unchanged");
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn unsubscribe_extends_pending_revocation() {
     fixture.send_ok(&join("b", &["t"]));
     assert_eq!(fixture.send_ok(&request("a", 1)), "a @1 [t-0 u-0 u-1]");
     assert_eq!(fixture.send_ok(&subscribe("a", 1, &["t"])), "a @1 [t-0]");
-    fixture.check("Reconciling 3/3\na @1 unrevoked [t-0] gives back [t-1 u-0 u-1]\nb @2 unreleased []");
+    fixture.check("Reconciling 3/3\na @1 unrevoked [t-0] revoking [t-1 u-0 u-1]\nb @2 unreleased []");
     assert_eq!(fixture.send_owned("a", 1, &[("t", &[0])]), "a @3");
 }
 
@@ -56,7 +56,7 @@ fn unsubscribe_extends_pending_revocation() {
 fn new_partitions_are_assigned_on_next_heartbeat() {
     let mut fixture = ConsumerFixture::new(&[("t", 1), ("u", 1)]);
     fixture.send_ok(&join("a", &["t"]));
-    assert!(!fixture.change_topic("u", 2), "nobody reads it");
+    assert!(!fixture.change_topic("u", 2), "no member subscribes to it");
     assert_eq!(fixture.send_ok(&request("a", 1)), "a @1");
     assert!(fixture.change_topic("t", 2));
     assert_eq!(fixture.send_ok(&request("a", 1)), "a @2 [t-0 t-1]");
@@ -109,7 +109,7 @@ fn reload_detects_missed_metadata_change() {
     let mut fixture = ConsumerFixture::new(&[("t", 1)]);
     fixture.send_ok(&join("a", &["t"]));
     fixture.cluster.set("t", 2);
-    assert_eq!(fixture.send_ok(&request("a", 1)), "a @1", "nobody said that it changed");
+    assert_eq!(fixture.send_ok(&request("a", 1)), "a @1", "the group was not notified of the change");
     fixture.reload();
     assert_eq!(fixture.send_ok(&request("a", 1)), "a @2 [t-0 t-1]");
 }

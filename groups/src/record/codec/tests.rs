@@ -34,10 +34,13 @@ fn committed(expires_at: Option<i64>) -> Record {
 fn offset_record_encodes_to_same_bytes_as_kafka() {
     let (key, value) = committed(None).encode();
     assert_eq!(hex(&key), "000100016700066f726465727300000002");
-    assert_eq!(hex(&value.expect("there is one")), "0003000000000000002a0000000700046e6f74650000018bcfe56800");
+    assert_eq!(
+        hex(&value.expect("the record has a value")),
+        "0003000000000000002a0000000700046e6f74650000018bcfe56800"
+    );
     let (_, value) = committed(Some(1_700_000_000_001)).encode();
     let bytes = "0001000000000000002a00046e6f74650000018bcfe568000000018bcfe56801";
-    assert_eq!(hex(&value.expect("there is one")), bytes);
+    assert_eq!(hex(&value.expect("the record has a value")), bytes);
 }
 
 #[test]

@@ -11,8 +11,9 @@ fn set(resource: ConfigResource, name: &str, value: &str) -> Record {
 #[test]
 fn topic_description_lists_every_public_key_with_source() {
     let image = Fixture::default().record(set(ConfigResource::Topic("orders".into()), "retention.ms", "1000")).0;
-    let configs = topic(&image, &Properties::new().with("log.segment.bytes", "65536").expect("a good value"), "orders");
-    assert_eq!(configs.len(), 34, "all but internal.segment.bytes, which nobody gave");
+    let configs =
+        topic(&image, &Properties::new().with("log.segment.bytes", "65536").expect("a valid value"), "orders");
+    assert_eq!(configs.len(), 34, "all keys except internal.segment.bytes, which is not set");
     let lines = configs
         .iter()
         .filter(|config| config.source != ConfigSource::Default)
@@ -25,9 +26,9 @@ fn topic_description_lists_every_public_key_with_source() {
 
 #[test]
 fn broker_description_lists_configs_and_hides_sensitive_values() {
-    let properties = Properties::new().with("ssl.key.password", "secret").expect("a good value");
+    let properties = Properties::new().with("ssl.key.password", "secret").expect("a valid value");
     let configs = broker(&Image::default(), &properties, Some(BrokerId(1)));
-    let find = |name: &str| configs.iter().find(|config| config.name == name).expect("every public key is told");
+    let find = |name: &str| configs.iter().find(|config| config.name == name).expect("every public key is described");
     assert_eq!((find("ssl.key.password").sensitive, find("ssl.key.password").value.clone()), (true, None));
     assert_eq!(find("ssl.key.password").source, ConfigSource::StaticBroker);
     assert!(find("log.retention.hours").read_only);
@@ -48,10 +49,10 @@ fn cluster_default_description_lists_only_cluster_wide_overrides() {
 
 #[test]
 fn broker_description_lists_synonyms_in_other_time_units() {
-    let properties = Properties::new().with("log.retention.ms", "1000").expect("a good value");
+    let properties = Properties::new().with("log.retention.ms", "1000").expect("a valid value");
     let configs = broker(&Image::default(), &properties, Some(BrokerId(1)));
     let line = |name: &str| {
-        let config = configs.iter().find(|config| config.name == name).expect("every public key is told");
+        let config = configs.iter().find(|config| config.name == name).expect("every public key is described");
         let synonyms =
             config.synonyms.iter().map(|one| format!("{}={}", one.name, one.value.as_deref().unwrap_or("-")));
         let synonyms: Vec<String> = synonyms.collect();
@@ -70,7 +71,10 @@ fn broker_description_lists_synonyms_in_other_time_units() {
 fn broker_description_documents_every_config() {
     let configs = broker(&Image::default(), &Properties::new(), Some(BrokerId(1)));
     assert!(configs.len() > 300 && configs.iter().all(|config| config.documentation.is_some()));
-    assert!(configs.iter().all(|config| !config.name.ends_with("throttled.rate")), "told only where it was given");
+    assert!(
+        configs.iter().all(|config| !config.name.ends_with("throttled.rate")),
+        "throttle rates are described only when set"
+    );
 }
 
 /// Formats one config as its value followed by its synonyms, each prefixed with the code of its source.
@@ -87,7 +91,7 @@ fn with_synonyms(configs: &[DescribedConfig], name: &str) -> String {
 fn group_config_falls_back_to_broker_key_when_unset() {
     let image =
         Fixture::default().record(set(ConfigResource::Group("g".into()), "consumer.session.timeout.ms", "50000")).0;
-    let properties = Properties::new().with("group.consumer.heartbeat.interval.ms", "6000").expect("a good value");
+    let properties = Properties::new().with("group.consumer.heartbeat.interval.ms", "6000").expect("a valid value");
     let configs = group(&image, &properties, "g");
     assert_eq!(
         with_synonyms(&configs, "consumer.session.timeout.ms"),

@@ -10,8 +10,8 @@ fn set(resource: ConfigResource, name: &str, value: &str) -> Record {
 
 fn node(configs: &[(&str, &str)]) -> Properties {
     let with =
-        |properties: Properties, (name, value): &(&str, &str)| properties.with(name, value).expect("a good value");
-    configs.iter().fold(Properties::new().with("node.id", "1").expect("an id"), with)
+        |properties: Properties, (name, value): &(&str, &str)| properties.with(name, value).expect("a valid value");
+    configs.iter().fold(Properties::new().with("node.id", "1").expect("a valid node id"), with)
 }
 
 /// Formats the values of a topic key, one per line, in order of precedence.

@@ -7,7 +7,7 @@ keys! { KEYS
     public honoured "consumer.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
         "The heartbeat interval that the coordinator gives to the members of this consumer group.";
     public honoured "consumer.session.timeout.ms", Int, Some("45000"), AtLeast(1),
-        "How long the coordinator waits for a heartbeat before it removes a member of this consumer group.";
+        "The time without a heartbeat after which the coordinator removes a member of this consumer group.";
     public ignored "share.assignment.interval.ms", Int, Some("1000"), AtLeast(0), "";
     public ignored "share.auto.offset.reset", Text, Some("latest"), Any, "";
     public ignored "share.delivery.count.limit", Int, Some("5"), AtLeast(2), "";

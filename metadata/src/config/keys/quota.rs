@@ -8,9 +8,10 @@ use super::{ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, keys};
 
 keys! { KEYS
     internal honoured "follower.replication.throttled.rate", Long, Some("9223372036854775807"), AtLeast(0),
-        "How many bytes a second throttled followers copy at most.";
+        "The maximum rate at which this broker fetches for its throttled follower replicas, in bytes per second.";
     internal honoured "leader.replication.throttled.rate", Long, Some("9223372036854775807"), AtLeast(0),
-        "How many bytes a second throttled leaders give at most.";
+        "The maximum rate at which this broker serves replication for its throttled leader replicas, in bytes \
+         per second.";
     internal honoured "replica.alter.log.dirs.io.max.bytes.per.second", Long, Some("9223372036854775807"), AtLeast(0),
-        "How fast replicas move between directories at most, in bytes a second.";
+        "The maximum rate of replica moves between log directories, in bytes per second.";
 }

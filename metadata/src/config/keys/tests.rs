@@ -26,7 +26,7 @@ fn key_names_are_unique_within_scope() {
 fn find_returns_every_key_by_name() {
     for scope in [ConfigScope::Broker, ConfigScope::Topic, ConfigScope::Group] {
         for key in all(scope) {
-            assert_eq!(find(scope, key.name), Some(key), "the table of {scope} keys is in order");
+            assert_eq!(find(scope, key.name), Some(key), "the {scope} keys must be sorted by name");
         }
     }
 }
@@ -61,7 +61,7 @@ fn failure_detection_defaults_are_lower_than_kafka_and_documented() {
         assert_eq!(
             key.kafka_default().is_some(),
             mentions_kafka_default,
-            "{} says so, and what it is in Kafka",
+            "the documentation of {} must state Kafka's default exactly when it differs",
             key.name
         );
     }
@@ -89,7 +89,7 @@ fn edit_distance_counts_edits_and_transpositions() {
 fn synonyms_are_broker_keys_of_compatible_type() {
     for key in all(ConfigScope::Topic) {
         for synonym in synonyms(key.name) {
-            let broker_key = find(ConfigScope::Broker, synonym.name).expect("a stand-in is a broker key");
+            let broker_key = find(ConfigScope::Broker, synonym.name).expect("every synonym is a broker key");
             let numbers = [ConfigType::Int, ConfigType::Long];
             let is_compatible =
                 broker_key.kind == key.kind || (numbers.contains(&broker_key.kind) && numbers.contains(&key.kind));

@@ -8,71 +8,75 @@ use super::{COMPRESSION, ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatm
 
 keys! { KEYS
     public honoured "cleanup.policy", List, Some("delete"), EachOf(&["compact", "delete"]),
-        "What happens to old records: delete them, or with compact keep the newest of each key.";
+        "The cleanup policy: delete removes old segments, and compact retains the latest record for each key.";
     public honoured "compression.gzip.level", Int, Some("-1"), Level(1, 9),
-        "How hard gzip tries where compression.type is gzip; -1 is its usual level.";
+        "The compression level to use if compression.type is gzip; -1 selects the default level.";
     public mapped "compression.lz4.level", Int, Some("9"), Between(1, 17),
-        "Has no effect: lz4 has one level here.";
+        "Has no effect: only one lz4 compression level is supported.";
     public honoured "compression.type", Text, Some("producer"), OneOf(COMPRESSION),
-        "The codec in which batches are kept; producer leaves them as they come.";
+        "The compression codec for stored batches; producer retains the codec that the producer used.";
     public honoured "compression.zstd.level", Int, Some("3"), Between(-131072, 22),
-        "How hard zstd tries where compression.type is zstd.";
+        "The compression level to use if compression.type is zstd.";
     public honoured "delete.retention.ms", Long, Some("86400000"), AtLeast(0),
-        "How long a key without a value stays in a compacted log once it was cleaned.";
+        "The time for which a tombstone is retained after it is first compacted.";
     public honoured "file.delete.delay.ms", Long, Some("60000"), AtLeast(0),
-        "How long a removed file stays on the disk.";
+        "The time to wait before a deleted file is removed from disk.";
     public honoured "flush.messages", Long, Some("9223372036854775807"), AtLeast(1),
-        "After how many records the log is forced to the disk.";
+        "The number of records appended to the log before it is flushed to disk.";
     public honoured "flush.ms", Long, Some("9223372036854775807"), AtLeast(0),
-        "After how long a record is forced to the disk.";
+        "The maximum time before an appended record is flushed to disk.";
     public honoured "follower.replication.throttled.replicas", List, Some(""), Throttled,
-        "Which followers' replication is throttled, as partition:broker, or * for all.";
+        "The replicas whose replication is throttled on the follower side, as a list of partition:broker, or * \
+         for all.";
     public honoured "index.interval.bytes", Int, Some("4096"), AtLeast(0),
-        "How many bytes of log between two entries of the index.";
+        "The number of log bytes between two entries of the offset index.";
     internal honoured "internal.segment.bytes", Int, None, AtLeast(1),
-        "As segment.bytes, without its lower bound; for tests.";
+        "Overrides segment.bytes and is exempt from its minimum. Intended for tests.";
     public honoured "leader.replication.throttled.replicas", List, Some(""), Throttled,
-        "Which leaders' replication is throttled, as partition:broker, or * for all.";
+        "The replicas whose replication is throttled on the leader side, as a list of partition:broker, or * for all.";
     public mapped "local.retention.bytes", Long, Some("-2"), AtLeast(-2),
-        "How much stays local once it is in remote storage; -2 is retention.bytes.";
+        "The size of the log that is retained locally with tiered storage; -2 means retention.bytes.";
     public mapped "local.retention.ms", Long, Some("-2"), AtLeast(-2),
-        "How long records stay local once they are in remote storage; -2 is retention.ms.";
+        "The time for which records are retained locally with tiered storage; -2 means retention.ms.";
     public honoured "max.compaction.lag.ms", Long, Some("9223372036854775807"), AtLeast(1),
-        "After which time a record is compacted, however little else there is to clean.";
-    public honoured "max.message.bytes", Int, Some("1048588"), AtLeast(0), "The largest record batch that is accepted.";
+        "The maximum time before a record becomes eligible for compaction, regardless of the dirty ratio.";
+    public honoured "max.message.bytes", Int, Some("1048588"), AtLeast(0), "The maximum size of a record batch that the broker accepts.";
     public honoured "message.timestamp.after.max.ms", Long, Some("3600000"), AtLeast(0),
-        "How far in the future a record's timestamp may lie.";
+        "The maximum time by which a record's timestamp may be ahead of the broker's clock.";
     public honoured "message.timestamp.before.max.ms", Long, Some("9223372036854775807"), AtLeast(0),
-        "How far in the past a record's timestamp may lie.";
+        "The maximum time by which a record's timestamp may be behind the broker's clock.";
     public honoured "message.timestamp.type", Text, Some("CreateTime"), OneOf(TIMESTAMP),
-        "Whose time a record carries: CreateTime is the producer's, LogAppendTime the broker's.";
+        "Whether record timestamps are set by the producer (CreateTime) or by the broker (LogAppendTime).";
     public honoured "min.cleanable.dirty.ratio", Double, Some("0.5"), Ratio,
-        "How much of a compacted log must not have been cleaned before it is.";
+        "The minimum ratio of uncompacted bytes to total bytes at which the log becomes eligible for compaction.";
     public honoured "min.compaction.lag.ms", Long, Some("0"), AtLeast(0),
-        "How long a record is certain to stay before it is compacted.";
+        "The minimum time for which a record remains uncompacted.";
     public honoured "min.insync.replicas", Int, Some("1"), AtLeast(1),
-        "How many replicas must be in sync for acks=all to be accepted.";
+        "The minimum number of in-sync replicas required to accept a write with acks=all.";
     public mapped "preallocate", Boolean, Some("false"), Any,
-        "Has no effect: files grow with what they hold.";
+        "Has no effect: segment files are not preallocated.";
     public mapped "remote.log.copy.disable", Boolean, Some("false"), Any,
-        "Whether nothing more is copied to remote storage.";
+        "Whether uploads of segments to tiered storage are disabled.";
     public mapped "remote.log.delete.on.disable", Boolean, Some("false"), Any,
-        "Whether remote segments go when remote storage is turned off.";
-    public mapped "remote.storage.enable", Boolean, Some("false"), Any, "Whether old segments move to remote storage.";
+        "Whether remote segments are deleted when tiered storage is disabled.";
+    public mapped "remote.storage.enable", Boolean, Some("false"), Any, "Whether tiered storage is enabled for the topic. Only false is accepted.";
     public honoured "retention.bytes", Long, Some("-1"), Any,
-        "How large a partition may grow before its oldest segments go; -1 is without limit.";
-    public honoured "retention.ms", Long, Some("604800000"), AtLeast(-1), "How long records are kept; -1 is for ever.";
+        "The maximum size of a partition's log before its oldest segments are deleted; -1 means no limit.";
+    public honoured "retention.ms", Long, Some("604800000"), AtLeast(-1), "The time for which records are retained; -1 means no limit.";
     public honoured "segment.bytes", Int, Some("1073741824"), AtLeast(14),
-        "How large one file of the log may grow; at least 1 MiB.";
-    public honoured "segment.index.bytes", Int, Some("10485760"), AtLeast(4), "How large an index may grow.";
+        "The maximum size of a log segment file; at least 1 MiB.";
+    public honoured "segment.index.bytes", Int, Some("10485760"), AtLeast(4), "The maximum size of a segment's index file.";
     public mapped "segment.jitter.ms", Long, Some("0"), AtLeast(0),
-        "Has no effect: segments roll when they are due.";
+        "Has no effect: segments roll without jitter.";
     public honoured "segment.ms", Long, Some("604800000"), AtLeast(1),
-        "How old a segment may grow before the next begins.";
+        "The maximum age of the active segment before a new one is rolled.";
     public honoured "unclean.leader.election.enable", Boolean, Some("false"), Any,
-        "Whether a replica that may lack committed records may lead when no other can.";
+        "Whether a replica that may be missing committed records can be elected leader as a last resort.";
     public honoured "unclean.recovery.strategy", Text, Some("Balanced"), OneOfAnyCase(&["None", "Balanced", "Aggressive"]),
-        "Who leads once no replica is known to hold all that is committed: the most complete one, of all that are registered (Balanced) or of those that are there (Aggressive, which unclean.leader.election.enable=true means), or whom an operator elects (None).";
+        "How a leader is elected when no replica is known to have all committed records. Balanced elects the \
+         most complete replica among all registered brokers, Aggressive (implied by \
+         unclean.leader.election.enable=true) elects the most complete available replica, and None waits for an \
+         operator.";
 }
 
 /// The unit conversion from a broker synonym's value to the value of the topic key.

@@ -16,17 +16,17 @@ fn getters_return_default_when_key_is_unset() {
 #[test]
 fn higher_precedence_origin_wins_regardless_of_order() {
     let mut properties = Properties::new();
-    properties.set("num.partitions", "3", PropertyOrigin::CommandLine).expect("a good value");
-    properties.set("num.partitions", "2", PropertyOrigin::File).expect("a good value");
+    properties.set("num.partitions", "3", PropertyOrigin::CommandLine).expect("a valid value");
+    properties.set("num.partitions", "2", PropertyOrigin::File).expect("a valid value");
     assert_eq!(properties.int("num.partitions"), 3);
-    properties.set("num.partitions", "4", PropertyOrigin::CommandLine).expect("a good value");
+    properties.set("num.partitions", "4", PropertyOrigin::CommandLine).expect("a valid value");
     assert_eq!(properties.int("num.partitions"), 4);
 }
 
 #[test]
 fn set_rejects_invalid_value_without_changing_state() {
     let mut properties = Properties::new();
-    let error = properties.set("num.partitions", "0", PropertyOrigin::File).expect_err("at least one");
+    let error = properties.set("num.partitions", "0", PropertyOrigin::File).expect_err("the minimum is 1");
     insta::assert_snapshot!(error, @"Invalid value 0 for configuration num.partitions: Value must be at least 1");
     assert_eq!(properties, Properties::new());
 }
@@ -43,7 +43,7 @@ fn unknown_key_is_accepted_and_reported() {
     let mut properties = Properties::new();
     for name in ["jmx.port", "num.partiton", "super.users", "listener.name.internal.ssl.client.auth", "num.io.threads"]
     {
-        properties.set(name, "8", PropertyOrigin::Environment).expect("never fatal");
+        properties.set(name, "8", PropertyOrigin::Environment).expect("unknown keys are accepted");
     }
     let unknown = properties.unknown().into_iter().map(|key| (key.name, key.suggestion)).collect::<Vec<_>>();
     assert_eq!(unknown, [("jmx.port".into(), None), ("num.partiton".into(), Some("num.partitions"))]);
@@ -52,17 +52,17 @@ fn unknown_key_is_accepted_and_reported() {
 
 #[test]
 fn node_id_falls_back_to_broker_id() {
-    let old = Properties::new().with("broker.id", "4").expect("a good value");
+    let old = Properties::new().with("broker.id", "4").expect("a valid value");
     assert_eq!(old.node_id(), Some(BrokerId(4)));
-    assert_eq!(old.with("node.id", "5").expect("a good value").node_id(), Some(BrokerId(5)));
+    assert_eq!(old.with("node.id", "5").expect("a valid value").node_id(), Some(BrokerId(5)));
 }
 
 #[test]
 fn message_names_variable_when_its_value_takes_effect() {
     let mut properties = Properties::new();
-    properties.set_from_variable("log.dirs", "/a", "KAFKA_Log_Dirs").expect("a good value");
-    properties.set_from_variable("node.id", "1", "KAFKA_NODE_ID").expect("a good value");
-    properties.set("node.id", "2", PropertyOrigin::CommandLine).expect("a good value");
+    properties.set_from_variable("log.dirs", "/a", "KAFKA_Log_Dirs").expect("a valid value");
+    properties.set_from_variable("node.id", "1", "KAFKA_NODE_ID").expect("a valid value");
+    properties.set("node.id", "2", PropertyOrigin::CommandLine).expect("a valid value");
     let named = properties.name_variables("node.id and 'log.dirs': change log.dirs.");
     assert_eq!(named, "KAFKA_Log_Dirs in the environment: node.id and 'log.dirs': change log.dirs.");
     assert_eq!(properties.name_variables("log.dir is wrong"), "log.dir is wrong");

@@ -24,11 +24,11 @@ fn topic_has_kafka_defaults_without_overrides() {
         file_delete_delay_ms: 60000,
         flush_messages: 9223372036854775807,
         flush_ms: 9223372036854775807,
-        follower_throttled_replicas: Of(
+        follower_throttled_replicas: Listed(
             {},
         ),
         index_interval_bytes: 4096,
-        leader_throttled_replicas: Of(
+        leader_throttled_replicas: Listed(
             {},
         ),
         max_compaction_lag_ms: 9223372036854775807,

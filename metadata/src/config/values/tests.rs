@@ -7,7 +7,7 @@ fn topic_key(name: &str) -> &'static ConfigKey {
 }
 
 fn rejection(name: &str, value: &str) -> String {
-    topic_key(name).check(value).expect_err("not a value for it").to_string()
+    topic_key(name).check(value).expect_err("value should be rejected").to_string()
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn migration_policy_accepts_four_values_ignoring_case() {
     for value in ["bidirectional", "Upgrade", "DOWNGRADE", "disabled"] {
         assert_eq!(key.check(value), Ok(()), "{value}");
     }
-    let error = key.check("both").expect_err("not a policy").to_string();
+    let error = key.check("both").expect_err("policy should be rejected").to_string();
     assert!(error.ends_with("one of (case insensitive): BIDIRECTIONAL, UPGRADE, DOWNGRADE, DISABLED"), "{error}");
 }
 
@@ -69,7 +69,7 @@ fn config_error_hides_password() {
         check: ConfigValidator::OneOf(&["right"]),
         ..*keys::find(ConfigScope::Broker, "ssl.key.password").expect("a key")
     };
-    let error = key.check("secret").expect_err("not the right one");
+    let error = key.check("secret").expect_err("password should be rejected");
     assert!(!error.to_string().contains("secret"), "{error}");
 }
 

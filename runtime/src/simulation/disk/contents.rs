@@ -327,7 +327,7 @@ mod tests {
             }
             let before = contents.written().len();
             let mut draws = draws.into_iter().cycle();
-            contents.power_loss(|| draws.next().expect("a cycle never ends"));
+            contents.power_loss(|| draws.next().expect("a cycle is infinite"));
             let after = contents.written();
             prop_assert!(durable <= after.len() && after.len() <= before);
             prop_assert!(after[..durable].iter().all(|byte| *byte == 7));

@@ -144,7 +144,10 @@ impl SimFile {
         self.disk.wait_for_sync(process, file).await;
         check_alive()?;
         let failed = guard.end();
-        assert!(failed || !lock(&self.contents).has_unreported_error, "a sync succeeds after one that failed unheard");
+        assert!(
+            failed || !lock(&self.contents).has_unreported_error,
+            "sync succeeded after an earlier sync failure was not reported"
+        );
         if failed { self.disk.fail_with(EIO) } else { Ok(()) }
     }
 }

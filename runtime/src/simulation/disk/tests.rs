@@ -18,7 +18,7 @@ where
         let disk = SimDisk::new(7);
         scenario(AnyDisk::simulated(disk.clone()), disk)
     });
-    outcome.result.expect("the scenario holds");
+    outcome.result.expect("the scenario succeeds");
 }
 
 #[test]
@@ -67,11 +67,11 @@ fn power_loss_keeps_prefix_of_directory_changes() {
                 vec!["0", "1", "2", "9"],
             ];
             assert!(all.iter().any(|prefix| *prefix == names), "{names:?}");
-            send.send(names.len()).expect("somebody listens");
+            send.send(names.len()).expect("the receiver is open");
         });
         counts.insert(receive.recv().expect("the scenario ran"));
     }
-    assert_eq!(counts.len(), 5, "every prefix is drawn: {counts:?}");
+    assert_eq!(counts.len(), 5, "every prefix length occurs: {counts:?}");
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn atomic_write_leaves_old_or_new_contents_after_power_loss() {
                 () = sleep_until_ns(until) => {}
             }
             device.power_loss();
-            let after = disk.read("f").expect("it exists");
+            let after = disk.read("f").expect("the file exists");
             assert!(after == b"old" || after == b"newer", "{after:?}");
         });
     }
@@ -144,7 +144,7 @@ fn disk_faults_inject_errors_and_delays() {
         assert!(disk.read("f").is_err());
         set(DiskFaults { short_write: 1000, ..DiskFaults::default() });
         assert!(file.append(&[2; 100]).is_err());
-        assert_eq!(file.len().expect("alive"), 100, "the handle appends where the failed write began");
+        assert_eq!(file.len().expect("alive"), 100, "a failed write does not advance the append position");
         set(DiskFaults { sync_error: 1000, ..DiskFaults::default() });
         assert!(file.sync().await.is_err());
         set(DiskFaults { offline: true, ..DiskFaults::default() });
@@ -154,7 +154,7 @@ fn disk_faults_inject_errors_and_delays() {
         file.sync().await.expect("synced");
         assert!(now_ns() - before > 50_000_000);
         set(DiskFaults::default());
-        assert_eq!(device.written("f").expect("it exists")[..100], [1; 100]);
+        assert_eq!(device.written("f").expect("the file exists")[..100], [1; 100]);
     });
 }
 
@@ -191,7 +191,7 @@ fn slow_append_blocks_whole_node() {
             handle.open("f", OpenMode::Create).expect("created").append(b"x").expect("appended");
             let _ = neighbour.await;
         });
-        let woken = receive.await.expect("the neighbour ran");
+        let woken = receive.await.expect("the other task ran");
         assert!(woken >= 20_000_000, "{woken}");
     });
 }
@@ -205,7 +205,7 @@ fn stalled_sync_completes_when_stall_ends() {
         let began = now_ns();
         let mut syncing = std::pin::pin!(file.sync());
         crate::select! {
-            _ = &mut syncing => panic!("it ended while it was stalled"),
+            _ = &mut syncing => panic!("the sync completed during the stall"),
             () = sleep_until_ns(began + 2_000_000_000) => {}
         }
         device.set_faults(DiskFaults::default());
@@ -243,7 +243,7 @@ fn sync_panics_after_unreported_failure_of_cancelled_sync() {
             assert!(is_pending.await);
             drop(sync);
             device.set_faults(DiskFaults::default());
-            file.sync().await.expect("it is told of success");
+            file.sync().await.expect("the second sync reports success");
         });
         outcome.result.is_ok()
     };

@@ -221,8 +221,11 @@ impl Connection {
         let (mut left, mut digest, mut payload) = (size, 0, Vec::new());
         while left > 0 {
             let piece = pieces.front_mut().expect("the packet is no larger than the pieces");
-            let part =
-                if piece.len() <= left { pieces.pop_front().expect("there is a front") } else { piece.split_to(left) };
+            let part = if piece.len() <= left {
+                pieces.pop_front().expect("the queue is not empty")
+            } else {
+                piece.split_to(left)
+            };
             left -= part.len();
             digest = hash_of(digest, &part);
             if ctx.sim.observe_network {
@@ -390,7 +393,7 @@ impl Connection {
         let flow = &mut self.flows[end];
         let mut count = 0;
         while flow.delivered > 0 && count < PACKET {
-            let segment = flow.segments.front_mut().expect("what is delivered is there");
+            let segment = flow.segments.front_mut().expect("a delivered segment is queued");
             let SegmentKind::Bytes(bytes) = &mut segment.kind else { break };
             let part = bytes.len().min(PACKET - count);
             buffer.extend_from_slice(&bytes[..part]);

@@ -39,7 +39,7 @@ const EPHEMERAL: u16 = 32_768;
 /// Resolves `host:port`, where the host is an IP address or a node name. `localhost`, loopback addresses and the
 /// wildcard address resolve to the current node.
 fn resolve(sim: &Simulation, process: ProcessId, address: &str) -> io::Result<SocketAddr> {
-    let unknown = || io::Error::new(ErrorKind::NotFound, format!("no node has the address {address}"));
+    let unknown = || io::Error::new(ErrorKind::NotFound, format!("cannot resolve {address} to a simulated node"));
     let (host, port) = address.rsplit_once(':').ok_or_else(unknown)?;
     let port: u16 = port.parse().map_err(|_| unknown())?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -217,12 +217,13 @@ impl SimListener {
             check_alive()?;
             sim(|sim| {
                 let mut net = sim.net.borrow_mut();
-                let listener = net.listeners.get_mut(&self.address).expect("bound while its node lives");
+                let listener =
+                    net.listeners.get_mut(&self.address).expect("the listener is bound while its process runs");
                 let Some(id) = listener.backlog.pop_front() else {
                     listener.waker = Some(context.waker().clone());
                     return Poll::Pending;
                 };
-                let from = net.connection(id).expect("held by its end here").address(0);
+                let from = net.connection(id).expect("the server endpoint keeps the connection registered").address(0);
                 let process = self.process;
                 Poll::Ready(Ok((SimReadHalf { process, id, end: 1 }, SimWriteHalf { process, id, end: 1 }, from)))
             })

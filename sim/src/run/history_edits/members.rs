@@ -34,7 +34,7 @@ fn last<'a, T>(history: &'a mut History, pick: impl FnMut(&'a mut MemberAction) 
         OwnedEvent::Member(event) => Some(&mut event.action),
         _ => None,
     });
-    events.filter_map(pick).next().expect("there is such an event")
+    events.filter_map(pick).next().expect("the history has a matching event")
 }
 
 fn rewind_committed_offset(history: &mut History) {
@@ -187,7 +187,7 @@ fn edit_last_batch(history: &mut History, is_match: impl Fn(&GroupRecord) -> boo
         }
         _ => None,
     });
-    let records = found.expect("there is such a batch");
+    let records = found.expect("the history has a matching batch");
     let mut changed = records.to_vec();
     changed.iter_mut().filter(|record| is_match(record)).for_each(change);
     *records = changed.into();

@@ -84,7 +84,7 @@ mod tests {
     fn crc_check_fails_only_for_crc_defect() {
         for defect in BadBatch::HEADER_DEFECTS.into_iter().chain(BadBatch::RECORD_DEFECTS) {
             let batch = invalid_batch(defect, NOW, &[7; 40]);
-            let header = BatchHeader::parse(&batch).expect("a header");
+            let header = BatchHeader::parse(&batch).expect("the header parses");
             assert_eq!(check_crc(&header, &batch).is_ok(), defect != BadBatch::Crc, "{defect:?}");
         }
     }

@@ -18,7 +18,7 @@ fn lookup(cluster: &MetadataFixture, request: &MetadataRequest, version: i16) ->
     let view = ClusterView { image: cluster.image(), listener: LISTENER, node_id: BrokerId(2) };
     let lookup = build(view, "cluster", request, version);
     // Every response must be encodable in its version.
-    encode_response(1, version, &lookup.response).expect("the response fits its version");
+    encode_response(1, version, &lookup.response).expect("the response is valid for its version");
     lookup
 }
 
@@ -53,7 +53,7 @@ fn response_is_valid_in_every_version() {
         assert_eq!(result.response.topics[0].topic_authorized_operations, topic_operations, "version {version}");
         assert_eq!(result.missing, ["missing"]);
         assert!(result.response.topics[2].is_internal);
-        assert_eq!(result.response.brokers.len(), 2, "a fenced broker is not there");
+        assert_eq!(result.response.brokers.len(), 2, "a fenced broker is not listed");
         assert_eq!(result.response.controller_id.0, 2);
     }
 }
@@ -63,7 +63,7 @@ fn response_lists_all_topics_for_null_list_or_empty_list_in_version_0() {
     let cluster = MetadataFixture::with_brokers(1).topic(9, "a", 1).topic(1, "b", 1);
     let names = |request: &MetadataRequest, version| {
         let topics = lookup(&cluster, request, version).response.topics;
-        topics.iter().map(|topic| topic.name.as_ref().expect("it has a name").to_string()).collect::<Vec<_>>()
+        topics.iter().map(|topic| topic.name.as_ref().expect("the topic has a name").to_string()).collect::<Vec<_>>()
     };
     assert_eq!(names(&MetadataRequest::default().with_topics(None), 5), ["a", "b"]);
     assert_eq!(names(&by_names(&[]), 0), ["a", "b"]);

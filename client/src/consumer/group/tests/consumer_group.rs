@@ -9,7 +9,7 @@ fn options() -> GroupOptions {
 }
 
 fn static_member(instance_id: &str) -> GroupOptions {
-    GroupOptions { instance_id: Some(instance_id.try_into().expect("a name")), ..options() }
+    GroupOptions { instance_id: Some(instance_id.try_into().expect("a valid instance id")), ..options() }
 }
 
 fn lines(listener: &RecordingListener, prefix: &str) -> Vec<String> {
@@ -25,14 +25,18 @@ fn members_consume_all_records_and_split_partitions() {
         let (one, listener) =
             member(&cluster, GroupOptions { protocol: GroupProtocol::Consumer(protocol), ..options() });
         let read = poll_until(&[&one], |read| read.len() == 20).await;
-        assert_eq!(read.len(), 20, "each once");
+        assert_eq!(read.len(), 20, "each record is consumed once");
         assert_eq!(cluster.group(|group| group.assignor().map(str::to_owned)), Some("uniform".to_owned()));
         let (two, _) = member(&cluster, options());
         poll_until(&[&one, &two], |_| owned(&one) == 2 && owned(&two) == 2).await;
         let both: BTreeSet<_> = one.assignment().into_iter().chain(two.assignment()).collect();
         assert_eq!(both.len(), 4, "{both:?}");
         let revoked = lines(&listener, "revoked");
-        assert_eq!(revoked.iter().map(|line| line.split(' ').count()).collect::<Vec<_>>(), [3], "two: {revoked:?}");
+        assert_eq!(
+            revoked.iter().map(|line| line.split(' ').count()).collect::<Vec<_>>(),
+            [3],
+            "two partitions are revoked: {revoked:?}"
+        );
         one.close(LONG).await;
         poll_until(&[&two], |_| owned(&two) == 4).await;
     });
@@ -48,7 +52,7 @@ fn next_member_resumes_from_auto_commit_on_close() {
         poll_until(&[&one], |read| read.len() == 10).await;
         one.close(LONG).await;
         assert_eq!(listener.events(), ["assigned 0 1", "revoked 0 1"]);
-        assert!(cluster.group(|group| group.members().is_empty()), "it has said goodbye");
+        assert!(cluster.group(|group| group.members().is_empty()), "the member has left the group");
         let (two, _) = member(&cluster, auto_commit);
         append(&cluster, 0, 3);
         let read = poll_until(&[&two], |read| read.len() >= 3).await;
@@ -91,7 +95,7 @@ fn member_loses_no_partitions_when_heartbeat_requests_or_responses_are_lost() {
         append(&cluster, 0, 2);
         let (one, listener) = member(&cluster, options());
         poll_until(&[&one], |read| read.len() == 2).await;
-        assert_eq!(cluster.group(|group| group.members().len()), 1, "it has joined once");
+        assert_eq!(cluster.group(|group| group.members().len()), 1, "the member joined only once");
         let (two, other_listener) = member(&cluster, options());
         cluster.inject(api::CONSUMER_GROUP_HEARTBEAT, [RequestFault::ApplyAndDisconnect; 3]);
         poll_until(&[&one, &two], |_| owned(&one) == 1 && owned(&two) == 1).await;
@@ -118,11 +122,11 @@ fn fenced_member_loses_partitions_and_rejoins_with_same_member_id() {
 
 /// Bumps the group epoch, and delays the next heartbeat responses so that the member's epoch is stale.
 async fn bump_member_epoch(cluster: &FakeCluster, consumer: &Consumer) {
-    let metadata = consumer.group_metadata().expect("it has a group");
+    let metadata = consumer.group_metadata().expect("the consumer has a group");
     cluster.inject(api::CONSUMER_GROUP_HEARTBEAT, [RequestFault::ApplyAndDelay(Duration::from_millis(500)); 2]);
     cluster.group(|group| group.bump_group_epoch());
     let is_bumped = || cluster.group(|group| group.member_epoch(&metadata.member_id.0)) > metadata.generation.0;
-    wait_until("the member epoch has risen", is_bumped).await;
+    wait_until("the coordinator has bumped the member epoch", is_bumped).await;
 }
 
 #[test]
@@ -132,24 +136,25 @@ fn commit_is_retried_with_new_epoch_after_stale_member_epoch() {
         append(&cluster, 0, 5);
         let (one, listener) = member(&cluster, options());
         poll_until(&[&one], |read| read.len() == 5).await;
-        let epoch = || one.group_metadata().expect("it has a group").generation;
+        let epoch = || one.group_metadata().expect("the consumer has a group").generation;
         let before = epoch();
         bump_member_epoch(&cluster, &one).await;
-        assert_eq!(epoch(), before, "it has not heard of it");
+        assert_eq!(epoch(), before, "the member has not received the new epoch");
         assert_eq!(one.commit(Duration::from_millis(100)).await, Err(CommitError::StaleMemberEpoch));
         assert_eq!(one.commit(LONG).await, Ok(()));
         assert!(epoch() > before);
         let before = epoch();
         bump_member_epoch(&cluster, &one).await;
-        let committed = one.committed(&[orders(0)].into(), LONG).await.expect("asked again under the new one");
+        let committed =
+            one.committed(&[orders(0)].into(), LONG).await.expect("the fetch is retried with the new epoch");
         assert_eq!(committed[&orders(0)].offset, Offset(5));
-        assert!(epoch() > before, "it was told nothing under the old one");
+        assert!(epoch() > before, "the fetch succeeds only with the new epoch");
         cluster.inject(api::OFFSET_FETCH, [RequestFault::Reject(ErrorCode::UnknownMemberId)]);
-        assert!(one.committed(&[orders(0)].into(), LONG).await.is_ok(), "its heartbeat says otherwise");
+        assert!(one.committed(&[orders(0)].into(), LONG).await.is_ok(), "the fetch is retried after UNKNOWN_MEMBER_ID");
         bump_member_epoch(&cluster, &one).await;
         cluster.group(|group| group.members().iter().for_each(|id| group.evict(id)));
         cluster.inject(api::OFFSET_COMMIT, [RequestFault::Reject(ErrorCode::StaleMemberEpoch)]);
-        assert_eq!(one.commit(LONG).await, Err(CommitError::NotMember), "others may have read on");
+        assert_eq!(one.commit(LONG).await, Err(CommitError::NotMember), "another member may have owned the partition");
         poll_until(&[&one], |_| listener.events().len() == 3).await;
         assert_eq!(listener.events(), ["assigned 0", "lost 0", "assigned 0"]);
     });
@@ -171,7 +176,7 @@ fn commit_is_not_retried_after_partition_is_revoked() {
             async move { one.commit_offsets(offsets, LONG).await }
         });
         poll_until(&[&one, &two], |_| owned(&one) == 1 && owned(&two) == 1).await;
-        let result = committing.await.expect("it does not panic");
+        let result = committing.await.expect("the commit task does not panic");
         assert_eq!(result, Err(CommitError::NotMember));
     });
 }
@@ -189,11 +194,11 @@ fn commit_is_not_retried_after_partition_is_lost_and_assigned_again() {
             let one = one.clone();
             async move { one.commit_offsets(offsets, LONG).await }
         });
-        wait_until("it is told to come again", || cluster.versions_seen(api::OFFSET_COMMIT).len() == 2).await;
+        wait_until("the commit is retried", || cluster.versions_seen(api::OFFSET_COMMIT).len() == 2).await;
         cluster.group(|group| group.members().iter().for_each(|id| group.evict(id)));
         poll_until(&[&one], |_| listener.events().len() == 3).await;
         assert_eq!(listener.events(), ["assigned 0", "lost 0", "assigned 0"]);
-        assert_eq!(committing.await.expect("it does not panic"), Err(CommitError::NotMember));
+        assert_eq!(committing.await.expect("the commit task does not panic"), Err(CommitError::NotMember));
     });
 }
 
@@ -203,16 +208,16 @@ fn poll_reports_unsupported_when_cluster_is_missing_heartbeat_version() {
         let cluster = FakeCluster::start(1, 1).await;
         cluster.set_version_max(api::CONSUMER_GROUP_HEARTBEAT, None);
         let (one, _) = member(&cluster, options());
-        let error = one.poll(LONG).await.expect_err("it is no member");
+        let error = one.poll(LONG).await.expect_err("the consumer cannot join");
         assert!(matches!(error, ConsumerError::Group(GroupError::Unsupported { .. })), "{error}");
         let cluster = FakeCluster::start(1, 1).await;
         cluster.set_version_max(api::CONSUMER_GROUP_HEARTBEAT, Some(0));
         let (one, _) = member(&cluster, options());
         poll_until(&[&one], |_| owned(&one) == 1).await;
-        one.subscribe_remote_pattern("or.*").expect("it has a group");
-        let error = one.poll(LONG).await.expect_err("it takes version 1");
+        one.subscribe_remote_pattern("or.*").expect("the consumer has a group");
+        let error = one.poll(LONG).await.expect_err("a server-side pattern requires version 1");
         assert!(matches!(error, ConsumerError::Group(GroupError::Unsupported { .. })), "{error}");
-        one.subscribe([TOPIC]).expect("it has a group");
+        one.subscribe([TOPIC]).expect("the consumer has a group");
         poll_until(&[&one], |_| owned(&one) == 1).await;
     });
 }
@@ -224,13 +229,13 @@ fn remote_pattern_is_matched_by_coordinator_and_resolved_through_metadata() {
         cluster.omit_from_listings(2);
         let group = Some(options());
         let consumer = Consumer::new(cluster.client(), ConsumerOptions { group, ..ConsumerOptions::default() });
-        consumer.subscribe_remote_pattern("or.*s").expect("it has a group");
+        consumer.subscribe_remote_pattern("or.*s").expect("the consumer has a group");
         poll_until(&[&consumer], |_| owned(&consumer) == 2).await;
-        consumer.subscribe_remote_pattern("(").expect("only the coordinator knows what it understands");
-        let error = consumer.poll(LONG).await.expect_err("it does not");
+        consumer.subscribe_remote_pattern("(").expect("the client does not validate a server-side pattern");
+        let error = consumer.poll(LONG).await.expect_err("the coordinator rejects the pattern");
         let code = ErrorCode::InvalidRegularExpression;
         assert!(matches!(&error, ConsumerError::Group(GroupError::Rejected { code: c, .. }) if *c == code), "{error}");
-        consumer.subscribe_pattern("or.*s").expect("this client understands it");
+        consumer.subscribe_pattern("or.*s").expect("a valid pattern");
         poll_until(&[&consumer], |_| owned(&consumer) == 2).await;
         let classic = ConsumerOptions { group: Some(super::options(Assignor::Range)), ..ConsumerOptions::default() };
         let classic = Consumer::new(cluster.client(), classic);
@@ -269,9 +274,13 @@ fn member_leaves_after_max_poll_interval_and_rejoins_on_next_poll() {
         let short_interval = GroupOptions { max_poll_interval: Duration::from_millis(500), ..options() };
         let (one, listener) = member(&cluster, short_interval);
         poll_until(&[&one], |_| owned(&one) == 1).await;
-        assert_eq!(one.poll(Duration::from_millis(800)).await, Ok(Vec::new()), "a long poll is no absence");
+        assert_eq!(
+            one.poll(Duration::from_millis(800)).await,
+            Ok(Vec::new()),
+            "time inside a poll does not count against max.poll.interval.ms"
+        );
         assert_eq!(owned(&one), 1);
-        wait_until("it has left", || cluster.group(|group| group.members().is_empty())).await;
+        wait_until("the member has left the group", || cluster.group(|group| group.members().is_empty())).await;
         poll_until(&[&one], |_| listener.events().len() == 3).await;
         assert_eq!(listener.events(), ["assigned 0", "lost 0", "assigned 0"]);
     });

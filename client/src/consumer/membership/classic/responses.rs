@@ -33,11 +33,13 @@ impl ClassicMembership {
         let is_consumer_protocol = response.protocol_type.as_deref().is_none_or(|kind| kind == PROTOCOL_TYPE);
         let Some(assignor) = Assignor::by_name(name).filter(|assignor| self.protocol.assignors.contains(assignor))
         else {
-            return self.fail(GroupError::InconsistentProtocol(format!("the assignor is {name:?}")));
+            return self.fail(GroupError::InconsistentProtocol(format!("unexpected assignor {name:?}")));
         };
         if !is_consumer_protocol {
-            return self
-                .fail(GroupError::InconsistentProtocol(format!("the protocol is {:?}", response.protocol_type)));
+            return self.fail(GroupError::InconsistentProtocol(format!(
+                "unexpected protocol type {:?}",
+                response.protocol_type
+            )));
         }
         self.member_id = MemberId::from(response.member_id.as_str());
         self.generation = Some(Generation(response.generation_id));

@@ -20,7 +20,7 @@ fn partitions(indexes: &[i32]) -> BTreeSet<PartitionName> {
 fn member(assignors: &[Assignor], instance_id: Option<&str>) -> ClassicMembership {
     let protocol = ClassicProtocol { assignors: assignors.to_vec(), ..ClassicProtocol::default() };
     let options = GroupOptions {
-        instance_id: instance_id.map(|id| id.try_into().expect("a name")),
+        instance_id: instance_id.map(|id| id.try_into().expect("a valid instance id")),
         protocol: GroupProtocol::Classic(protocol.clone()),
         ..GroupOptions::new("g")
     };
@@ -82,7 +82,7 @@ impl Fixture {
         }
         match self.next() {
             MembershipAction::JoinGroup(_, request) => *request,
-            other => panic!("{other:?} instead of a join"),
+            other => panic!("expected JoinGroup, got {other:?}"),
         }
     }
 
@@ -139,7 +139,7 @@ fn revoke(indexes: &[i32], is_lost: bool) -> Option<RebalanceCallback> {
 }
 
 fn subscription(request: &JoinGroupRequest) -> Subscription {
-    consumer_protocol::decode_subscription(&request.protocols[0].metadata).expect("our own is sound")
+    consumer_protocol::decode_subscription(&request.protocols[0].metadata).expect("the subscription is valid")
 }
 
 #[test]
@@ -213,7 +213,8 @@ fn leader_assigns_and_tracks_topics_of_all_members() {
         .assignments
         .iter()
         .map(|assigned| {
-            let partitions = consumer_protocol::decode_assignment(&assigned.assignment).expect("our own is sound");
+            let partitions =
+                consumer_protocol::decode_assignment(&assigned.assignment).expect("the assignment is valid");
             (assigned.member_id.to_string(), partitions)
         })
         .collect();
@@ -222,10 +223,10 @@ fn leader_assigns_and_tracks_topics_of_all_members() {
     fixture.member.on_assigned(fixture.incarnation(), &partitions(&[0]));
     let mut metadata = SubscriptionMetadata { topics: topics(&["t"]), counts, ..SubscriptionMetadata::default() };
     fixture.member.on_metadata_update(&metadata);
-    assert_eq!(fixture.member.next_callback(), None, "nothing has changed");
+    assert_eq!(fixture.member.next_callback(), None, "the metadata is unchanged");
     metadata.counts.insert(Arc::from("u"), 3);
     fixture.member.on_metadata_update(&metadata);
-    assert_eq!(fixture.member.next_callback(), revoke(&[0], false), "another member's topic has appeared");
+    assert_eq!(fixture.member.next_callback(), revoke(&[0], false), "another member's topic was created");
 }
 
 #[test]
@@ -234,7 +235,7 @@ fn eager_member_revokes_all_partitions_before_rejoin() {
     fixture.make_stable(1, &[0, 1]);
     fixture.heartbeat(ErrorCode::RebalanceInProgress);
     assert_eq!(fixture.member.next_callback(), revoke(&[0, 1], false));
-    assert!(fixture.member.is_stable(), "it may commit until it has given up");
+    assert!(fixture.member.is_stable(), "the member may commit until the revocation completes");
     fixture.member.on_revoked(&partitions(&[0, 1]));
     let request = fixture.expect_join();
     assert_eq!((subscription(&request).owned, request.member_id.as_str()), (partitions(&[]), "me"));
@@ -260,7 +261,11 @@ fn cooperative_member_revokes_moved_partitions_and_rejoins() {
     };
     assert_eq!(fixture.member.next_callback(), Some(assign));
     fixture.member.on_assigned(fixture.incarnation(), &partitions(&[1]));
-    assert_eq!(fixture.member.next_callback(), revoke(&[], false), "so that others may have what was given up");
+    assert_eq!(
+        fixture.member.next_callback(),
+        revoke(&[], false),
+        "the member rejoins so that the revoked partition can be assigned"
+    );
     fixture.make_stable(3, &[1]);
     assert_eq!(fixture.member.next_callback(), None);
 }
@@ -296,7 +301,7 @@ fn member_rejoins_with_owned_partitions_after_rebalance_during_sync() {
     fixture.heartbeat(ErrorCode::RebalanceInProgress);
     fixture.complete_join(2);
     fixture.reject_sync(ErrorCode::RebalanceInProgress);
-    assert!(matches!(fixture.next(), MembershipAction::Wait(Some(_))), "after a while");
+    assert!(matches!(fixture.next(), MembershipAction::Wait(Some(_))), "the member backs off first");
     let request = fixture.expect_join();
     assert_eq!((subscription(&request).owned, request.member_id.as_str()), (partitions(&[0]), "me"));
 }
@@ -321,7 +326,7 @@ fn member_retries_same_coordinator_after_load_in_progress() {
     fixture.reject_join(ErrorCode::CoordinatorLoadInProgress);
     assert_eq!(fixture.next(), MembershipAction::Wait(Some(fixture.now.plus(100))));
     fixture.advance(100);
-    assert!(matches!(fixture.next(), MembershipAction::JoinGroup(..)), "the same coordinator");
+    assert!(matches!(fixture.next(), MembershipAction::JoinGroup(..)), "the member keeps its coordinator");
 }
 
 #[test]
@@ -380,14 +385,17 @@ fn member_leaves_after_max_poll_interval_and_waits_for_poll() {
     let mut fixture = Fixture::eager();
     fixture.make_stable(1, &[0]);
     fixture.advance(3_000_000);
-    assert!(!matches!(fixture.next(), MembershipAction::Leave(_)), "a long poll is no absence");
+    assert!(
+        !matches!(fixture.next(), MembershipAction::Leave(_)),
+        "time inside a poll does not count against max.poll.interval.ms"
+    );
     fixture.member.session.set_coordinator(COORDINATOR, fixture.now);
     fixture.member.session.on_poll_end(fixture.now);
     fixture.advance(299_999);
     assert!(!matches!(fixture.next(), MembershipAction::Leave(_)));
     fixture.advance(1);
     let MembershipAction::Leave(Some(LeaveRequest::Classic(request))) = fixture.next() else {
-        panic!("it is to leave")
+        panic!("expected LeaveGroup")
     };
     assert_eq!(request.members[0].member_id.as_str(), "me");
     assert_eq!(fixture.next(), MembershipAction::Wait(None));
@@ -455,7 +463,7 @@ fn member_rejoins_when_commit_fails_with_rebalance_in_progress() {
     assert_eq!(fixture.member.next_callback(), revoke(&[0], false));
     fixture.make_stable(2, &[0]);
     fixture.member.on_commit_error(&sent_as, ErrorCode::IllegalGeneration, fixture.now, RANDOM);
-    assert_eq!(fixture.member.next_callback(), None, "that was the generation before");
+    assert_eq!(fixture.member.next_callback(), None, "the error belongs to the previous generation");
 }
 
 #[test]
@@ -476,10 +484,10 @@ fn member_requests_encode_at_every_version() {
     let mut fixture = Fixture::cooperative();
     check(&fixture.expect_join());
     fixture.complete_join(1);
-    let MembershipAction::SyncGroup(_, request) = fixture.next() else { panic!("it is to sync") };
+    let MembershipAction::SyncGroup(_, request) = fixture.next() else { panic!("expected SyncGroup") };
     check(&*request);
     fixture.complete_sync(&[0]);
     fixture.advance(3000);
-    let MembershipAction::Heartbeat(_, request) = fixture.next() else { panic!("a heartbeat is due") };
+    let MembershipAction::Heartbeat(_, request) = fixture.next() else { panic!("expected Heartbeat") };
     check(&*request);
 }

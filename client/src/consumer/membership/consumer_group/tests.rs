@@ -50,7 +50,7 @@ impl Fixture {
     fn new(instance_id: Option<&str>) -> Self {
         let protocol = ConsumerProtocol { remote_assignor: Some(Arc::from("range")) };
         let options = GroupOptions {
-            instance_id: instance_id.map(|id| id.try_into().expect("a name")),
+            instance_id: instance_id.map(|id| id.try_into().expect("a valid instance id")),
             rack: Some(Arc::from("r1")),
             protocol: GroupProtocol::Consumer(protocol.clone()),
             ..GroupOptions::new("g")
@@ -114,7 +114,7 @@ impl Fixture {
                 assert_eq!(incarnation, self.incarnation());
                 *request
             }
-            other => panic!("{other:?} instead of a heartbeat"),
+            other => panic!("expected a heartbeat, got {other:?}"),
         }
     }
 
@@ -162,7 +162,7 @@ impl Fixture {
 
     fn reconcile(&mut self) {
         let Some(RebalanceCallback::Assign { incarnation, assigned, .. }) = self.member.next_callback() else {
-            panic!("nothing to adopt")
+            panic!("expected a pending assignment")
         };
         self.member.on_assigned(incarnation, &assigned);
     }
@@ -233,12 +233,12 @@ fn member_acknowledges_assignment_immediately_then_sends_minimal_heartbeats() {
     assert_eq!(
         fixture.next(),
         MembershipAction::Wait(Some(fixture.now.plus(INTERVAL))),
-        "heartbeats go on, but say nothing of it yet"
+        "no acknowledgement before the assignment is applied"
     );
     fixture.reconcile();
     let request = fixture.heartbeat();
     assert_eq!((owned(&request), request.member_epoch), (Some(vec![(t(), vec![0, 1])]), 3));
-    assert_eq!(names(&request), None, "it has not changed");
+    assert_eq!(names(&request), None, "the subscription is unchanged");
     fixture.respond(3, None);
     assert_eq!(
         (fixture.member.next_callback(), fixture.next()),
@@ -280,7 +280,7 @@ fn member_acknowledges_revocation_only_after_callback_completes() {
     };
     assert_eq!(fixture.member.next_callback(), Some(assign));
     fixture.advance(INTERVAL);
-    assert!(is_minimal(&fixture.heartbeat()), "the poller is at it");
+    assert!(is_minimal(&fixture.heartbeat()), "the revocation is still in progress");
     fixture.respond(3, None);
     fixture.reconcile();
     let request = fixture.heartbeat();
@@ -297,13 +297,17 @@ fn target_received_during_callback_becomes_next_callback() {
     fixture.heartbeat();
     fixture.respond(3, Some(&[(t(), &[1])]));
     let Some(RebalanceCallback::Assign { incarnation, assigned, .. }) = fixture.member.next_callback() else {
-        panic!("nothing to adopt")
+        panic!("expected a pending assignment")
     };
     fixture.advance(INTERVAL);
     fixture.heartbeat();
     fixture.respond(3, Some(&[(t(), &[2])]));
     fixture.member.on_assigned(incarnation, &assigned);
-    assert_eq!(owned(&fixture.heartbeat()), Some(vec![(t(), vec![1])]), "what it has, not what it is to have");
+    assert_eq!(
+        owned(&fixture.heartbeat()),
+        Some(vec![(t(), vec![1])]),
+        "the heartbeat reports owned partitions, not the target"
+    );
     let assign = RebalanceCallback::Assign {
         incarnation,
         assigned: partitions(&[2]),
@@ -319,7 +323,7 @@ fn assigned_topic_is_reconciled_once_its_name_is_resolved() {
     fixture.expect_join();
     fixture.respond(1, Some(&[(t(), &[0]), (u(), &[7])]));
     assert_eq!(fixture.member.unresolved_topics(), BTreeSet::from([t(), u()]));
-    assert_eq!(fixture.member.next_callback(), None, "nobody has looked what they are called");
+    assert_eq!(fixture.member.next_callback(), None, "the metadata has not been checked yet");
     fixture.update_metadata(&["t"], &[(t(), "t")]);
     fixture.reconcile();
     assert_eq!(*fixture.member.owned(), partitions(&[0]));
@@ -354,14 +358,14 @@ fn fenced_member_loses_partitions_and_rejoins_with_same_member_id() {
         assert_eq!(fixture.next(), MembershipAction::Wait(None), "{code}");
         assert_eq!(fixture.member.metadata().generation, Generation::NONE);
         fixture.member.on_revoked(&partitions(&[]));
-        assert_eq!(fixture.next(), MembershipAction::Wait(None), "{code}: it still reads what it has lost");
+        assert_eq!(fixture.next(), MembershipAction::Wait(None), "{code}: the lost partition has not been released");
         fixture.member.on_revoked(&partitions(&[0]));
         let request = fixture.heartbeat();
         assert!(is_full(&request), "{code}: {request:?}");
         assert_eq!((request.member_epoch, request.member_id.as_str()), (0, "me"));
         assert_eq!(owned(&request), Some(Vec::new()));
         fixture.respond(5, Some(&[(t(), &[0])]));
-        assert_eq!(fixture.member.unresolved_topics(), BTreeSet::from([t()]), "the metadata may be other by now");
+        assert_eq!(fixture.member.unresolved_topics(), BTreeSet::from([t()]), "topic names are resolved again");
         assert_eq!(fixture.member.metadata().generation, Generation(5));
     }
 }
@@ -393,13 +397,13 @@ fn assignment_is_lost_when_applied_after_member_was_fenced() {
     fixture.respond(1, Some(&[(t(), &[0])]));
     fixture.update_metadata(&["t"], &[(t(), "t")]);
     let Some(RebalanceCallback::Assign { incarnation, assigned, .. }) = fixture.member.next_callback() else {
-        panic!("nothing to adopt")
+        panic!("expected a pending assignment")
     };
     fixture.reject_heartbeat(ErrorCode::UnknownMemberId);
     fixture.heartbeat();
     fixture.respond(2, Some(&[(t(), &[0])]));
     fixture.member.on_assigned(incarnation, &assigned);
-    assert_eq!(fixture.member.next_callback(), lost(&[0]), "though it has been given the same again");
+    assert_eq!(fixture.member.next_callback(), lost(&[0]), "lost although it was assigned again");
     assert_eq!(fixture.expect_join().member_epoch, 0);
 }
 
@@ -418,7 +422,7 @@ fn member_sends_full_heartbeat_after_coordinator_change() {
         assert_eq!(
             (fixture.member.next_callback(), fixture.member.owned()),
             (None, &partitions(&[0])),
-            "it stays a member"
+            "the member keeps its partitions"
         );
     }
 }
@@ -429,7 +433,7 @@ fn member_retries_same_coordinator_after_load_in_progress() {
     fixture.reject_heartbeat(ErrorCode::CoordinatorLoadInProgress);
     assert_eq!(fixture.next(), MembershipAction::Wait(Some(fixture.now.plus(100))));
     fixture.advance(100);
-    assert!(is_full(&fixture.heartbeat()), "the same coordinator");
+    assert!(is_full(&fixture.heartbeat()), "the member keeps its coordinator");
 }
 
 #[test]
@@ -487,11 +491,11 @@ fn unsupported_version_error_recommends_classic_protocol() {
     fixture.member.on_fatal_error(
         fixture.incarnation(),
         ErrorCode::UnsupportedVersion,
-        Some("b1 does not serve it".to_owned()),
+        Some("b1 does not support it".to_owned()),
     );
-    let message = fixture.member.poll_error().expect("it has failed").to_string();
-    let expected = "the cluster does not serve this by group.protocol=consumer; take classic until it is upgraded: \
-                    b1 does not serve it";
+    let message = fixture.member.poll_error().expect("the membership has failed").to_string();
+    let expected = "the cluster does not support this with group.protocol=consumer; use classic until it is upgraded: \
+                    b1 does not support it";
     assert_eq!(message, expected);
 }
 
@@ -504,7 +508,7 @@ fn subscription_change_is_sent_immediately_without_other_fields() {
     assert_eq!((request.member_epoch, request.rebalance_timeout_ms), (1, -1));
     fixture.respond(1, None);
     fixture.update_metadata(&["t", "v"], &[]);
-    assert_eq!(names(&fixture.heartbeat()), Some(strings(&["t", "v"])), "other topics match");
+    assert_eq!(names(&fixture.heartbeat()), Some(strings(&["t", "v"])), "the matching topics have changed");
 }
 
 #[test]
@@ -515,13 +519,16 @@ fn pattern_is_sent_and_cleared_by_topic_subscription() {
     assert_eq!((names(&request), request.subscribed_topic_regex), (Some(Vec::new()), Some(text("t.*"))));
     fixture.respond(1, None);
     fixture.update_metadata(&[], &[]);
-    assert!(matches!(fixture.next(), MembershipAction::Wait(_)), "it does not depend on what the client sees");
+    assert!(
+        matches!(fixture.next(), MembershipAction::Wait(_)),
+        "client metadata does not affect a server-side pattern"
+    );
     fixture.member.subscribe(TopicSubscription::Topics(topics(&["t"])), fixture.now);
     let request = fixture.heartbeat();
     assert_eq!((names(&request), request.subscribed_topic_regex), (Some(strings(&["t"])), Some(text(""))));
     fixture.member.on_request_failed(fixture.incarnation(), fixture.now, RANDOM);
     fixture.member.session.set_coordinator(COORDINATOR, fixture.now);
-    assert_eq!(fixture.heartbeat().subscribed_topic_regex, Some(text("")), "nobody knows whether that was heard");
+    assert_eq!(fixture.heartbeat().subscribed_topic_regex, Some(text("")), "the previous heartbeat may have been lost");
 }
 
 #[test]
@@ -540,13 +547,13 @@ fn member_leaves_after_max_poll_interval_and_waits_for_poll() {
     for (instance_id, leaving) in [(None, -1), (Some("i"), -2)] {
         let mut fixture = Fixture::stable(instance_id, 1, &[]);
         fixture.advance(3_000_000);
-        assert!(is_minimal(&fixture.heartbeat()), "a long poll is no absence");
+        assert!(is_minimal(&fixture.heartbeat()), "time inside a poll does not count against max.poll.interval.ms");
         fixture.member.session.on_poll_end(fixture.now);
         fixture.advance(299_999);
         assert!(!matches!(fixture.next(), MembershipAction::Leave(_)));
         fixture.advance(1);
         let MembershipAction::Leave(Some(LeaveRequest::Consumer(request))) = fixture.next() else {
-            panic!("it is to leave")
+            panic!("expected a leave heartbeat")
         };
         assert_eq!((request.member_epoch, request.member_id.as_str()), (leaving, "me"));
         fixture.member.session.on_poll_start();
@@ -569,7 +576,9 @@ fn member_wakes_up_when_poll_timer_expires() {
 fn leave_heartbeat_has_leave_epoch_of_dynamic_or_static_member() {
     for (instance_id, leaving) in [(None, -1), (Some("i"), -2)] {
         let mut fixture = Fixture::stable(instance_id, 1, &[0]);
-        let Some(LeaveRequest::Consumer(request)) = fixture.member.leave("closed") else { panic!("it leaves") };
+        let Some(LeaveRequest::Consumer(request)) = fixture.member.leave("closed") else {
+            panic!("expected a leave heartbeat")
+        };
         assert_eq!((request.member_epoch, request.instance_id.as_deref()), (leaving, instance_id));
         assert_eq!(fixture.member.leave("closed"), None, "once");
         assert!(fixture.member.owned().is_empty() && !fixture.member.is_subscribed());
@@ -577,7 +586,7 @@ fn leave_heartbeat_has_leave_epoch_of_dynamic_or_static_member() {
     }
     let mut fixture = Fixture::new(None);
     fixture.expect_join();
-    assert!(fixture.member.leave("closed").is_some(), "the coordinator may have heard the first heartbeat");
+    assert!(fixture.member.leave("closed").is_some(), "the coordinator may have received the join heartbeat");
 }
 
 #[test]
@@ -602,7 +611,7 @@ fn member_has_commit_and_offset_fetch_identity_only_after_joining() {
     let mut fixture = Fixture::new(None);
     fixture.expect_join();
     assert_eq!((fixture.member.is_stable(), fixture.member.offset_fetch_identity()), (false, None));
-    assert!(!fixture.member.is_joining(), "what it had before is nothing to commit later");
+    assert!(!fixture.member.is_joining(), "a joining member has no partitions to commit later");
     fixture.respond(3, None);
     assert_eq!(fixture.member.offset_fetch_identity(), Some((MemberId::from("me"), MemberEpoch(3))));
     let metadata = fixture.member.metadata();
@@ -627,7 +636,9 @@ fn heartbeats_encode_at_every_version() {
     fixture.update_metadata(&["t"], &[(t(), "t")]);
     fixture.reconcile();
     let acknowledging = fixture.heartbeat();
-    let Some(LeaveRequest::Consumer(leaving)) = fixture.member.leave("closed") else { panic!("it leaves") };
+    let Some(LeaveRequest::Consumer(leaving)) = fixture.member.leave("closed") else {
+        panic!("expected a leave heartbeat")
+    };
     let versions = ConsumerGroupHeartbeatRequest::VERSIONS;
     for request in [joining, acknowledging, *leaving] {
         for version in versions.min..=versions.max {

@@ -21,7 +21,7 @@ fn shown(fixture: &Fixture) -> String {
 fn listed(fixture: &mut Fixture, topics: Option<Vec<ListPartitionReassignmentsTopics>>) -> String {
     let request = ListPartitionReassignmentsRequest::default().with_topics(topics);
     let decided = fixture.decide(ControlRequest::ListPartitionReassignments(request));
-    let ControlResponse::ListPartitionReassignments(response) = decided else { panic!("another request's response") };
+    let ControlResponse::ListPartitionReassignments(response) = decided else { panic!("unexpected response type") };
     let ids = |ids: &[WireBrokerId]| ids.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(",");
     let lines = response.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| {
@@ -40,9 +40,9 @@ fn reassignment_completes_when_all_target_replicas_are_in_isr() {
     insta::assert_snapshot!(shown(&fixture), @"leader 1 epoch 0  isr 1,2,3  replicas 4,5,3,1,2  adding 4,5  removing 1,2");
     insta::assert_snapshot!(listed(&mut fixture, None), @"orders-0 replicas 4,5,3,1,2 adding 4,5 removing 1,2");
     fixture.isr("orders", &[1, 2, 3, 4]);
-    assert!(fixture.partition("orders").is_reassigning(), "5 is not in sync");
+    assert!(fixture.partition("orders").is_reassigning(), "broker 5 is not in the ISR");
     let proposal = fixture.isr_proposal("orders", &[1, 2, 3, 4, 5]);
-    assert_eq!(fixture.alter_as(1, proposal), ErrorCode::NewLeaderElected, "1 leads no more");
+    assert_eq!(fixture.alter_as(1, proposal), ErrorCode::NewLeaderElected, "broker 1 is no longer the leader");
     insta::assert_snapshot!(shown(&fixture), @"leader 4 epoch 1  isr 3,4,5");
     let replicas = &fixture.partition("orders").replicas;
     assert_eq!(*replicas, [BrokerId(4), BrokerId(5), BrokerId(3)]);
@@ -67,7 +67,7 @@ fn reassignment_completes_immediately_when_reordering_or_removing_replicas() {
     assert_eq!(fixture.reassign("orders", Some(&[3, 2]), true), DONE);
     insta::assert_snapshot!(shown(&fixture), @"leader 3 epoch 1  isr 2,3");
     assert_eq!(fixture.reassign("orders", Some(&[3, 2]), true), DONE);
-    assert!(fixture.records.is_empty(), "it is so already");
+    assert!(fixture.records.is_empty(), "the assignment already equals the target");
 }
 
 #[test]
@@ -174,7 +174,7 @@ fn reassignment_rejects_invalid_replicas_and_unknown_topic() {
         .with_partitions(vec![gone]);
     let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
     let decided = fixture.decide(ControlRequest::AlterPartitionReassignments(request));
-    let ControlResponse::AlterPartitionReassignments(response) = decided else { panic!("another request's response") };
+    let ControlResponse::AlterPartitionReassignments(response) = decided else { panic!("unexpected response type") };
     let code = response.responses[0].partitions[0].error_code;
     assert_eq!(ErrorCode::from_code(code), Some(ErrorCode::UnknownTopicOrPartition));
 }

@@ -104,7 +104,7 @@ fn group_does_not_downgrade_on_temporary_leave_of_static_member() {
 #[test]
 fn leave_group_removes_members_of_both_protocols() {
     let (mut fixture, ids, _) = mixed(MigrationPolicy::Bidirectional);
-    let results = fixture.leave(&[("new", None), ("nobody", None), ("x", Some("i1")), ("", Some("i1"))]);
+    let results = fixture.leave(&[("new", None), ("unknown", None), ("x", Some("i1")), ("", Some("i1"))]);
     assert_eq!(results, [ErrorCode::None, ErrorCode::UnknownMemberId, ErrorCode::FencedInstanceId, ErrorCode::None]);
     assert_eq!(fixture.status().0, GroupType::Classic);
     let members = fixture.classic().to_value().members;
@@ -118,7 +118,7 @@ fn group_does_not_downgrade_while_consumer_protocol_member_remains() {
     assert_eq!(fixture.status().0, GroupType::Consumer);
     assert_eq!(fixture.heartbeat(&ids[1], generation), Err(ErrorCode::RebalanceInProgress));
     let before = fixture.log.len();
-    assert_eq!(fixture.leave(&[("nobody", None)]), [ErrorCode::UnknownMemberId]);
+    assert_eq!(fixture.leave(&[("unknown", None)]), [ErrorCode::UnknownMemberId]);
     assert_eq!(fixture.log.len(), before);
     // All remaining members leave.
     assert_eq!(fixture.leave(&[(&ids[1], None), ("new", None)]), [ErrorCode::None; 2]);
@@ -171,7 +171,7 @@ fn downgrade_by_static_replacement_keeps_assignment_without_rebalance() {
     let had: Vec<i32> = fixture.assigned_to("m").values().flatten().map(|partition| partition.0).collect();
     let ticket = fixture.join(as_instance(join_request("", &[]), "i"));
     assert_eq!(fixture.reply(ticket), Reply::Joined(generation));
-    let Some(DelayedResponse::Join(response)) = fixture.response(ticket) else { panic!("it is answered") };
+    let Some(DelayedResponse::Join(response)) = fixture.response(ticket) else { panic!("expected a join response") };
     assert_eq!((&*response.leader, response.members.len()), ("", 0));
     // The other member is not affected.
     assert_eq!(fixture.status(), (GroupType::Classic, "Stable"));

@@ -111,7 +111,7 @@ impl MigrationFixture {
         self.log.extend(effects.records);
         self.shard.on_applied(clock(self.now));
         for (ticket, response) in effects.responses {
-            assert_eq!(self.responses.insert(ticket, response), None, "{ticket:?} is answered twice");
+            assert_eq!(self.responses.insert(ticket, response), None, "{ticket:?} got two responses");
         }
         self.check_replay();
     }
@@ -125,7 +125,9 @@ impl MigrationFixture {
             {
                 assert_eq!(recorded_fields(group), recorded_fields(loaded));
             }
-            (Some(Group::Consumer(_)), _) | (_, Some(Group::Consumer(_))) => panic!("the log says otherwise"),
+            (Some(Group::Consumer(_)), _) | (_, Some(Group::Consumer(_))) => {
+                panic!("the replayed log has another group type")
+            }
             _ => {}
         }
     }
@@ -200,7 +202,7 @@ impl MigrationFixture {
         let leaving = identities.iter().map(identity).collect();
         let (results, effects) = self.shard.leave(&"g".into(), leaving, &Orders, clock(self.now));
         self.apply(effects);
-        results.expect("there is a group").iter().map(|LeaveResult { error, .. }| *error).collect()
+        results.expect("the group exists").iter().map(|LeaveResult { error, .. }| *error).collect()
     }
 
     /// Sends a ConsumerGroupHeartbeat, and returns the member epoch and assignment of the response.
@@ -220,15 +222,16 @@ impl MigrationFixture {
             owned: Some(orders(owned)),
             ..HeartbeatRequest::default()
         };
-        self.send(&request).expect("it is in order")
+        self.send(&request).expect("the heartbeat succeeds")
     }
 
     pub fn reply(&self, ticket: Ticket) -> Reply {
-        match self.responses.get(&ticket).expect("it is answered") {
+        match self.responses.get(&ticket).expect("the request has a response") {
             DelayedResponse::Join(join) if join.error == ErrorCode::None => Reply::Joined(join.generation.0),
             DelayedResponse::Join(join) => Reply::Rejected(join.error),
             DelayedResponse::Sync(sync) if sync.error == ErrorCode::None => {
-                let assigned = embedded::assignment(&sync.assignment, &Orders).expect("it is sound").partitions;
+                let assigned =
+                    embedded::assignment(&sync.assignment, &Orders).expect("the assignment is valid").partitions;
                 Reply::Synced(assigned.values().flatten().map(|partition| partition.0).collect())
             }
             DelayedResponse::Sync(sync) => Reply::Rejected(sync.error),
@@ -264,12 +267,12 @@ impl MigrationFixture {
     }
 
     pub fn classic(&self) -> &ClassicGroup {
-        self.shard.groups["g"].classic().expect("it is classic")
+        self.shard.groups["g"].classic().expect("the group is a classic group")
     }
 
     /// Returns the assigned partitions of a consumer group member.
     pub fn assigned_to(&self, member: &str) -> TopicPartitions {
-        let group = self.shard.groups["g"].consumer().expect("it is a consumer group");
+        let group = self.shard.groups["g"].consumer().expect("the group is a consumer group");
         group.state().currents()[member].assigned.clone()
     }
 
@@ -288,8 +291,8 @@ impl MigrationFixture {
         }
         let ids = tickets.map(|ticket| self.member(ticket));
         let generation = self.classic().generation().0;
-        let leader = self.classic().leader().expect("one leads").to_string();
-        let follower = ids.iter().find(|id| **id != leader).expect("there are two").clone();
+        let leader = self.classic().leader().expect("the group has a leader").to_string();
+        let follower = ids.iter().find(|id| **id != leader).expect("the group has two members").clone();
         let pending = self.sync(&follower, generation, &[]);
         let assigned = [(ids[0].as_str(), &[0, 1][..]), (ids[1].as_str(), &[2][..])];
         self.sync_with(&leader, generation, &assigned);

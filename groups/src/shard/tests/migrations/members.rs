@@ -28,7 +28,7 @@ fn classic_member_rejoins_after_its_partitions_are_released() {
     // The partition is released, so the classic member rejoins in the same epoch.
     assert_eq!(fixture.heartbeat(&id, generation), Err(ErrorCode::RebalanceInProgress));
     assert_eq!(fixture.join_now(join_request(&id, &[])), Reply::Joined(generation));
-    let Reply::Synced(assigned) = fixture.sync_now(&id, generation) else { panic!("it is given something") };
+    let Reply::Synced(assigned) = fixture.sync_now(&id, generation) else { panic!("expected an assignment") };
     assert_eq!(assigned.len(), 1);
     assert!(!keeps.contains(&assigned[0]));
     assert_eq!(fixture.heartbeat(&id, generation), Ok(()));
@@ -38,7 +38,9 @@ fn classic_member_rejoins_after_its_partitions_are_released() {
 fn join_response_names_protocol_and_no_leader() {
     let (mut fixture, generation, id) = mixed();
     let ticket = fixture.join(join_request(&id, &[]));
-    let Some(DelayedResponse::Join(response)) = fixture.response(ticket) else { panic!("it is answered at once") };
+    let Some(DelayedResponse::Join(response)) = fixture.response(ticket) else {
+        panic!("expected an immediate response")
+    };
     assert_eq!((response.generation.0, &*response.leader, response.members.len()), (generation, "", 0));
     assert_eq!((response.protocol_type.as_deref(), response.protocol.as_deref()), (Some("consumer"), Some("range")));
     assert!(!response.skip_assignment);
@@ -52,7 +54,9 @@ fn sync_serializes_assignment_in_subscription_version() {
         let protocols = vec![("range".to_owned(), subscription(version, &["orders"], &[]))];
         fixture.join_now(JoinRequest { protocols, ..join_request(&id, &[]) });
         let ticket = fixture.sync(&id, generation, &[]);
-        let Some(DelayedResponse::Sync(response)) = fixture.response(ticket) else { panic!("it is answered at once") };
+        let Some(DelayedResponse::Sync(response)) = fixture.response(ticket) else {
+            panic!("expected an immediate response")
+        };
         assert_eq!(response.assignment[..2], version.min(3).to_be_bytes(), "{version}");
     }
 }
@@ -61,7 +65,7 @@ fn sync_serializes_assignment_in_subscription_version() {
 fn invalid_classic_request_returns_matching_error_code() {
     let (mut fixture, generation, id) = mixed();
     for (member, generation, error) in [
-        ("nobody", generation, ErrorCode::UnknownMemberId),
+        ("unknown", generation, ErrorCode::UnknownMemberId),
         ("m", 1, ErrorCode::UnknownMemberId),
         (&id, generation - 1, ErrorCode::IllegalGeneration),
     ] {

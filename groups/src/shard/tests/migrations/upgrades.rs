@@ -24,7 +24,7 @@ fn upgrade_keeps_assignments_and_makes_classic_members_rejoin() {
     assert_eq!(fixture.sync_now(&two, generation + 1), Reply::Synced(vec![2]));
     assert_eq!(fixture.heartbeat(&two, generation + 1), Ok(()));
     assert_eq!(fixture.join_now(join_request(&one, &[0, 1])), Reply::Joined(generation));
-    let Reply::Synced(keeps) = fixture.sync_now(&one, generation) else { panic!("it has something") };
+    let Reply::Synced(keeps) = fixture.sync_now(&one, generation) else { panic!("expected an assignment") };
     assert_eq!(keeps.len(), 1);
     assert_eq!(fixture.heartbeat(&one, generation), Err(ErrorCode::RebalanceInProgress));
     assert_eq!(fixture.join_now(join_request(&one, &keeps)), Reply::Joined(generation + 1));
