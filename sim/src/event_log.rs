@@ -146,8 +146,10 @@ mod tests {
         let killed = RecordedEvent::Process { state: ProcessState::Killed };
         let (partition, isr) = ("orders-0".into(), vec![1, 2]);
         let committed = RecordedEvent::Committed { partition, leader: Some(1), leader_epoch: 0, isr };
-        let violation =
-            RecordedEvent::Violation { invariant: "acked_is_kept".into(), what: "the record is missing".into() };
+        let violation = RecordedEvent::Violation {
+            invariant: "acked_records_are_durable".into(),
+            what: "the record is missing".into(),
+        };
         let mut entries = vec![
             started(1),
             started(2),
@@ -185,7 +187,7 @@ mod tests {
         let of_partition =
             format_event_log(&entries(), &EventLogFilter { node: None, partition: Some("orders-1".into()) });
         assert!(of_partition.contains("orders-1: leads") && !of_partition.contains("requests isr"), "{of_partition}");
-        assert!(of_partition.contains("VIOLATED acked_is_kept"));
+        assert!(of_partition.contains("VIOLATED acked_records_are_durable"));
     }
 
     #[test]

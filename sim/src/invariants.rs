@@ -9,50 +9,52 @@ use crate::{
 };
 use std::fmt;
 
-mod acked_is_kept;
+mod acked_records_are_durable;
 mod acknowledged_is_replicated;
-mod bad_requests_are_refused;
+mod active_offsets_do_not_expire;
+mod bad_requests_are_rejected;
 mod commits_are_fenced;
-mod commits_are_kept;
 mod committed_copies_survive;
-mod coordinator_is_its_log;
-mod damage_is_never_invented;
-mod damage_is_never_sent;
+mod compaction_keeps_latest_value;
+mod coordinator_state_matches_log;
+mod corruption_is_never_served;
+mod crashed_replica_is_ineligible;
+mod delayed_produces_complete;
 mod deletion_is_allowed;
+mod epoch_cache_matches_log;
 mod epochs_advance;
-mod epochs_are_the_logs;
 mod failure_is_final;
-mod fenced_leads_nothing;
+mod fenced_broker_is_not_leader;
 #[cfg(test)]
 pub(crate) mod fixture;
 mod flushed_before_visible;
-mod follower_copies_its_leader;
 mod follower_high_watermark_is_committed;
+mod follower_log_is_leader_prefix;
 mod generations_advance;
 mod groups_keep_their_partition;
 mod groups_skip_nothing;
 mod high_watermark_is_covered;
 mod isr_covers_high_watermark;
-mod joiners_fetch;
-mod last_values_stay;
+mod isr_expansion_needs_recent_fetch;
 mod leader_has_directory;
 mod leader_is_complete;
-mod log_is_its_topics;
+mod log_matches_topic_id;
 mod maximal_isr_is_superset;
 mod members_are_admitted;
 mod metadata_prefixes_agree;
+mod no_false_corruption_reports;
 mod no_truncation_of_committed;
 mod node_runs_until_stopped;
-mod nothing_is_uncommitted;
+mod offset_commits_are_durable;
 mod offsets_belong_to_topic;
-mod offsets_stay;
 mod one_broker_epoch;
 mod one_coordinator;
 mod one_leader_per_epoch;
 mod one_offset_per_value;
 mod one_owner;
 mod one_value_per_offset;
-mod out_of_range_is_true;
+mod only_dead_brokers_unregister;
+mod out_of_range_is_justified;
 mod polls_in_order;
 mod prefixes_agree;
 mod processed_once;
@@ -63,16 +65,14 @@ mod reads_were_sent;
 mod real_time_order;
 mod reassignment_ends_in_sync;
 mod recovery_keeps_synced;
-mod refused_is_never_seen;
+mod rejected_records_are_never_read;
 mod send_order;
+mod served_metadata_is_committed;
 mod settles;
-mod truncated_is_set_aside;
-mod truncation_ends;
+mod truncated_data_is_quarantined;
+mod truncation_converges;
 mod unclean_election_is_declared;
-mod unclean_is_excluded;
-mod unclean_is_recovered;
-mod unregistered_are_gone;
-mod waits_end;
+mod unflushed_data_is_recovered;
 
 /// A property of the cluster that holds in every run within the fault budget.
 pub trait Invariant {
@@ -165,60 +165,60 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(metadata_prefixes_agree::MetadataPrefixesAgree::default()),
         Box::new(epochs_advance::EpochsAdvance::default()),
         Box::new(one_broker_epoch::OneBrokerEpoch::default()),
-        Box::new(fenced_leads_nothing::FencedLeadsNothing::default()),
+        Box::new(fenced_broker_is_not_leader::FencedBrokerIsNotLeader::default()),
         Box::new(unclean_election_is_declared::UncleanElectionIsDeclared),
         Box::new(isr_covers_high_watermark::IsrCoversHighWatermark),
         Box::new(leader_is_complete::LeaderIsComplete),
         Box::new(prefixes_agree::PrefixesAgree),
         Box::new(maximal_isr_is_superset::MaximalIsrIsSuperset),
         Box::new(high_watermark_is_covered::HighWatermarkIsCovered::default()),
-        Box::new(joiners_fetch::JoinersFetch::default()),
+        Box::new(isr_expansion_needs_recent_fetch::IsrExpansionNeedsRecentFetch::default()),
         Box::new(one_leader_per_epoch::OneLeaderPerEpoch::default()),
         Box::new(no_truncation_of_committed::NoTruncationOfCommitted::default()),
-        Box::new(unregistered_are_gone::UnregisteredAreGone),
+        Box::new(only_dead_brokers_unregister::OnlyDeadBrokersUnregister),
         Box::new(leader_has_directory::LeaderHasDirectory::default()),
         Box::new(committed_copies_survive::CommittedCopiesSurvive::default()),
-        Box::new(truncated_is_set_aside::TruncatedIsSetAside::default()),
+        Box::new(truncated_data_is_quarantined::TruncatedDataIsQuarantined::default()),
         Box::new(flushed_before_visible::FlushedBeforeVisible::default()),
-        Box::new(follower_copies_its_leader::FollowerCopiesItsLeader::default()),
+        Box::new(follower_log_is_leader_prefix::FollowerLogIsLeaderPrefix::default()),
         Box::new(acknowledged_is_replicated::AcknowledgedIsReplicated),
-        Box::new(unclean_is_excluded::UncleanIsExcluded::default()),
+        Box::new(crashed_replica_is_ineligible::CrashedReplicaIsIneligible::default()),
         Box::new(follower_high_watermark_is_committed::FollowerHighWatermarkIsCommitted),
-        Box::new(log_is_its_topics::LogIsItsTopics::default()),
-        Box::new(acked_is_kept::AckedIsKept),
+        Box::new(log_matches_topic_id::LogMatchesTopicId::default()),
+        Box::new(acked_records_are_durable::AckedRecordsAreDurable),
         Box::new(one_value_per_offset::OneValuePerOffset::default()),
         Box::new(one_offset_per_value::OneOffsetPerValue),
         Box::new(send_order::SendOrder::default()),
         Box::new(real_time_order::RealTimeOrder::default()),
         Box::new(producer_sequence::ProducerSequence::default()),
         Box::new(recovery_keeps_synced::RecoveryKeepsSynced::default()),
-        Box::new(nothing_is_uncommitted::NothingIsUncommitted::default()),
+        Box::new(served_metadata_is_committed::ServedMetadataIsCommitted::default()),
         Box::new(reassignment_ends_in_sync::ReassignmentEndsInSync),
-        Box::new(epochs_are_the_logs::EpochsAreTheLogs::default()),
+        Box::new(epoch_cache_matches_log::EpochCacheMatchesLog::default()),
         Box::new(polls_in_order::PollsInOrder::default()),
         Box::new(reads_are_committed::ReadsAreCommitted),
         Box::new(reads_were_sent::ReadsWereSent),
         Box::new(groups_keep_their_partition::GroupsKeepTheirPartition::default()),
         Box::new(offsets_belong_to_topic::OffsetsBelongToTopic::default()),
-        Box::new(commits_are_kept::CommitsAreKept::default()),
-        Box::new(offsets_stay::OffsetsStay::default()),
+        Box::new(offset_commits_are_durable::OffsetCommitsAreDurable::default()),
+        Box::new(active_offsets_do_not_expire::ActiveOffsetsDoNotExpire::default()),
         Box::new(commits_are_fenced::CommitsAreFenced::default()),
         Box::new(one_owner::OneOwner::default()),
         Box::new(generations_advance::GenerationsAdvance),
         Box::new(one_coordinator::OneCoordinator::default()),
-        Box::new(coordinator_is_its_log::CoordinatorIsItsLog::default()),
+        Box::new(coordinator_state_matches_log::CoordinatorStateMatchesLog::default()),
         Box::new(groups_skip_nothing::GroupsSkipNothing::default()),
         Box::new(processed_once::ProcessedOnce::default()),
-        Box::new(refused_is_never_seen::RefusedIsNeverSeen),
-        Box::new(out_of_range_is_true::OutOfRangeIsTrue),
+        Box::new(rejected_records_are_never_read::RejectedRecordsAreNeverRead),
+        Box::new(out_of_range_is_justified::OutOfRangeIsJustified),
         Box::new(deletion_is_allowed::DeletionIsAllowed::default()),
-        Box::new(last_values_stay::LastValuesStay::default()),
-        Box::new(unclean_is_recovered::UncleanIsRecovered::default()),
-        Box::new(truncation_ends::TruncationEnds::default()),
-        Box::new(waits_end::WaitsEnd::default()),
-        Box::new(damage_is_never_sent::DamageIsNeverSent::default()),
-        Box::new(bad_requests_are_refused::BadRequestsAreRefused),
-        Box::new(damage_is_never_invented::DamageIsNeverInvented),
+        Box::new(compaction_keeps_latest_value::CompactionKeepsLatestValue::default()),
+        Box::new(unflushed_data_is_recovered::UnflushedDataIsRecovered::default()),
+        Box::new(truncation_converges::TruncationConverges::default()),
+        Box::new(delayed_produces_complete::DelayedProducesComplete::default()),
+        Box::new(corruption_is_never_served::CorruptionIsNeverServed::default()),
+        Box::new(bad_requests_are_rejected::BadRequestsAreRejected),
+        Box::new(no_false_corruption_reports::NoFalseCorruptionReports),
         Box::new(failure_is_final::FailureIsFinal::default()),
         Box::new(node_runs_until_stopped::NodeRunsUntilStopped),
         Box::new(members_are_admitted::MembersAreAdmitted),
@@ -249,56 +249,56 @@ impl Default for InvariantChecker {
 
 /// The invariants that need only the client history, and so apply to any cluster.
 const HISTORY_ONLY: [&str; 10] = [
-    "acked_is_kept",
+    "acked_records_are_durable",
     "one_value_per_offset",
     "one_offset_per_value",
     "send_order",
     "real_time_order",
     "polls_in_order",
     "reads_were_sent",
-    "refused_is_never_seen",
-    "last_values_stay",
+    "rejected_records_are_never_read",
+    "compaction_keeps_latest_value",
     "settles",
 ];
 
 /// The subset of `HISTORY_ONLY` that holds only if brokers remove no records without the clients' knowledge.
-const NEEDS_FULL_LOG: [&str; 2] = ["acked_is_kept", "polls_in_order"];
+const NEEDS_FULL_LOG: [&str; 2] = ["acked_records_are_durable", "polls_in_order"];
 
 /// The invariants that hold even beyond the fault budget: data may be lost, but the data that is served must be
 /// correct.
 const BEYOND_BUDGET: [&str; 34] = [
-    "unregistered_are_gone",
+    "only_dead_brokers_unregister",
     "deletion_is_allowed",
-    "unclean_is_excluded",
-    "out_of_range_is_true",
+    "crashed_replica_is_ineligible",
+    "out_of_range_is_justified",
     "groups_keep_their_partition",
-    "joiners_fetch",
+    "isr_expansion_needs_recent_fetch",
     "node_runs_until_stopped",
     "members_are_admitted",
-    "bad_requests_are_refused",
+    "bad_requests_are_rejected",
     "committed_copies_survive",
-    "truncated_is_set_aside",
+    "truncated_data_is_quarantined",
     "leader_has_directory",
     "flushed_before_visible",
     "metadata_prefixes_agree",
     "epochs_advance",
     "one_broker_epoch",
-    "fenced_leads_nothing",
+    "fenced_broker_is_not_leader",
     "unclean_election_is_declared",
     "one_leader_per_epoch",
     "maximal_isr_is_superset",
-    "log_is_its_topics",
+    "log_matches_topic_id",
     "recovery_keeps_synced",
-    "nothing_is_uncommitted",
+    "served_metadata_is_committed",
     "reassignment_ends_in_sync",
-    "epochs_are_the_logs",
-    "refused_is_never_seen",
+    "epoch_cache_matches_log",
+    "rejected_records_are_never_read",
     "reads_are_committed",
     "reads_were_sent",
-    "unclean_is_recovered",
-    "waits_end",
-    "damage_is_never_sent",
-    "damage_is_never_invented",
+    "unflushed_data_is_recovered",
+    "delayed_produces_complete",
+    "corruption_is_never_served",
+    "no_false_corruption_reports",
     "failure_is_final",
     "settles",
 ];
@@ -307,11 +307,11 @@ const BEYOND_BUDGET: [&str; 34] = [
 /// restored ISRs are stale until a broker reports the restore. Every invariant about logs, leaders and clients still
 /// holds.
 const VIOLATED_BY_RESTORE: [&str; 5] = [
-    "nothing_is_uncommitted",
+    "served_metadata_is_committed",
     "one_broker_epoch",
     "isr_covers_high_watermark",
     "maximal_isr_is_superset",
-    "unclean_is_excluded",
+    "crashed_replica_is_ineligible",
 ];
 
 impl InvariantChecker {
@@ -321,7 +321,9 @@ impl InvariantChecker {
             RecordRemoval::None => HISTORY_ONLY.contains(&name),
             RecordRemoval::Compaction => HISTORY_ONLY.contains(&name) && !NEEDS_FULL_LOG.contains(&name),
             RecordRemoval::Deletion => {
-                HISTORY_ONLY.contains(&name) && !NEEDS_FULL_LOG.contains(&name) && name != "last_values_stay"
+                HISTORY_ONLY.contains(&name)
+                    && !NEEDS_FULL_LOG.contains(&name)
+                    && name != "compaction_keeps_latest_value"
             }
         };
         Self::of(all().into_iter().filter(|invariant| holds(invariant.name())))

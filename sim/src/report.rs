@@ -99,9 +99,10 @@ mod tests {
 
     #[test]
     fn report_embeds_escaped_data_and_has_no_external_resources() {
-        let what = RecordedEvent::Violation { invariant: "acked_is_kept".into(), what: "</script><b>".into() };
+        let what =
+            RecordedEvent::Violation { invariant: "acked_records_are_durable".into(), what: "</script><b>".into() };
         let page = html(&RunSummary::default(), &[RecordingEntry { at: 3_000, node: 0, what }]);
-        assert!(!page.contains(DATA) && page.contains("\"claim\":\"acked_is_kept\""));
+        assert!(!page.contains(DATA) && page.contains("\"claim\":\"acked_records_are_durable\""));
         assert!(!page.contains("</script><b>"), "recorded text must not close the script element");
         assert!(!page.contains("http://") && !page.contains("https://") && !page.contains("src="));
     }

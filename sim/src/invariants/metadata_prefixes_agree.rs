@@ -56,7 +56,7 @@ impl Invariant for MetadataPrefixesAgree {
             ) => {
                 let is_wrong = match ledger.image_at(*next) {
                     Some(image) => image.digest() != *digest,
-                    // `nothing_is_uncommitted` reports this unless the quorum was restored.
+                    // `served_metadata_is_committed` reports this unless the quorum was restored.
                     None => ledger.is_quorum_restored() && *next > ledger.image.offset(),
                 };
                 let is_broker = matches!(observed.event, AnyEvent::Replica(_));

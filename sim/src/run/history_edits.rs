@@ -256,15 +256,15 @@ fn read_uncommitted_record(history: &mut History) {
 type Edit = (fn(&mut History), &'static [&'static str]);
 
 const EDITS: &[Edit] = &[
-    (lose_record, &["acked_is_kept", "polls_in_order"]),
+    (lose_record, &["acked_records_are_durable", "polls_in_order"]),
     (duplicate_record, &["one_offset_per_value"]),
     (swap_two_records, &["one_value_per_offset", "one_offset_per_value", "send_order"]),
-    (reject_record_that_is_read, &["refused_is_never_seen"]),
+    (reject_record_that_is_read, &["rejected_records_are_never_read"]),
     (inflate_high_watermark, &["high_watermark_is_covered"]),
     (acknowledge_early, &["acknowledged_is_replicated"]),
     (elect_two_leaders_in_one_epoch, &["epochs_advance"]),
     (append_as_second_leader, &["one_leader_per_epoch"]),
-    (alter_follower_batch, &["one_leader_per_epoch", "prefixes_agree", "follower_copies_its_leader"]),
+    (alter_follower_batch, &["one_leader_per_epoch", "prefixes_agree", "follower_log_is_leader_prefix"]),
     (lose_records_in_recovery, &["recovery_keeps_synced"]),
     (truncate_committed_records, &["no_truncation_of_committed"]),
     (alter_controller_record, &["metadata_prefixes_agree"]),

@@ -13,7 +13,7 @@
 //! One rule is specific to gregor: the first batch of each leader epoch is retained, empty if necessary. A new replica
 //! learns epoch start offsets from the batches that it fetches. If it learned one that is too high and became leader, a
 //! returning follower would keep uncommitted records of the previous epoch (KIP-101; invariant
-//! `follower_copies_its_leader`).
+//! `follower_log_is_leader_prefix`).
 
 use super::{offset_map::OffsetMap, transactions::CleanedTransactions};
 use crate::producer_state::{EndTransactionMarker, ProducerState};

@@ -486,14 +486,14 @@ mod tests {
     #[test]
     fn history_check_detects_lost_and_reordered_records() {
         assert_eq!(violated_invariant(&[0, 1, 2], RecordRemoval::None), None);
-        assert_eq!(violated_invariant(&[0, 1], RecordRemoval::None), Some("acked_is_kept"));
+        assert_eq!(violated_invariant(&[0, 1], RecordRemoval::None), Some("acked_records_are_durable"));
         assert_eq!(violated_invariant(&[0, 2, 1], RecordRemoval::None), Some("polls_in_order"));
     }
 
     #[test]
     fn history_check_requires_only_last_value_per_key_when_topic_is_compacted() {
         assert_eq!(violated_invariant(&[1, 2], RecordRemoval::Compaction), None);
-        assert_eq!(violated_invariant(&[0, 2], RecordRemoval::Compaction), Some("last_values_stay"));
+        assert_eq!(violated_invariant(&[0, 2], RecordRemoval::Compaction), Some("compaction_keeps_latest_value"));
         assert_eq!(violated_invariant(&[0, 2], RecordRemoval::Deletion), None);
     }
 

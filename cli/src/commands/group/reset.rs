@@ -114,7 +114,9 @@ impl ResetOffsetsArgs {
             (_, true, _) => ResetScope::Committed,
             (_, false, topics) if !topics.is_empty() => ResetScope::Topics(topics),
             _ => {
-                return Err(CliError::usage("no topics selected: specify --topic TOPIC[:PARTITION,..] or --all-topics"));
+                return Err(CliError::usage(
+                    "no topics selected: specify --topic TOPIC[:PARTITION,..] or --all-topics",
+                ));
             }
         };
         groups.check_empty(&self.group).await?;

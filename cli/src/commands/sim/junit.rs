@@ -75,8 +75,11 @@ mod tests {
     #[test]
     fn junit_xml_has_one_case_per_run_and_escapes_special_characters() {
         let job = |seed| SimJob { source: "isr/a<b".into(), seed, mutant: None };
-        let failure =
-            RunFailure { invariant: "acked_is_kept".into(), what: "a \"b\" & c\u{7}".into(), ..RunFailure::default() };
+        let failure = RunFailure {
+            invariant: "acked_records_are_durable".into(),
+            what: "a \"b\" & c\u{7}".into(),
+            ..RunFailure::default()
+        };
         let failed = RunOutcome { failure: Some(failure), ..RunOutcome::default() };
         let results = [
             JobResult { job: job(1), outcome: RunOutcome::default(), other_hash: None },

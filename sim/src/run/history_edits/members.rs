@@ -151,15 +151,15 @@ fn delete_offsets_of_active_group(history: &mut History) {
 }
 
 const EDITS: &[Edit] = &[
-    (rewind_committed_offset, &["commits_are_kept"]),
-    (drop_acknowledged_commit, &["commits_are_kept"]),
+    (rewind_committed_offset, &["offset_commits_are_durable"]),
+    (drop_acknowledged_commit, &["offset_commits_are_durable"]),
     (skip_record, &["groups_skip_nothing"]),
     (reset_generation, &["generations_advance"]),
     (give_partition_two_owners, &["one_owner"]),
     (accept_stale_generation_commit, &["commits_are_fenced"]),
     (write_before_loading, &["one_coordinator"]),
-    (load_empty_state, &["coordinator_is_its_log"]),
-    (delete_offsets_of_active_group, &["offsets_stay"]),
+    (load_empty_state, &["coordinator_state_matches_log"]),
+    (delete_offsets_of_active_group, &["active_offsets_do_not_expire"]),
 ];
 
 fn process_record_twice(history: &mut History) {
@@ -217,7 +217,7 @@ fn reset_group_epoch(history: &mut History) {
 }
 
 const CONSUMER_PROTOCOL_EDITS: &[Edit] = &[
-    (rewind_committed_offset, &["commits_are_kept"]),
+    (rewind_committed_offset, &["offset_commits_are_durable"]),
     (skip_record, &["groups_skip_nothing"]),
     (reset_group_epoch, &["generations_advance"]),
     (overlap_assignments, &["one_owner"]),
