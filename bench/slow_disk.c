@@ -1,5 +1,5 @@
-// A slow disk for bench/neighbours, preloaded into the node. While the file $SLOW_DISK exists, a sync below a directory
-// named "second" takes 3 s, and a blocking read of the topic "cold" takes 10 ms.
+// Simulates a slow disk for bench/neighbours, which loads it into the node with LD_PRELOAD. While the file $SLOW_DISK
+// exists, an fsync under a directory named "second" takes 3 s, and a blocking read of the topic "cold" takes 10 ms.
 #define _GNU_SOURCE
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,7 +10,8 @@
 static void delay(int fd, const char *part, useconds_t micros) {
     char link[32], path[4096] = {0};
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    if (access(getenv("SLOW_DISK"), F_OK) == 0 && readlink(link, path, sizeof path - 1) > 0 && strstr(path, part)) usleep(micros);
+    if (access(getenv("SLOW_DISK"), F_OK) == 0 && readlink(link, path, sizeof path - 1) > 0 && strstr(path, part))
+        usleep(micros);
 }
 
 int fsync(int fd) {

@@ -1,4 +1,4 @@
-"""The few Kafka requests that the benchmarks send, in their oldest supported versions."""
+"""Encodes the Kafka requests that the benchmarks send, in their oldest supported versions."""
 
 import gzip
 import socket
@@ -30,7 +30,7 @@ def string(text):
 
 
 def batch(values, timestamp=None, codec=(0, bytes), key=b""):
-    """A record batch in which each key occurs twice. `codec` is its number and its function."""
+    """Returns a record batch in which each key occurs twice. `codec` is (codec id, compression function)."""
     timestamp = timestamp or int(time.time() * 1000)
     records = b"".join(
         sized(b"\0\0" + uvarint(2 * index) + sized(key + b"%d" % (index // 2)) + sized(value) + b"\0")

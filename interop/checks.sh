@@ -1,10 +1,10 @@
-# Sourced by run: how a check is told and counted.
+# Sourced by run. Functions that run checks, report their results and count them.
 
 passed=0
 failed=0
 
-# told NAME CODE FILE: one line for a check, with the end of what it printed if it failed.
-told() {
+# report NAME CODE FILE: counts a check and prints its result. On failure, also prints the last lines of FILE.
+report() {
   if [ "$2" -eq 0 ]; then
     passed=$((passed + 1))
     echo "ok    $1"
@@ -15,48 +15,50 @@ told() {
   fi
 }
 
-# try NAME COMMAND..: passes if the command does.
+# try NAME COMMAND..: passes if the command succeeds.
 try() {
   local name=$1
   shift
   "$@" >"$work/out" 2>&1
-  told "$name" $? "$work/out"
+  report "$name" $? "$work/out"
 }
 
-# expect NAME TEXT COMMAND..: as try, and what it prints has to hold the text.
+# expect NAME TEXT COMMAND..: passes if the command succeeds and its output contains TEXT.
 expect() {
   local name=$1 text=$2 code
   shift 2
   "$@" >"$work/out" 2>&1
   code=$?
   grep -qF -- "$text" "$work/out" || code=1
-  told "$name" $code "$work/out"
+  report "$name" $code "$work/out"
 }
 
-# refuse NAME TEXT COMMAND..: as expect, of a command that has to fail.
-refuse() {
+# expect_failure NAME TEXT COMMAND..: passes if the command fails and its output contains TEXT.
+expect_failure() {
   local name=$1 text=$2 code=1
   shift 2
   "$@" >"$work/out" 2>&1 || code=0
   grep -qF -- "$text" "$work/out" || code=1
-  told "$name" $code "$work/out"
+  report "$name" $code "$work/out"
 }
 
-# silent NAME PATTERN COMMAND..: as try, and no line that it prints may match the extended regular expression.
-silent() {
+# expect_no_match NAME PATTERN COMMAND..: passes if the command succeeds and no line of its output matches PATTERN, an
+# extended regular expression.
+expect_no_match() {
   local name=$1 pattern=$2 code
   shift 2
   "$@" >"$work/out" 2>&1
   code=$?
   if grep -E -- "$pattern" "$work/out" >"$work/found"; then
-    told "$name" 1 "$work/found"
+    report "$name" 1 "$work/found"
   else
-    told "$name" $code "$work/out"
+    report "$name" $code "$work/out"
   fi
 }
 
-# tally NAME COMMAND..: a program that prints `ok    CHECK` and `FAIL  CHECK: why` itself; to end badly is a failure too.
-tally() {
+# run_checks NAME COMMAND..: runs a program that prints its own `ok    CHECK` and `FAIL  CHECK: reason` lines, and
+# counts them. A nonzero exit code, or output without any result, counts as one more failure.
+run_checks() {
   local name=$1 code ok bad
   shift
   "$@" >"$work/out" 2>"$work/errors"
@@ -67,6 +69,6 @@ tally() {
   passed=$((passed + ok))
   failed=$((failed + bad))
   if [ $code -ne 0 ] || [ $((ok + bad)) -eq 0 ]; then
-    told "$name: the program ends well (exit code $code)" 1 "$work/errors"
+    report "$name: the program prints results and exits successfully (exit code $code)" 1 "$work/errors"
   fi
 }

@@ -1,4 +1,5 @@
-# Sourced by run: leaders die under load, the active controller's node among them; what one client writes another reads, all of it.
+# Sourced by run. Checks that one client reads every record that another wrote, first on a healthy cluster and then
+# while partition leaders and the active controller are killed under load.
 
 kills_section() {
   local pair name kill active node writer
@@ -6,11 +7,13 @@ kills_section() {
     set -- $pair
     name=roundtrip-$1-$2
     "$gregor" topic -b "$boot" create "$name" -p 12 -r 3 >/dev/null
-    try "$1 writes $bulk_records records, $2 reads them" "$python" "$here/python/roundtrip.py" "$boot" "$name" "$1" "$2" "$bulk_records"
+    try "$1 writes $bulk_records records, $2 reads them" \
+      "$python" "$here/python/roundtrip.py" "$boot" "$name" "$1" "$2" "$bulk_records"
     sed 's/^/      /' "$work/out"
   done
   "$gregor" topic -b "$boot" create kills -p 12 -r 3 >/dev/null
-  "$python" "$here/python/roundtrip.py" "$boot" kills confluent kafka-python "$killed_records" 25000 >"$work/kills" 2>&1 &
+  "$python" "$here/python/roundtrip.py" "$boot" kills confluent kafka-python "$killed_records" 25000 \
+    >"$work/kills" 2>&1 &
   writer=$!
   for kill in 1 2 3 4 5; do
     sleep 3
@@ -22,6 +25,6 @@ kills_section() {
     "$gregor" cluster --dir "$work/cluster" restart "$node" >/dev/null
   done
   wait "$writer"
-  told "$killed_records records survive five kills of nodes" $? "$work/kills"
+  report "$killed_records records survive five node crashes" $? "$work/kills"
   sed 's/^/      /' "$work/kills"
 }

@@ -1,25 +1,29 @@
-# Sourced by run: installs the clients, each by its language's own package manager, in $GREGOR_INTEROP; and how to call them.
+# Sourced by run. Installs the clients in $GREGOR_INTEROP with each language's package manager, and defines the
+# functions that run them.
 
 tool=$here/kafka/tool
 python=$GREGOR_INTEROP/python/bin/python
 clients="confluent kafka-python aiokafka java franz-go sarama kafka-go kafkajs"
-# What has no consumer without a group does not read.
+# The clients that support manual partition assignment. kafkajs can consume only in a group.
 readers="confluent kafka-python aiokafka java franz-go sarama kafka-go"
 
-# fresh NAME FILE..: true if the environment NAME was made from these very files; `fresh_now NAME FILE..` says it is.
-fresh() { [ "$(cat "$GREGOR_INTEROP/$1.sum" 2>/dev/null)" = "$(cat "${@:2}" | sha256sum)" ]; }
-fresh_now() { cat "${@:2}" | sha256sum >"$GREGOR_INTEROP/$1.sum"; }
+# is_up_to_date NAME FILE..: succeeds if the environment NAME was built from the current contents of the files.
+is_up_to_date() { [ "$(cat "$GREGOR_INTEROP/$1.sum" 2>/dev/null)" = "$(cat "${@:2}" | sha256sum)" ]; }
+# mark_up_to_date NAME FILE..: records the checksum of the files that the environment NAME was built from.
+mark_up_to_date() { cat "${@:2}" | sha256sum >"$GREGOR_INTEROP/$1.sum"; }
 
 set_up_python() {
-  fresh python "$here"/python/requirements.txt && return
-  python3 -m venv --clear "$GREGOR_INTEROP/python" && "$python" -m pip install -q -r "$here/python/requirements.txt" &&
-    fresh_now python "$here"/python/requirements.txt
+  is_up_to_date python "$here"/python/requirements.txt && return
+  python3 -m venv --clear "$GREGOR_INTEROP/python" &&
+    "$python" -m pip install -q -r "$here/python/requirements.txt" &&
+    mark_up_to_date python "$here"/python/requirements.txt
 }
 
 set_up_java() {
-  "$tool" TopicCommand --version >/dev/null && fresh java "$here"/java/*.java && return
+  "$tool" TopicCommand --version >/dev/null && is_up_to_date java "$here"/java/*.java && return
   rm -rf "$GREGOR_INTEROP/java"
-  javac -d "$GREGOR_INTEROP/java" -cp "$GREGOR_INTEROP/kafka/*" "$here"/java/*.java && fresh_now java "$here"/java/*.java
+  javac -d "$GREGOR_INTEROP/java" -cp "$GREGOR_INTEROP/kafka/*" "$here"/java/*.java &&
+    mark_up_to_date java "$here"/java/*.java
 }
 
 set_up_go() {
@@ -27,19 +31,20 @@ set_up_go() {
 }
 
 set_up_node() {
-  fresh node "$here"/node/package-lock.json && return
+  is_up_to_date node "$here"/node/package-lock.json && return
   rm -rf "$GREGOR_INTEROP/node"
   mkdir -p "$GREGOR_INTEROP/node" && cp "$here"/node/package*.json "$GREGOR_INTEROP/node" &&
-    (cd "$GREGOR_INTEROP/node" && npm ci --silent --no-audit --no-fund) && fresh_now node "$here"/node/package-lock.json
+    (cd "$GREGOR_INTEROP/node" && npm ci --silent --no-audit --no-fund) &&
+    mark_up_to_date node "$here"/node/package-lock.json
 }
 
-# java_class CLASS ARGUMENT..: runs a program of java/.
+# java_class CLASS ARGUMENT..: runs a class from java/.
 java_class() {
   timeout 300 java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dlog4j2.level=ERROR \
     -cp "$GREGOR_INTEROP/java:$GREGOR_INTEROP/kafka/*" "$@"
 }
 
-# client NAME COMMAND ..: see python/client.py. A client that hangs is a failure, too.
+# client NAME COMMAND ..: runs a client command (see python/client.py). A client that hangs fails after 300 s.
 client() {
   local limited=(timeout 300)
   case $1 in

@@ -4,6 +4,10 @@
 //! The link interprets no error code except `NOT_CONTROLLER`, and has no request queue: each caller awaits its own
 //! response. Used by the broker lifecycle (registration, heartbeats), by ISR updates, and by handlers that forward to
 //! the controller.
+//!
+//! A broker has several links, and the heartbeat link notifies the others of each active controller that it discovers.
+//! A lost host does not close its connections, and a forwarded request may time out before its own link detects the
+//! loss.
 
 use client::{ClientError, Connection, ConnectionOptions};
 use futures_util::stream::{FuturesUnordered, StreamExt};

@@ -1,4 +1,8 @@
 //! The fatal errors of a running broker.
+//!
+//! The broker stops when its last log directory fails. A failed fsync is never retried: a retry could succeed although
+//! the kernel dropped the dirty pages. A panic under a lock or in a background task also ends the process
+//! (`runtime/src/fatal.rs`).
 
 use protocol::{error_code::ErrorCode, ids::BrokerId, internal::MetadataPosition};
 

@@ -2,6 +2,9 @@
 //! last sent for each, so that requests and responses carry only what changed.
 //!
 //! This module reads no partition. The Fetch handler calls it; the follower side is `replication::session`.
+//!
+//! Unlike in Kafka, all sessions together hold at most 500,000 partitions. At that limit idle sessions are evicted, and
+//! a follower's session also evicts those of consumers.
 
 use protocol::{
     error_code::ErrorCode,

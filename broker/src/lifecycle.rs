@@ -208,7 +208,7 @@ impl BrokerLifecycle {
             Ok(response) => match ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError) {
                 ErrorCode::None => {
                     let broker_epoch = BrokerEpoch(response.broker_epoch);
-                    tracing::info!(broker_epoch = broker_epoch.0, "registered");
+                    tracing::info!(broker_epoch = broker_epoch.0, "broker registered");
                     observe::emit(|| ReplicaEvent::Registered { broker_epoch });
                     self.update(|state| state.on_registered(broker_epoch))
                 }

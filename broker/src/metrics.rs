@@ -1,6 +1,9 @@
 //! Broker metrics: lock-free counters, each updated with one relaxed atomic addition.
 //!
 //! Values that can be computed when metrics are scraped are not counted here: see `report`.
+//!
+//! `cli/src/http.rs` serves both. Metrics are independent of the events in `event`, which have no subscribers in a
+//! server.
 
 use protocol::api::{API_TABLE, Api};
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -62,7 +62,6 @@ pub struct Partition {
     replica: Lock<Replica>,
 }
 
-/// The state that the partition's lock protects.
 struct Replica {
     state: PartitionState,
     log: Log,
@@ -145,8 +144,7 @@ pub struct ReplicaStatus {
 }
 
 impl Partition {
-    /// Creates a replica for a log that was just opened or created. `checkpoint` is the last checkpointed high
-    /// watermark.
+    /// Creates a replica for a newly opened or created log. `checkpoint` is the last checkpointed high watermark.
     pub fn new(
         id: TopicPartition,
         topic: Arc<str>,
@@ -307,8 +305,7 @@ impl Partition {
         }
     }
 
-    /// Mutant Z01: as before KIP-101, a follower truncates to its own high watermark, which may be below acknowledged
-    /// records.
+    /// Mutant Z01: as before KIP-101, a follower truncates to its high watermark and may lose acknowledged records.
     fn truncate_to_high_watermark_if_mutant(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>) {
         if !mutant!("Z01") {
             return;
@@ -394,8 +391,7 @@ impl Partition {
         self.replica.lock().log.recovery_point_stored(stored);
     }
 
-    /// Stops serving and completes all delayed requests. The caller can then [`Self::close`] the log or rename its
-    /// directory.
+    /// Stops serving and completes all delayed requests, ahead of [`Self::close`] or a rename of the directory.
     pub fn stop(&self) {
         let mut replica = self.replica.lock();
         if !matches!(replica.state.role(), ReplicaRole::Offline) {
@@ -453,8 +449,7 @@ impl Partition {
         self.replica.lock().log.wait_for_tasks()
     }
 
-    /// Drives the sync of a truncation to completion, even if the handle is dropped. The log rejects appends until
-    /// then.
+    /// Completes a truncation's sync even if the handle is dropped. The log rejects appends until then.
     fn spawn_sync(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>, durable: SyncTask) -> task::JoinHandle<()> {
         replica.pending_syncs += 1;
         let (partition, directory) = (self.clone(), self.directory());

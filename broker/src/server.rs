@@ -219,7 +219,7 @@ async fn serve(entry: ConnectionEntry, stream: Stream, info: ConnectionInfo, bud
     let (peer, listener) = (info.peer, info.listener.clone());
     let connection = ServerConnection::new(stream, info, entry.shared.services.clone(), &entry.shared.limits, budget);
     let closed = connection.serve(entry.stop.clone()).await;
-    tracing::debug!(%peer, listener = &*listener, why = %closed, "connection closed");
+    tracing::debug!(%peer, listener = &*listener, reason = %closed, "connection closed");
 }
 
 impl ConnectionEntry {

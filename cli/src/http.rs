@@ -283,7 +283,7 @@ mod tests {
     #[test]
     fn head_response_has_content_length_but_no_body() {
         let bytes = respond("HEAD", "/livez", &RECOVERING).encode(true);
-        let text = String::from_utf8(bytes).expect("text");
+        let text = String::from_utf8(bytes).expect("valid UTF-8");
         assert!(text.contains("Content-Length: 3\r\n") && text.ends_with("\r\n\r\n"), "{text}");
     }
 }

@@ -430,7 +430,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     fn cluster(brokers: i32, controllers: Option<i32>) -> LocalCluster {
-        let nodes = ClusterSize { brokers, controllers }.nodes(9092).expect("ports");
+        let nodes = ClusterSize { brokers, controllers }.nodes(9092).expect("the ports are in range");
         LocalCluster { cluster_id: random_cluster_id(), nodes, folder: PathBuf::from("/data") }
     }
 

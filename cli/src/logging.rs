@@ -274,7 +274,7 @@ mod tests {
             tracing::warn!(level = "mine", topic = %"orders", "field name collides");
         });
         let bytes = buffer.0.lock().expect("the lock is not poisoned").clone();
-        let text = String::from_utf8(bytes).expect("text");
+        let text = String::from_utf8(bytes).expect("valid UTF-8");
         let lines: Vec<Value> =
             text.lines().map(|line| serde_json::from_str(line).expect("the line is JSON")).collect();
         assert_eq!(lines.len(), 2, "{text}");

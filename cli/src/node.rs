@@ -1,5 +1,8 @@
 //! Node startup and shutdown: parses the roles and listeners from the properties, and runs the broker, the controller
 //! or both.
+//!
+//! If the configuration gives clients and brokers the same listener, the broker opens a second one for brokers and
+//! registers it with the controller.
 
 mod process;
 mod validation;

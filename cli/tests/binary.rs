@@ -61,7 +61,7 @@ fn invalid_command_prints_one_line_error() {
         (&["sim", "run", "no-such-scenario"], "there is no scenario"),
         (&["cluster", "--dir", "nowhere", "status"], "there is no cluster in nowhere"),
         (&["cluster", "--dir", "nowhere", "upgrade", "--dry-run"], "there is no cluster in nowhere"),
-        (&["produce", "orders", "--acks", "2"], "--acks is 0, 1 or all"),
+        (&["produce", "orders", "--acks", "2"], "invalid --acks value '2': expected 0, 1 or all"),
     ] {
         let out = gregor(arguments);
         let output = text(&out.stderr);
@@ -256,7 +256,7 @@ fn binary_runs_kafka_tool_when_invoked_by_script_name() {
     assert!(info.contains(&format!("Found metadata: {{cluster.id={id}, directory.id=")), "{info}");
     let old = run("kafka-topics.sh", &["--zookeeper", "host:2181", "--list"]);
     assert_eq!(old.status.code(), Some(1));
-    assert!(text(&old.stderr).contains("write --bootstrap-server HOST:PORT"), "{}", text(&old.stderr));
+    assert!(text(&old.stderr).contains("use --bootstrap-server HOST:PORT"), "{}", text(&old.stderr));
     let stop = run("kafka-server-stop.sh", &["--node-id", "424242"]);
     assert!(text(&stop.stderr).contains("No kafka server"), "{}", text(&stop.stderr));
 }
@@ -293,7 +293,7 @@ fn install_tools_does_not_overwrite_regular_file() {
     let folder = TempDir::new("no-link");
     std::fs::write(folder.path("kafka-topics.sh"), "mine").expect("the file is written");
     let output = text(&gregor(&["install-tools", &folder.path("")]).stderr);
-    assert!(output.contains("is there and is no link"), "{output}");
+    assert!(output.contains("exists and is not a symlink"), "{output}");
     assert_eq!(std::fs::read(folder.path("kafka-topics.sh")).expect("the file is readable"), b"mine");
 }
 
@@ -438,7 +438,7 @@ mod simulated {
         let out = gregor(&["sim", "sweep", "--seeds", "3", "--twice", "--hashes"]);
         let output = text(&out.stdout);
         assert!(out.status.success(), "{output}");
-        assert!(output.contains("3 equal, 0 not"), "{output}");
+        assert!(output.contains("3 identical, 0 different"), "{output}");
     }
 
     #[test]

@@ -130,7 +130,7 @@ fn cluster_loses_no_acknowledged_records_when_leaders_are_killed() {
     assert!(out.status.success(), "{output}{}", String::from_utf8_lossy(&out.stderr));
     let report: serde_json::Value = serde_json::from_str(&output).expect("the report is JSON");
     let count = |field: &str| report[field].as_u64().unwrap_or_else(|| panic!("{field}: {output}"));
-    assert!(count("breaks") > 0 && count("acknowledged") > 0, "{output}");
+    assert!(count("faults_injected") > 0 && count("acknowledged") > 0, "{output}");
     assert_eq!(count("lost") + count("duplicated") + count("reordered"), 0, "{output}");
 }
 
@@ -166,13 +166,13 @@ fn cluster_run_executes_scenario_on_real_processes() {
     let (code, output) = run(SCENARIO);
     assert_eq!(code, Some(0), "{output}");
     for expected in
-        ["FAULT       kill", "FAULT       isolate", "SETTLED", "every claim about what clients were told holds"]
+        ["FAULT       kill", "FAULT       isolate", "SETTLED", "the client history satisfies all invariants"]
     {
         assert!(output.contains(expected), "{expected}: {output}");
     }
     let (code, output) = run(&SCENARIO.replace("\"kill\"", "\"clock-jump\""));
     assert_eq!(code, Some(2), "{output}");
-    assert!(output.contains("'clock-jump' cannot be done to real processes"), "{output}");
+    assert!(output.contains("'clock-jump' is not supported on real processes"), "{output}");
 }
 
 #[test]

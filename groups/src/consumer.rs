@@ -6,6 +6,19 @@
 //! The replicated state changes only through [`ConsumerGroup::apply`]: request handlers borrow the group and return the
 //! records to append. Member timers are not persisted, and restart when the group is loaded. After each request the
 //! broker's coordinator applies the appended records, and then updates the timers.
+//!
+//! # Rebalance
+//!
+//! A rebalance is incremental and has no group-wide barrier. Each member advances through its own heartbeats:
+//!
+//! 1. A change of the members, their subscriptions or the subscribed topics bumps the group epoch
+//!    (`groups/src/consumer/heartbeat.rs`, `groups/src/consumer/leave.rs`).
+//! 2. The coordinator computes a new target assignment (`groups/src/consumer/target.rs`, `groups/src/assignors.rs`).
+//! 3. Each member revokes the partitions that it loses, and receives new ones as their owners release them
+//!    (`groups/src/consumer/reconcile.rs`). A member that does not revoke in time is fenced
+//!    (`groups/src/consumer/timers.rs`).
+//!
+//! For the classic rebalance protocol, see `groups/src/classic/rebalance.rs`.
 
 mod classic;
 mod describe;

@@ -2,6 +2,9 @@
 //!
 //! This module holds the replayed offset records. The group decides whether a member may commit. Source: Kafka's
 //! `OffsetMetadataManager`, `OffsetExpirationConditionImpl`.
+//!
+//! An offset is deleted with its topic. **Limitation:** an offset that Kafka wrote, or that was committed with its own
+//! retention time, has no topic id. It is deleted only if its shard is loaded when the topic is deleted.
 
 use crate::{
     ids::{GroupId, TopicName},

@@ -1,4 +1,4 @@
-// The Go producers of ../first_contact.sh.
+// The Go producers for ../first_contact.sh.
 package main
 
 import (
@@ -62,8 +62,8 @@ func writeToNewTopic(address, topic string, create bool) error {
 
 // resumeProducing uses franz-go; producers_after_data_deletion in ../first_contact.sh describes its output.
 //
-// franz-go never adopts the new id of a recreated topic: it fails records with UNKNOWN_TOPIC_ID until the application purges the
-// topic. With the protocol of Kafka 2.7 it sees no topic ids, and has to recover from its stale sequence by itself.
+// franz-go never adopts the new id of a recreated topic: it fails records with UNKNOWN_TOPIC_ID until the application
+// purges the topic. The Kafka 2.7 protocol has no topic ids, so there the client must reset its stale sequence number.
 func resumeProducing(boot []string, topic, signal string, topicIDs bool) error {
 	options := []kgo.Opt{kgo.SeedBrokers(boot...), kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic(topic),
 		kgo.RecordDeliveryTimeout(15 * time.Second), kgo.MetadataMinAge(250 * time.Millisecond)}

@@ -18,7 +18,7 @@ var franzCodecs = map[string]kgo.CompressionCodec{
 func (f franz) codecs() []string { return []string{"none", "gzip", "snappy", "lz4", "zstd"} }
 
 func (f franz) write(topic, codec string, count int) error {
-	// Idempotent and acks=all is how it writes if nothing else is said.
+	// franz-go enables idempotence and acks=all by default.
 	producer, err := kgo.NewClient(kgo.SeedBrokers(f.boot...), kgo.ProducerBatchCompression(franzCodecs[codec]),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(5*time.Millisecond))
 	if err != nil {
@@ -63,7 +63,7 @@ func (f franz) read(topic string, count int) error {
 			for _, each := range one.Headers {
 				got.headers = append(got.headers, header{each.Key, each.Value})
 			}
-			if err := seen.take(got); err != nil {
+			if err := seen.verify(got); err != nil {
 				return err
 			}
 		}
@@ -90,8 +90,8 @@ func (f franz) admin(topic string) []check {
 		{"incremental alter configs", func() error { return a.alter("86400000", a.client.AlterTopicConfigs) }},
 		{"alter configs", func() error { return a.alter("7200000", a.client.AlterTopicConfigsState) }},
 		{"list config resources", func() error { _, err := a.client.ListConfigResources(a.ctx); return err }},
-		{"create partitions", a.morePartitions},
-		{"write to it", func() error { return f.write(topic, "none", 60) }},
+		{"create partitions", a.createPartitions},
+		{"produce to the topic", func() error { return f.write(topic, "none", 60) }},
 		{"list offsets", a.offsets},
 		{"delete records", a.deleteRecords},
 		{"offset for leader epoch", a.leaderEpoch},
@@ -106,26 +106,26 @@ func (f franz) admin(topic string) []check {
 }
 
 func (a franzAdmin) create() error {
-	never := "-1"
-	made, err := a.client.CreateTopic(a.ctx, 3, 3, map[string]*string{"retention.ms": &never}, a.topic)
+	unlimited := "-1"
+	created, err := a.client.CreateTopic(a.ctx, 3, 3, map[string]*string{"retention.ms": &unlimited}, a.topic)
 	if err != nil {
 		return err
 	}
-	if err := same(made.NumPartitions, 3); err != nil {
+	if err := expectEqual(created.NumPartitions, 3); err != nil {
 		return err
 	}
-	return until(func() (bool, error) {
+	return waitUntil(func() (bool, error) {
 		listed, err := a.client.ListTopics(a.ctx)
 		return err == nil && listed.Has(a.topic) && len(listed[a.topic].Partitions) == 3, err
 	})
 }
 
-func (a franzAdmin) setting() (string, error) {
-	told, err := a.client.DescribeTopicConfigs(a.ctx, a.topic)
+func (a franzAdmin) retentionMs() (string, error) {
+	response, err := a.client.DescribeTopicConfigs(a.ctx, a.topic)
 	if err != nil {
 		return "", err
 	}
-	one, err := told.On(a.topic, nil)
+	one, err := response.On(a.topic, nil)
 	if err != nil {
 		return "", err
 	}
@@ -138,87 +138,87 @@ func (a franzAdmin) setting() (string, error) {
 }
 
 func (a franzAdmin) describeConfigs() error {
-	if value, err := a.setting(); err != nil || value != "-1" {
-		return same(value, "-1")
+	if value, err := a.retentionMs(); err != nil || value != "-1" {
+		return expectEqual(value, "-1")
 	}
-	told, err := a.client.DescribeBrokerConfigs(a.ctx, 1)
+	response, err := a.client.DescribeBrokerConfigs(a.ctx, 1)
 	if err == nil {
-		_, err = told.On("1", nil)
+		_, err = response.On("1", nil)
 	}
 	return err
 }
 
-func (a franzAdmin) alter(value string, how func(context.Context, []kadm.AlterConfig, ...string) (kadm.AlterConfigsResponses, error)) error {
-	done, err := how(a.ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "retention.ms", Value: &value}}, a.topic)
+func (a franzAdmin) alter(value string, alterConfigs func(context.Context, []kadm.AlterConfig, ...string) (kadm.AlterConfigsResponses, error)) error {
+	result, err := alterConfigs(a.ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "retention.ms", Value: &value}}, a.topic)
 	if err != nil {
 		return err
 	}
-	if one, err := done.On(a.topic, nil); err != nil || one.Err != nil {
+	if one, err := result.On(a.topic, nil); err != nil || one.Err != nil {
 		return one.Err
 	}
-	return until(func() (bool, error) { now, err := a.setting(); return now == value, err })
+	return waitUntil(func() (bool, error) { now, err := a.retentionMs(); return now == value, err })
 }
 
-func (a franzAdmin) morePartitions() error {
-	done, err := a.client.UpdatePartitions(a.ctx, 5, a.topic)
+func (a franzAdmin) createPartitions() error {
+	result, err := a.client.UpdatePartitions(a.ctx, 5, a.topic)
 	if err == nil {
-		err = done.Error()
+		err = result.Error()
 	}
 	if err != nil {
 		return err
 	}
-	return until(func() (bool, error) {
+	return waitUntil(func() (bool, error) {
 		listed, err := a.client.ListTopics(a.ctx, a.topic)
 		return len(listed[a.topic].Partitions) == 5, err
 	})
 }
 
-func (a franzAdmin) offset(want int64, told kadm.ListedOffsets, err error) error {
+func (a franzAdmin) offset(want int64, response kadm.ListedOffsets, err error) error {
 	if err != nil {
 		return err
 	}
-	one, _ := told.Lookup(a.topic, 0)
+	one, _ := response.Lookup(a.topic, 0)
 	if one.Err != nil {
 		return one.Err
 	}
-	return same(one.Offset, want)
+	return expectEqual(one.Offset, want)
 }
 
 func (a franzAdmin) offsets() error {
-	told, err := a.client.ListEndOffsets(a.ctx, a.topic)
-	if err := a.offset(20, told, err); err != nil {
+	response, err := a.client.ListEndOffsets(a.ctx, a.topic)
+	if err := a.offset(20, response, err); err != nil {
 		return err
 	}
-	told, err = a.client.ListMaxTimestampOffsets(a.ctx, a.topic)
-	if err := a.offset(19, told, err); err != nil {
+	response, err = a.client.ListMaxTimestampOffsets(a.ctx, a.topic)
+	if err := a.offset(19, response, err); err != nil {
 		return err
 	}
-	told, err = a.client.ListOffsetsAfterMilli(a.ctx, expected(9).timestamp.UnixMilli(), a.topic)
-	return a.offset(3, told, err)
+	response, err = a.client.ListOffsetsAfterMilli(a.ctx, expected(9).timestamp.UnixMilli(), a.topic)
+	return a.offset(3, response, err)
 }
 
 func (a franzAdmin) deleteRecords() error {
 	to := kadm.Offsets{}
 	to.Add(kadm.Offset{Topic: a.topic, Partition: 0, At: 7, LeaderEpoch: -1})
-	done, err := a.client.DeleteRecords(a.ctx, to)
+	result, err := a.client.DeleteRecords(a.ctx, to)
 	if err == nil {
-		err = done.Error()
+		err = result.Error()
 	}
 	if err != nil {
 		return err
 	}
-	told, err := a.client.ListStartOffsets(a.ctx, a.topic)
-	return a.offset(7, told, err)
+	response, err := a.client.ListStartOffsets(a.ctx, a.topic)
+	return a.offset(7, response, err)
 }
 
 func (a franzAdmin) leaderEpoch() error {
-	var asked kadm.OffsetForLeaderEpochRequest
-	asked.Add(a.topic, 0, 0)
-	told, err := a.client.OffsetForLeaderEpoch(a.ctx, asked)
+	var request kadm.OffsetForLeaderEpochRequest
+	request.Add(a.topic, 0, 0)
+	response, err := a.client.OffsetForLeaderEpoch(a.ctx, request)
 	if err != nil {
 		return err
 	}
-	return same(told[a.topic][0].EndOffset, 20)
+	return expectEqual(response[a.topic][0].EndOffset, 20)
 }
 
 func (a franzAdmin) set() kadm.TopicsSet {
@@ -228,29 +228,29 @@ func (a franzAdmin) set() kadm.TopicsSet {
 }
 
 func (a franzAdmin) producers() error {
-	told, err := a.client.DescribeProducers(a.ctx, a.set())
+	response, err := a.client.DescribeProducers(a.ctx, a.set())
 	if err != nil {
 		return err
 	}
-	return same(len(told[a.topic].Partitions[0].ActiveProducers), 1)
+	return expectEqual(len(response[a.topic].Partitions[0].ActiveProducers), 1)
 }
 
 func (a franzAdmin) logDirs() error {
-	told, err := a.client.DescribeAllLogDirs(a.ctx, a.set())
+	response, err := a.client.DescribeAllLogDirs(a.ctx, a.set())
 	if err != nil {
 		return err
 	}
 	replicas := 0
-	told.Each(func(dir kadm.DescribedLogDir) { replicas += len(dir.Topics[a.topic]) })
-	return same(replicas, 3)
+	response.Each(func(dir kadm.DescribedLogDir) { replicas += len(dir.Topics[a.topic]) })
+	return expectEqual(replicas, 3)
 }
 
 func (a franzAdmin) cluster() error {
-	told, err := a.client.BrokerMetadata(a.ctx)
+	response, err := a.client.BrokerMetadata(a.ctx)
 	if err != nil {
 		return err
 	}
-	return same(len(told.Brokers), 3)
+	return expectEqual(len(response.Brokers), 3)
 }
 
 func (a franzAdmin) elect() error {
@@ -259,18 +259,18 @@ func (a franzAdmin) elect() error {
 }
 
 func (a franzAdmin) reassign() error {
-	var asked kadm.AlterPartitionAssignmentsReq
-	asked.Assign(a.topic, 0, []int32{3, 1})
-	done, err := a.client.AlterPartitionAssignments(a.ctx, asked)
+	var request kadm.AlterPartitionAssignmentsReq
+	request.Assign(a.topic, 0, []int32{3, 1})
+	result, err := a.client.AlterPartitionAssignments(a.ctx, request)
 	if err == nil {
-		err = done.Error()
+		err = result.Error()
 	}
 	if err != nil {
 		return err
 	}
-	return until(func() (bool, error) {
-		moving, err := a.client.ListPartitionReassignments(a.ctx, a.set())
-		if err != nil || len(moving) > 0 {
+	return waitUntil(func() (bool, error) {
+		ongoing, err := a.client.ListPartitionReassignments(a.ctx, a.set())
+		if err != nil || len(ongoing) > 0 {
 			return false, err
 		}
 		listed, err := a.client.ListTopics(a.ctx, a.topic)
@@ -282,7 +282,7 @@ func (a franzAdmin) delete() error {
 	if _, err := a.client.DeleteTopic(a.ctx, a.topic); err != nil {
 		return err
 	}
-	return until(func() (bool, error) { listed, err := a.client.ListTopics(a.ctx); return !listed.Has(a.topic), err })
+	return waitUntil(func() (bool, error) { listed, err := a.client.ListTopics(a.ctx); return !listed.Has(a.topic), err })
 }
 
 func (f franz) member(ctx context.Context, topic, group string) error {
@@ -294,10 +294,10 @@ func (f franz) member(ctx context.Context, topic, group string) error {
 	}
 	defer consumer.Close()
 	for ctx.Err() == nil {
-		waiting, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
-		consumer.PollFetches(waiting).EachRecord(func(one *kgo.Record) { show(one.Partition, one.Offset, one.Value) })
+		pollCtx, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+		consumer.PollFetches(pollCtx).EachRecord(func(one *kgo.Record) { printRecord(one.Partition, one.Offset, one.Value) })
 		cancel()
-		// What a rebalance took is read again by whoever has it now.
+		// If the commit fails during a rebalance, the new owner of the partition reads the records again.
 		if err := consumer.CommitUncommittedOffsets(context.Background()); err != nil {
 			println(err.Error())
 		}

@@ -1,4 +1,4 @@
-// Three clients of Go's against a cluster; commands and what they print as in ../python/client.py.
+// Runs franz-go, sarama or kafka-go against a cluster. ../python/client.py documents the commands and their output.
 package main
 
 import (
@@ -23,11 +23,11 @@ type client interface {
 	write(topic, codec string, count int) error
 	read(topic string, count int) error
 	admin(topic string) []check
-	// member reads in a group, and commits what it has shown, until the context ends.
+	// member consumes in a group, and commits the records that it has printed, until ctx is cancelled.
 	member(ctx context.Context, topic, group string) error
 }
 
-func show(partition int32, offset int64, value []byte) {
+func printRecord(partition int32, offset int64, value []byte) {
 	fmt.Printf("%d %d %s\n", partition, offset, value)
 }
 
@@ -39,8 +39,8 @@ func attempt(name string, run func() error) {
 	}
 }
 
-// until waits for what the active controller decided: it reaches each broker a moment later.
-func until(condition func() (bool, error)) error {
+// waitUntil polls the condition for 10 s, because metadata changes reach the brokers asynchronously.
+func waitUntil(condition func() (bool, error)) error {
 	var err error
 	for round := 0; round < 100; round++ {
 		var done bool
@@ -49,12 +49,12 @@ func until(condition func() (bool, error)) error {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	return errors.Join(errors.New("it did not come true in 10 s"), err)
+	return errors.Join(errors.New("condition not met within 10 s"), err)
 }
 
-func same[T comparable](got, want T) error {
+func expectEqual[T comparable](got, want T) error {
 	if got != want {
-		return fmt.Errorf("%v is not %v", got, want)
+		return fmt.Errorf("got %v, want %v", got, want)
 	}
 	return nil
 }
@@ -73,23 +73,23 @@ func main() {
 	if len(args) > 0 {
 		boot = strings.Split(args[0], ",")
 	}
-	made := map[string]client{"franz-go": franz{boot}, "sarama": saramaClient{boot}, "kafka-go": kafkaGo{boot}}[name]
+	selected := map[string]client{"franz-go": franz{boot}, "sarama": saramaClient{boot}, "kafka-go": kafkaGo{boot}}[name]
 	switch command {
 	case "codecs":
-		fmt.Println(strings.Join(made.codecs(), " "))
+		fmt.Println(strings.Join(selected.codecs(), " "))
 	case "write":
 		topic, codec, count := args[1], args[2], number(args[3])
 		attempt(fmt.Sprintf("%s writes %d records with %s", name, count, codec), func() error {
-			return made.write(topic, codec, count)
+			return selected.write(topic, codec, count)
 		})
 	case "read":
 		for _, topic := range args[2:] {
-			attempt(fmt.Sprintf("%s reads %s", name, topic), func() error { return made.read(topic, number(args[1])) })
+			attempt(fmt.Sprintf("%s reads %s", name, topic), func() error { return selected.read(topic, number(args[1])) })
 		}
 	case "member":
 		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 		defer stop()
-		if err := made.member(ctx, args[1], args[2]); err != nil {
+		if err := selected.member(ctx, args[1], args[2]); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -101,7 +101,7 @@ func main() {
 			os.Exit(1)
 		}
 	case "admin":
-		for _, one := range made.admin("admin-" + name) {
+		for _, one := range selected.admin("admin-" + name) {
 			attempt(name+": "+one.name, one.run)
 		}
 	default:

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The records of ../python/records.py, where what they are is written down.
+// The test records, as specified in ../python/records.py.
 
 const partitions = 3
 
@@ -25,7 +25,7 @@ type record struct {
 }
 
 func expected(number int) record {
-	made := record{
+	result := record{
 		partition: number % partitions,
 		offset:    int64(number / partitions),
 		key:       key(number),
@@ -40,9 +40,9 @@ func expected(number int) record {
 		if number%12 == 6 && index == 1 {
 			one.value = []byte{}
 		}
-		made.headers = append(made.headers, one)
+		result.headers = append(result.headers, one)
 	}
-	return made
+	return result
 }
 
 func key(number int) []byte {
@@ -65,19 +65,19 @@ func value(number int) []byte {
 	} else if number%500 == 499 {
 		length = 50000
 	}
-	made := make([]byte, length)
-	for index := range made {
-		made[index] = byte(number*131 + index*(number%17+1))
+	result := make([]byte, length)
+	for index := range result {
+		result[index] = byte(number*131 + index*(number%17+1))
 	}
-	return made
+	return result
 }
 
-// checker sees that what is read is exactly the records 0 to count, in order in each partition.
+// checker verifies that a consumer reads exactly the expected records, in order within each partition.
 type checker struct {
 	topic string
 	next  [partitions]int64
 	read  int
-	// Set for a client that reads what is empty as if it were absent.
+	// emptyIsNil is set for a client that returns empty keys and values as nil.
 	emptyIsNil bool
 }
 
@@ -85,7 +85,7 @@ func (c *checker) sameBytes(one, other []byte) bool {
 	return (c.emptyIsNil || (one == nil) == (other == nil)) && bytes.Equal(one, other)
 }
 
-func (c *checker) take(got record) error {
+func (c *checker) verify(got record) error {
 	want := expected(int(got.offset)*partitions + got.partition)
 	same := got.offset == c.next[got.partition] && c.sameBytes(got.key, want.key) && c.sameBytes(got.value, want.value) &&
 		got.timestamp.Equal(want.timestamp) && len(got.headers) == len(want.headers)
@@ -94,7 +94,7 @@ func (c *checker) take(got record) error {
 			bytes.Equal(got.headers[index].value, want.headers[index].value)
 	}
 	if !same {
-		return fmt.Errorf("%s-%d at %d: %.60q is not %.60q", c.topic, got.partition, c.next[got.partition], got, want)
+		return fmt.Errorf("%s-%d at %d: got %.60q, want %.60q", c.topic, got.partition, c.next[got.partition], got, want)
 	}
 	c.next[got.partition]++
 	c.read++

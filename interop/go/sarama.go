@@ -90,7 +90,7 @@ func (s saramaClient) read(topic string, count int) error {
 				for _, each := range one.Headers {
 					got.headers = append(got.headers, header{string(each.Key), each.Value})
 				}
-				if err := seen.take(got); err != nil {
+				if err := seen.verify(got); err != nil {
 					return err
 				}
 			}
@@ -116,8 +116,8 @@ func (s saramaClient) admin(topic string) []check {
 		{"describe topics", a.describe},
 		{"incremental alter configs, describe configs", a.incrementalAlter},
 		{"alter configs", a.alter},
-		{"create partitions", a.morePartitions},
-		{"write to it", func() error { return s.write(topic, "none", 60) }},
+		{"create partitions", a.createPartitions},
+		{"produce to the topic", func() error { return s.write(topic, "none", 60) }},
 		{"list offsets", func() error { return a.offset(sarama.OffsetNewest, 20) }},
 		{"list offsets by timestamp", func() error { return a.offset(expected(9).timestamp.UnixMilli(), 3) }},
 		{"delete records", a.deleteRecords},
@@ -130,40 +130,40 @@ func (s saramaClient) admin(topic string) []check {
 }
 
 func (a saramaAdmin) create() error {
-	never := "-1"
-	detail := &sarama.TopicDetail{NumPartitions: 3, ReplicationFactor: 3, ConfigEntries: map[string]*string{"retention.ms": &never}}
+	unlimited := "-1"
+	detail := &sarama.TopicDetail{NumPartitions: 3, ReplicationFactor: 3, ConfigEntries: map[string]*string{"retention.ms": &unlimited}}
 	if err := a.client.CreateTopic(a.topic, detail, false); err != nil {
 		return err
 	}
-	return until(func() (bool, error) {
+	return waitUntil(func() (bool, error) {
 		listed, err := a.client.ListTopics()
 		return listed[a.topic].NumPartitions == 3, err
 	})
 }
 
 func (a saramaAdmin) described() (*sarama.TopicMetadata, error) {
-	told, err := a.client.DescribeTopics([]string{a.topic})
+	response, err := a.client.DescribeTopics([]string{a.topic})
 	if err != nil {
 		return nil, err
 	}
-	if told[0].Err != sarama.ErrNoError {
-		return nil, told[0].Err
+	if response[0].Err != sarama.ErrNoError {
+		return nil, response[0].Err
 	}
-	return told[0], nil
+	return response[0], nil
 }
 
 func (a saramaAdmin) describe() error {
-	told, err := a.described()
+	response, err := a.described()
 	if err != nil {
 		return err
 	}
-	return same(len(told.Partitions), 3)
+	return expectEqual(len(response.Partitions), 3)
 }
 
 func (a saramaAdmin) hasRetention(want string) error {
-	return until(func() (bool, error) {
-		told, err := a.client.DescribeConfig(sarama.ConfigResource{Type: sarama.TopicResource, Name: a.topic})
-		for _, entry := range told {
+	return waitUntil(func() (bool, error) {
+		response, err := a.client.DescribeConfig(sarama.ConfigResource{Type: sarama.TopicResource, Name: a.topic})
+		for _, entry := range response {
 			if entry.Name == "retention.ms" {
 				return entry.Value == want, err
 			}
@@ -189,25 +189,25 @@ func (a saramaAdmin) alter() error {
 	return a.hasRetention(value)
 }
 
-func (a saramaAdmin) morePartitions() error {
+func (a saramaAdmin) createPartitions() error {
 	if err := a.client.CreatePartitions(a.topic, 5, nil, false); err != nil {
 		return err
 	}
-	return until(func() (bool, error) {
-		told, err := a.described()
-		return err == nil && len(told.Partitions) == 5, err
+	return waitUntil(func() (bool, error) {
+		response, err := a.described()
+		return err == nil && len(response.Partitions) == 5, err
 	})
 }
 
 func (a saramaAdmin) offset(at, want int64) error {
-	told, err := a.client.ListOffsets(map[string]map[int32]int64{a.topic: {0: at}}, nil)
+	response, err := a.client.ListOffsets(map[string]map[int32]int64{a.topic: {0: at}}, nil)
 	if err != nil {
 		return err
 	}
-	if one := told[a.topic][0]; one.Err != nil && one.Err != sarama.ErrNoError {
+	if one := response[a.topic][0]; one.Err != nil && one.Err != sarama.ErrNoError {
 		return one.Err
 	}
-	return same(told[a.topic][0].Offset, want)
+	return expectEqual(response[a.topic][0].Offset, want)
 }
 
 func (a saramaAdmin) deleteRecords() error {
@@ -222,23 +222,23 @@ func (a saramaAdmin) cluster() error {
 	if err != nil {
 		return err
 	}
-	return same(len(brokers), 3)
+	return expectEqual(len(brokers), 3)
 }
 
 func (a saramaAdmin) logDirs() error {
-	told, err := a.client.DescribeLogDirs([]int32{1, 2, 3})
+	response, err := a.client.DescribeLogDirs([]int32{1, 2, 3})
 	if err != nil {
 		return err
 	}
 	topics := 0
-	for _, dirs := range told {
+	for _, dirs := range response {
 		for _, topic := range dirs[0].Topics {
 			if topic.Topic == a.topic {
 				topics++
 			}
 		}
 	}
-	return same(topics, 3)
+	return expectEqual(topics, 3)
 }
 
 func (a saramaAdmin) elect() error {
@@ -251,13 +251,13 @@ func (a saramaAdmin) reassign() error {
 	if err := a.client.AlterPartitionReassignments(a.topic, assignment); err != nil {
 		return err
 	}
-	return until(func() (bool, error) {
-		moving, err := a.client.ListPartitionReassignments(a.topic, []int32{0, 1, 2, 3, 4})
-		if err != nil || len(moving) > 0 {
+	return waitUntil(func() (bool, error) {
+		ongoing, err := a.client.ListPartitionReassignments(a.topic, []int32{0, 1, 2, 3, 4})
+		if err != nil || len(ongoing) > 0 {
 			return false, err
 		}
-		told, err := a.described()
-		return err == nil && len(told.Partitions[0].Replicas) == 2, err
+		response, err := a.described()
+		return err == nil && len(response.Partitions[0].Replicas) == 2, err
 	})
 }
 
@@ -265,26 +265,26 @@ func (a saramaAdmin) delete() error {
 	if err := a.client.DeleteTopic(a.topic); err != nil {
 		return err
 	}
-	return until(func() (bool, error) {
+	return waitUntil(func() (bool, error) {
 		listed, err := a.client.ListTopics()
-		_, there := listed[a.topic]
-		return !there, err
+		_, exists := listed[a.topic]
+		return !exists, err
 	})
 }
 
-// shown is what a group's member does with what it gets.
-type shown struct{}
+// printingHandler is a ConsumerGroupHandler that prints each record and marks it for commit.
+type printingHandler struct{}
 
-func (shown) Setup(sarama.ConsumerGroupSession) error   { return nil }
-func (shown) Cleanup(sarama.ConsumerGroupSession) error { return nil }
-func (shown) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
+func (printingHandler) Setup(sarama.ConsumerGroupSession) error   { return nil }
+func (printingHandler) Cleanup(sarama.ConsumerGroupSession) error { return nil }
+func (printingHandler) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
 	for {
 		select {
 		case one, open := <-claim.Messages():
 			if !open {
 				return nil
 			}
-			show(one.Partition, one.Offset, one.Value)
+			printRecord(one.Partition, one.Offset, one.Value)
 			session.MarkMessage(one, "")
 		case <-session.Context().Done():
 			return nil
@@ -309,7 +309,7 @@ func (s saramaClient) member(ctx context.Context, topic, group string) error {
 		}
 	}()
 	for ctx.Err() == nil {
-		if err := consumer.Consume(ctx, []string{topic}, shown{}); err != nil {
+		if err := consumer.Consume(ctx, []string{topic}, printingHandler{}); err != nil {
 			println(err.Error())
 			time.Sleep(200 * time.Millisecond)
 		}

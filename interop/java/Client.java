@@ -18,7 +18,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** Kafka's own client against a cluster; commands and what they print as in ../python/client.py. */
+/** Runs Kafka's Java client against a cluster. ../python/client.py documents the commands and their output. */
 public final class Client {
     private Client() {}
 
@@ -26,7 +26,7 @@ public final class Client {
         try {
             action.call();
             System.out.println("ok    " + name);
-        } catch (Throwable error) { // Whatever goes wrong is this check's failure, and the next check still runs.
+        } catch (Throwable error) { // Any error fails only this check; the remaining checks still run.
             System.out.println("FAIL  " + name + ": " + error + (error.getCause() == null ? "" : " " + error.getCause()));
         }
     }
@@ -58,7 +58,7 @@ public final class Client {
             while (got < count && System.nanoTime() < deadline) {
                 for (ConsumerRecord<byte[], byte[]> record : consumer.poll(Duration.ofMillis(500))) {
                     Records.check(record);
-                    if (record.offset() != next[record.partition()]++) throw new IllegalStateException("a gap before " + record);
+                    if (record.offset() != next[record.partition()]++) throw new IllegalStateException("offset gap before " + record);
                     got++;
                 }
             }
@@ -67,7 +67,7 @@ public final class Client {
         return null;
     }
 
-    /** Reads in a group until it is told to leave: see ../python/client.py. */
+    /** Consumes in a group until SIGTERM. See ../python/client.py. */
     static void member(String boot, String topic, String group, String protocol) throws Exception {
         Map<String, Object> config = new HashMap<>(Map.of("bootstrap.servers", boot, "group.id", group, "group.protocol", protocol,
                 "auto.offset.reset", "earliest", "enable.auto.commit", false, "metadata.max.age.ms", 1000));
@@ -93,7 +93,7 @@ public final class Client {
                 System.out.flush();
                 try {
                     consumer.commitSync();
-                } catch (KafkaException error) { // A rebalance took what it would have committed.
+                } catch (KafkaException error) { // A rebalance revoked the partitions before the commit.
                     System.err.println(error);
                 }
             }

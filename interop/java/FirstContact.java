@@ -19,7 +19,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** The Java producers of ../first_contact.sh: `new-topics BOOTSTRAP COUNT` and `resume BOOTSTRAP TOPIC FILE`. */
+/** The Java producers for ../first_contact.sh: `new-topics BOOTSTRAP COUNT` and `resume BOOTSTRAP TOPIC FILE`. */
 public final class FirstContact {
     private static final int RECORDS_PER_TOPIC = 50;
 
@@ -42,7 +42,7 @@ public final class FirstContact {
                     producer.send(new ProducerRecord<>(topic, Integer.toString(number)), (metadata, error) -> {
                         if (error != null) failures.add(error);
                     });
-                    // Separate batches, so that several are in flight when the leader receives the first.
+                    // Force separate batches, so that several are in flight when the leader receives the first.
                     LockSupport.parkNanos(500_000);
                 }
             }
@@ -68,7 +68,7 @@ public final class FirstContact {
         var expected = IntStream.range(0, RECORDS_PER_TOPIC).boxed().toList();
         var wrong = topics.stream().filter(topic -> !expected.equals(values.get(topic))).toList();
         if (wrong.isEmpty()) return null;
-        throw new IllegalStateException(wrong.size() + " topics differ; " + wrong.get(0) + " holds " + values.get(wrong.get(0)));
+        throw new IllegalStateException(wrong.size() + " topics differ; " + wrong.get(0) + " contains " + values.get(wrong.get(0)));
     }
 
     static void resume(String boot, String topic, Path signal) throws Exception {
@@ -94,7 +94,7 @@ public final class FirstContact {
             case "new-topics" -> {
                 var topics = IntStream.range(0, Integer.parseInt(args[2])).mapToObj(number -> "new-java-" + number).toList();
                 Client.attempt("java writes to " + args[2] + " new topics with linger.ms=0, and no send fails", () -> write(args[1], topics));
-                Client.attempt("each new topic holds all of its records, once and in order", () -> read(args[1], topics));
+                Client.attempt("each new topic contains all of its records, once and in order", () -> read(args[1], topics));
             }
             case "resume" -> resume(args[1], args[2], Path.of(args[3]));
             default -> throw new IllegalArgumentException(args[0]);

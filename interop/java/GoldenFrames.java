@@ -18,10 +18,10 @@ import org.apache.kafka.common.protocol.types.Type;
 import org.apache.kafka.common.requests.RequestHeader;
 
 /**
- * Writes the golden files of protocol/tests/golden/kafka-java with Kafka's own schemas: for each version of an API a request
- * and a response with everything in them (1) and with as little as can be (2).
+ * Generates the golden files in protocol/tests/golden/kafka-java from Kafka's schemas. Each API version gets a request
+ * and a response in two variants: 1 sets every field, and 2 is minimal.
  *
- * <p>GoldenFrames FOLDER KEY:FIRST:LAST .., for example `GoldenFrames protocol/tests/golden/kafka-java 11:0:9`.
+ * <p>Usage: GoldenFrames FOLDER KEY:FIRST:LAST.., for example `GoldenFrames protocol/tests/golden/kafka-java 11:0:9`.
  */
 public final class GoldenFrames {
   private static final int FULL = 1;
@@ -45,13 +45,13 @@ public final class GoldenFrames {
   private static byte[] request(short key, short version, int variant) {
     ApiMessageType type = ApiMessageType.fromApiKey(key);
     byte[] body = body(type.requestSchemas()[version], variant == FULL);
-    // What Kafka cannot read is no golden file.
+    // Verify that Kafka can parse the generated body.
     type.newRequest().read(new ByteBufferAccessor(ByteBuffer.wrap(body)), version);
     RequestHeader header = new RequestHeader(ApiKeys.forId(key), version, "golden", 1000 + variant);
     ObjectSerializationCache cache = new ObjectSerializationCache();
     ByteBuffer head = ByteBuffer.allocate(header.data().size(cache, header.headerVersion()));
     header.data().write(new ByteBufferAccessor(head), cache, header.headerVersion());
-    return joined(head.array(), body);
+    return concat(head.array(), body);
   }
 
   private static byte[] response(short key, short version, int variant) {
@@ -60,10 +60,10 @@ public final class GoldenFrames {
     type.newResponse().read(new ByteBufferAccessor(ByteBuffer.wrap(body)), version);
     boolean tagged = ApiKeys.forId(key).responseHeaderVersion(version) > 0;
     byte[] head = ByteBuffer.allocate(tagged ? 5 : 4).putInt(1000 + variant).array();
-    return joined(head, body);
+    return concat(head, body);
   }
 
-  private static byte[] joined(byte[] head, byte[] body) {
+  private static byte[] concat(byte[] head, byte[] body) {
     return ByteBuffer.allocate(head.length + body.length).put(head).put(body).array();
   }
 

@@ -5,7 +5,7 @@ import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.header.internals.RecordHeaders;
 
-/** The records of ../python/records.py, where what they are is written down. */
+/** The test records, as specified in ../python/records.py. */
 final class Records {
     static final int PARTITIONS = 3;
 
@@ -46,12 +46,15 @@ final class Records {
         return new ProducerRecord<>(topic, number % PARTITIONS, timestamp(number), key(number), value(number), headers(number));
     }
 
-    /** Throws unless it is the record that belongs at its offset. */
+    /** Throws unless the record equals the one expected at its partition and offset. */
     static void check(ConsumerRecord<byte[], byte[]> got) {
         int number = (int) got.offset() * PARTITIONS + got.partition();
         boolean same = Arrays.equals(got.key(), key(number)) && Arrays.equals(got.value(), value(number))
                 && got.timestamp() == timestamp(number) && Arrays.equals(got.headers().toArray(), headers(number).toArray());
-        if (!same) throw new IllegalStateException("not record " + number + ": " + got + " " + hex(got.key()) + " " + hex(got.value()));
+        if (!same) {
+            throw new IllegalStateException(
+                    "expected record " + number + ", got " + got + " " + hex(got.key()) + " " + hex(got.value()));
+        }
     }
 
     private static String hex(byte[] bytes) {

@@ -1,5 +1,6 @@
 'use strict'
-// kafkajs against a cluster; commands and what they print as in ../python/client.py. It reads in a group only.
+// Runs kafkajs against a cluster. ../python/client.py documents the commands and their output. There is no `read`
+// command, because kafkajs can consume only in a group.
 
 const { Kafka, CompressionTypes, CompressionCodecs, logLevel } = require('kafkajs')
 const { message } = require('./records')
@@ -13,7 +14,7 @@ const CODECS = {
   zstd: CompressionTypes.ZSTD,
 }
 
-/** kafkajs has gzip of its own, and a place for the others. */
+/** Registers the snappy, lz4 and zstd plugins. kafkajs includes only gzip. */
 const registerCodecs = async () => {
   const zstd = require('@bokuweb/zstd-wasm')
   const Lz4 = require('kafkajs-lz4')
@@ -45,7 +46,7 @@ const write = async (kafka, topic, codec, count) => {
   await producer.disconnect()
 }
 
-/** Reads in a group until it is told to leave: see ../python/client.py. */
+/** Consumes in a group until SIGTERM. See ../python/client.py. */
 const member = async (kafka, topic, groupId) => {
   const consumer = kafka.consumer({ groupId, sessionTimeout: 6000, heartbeatInterval: 500, maxWaitTimeInMs: 200,
     metadataMaxAge: 1000, retry: { retries: 100, maxRetryTime: 1000 } })
@@ -72,11 +73,13 @@ const main = async () => {
   } else if (command === 'member') {
     await member(kafka, ...rest)
   } else if (command === 'admin') {
-    const used = kafka.admin()
-    await used.connect()
-    const put = topic => write(kafka, topic, 'none', 60)
-    for (const [name, action] of admin.checks(used, `admin-${client}`, put)) await attempt(`${client}: ${name}`, action)
-    await used.disconnect()
+    const adminClient = kafka.admin()
+    await adminClient.connect()
+    const produce = topic => write(kafka, topic, 'none', 60)
+    for (const [name, action] of admin.checks(adminClient, `admin-${client}`, produce)) {
+      await attempt(`${client}: ${name}`, action)
+    }
+    await adminClient.disconnect()
   } else {
     throw new Error(command)
   }

@@ -1,24 +1,24 @@
 'use strict'
-// The records of ../python/records.py, where what they are is written down.
+// The test records, as specified in ../python/records.py.
 
 const PARTITIONS = 3
 
 const value = number => {
   if (number % 11 === 4 && number % 7 !== 3) return null
   if (number % 11 === 9) return Buffer.alloc(0)
-  const made = Buffer.alloc(number % 500 === 499 ? 50000 : (number * 37) % 701 + 1)
-  for (let index = 0; index < made.length; index++) made[index] = (number * 131 + index * (number % 17 + 1)) & 255
-  return made
+  const result = Buffer.alloc(number % 500 === 499 ? 50000 : (number * 37) % 701 + 1)
+  for (let index = 0; index < result.length; index++) result[index] = (number * 131 + index * (number % 17 + 1)) & 255
+  return result
 }
 
-/** Headers in order: kafkajs takes a map, in which a name that repeats has a list. */
+/** Returns the headers in order. kafkajs takes a map, with a list of values for a repeated name. */
 const headers = number => {
-  const made = {}
+  const result = {}
   for (let index = 0; index < number % 4; index++) {
     const name = index === 2 ? 'ключ' : 'h'
-    made[name] = [...(made[name] ?? []), Buffer.from(number % 12 === 6 && index === 1 ? '' : `${number}-${index}`)]
+    result[name] = [...(result[name] ?? []), Buffer.from(number % 12 === 6 && index === 1 ? '' : `${number}-${index}`)]
   }
-  return made
+  return result
 }
 
 const message = number => ({

@@ -1,13 +1,20 @@
-"""One client of Python's against a cluster; a line for each check, as every program of this kind here prints them.
+"""Runs a Python client against a cluster, and prints one `ok` or `FAIL` line per check.
 
-    client.py CLIENT codecs                             the codecs that it writes with
-    client.py CLIENT write BOOTSTRAP TOPIC CODEC COUNT  writes the records of records.py
-    client.py CLIENT read BOOTSTRAP COUNT TOPIC..       reads each topic without a group: everything in it must be as it was written
-    client.py CLIENT admin BOOTSTRAP                    what it offers of administration
+The Java, Go and Node.js programs use the same commands and output format.
+
+    client.py CLIENT codecs
+        Prints the compression codecs that the client supports.
+    client.py CLIENT write BOOTSTRAP TOPIC CODEC COUNT
+        Produces the records of records.py.
+    client.py CLIENT read BOOTSTRAP COUNT TOPIC..
+        Consumes each topic without a group, and verifies every record.
+    client.py CLIENT admin BOOTSTRAP
+        Checks the client's admin API.
     client.py CLIENT member BOOTSTRAP TOPIC GROUP PROTOCOL
-                                                        reads in a group, a line `PARTITION OFFSET VALUE` each, commits what it
-                                                        has printed, and leaves at SIGTERM; see groupcheck.py
-    client.py confluent resume BOOTSTRAP TOPIC FILE     writes, waits until the file exists, and writes again; see ../first_contact.sh
+        Consumes in a group until SIGTERM. Prints `PARTITION OFFSET VALUE` for each record, and commits the records
+        that it has printed. See groupcheck.py.
+    client.py confluent resume BOOTSTRAP TOPIC FILE
+        Produces, waits until FILE exists, and produces again. See ../first_contact.sh.
 """
 
 import importlib
@@ -21,7 +28,7 @@ import records
 def attempt(name, action):
     try:
         action()
-    except Exception as error:  # Whatever goes wrong is this check's failure, and the next check still runs.
+    except Exception as error:  # Any error fails only this check; the remaining checks still run.
         print(f"FAIL  {name}: {type(error).__name__}: {error}".replace("\n", " ")[:1200], flush=True)
     else:
         print(f"ok    {name}", flush=True)

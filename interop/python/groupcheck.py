@@ -1,10 +1,11 @@
-"""Three members of one client share a topic while one of them, and then their coordinator, is killed; a line with what was seen.
+"""Checks that a group of three members skips no records when a member, and then the group coordinator, is killed.
 
     groupcheck.py BOOTSTRAP GREGOR CLUSTER PROTOCOL COUNT CLIENT..
 
-COUNT records are written at 500 a second to six partitions. CLIENT.. starts a member when `member BOOTSTRAP TOPIC GROUP PROTOCOL`
-is put behind it; a member prints a line for each record, and commits what it has printed. Nothing may be skipped: whatever was
-written is read by somebody. Afterwards one more member of the group goes on where the others left, and not from the beginning.
+Produces COUNT records to six partitions at 500 per second. CLIENT.. is a command that starts a member when
+`member BOOTSTRAP TOPIC GROUP PROTOCOL` is appended. A member prints one line per record, and commits the records that
+it has printed. Every record must be consumed at least once. After all members have left, a new member must resume from
+the committed offsets. Prints a one-line summary.
 """
 
 import os
@@ -20,8 +21,8 @@ from confluent_kafka import admin
 
 PARTITIONS = 6
 RATE = 500
-#: How long anything may take: a session of a consumer group is 45 seconds.
-PATIENCE = 90
+#: The timeout of every wait, in seconds. It exceeds the consumer protocol's session timeout of 45 seconds.
+TIMEOUT = 90
 
 
 class Member:
@@ -39,17 +40,17 @@ class Member:
                 self.partitions.add(int(match[1]))
                 read.append(int(match[3]))
 
-    def end(self, how):
-        os.killpg(self.process.pid, how)
-        self.process.wait(PATIENCE)
-        self.thread.join(PATIENCE)
+    def stop(self, signal_number):
+        os.killpg(self.process.pid, signal_number)
+        self.process.wait(TIMEOUT)
+        self.thread.join(TIMEOUT)
 
 
-def until(what, condition):
-    deadline = time.time() + PATIENCE
+def wait_until(what, condition):
+    deadline = time.time() + TIMEOUT
     while not condition():
         if time.time() > deadline:
-            sys.exit(f"{what} did not come true in {PATIENCE} s")
+            sys.exit(f"timed out after {TIMEOUT} s waiting until {what}")
         time.sleep(0.1)
 
 
@@ -68,43 +69,44 @@ def main():
 
     def write(upto):
         nonlocal written
-        began, first = time.time(), written
+        start_time, first = time.time(), written
         while written < upto:
             producer.produce(name, str(written).encode(), partition=written % PARTITIONS)
             written += 1
-            producer.poll(max(0, began + (written - first) / RATE - time.time()))
-        producer.flush(PATIENCE)
+            producer.poll(max(0, start_time + (written - first) / RATE - time.time()))
+        producer.flush(TIMEOUT)
 
     start = lambda: Member([*client, "member", boot, name, name, protocol], read)
     members = [start() for _ in range(3)]
     writing = threading.Thread(target=write, args=(count,), daemon=True)
     writing.start()
-    until("each member reads", lambda: all(member.count > 0 for member in members))
-    members[0].end(signal.SIGKILL)
-    left = members[1:]
-    until("the two that are left read everything", lambda: len(set().union(*(member.partitions for member in left))) == PARTITIONS)
-    # One that is killed is missed after its session only: what it had is read by then.
-    behind = written
-    until("what was written meanwhile is read", lambda: len(set(read)) >= behind)
-    dead = coordinator(boot, name)
-    node("kill", dead)
+    wait_until("each member has consumed a record", lambda: all(member.count > 0 for member in members))
+    members[0].stop(signal.SIGKILL)
+    survivors = members[1:]
+    wait_until("the surviving members consume all partitions",
+               lambda: len(set().union(*(member.partitions for member in survivors))) == PARTITIONS)
+    # The coordinator reassigns the partitions of a killed member only after its session timeout.
+    backlog = written
+    wait_until("the backlog is consumed", lambda: len(set(read)) >= backlog)
+    coordinator_id = coordinator(boot, name)
+    node("kill", coordinator_id)
     time.sleep(3)
-    node("restart", dead)
+    node("restart", coordinator_id)
     writing.join()
-    until("everything is read", lambda: len(set(read)) == count)
-    for member in left:
-        member.end(signal.SIGTERM)
+    wait_until("all records are consumed", lambda: len(set(read)) == count)
+    for member in survivors:
+        member.stop(signal.SIGTERM)
     before = len(read)
     last = start()
     write(count + 100)
-    until("whoever comes next goes on", lambda: set(range(count, count + 100)) <= set(read))
+    wait_until("a new member consumes the new records", lambda: set(range(count, count + 100)) <= set(read))
     time.sleep(1)
-    last.end(signal.SIGTERM)
-    again = len(read) - before - 100
-    if again > 0 and protocol == "consumer" or again > count // 10:
-        sys.exit(f"whoever came next read {again} records again")
-    print(f"coordinator {dead} killed; {count} written, {len(set(range(count)) - set(read))} skipped, "
-          f"{before - count} read twice, {again} again by whoever came next")
+    last.stop(signal.SIGTERM)
+    reread = len(read) - before - 100
+    if reread > 0 and protocol == "consumer" or reread > count // 10:
+        sys.exit(f"the new member reread {reread} records")
+    print(f"coordinator {coordinator_id} killed; {count} written, {len(set(range(count)) - set(read))} skipped, "
+          f"{before - count} read twice, {reread} reread by the new member")
 
 
 main()

@@ -1,4 +1,4 @@
-"""Creates groups without members by raw OffsetCommit requests: `group-N` commits offset N of the topic's partition 0.
+"""Creates empty groups with raw OffsetCommit requests: `group-N` commits offset N for partition 0 of the topic.
 
     many_groups.py HOST:PORT TOPIC COUNT
 """
@@ -34,7 +34,7 @@ def offset_commit(topic, number):
 
 
 def commit(bootstrap, topic, numbers):
-    """Returns the error code of each group that has not committed."""
+    """Commits an offset for each group, and returns the error code of each group whose commit failed."""
     errors, by_port = {}, defaultdict(list)
     for number, response in zip(numbers, pipelined(bootstrap, [find_coordinator(number) for number in numbers])):
         if error := unpack_from(">h", response, 4)[0]:

@@ -1,7 +1,9 @@
-"""What MirrorMaker 2 copies between gregor and Apache Kafka, with the settings of ../kafka/mirror-maker.properties.
+"""Checks MirrorMaker 2 replication between gregor and Apache Kafka, as configured in ../kafka/mirror-maker.properties.
 
-    mirror.py fill GREGOR KAFKA    gives each cluster the topic `mirrored`, with the records of records.py, and a group at its end
-    mirror.py check GREGOR KAFKA   waits until each cluster has the records, checkpoints and topic configuration of the other
+    mirror.py fill GREGOR KAFKA
+        On each cluster, creates the topic `mirrored` with the records of records.py, and commits its end offsets.
+    mirror.py check GREGOR KAFKA
+        Waits until each cluster has the other's records, checkpoints and topic configuration.
 """
 
 import sys
@@ -35,7 +37,7 @@ def eventually(deadline, action):
     while True:
         try:
             return action()
-        except Exception:  # MirrorMaker may not have copied it yet.
+        except Exception:  # MirrorMaker may not have replicated the change yet.
             if time.monotonic() > deadline:
                 raise
             time.sleep(0.5)
@@ -51,7 +53,7 @@ def fill(cluster):
 
 
 def check_records(source, target):
-    # Lists all topics, because a request for one would create it.
+    # List all topics, because a Metadata request for one topic would auto-create it.
     assert source.remote_topic in target.admin.list_topics(timeout=10).topics, "the remote topic does not exist"
     records.check(source.remote_topic, COUNT, with_confluent.read(target.boot, source.remote_topic, COUNT))
 

@@ -1,16 +1,17 @@
-"""The records that every client of this folder's neighbours writes and expects: number N is the same in every language.
+"""The test records that all clients produce and verify. Record N is identical in every language.
 
-It goes to partition N mod 3, so that offset O of partition P holds number 3 O + P: a reader knows what must be there.
-Absent and empty keys and values differ, header names repeat and are not ASCII, some of their values are empty, some records are large. What
-one client cannot write is left out for all: a header without a value (kafka-python), a record with neither key nor value
-(aiokafka).
+Record N is written to partition N mod 3, so a consumer expects record 3 * O + P at offset O of partition P. The records
+cover null and empty keys and values, repeated and non-ASCII header names, empty header values, and large values.
+
+Two cases are omitted because one client cannot produce them: a null header value (kafka-python), and a record with a
+null key and a null value (aiokafka).
 """
 
 PARTITIONS = 3
 
 
 def record(number):
-    """Key, value, headers and timestamp in milliseconds of record NUMBER."""
+    """Returns the key, value, headers and timestamp (in milliseconds) of record `number`."""
     if number % 7 == 3:
         key = None
     elif number % 7 == 5:
@@ -32,14 +33,17 @@ def record(number):
 
 
 def check(topic, count, got):
-    """GOT yields (partition, offset, key, value, headers, timestamp): exactly the COUNT records, in order in each partition."""
-    following = [0] * PARTITIONS
+    """Verifies that `got` yields exactly the `count` expected records, in order within each partition.
+
+    Each item is (partition, offset, key, value, headers, timestamp).
+    """
+    next_offsets = [0] * PARTITIONS
     for partition, offset, key, value, headers, timestamp in got:
         want = record(offset * PARTITIONS + partition)
         read = (key, value, [tuple(header) for header in headers or []], timestamp)
-        if offset != following[partition] or read != want:
-            raise AssertionError(f"{topic}-{partition} at {following[partition]}: offset {offset} holds "
-                                 f"{str(read)[:300]}, not {str(want)[:300]}")
-        following[partition] += 1
-    if sum(following) != count:
-        raise AssertionError(f"{topic}: read {following} records, {count} were written")
+        if offset != next_offsets[partition] or read != want:
+            raise AssertionError(f"{topic}-{partition} at {next_offsets[partition]}: offset {offset} contains "
+                                 f"{str(read)[:300]}, expected {str(want)[:300]}")
+        next_offsets[partition] += 1
+    if sum(next_offsets) != count:
+        raise AssertionError(f"{topic}: read {next_offsets} records, {count} were written")

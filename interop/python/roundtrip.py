@@ -1,8 +1,8 @@
-"""Writes keyed records with one client library and reads them with another; both sides print the same digest or it fails.
+"""Produces keyed records with one client library, consumes them with another, and fails if the digests differ.
 
     roundtrip.py BOOTSTRAP TOPIC WRITER READER COUNT [RATE]        WRITER, READER: confluent | kafka-python
 
-RATE is the most records a second that the confluent writer writes.
+RATE limits the confluent producer, in records per second.
 """
 
 import hashlib
@@ -19,7 +19,7 @@ def record(number):
 
 
 def digest(pairs):
-    """The same for the same records in whatever order: each partition is read on its own."""
+    """Returns the record count and an order-independent digest, because records are not ordered across partitions."""
     total = 0
     count = 0
     for key, value in pairs:
@@ -30,7 +30,7 @@ def digest(pairs):
 
 def write_confluent(bootstrap, topic, count, rate):
     failed = []
-    began = time.time()
+    start = time.time()
     producer = confluent_kafka.Producer(
         {"bootstrap.servers": bootstrap, "enable.idempotence": True, "linger.ms": 5, "compression.type": "lz4",
          "delivery.timeout.ms": 60000}
@@ -50,10 +50,10 @@ def write_confluent(bootstrap, topic, count, rate):
                 producer.poll(0.1)
         if number % 1000 == 0:
             producer.poll(0)
-            time.sleep(max(0, began + number / rate - time.time()))
-    left = producer.flush(120)
-    if left or failed:
-        sys.exit(f"{left} records are not delivered, {len(failed)} failed: {failed[:1]}")
+            time.sleep(max(0, start + number / rate - time.time()))
+    undelivered = producer.flush(120)
+    if undelivered or failed:
+        sys.exit(f"{undelivered} records were not delivered, {len(failed)} failed: {failed[:1]}")
 
 
 def write_kafka_python(bootstrap, topic, count, _rate):
@@ -107,15 +107,15 @@ def read_kafka_python(bootstrap, topic, count):
 def main():
     bootstrap, topic, writer, reader, count = *sys.argv[1:5], int(sys.argv[5])
     rate = int(sys.argv[6]) if len(sys.argv) > 6 else 1 << 40
-    began = time.time()
+    start = time.time()
     {"confluent": write_confluent, "kafka-python": write_kafka_python}[writer](bootstrap, topic, count, rate)
     wrote = time.time()
     pairs = {"confluent": read_confluent, "kafka-python": read_kafka_python}[reader](bootstrap, topic, count)
     want, got = digest(record(number) for number in range(count)), digest(pairs)
-    print(f"{writer} wrote {want[0]} in {wrote - began:.1f} s, {reader} read {got[0]} in {time.time() - wrote:.1f} s: "
+    print(f"{writer} wrote {want[0]} in {wrote - start:.1f} s, {reader} read {got[0]} in {time.time() - wrote:.1f} s: "
           f"digest {want[1]:032x} {'=' if want == got else '!='} {got[1]:032x}")
     if want != got:
-        sys.exit("what was read is not what was written")
+        sys.exit("the consumed records differ from the produced records")
 
 
 if __name__ == "__main__":

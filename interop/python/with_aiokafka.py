@@ -1,4 +1,4 @@
-"""aiokafka: see client.py."""
+"""Implements the commands of client.py with aiokafka."""
 
 import asyncio
 import sys
@@ -47,7 +47,7 @@ def read(boot, topic, count):
     return asyncio.run(run())
 
 
-def member(boot, topic, group, protocol, leave, show):
+def member(boot, topic, group, protocol, leave, print_record):
     async def run():
         consumer = aiokafka.AIOKafkaConsumer(topic, bootstrap_servers=boot, group_id=group, enable_auto_commit=False,
                                              auto_offset_reset="earliest", session_timeout_ms=6000,
@@ -56,7 +56,7 @@ def member(boot, topic, group, protocol, leave, show):
         while not leave.is_set():
             for messages in (await consumer.getmany(timeout_ms=200, max_records=500)).values():
                 for message in messages:
-                    show(message.partition, message.offset, message.value)
+                    print_record(message.partition, message.offset, message.value)
             sys.stdout.flush()
             try:
                 await consumer.commit()
@@ -67,11 +67,11 @@ def member(boot, topic, group, protocol, leave, show):
     asyncio.run(run())
 
 
-async def offset(boot, topic, how):
+async def offset(boot, topic, lookup):
     consumer = aiokafka.AIOKafkaConsumer(bootstrap_servers=boot, group_id=None)
     await consumer.start()
     try:
-        return await how(consumer, TopicPartition(topic, 0))
+        return await lookup(consumer, TopicPartition(topic, 0))
     finally:
         await consumer.stop()
 
@@ -91,34 +91,36 @@ async def by_time(consumer, partition):
 def admin_checks(boot, topic):
     resource = ConfigResource(ConfigResourceType.TOPIC, topic)
 
-    def call(ask):
+    def call(request):
         async def run():
             client = AIOKafkaAdminClient(bootstrap_servers=boot)
             await client.start()
             try:
-                return await ask(client)
+                return await request(client)
             finally:
                 await client.close()
 
         return asyncio.run(run())
 
-    def wait(ask, want):
+    def wait(request, want):
         for _ in range(100):
-            got = call(ask)
+            got = call(request)
             if want(got):
                 return
             time.sleep(0.1)
-        raise AssertionError(f"after 10 s: {got}")
+        raise AssertionError(f"condition not met within 10 s, last response: {got}")
 
-    def good(answer):
-        assert all(error[1] == 0 for error in answer.topic_errors), answer
+    def assert_no_errors(response):
+        assert all(error[1] == 0 for error in response.topic_errors), response
 
     def create():
-        good(call(lambda client: client.create_topics([NewTopic(topic, 3, 3, topic_configs={"retention.ms": "-1"})])))
+        new_topic = NewTopic(topic, 3, 3, topic_configs={"retention.ms": "-1"})
+        assert_no_errors(call(lambda client: client.create_topics([new_topic])))
         wait(lambda client: client.list_topics(), lambda topics: topic in topics)
 
     def described(partitions):
-        wait(lambda client: client.describe_topics([topic]), lambda told: len(told[0]["partitions"]) == partitions)
+        wait(lambda client: client.describe_topics([topic]),
+             lambda response: len(response[0]["partitions"]) == partitions)
 
     def partitions():
         call(lambda client: client.create_partitions({topic: NewPartitions(5)}))
@@ -127,14 +129,14 @@ def admin_checks(boot, topic):
     def configs():
         changed = ConfigResource(ConfigResourceType.TOPIC, topic, {"retention.ms": "7200000"})
         call(lambda client: client.alter_configs([changed]))
-        wait(lambda client: client.describe_configs([resource]), lambda told: "7200000" in str(told))
+        wait(lambda client: client.describe_configs([resource]), lambda response: "7200000" in str(response))
 
     def cluster():
-        told = call(lambda client: client.describe_cluster())
-        assert len(told["brokers"]) == 3, told
+        response = call(lambda client: client.describe_cluster())
+        assert len(response["brokers"]) == 3, response
 
-    def offsets(how, want):
-        got = asyncio.run(offset(boot, topic, how))
+    def offsets(lookup, want):
+        got = asyncio.run(offset(boot, topic, lookup))
         assert got == want, got
 
     def delete_records():
@@ -153,7 +155,7 @@ def admin_checks(boot, topic):
         ("describe cluster", cluster),
         ("alter configs, describe configs", configs),
         ("create partitions", partitions),
-        ("write to it", lambda: write(boot, topic, "none", 60)),
+        ("produce to the topic", lambda: write(boot, topic, "none", 60)),
         ("list offsets", lambda: offsets(end, 20)),
         ("list offsets by timestamp", lambda: offsets(by_time, 3)),
         ("delete records", delete_records),

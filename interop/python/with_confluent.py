@@ -1,4 +1,4 @@
-"""confluent-kafka (librdkafka): see client.py."""
+"""Implements the commands of client.py with confluent-kafka (librdkafka)."""
 
 import os
 import sys
@@ -25,7 +25,7 @@ def write(boot, topic, codec, count):
         producer.poll(0)
     left = producer.flush(60)
     if left or failed:
-        raise AssertionError(f"{left} are not delivered, {len(failed)} failed: {failed[:1]}")
+        raise AssertionError(f"{left} records were not delivered, {len(failed)} failed: {failed[:1]}")
 
 
 def resume(boot, topic, signal):
@@ -36,7 +36,7 @@ def resume(boot, topic, signal):
         try:
             producer.produce(topic, value, on_delivery=lambda error, _: reports.append(error))
             producer.flush(20)
-        except (confluent_kafka.KafkaException, SystemError) as error:  # How the binding raises a fatal error.
+        except (confluent_kafka.KafkaException, SystemError) as error:  # A fatal error can raise either.
             return error.__cause__ or error
         return reports[0] if reports else "no delivery report"
 
@@ -70,7 +70,7 @@ def read(boot, topic, count):
     consumer.close()
 
 
-def member(boot, topic, group, protocol, leave, show):
+def member(boot, topic, group, protocol, leave, print_record):
     config = {"bootstrap.servers": boot, "group.id": group, "group.protocol": protocol, "enable.auto.commit": False,
               "auto.offset.reset": "earliest", "topic.metadata.refresh.interval.ms": 1000}
     if protocol == "classic":
@@ -80,12 +80,12 @@ def member(boot, topic, group, protocol, leave, show):
     while not leave.is_set():
         for message in consumer.consume(500, 0.2):
             if not message.error():
-                show(message.partition(), message.offset(), message.value())
+                print_record(message.partition(), message.offset(), message.value())
         sys.stdout.flush()
         try:
             consumer.commit(asynchronous=False)
         except confluent_kafka.KafkaException as error:
-            # A rebalance took what it would have committed, or there was nothing: whoever reads it next reads it again.
+            # There was nothing to commit, or a rebalance revoked the partitions and their new owner rereads them.
             print(error, file=sys.stderr)
     consumer.close()
 
@@ -105,8 +105,9 @@ def admin_checks(boot, topic):
         assert one(client.describe_configs([resource]))["retention.ms"].value == value
 
     def describe_topics():
-        told = one(client.describe_topics(confluent_kafka.TopicCollection([topic])))
-        assert len(told.partitions) == 3 and all(len(part.isr) == 3 for part in told.partitions), told.partitions
+        response = one(client.describe_topics(confluent_kafka.TopicCollection([topic])))
+        assert len(response.partitions) == 3, response.partitions
+        assert all(len(part.isr) == 3 for part in response.partitions), response.partitions
 
     def partitions():
         one(client.create_partitions([admin.NewPartitions(topic, 5)]))
@@ -125,8 +126,8 @@ def admin_checks(boot, topic):
         wait(lambda: topic not in client.list_topics(timeout=10).topics)
 
     def cluster():
-        told = client.describe_cluster().result(30)
-        assert len(told.nodes) == 3 and told.cluster_id, told.cluster_id
+        response = client.describe_cluster().result(30)
+        assert len(response.nodes) == 3 and response.cluster_id, response.cluster_id
 
     def elect():
         client.elect_leaders(confluent_kafka.ElectionType.PREFERRED, [TopicPartition(topic, 0)]).result(30)
@@ -141,7 +142,7 @@ def admin_checks(boot, topic):
         ("describe cluster", cluster),
         ("incremental alter configs, describe configs", lambda: alter("86400000")),
         ("create partitions", partitions),
-        ("write to it", lambda: write(boot, topic, "none", 60)),
+        ("produce to the topic", lambda: write(boot, topic, "none", 60)),
         ("list offsets", lambda: offsets(admin.OffsetSpec.latest(), 20)),
         ("list offsets by timestamp", lambda: offsets(admin.OffsetSpec.for_timestamp(records.record(9)[3]), 3)),
         ("list offsets of the largest timestamp", lambda: offsets(admin.OffsetSpec.max_timestamp(), 19)),
@@ -152,9 +153,9 @@ def admin_checks(boot, topic):
 
 
 def wait(condition):
-    """What the active controller decided reaches each broker a moment later."""
+    """Polls the condition for 10 s, because metadata changes reach the brokers asynchronously."""
     for _ in range(100):
         if condition():
             return
         time.sleep(0.1)
-    raise AssertionError("it did not come true in 10 s")
+    raise AssertionError("condition not met within 10 s")

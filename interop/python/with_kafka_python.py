@@ -1,4 +1,4 @@
-"""kafka-python: see client.py."""
+"""Implements the commands of client.py with kafka-python."""
 
 import sys
 import time
@@ -40,14 +40,14 @@ def read(boot, topic, count):
     consumer.close()
 
 
-def member(boot, topic, group, protocol, leave, show):
+def member(boot, topic, group, protocol, leave, print_record):
     consumer = kafka.KafkaConsumer(topic, bootstrap_servers=boot.split(","), group_id=group, enable_auto_commit=False,
                                    auto_offset_reset="earliest", session_timeout_ms=6000, heartbeat_interval_ms=500)
     while not leave.is_set():
-        # 3.0.12 forgets what it was assigned if that comes between two polls: they are long, so that there is little between.
+        # kafka-python 3.0.12 loses an assignment that arrives between two polls. Long polls make that unlikely.
         for messages in consumer.poll(2000, max_records=500).values():
             for message in messages:
-                show(message.partition, message.offset, message.value)
+                print_record(message.partition, message.offset, message.value)
         sys.stdout.flush()
         try:
             consumer.commit()
@@ -60,17 +60,17 @@ def admin_checks(boot, topic):
     client = KafkaAdminClient(bootstrap_servers=boot.split(","))
     resource = ConfigResource(ConfigResourceType.TOPIC, topic)
 
-    def setting(name):
-        told = client.describe_configs([resource], config_filter="all")
-        return told["topic"][topic][name]["value"]
+    def config_value(name):
+        response = client.describe_configs([resource], config_filter="all")
+        return response["topic"][topic][name]["value"]
 
     def alter(incremental, value):
         client.alter_configs([ConfigResource(ConfigResourceType.TOPIC, topic, {"retention.ms": value})], incremental=incremental)
-        wait(lambda: setting("retention.ms") == value)
+        wait(lambda: config_value("retention.ms") == value)
 
     def described():
-        (told,) = client.describe_topics([topic])
-        return told["partitions"]
+        (response,) = client.describe_topics([topic])
+        return response["partitions"]
 
     def describe_topics():
         assert len(described()) == 3 and all(len(part["isr_nodes"]) == 3 for part in described()), described()
@@ -108,7 +108,7 @@ def admin_checks(boot, topic):
         ("alter configs, describe configs", lambda: alter(False, "7200000")),
         ("incremental alter configs", lambda: alter(True, "86400000")),
         ("create partitions", partitions),
-        ("write to it", lambda: write(boot, topic, "none", 60)),
+        ("produce to the topic", lambda: write(boot, topic, "none", 60)),
         ("list offsets", lambda: offsets(OffsetSpec.LATEST, 20)),
         ("list offsets by timestamp", lambda: offsets(records.record(9)[3], 3)),
         ("list offsets of the largest timestamp", lambda: offsets(OffsetSpec.MAX_TIMESTAMP, 19)),

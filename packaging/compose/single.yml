@@ -1,4 +1,4 @@
-# One node, broker and controller, for clients on this machine:
+# A single node in combined mode (broker and controller), for clients on the Docker host. Start it with:
 #   docker compose -f packaging/compose/single.yml up
 services:
   broker:

@@ -1,6 +1,6 @@
-# Three nodes, each broker and controller, for clients on this machine:
+# Three nodes in combined mode (broker and controller), for clients on the Docker host. Start them with:
 #   docker compose -f packaging/compose/three.yml up
-# Topics get three replicas; acks=all means two of them at least.
+# By default, topics have three replicas, and acks=all requires at least two in-sync replicas.
 x-node: &node
   image: ${IMAGE:-gregor}
 x-environment: &environment

@@ -3,6 +3,9 @@
 //!
 //! A request with an unlisted key or version closes the connection, as in Kafka. Controller and inter-broker APIs are
 //! not exposed to clients. A minimum version is never raised, because old clients depend on it.
+//!
+//! Clients, brokers and controllers have separate listeners, and an API exists only on the [`Plane`]s that the table
+//! lists for it. gregor's internal RPCs use Kafka's framing with keys from 20,000, and are negotiated with ApiVersions.
 
 use crate::error_code::ErrorCode;
 use crate::guard::MessageLimits;

@@ -21,7 +21,8 @@ fn table(out: &mut String, rows: impl Iterator<Item = &'static Api>) {
         } else {
             format!(" (advertised {}-{})", api.advertised_min, api.max)
         };
-        writeln!(out, "| {} | {} | {}{note} | {} |", api.key, api.name, versions(api), flexible(api)).expect("memory");
+        writeln!(out, "| {} | {} | {}{note} | {} |", api.key, api.name, versions(api), flexible(api))
+            .expect("in-memory write");
     }
     out.push('\n');
 }
@@ -40,7 +41,7 @@ fn page() -> String {
         (Plane::Controller, "Controller listener"),
     ];
     for (plane, title) in planes {
-        writeln!(out, "## {title}\n").expect("memory");
+        writeln!(out, "## {title}\n").expect("in-memory write");
         table(&mut out, API_TABLE.iter().filter(|api| api.is_on(plane)));
     }
     out.push_str(
@@ -54,7 +55,7 @@ fn page() -> String {
         ("elements in all arrays combined (topic-partitions)", limits.total_elements_max),
         ("tagged fields per struct", limits.tagged_fields_max),
     ] {
-        writeln!(out, "| {what} | {most} |").expect("memory");
+        writeln!(out, "| {what} | {most} |").expect("in-memory write");
     }
     out
 }

@@ -4,6 +4,9 @@
 //! Files use at most half of the limit: idle files are closed and reopened on demand. The highest descriptors below the
 //! limit are reserved. Client connections may use none of the reserve, other connections its first half, and files all
 //! of it.
+//!
+//! A file operation that fails for lack of descriptors or memory waits and retries. It does not count as a disk
+//! failure.
 
 mod cache;
 
@@ -115,8 +118,8 @@ mod tests {
     }
 
     #[test]
-    fn operation_is_repeated_when_the_process_or_the_system_lacks_descriptors() {
-        const NAME: &str = "descriptors::tests::operation_is_repeated_when_the_process_or_the_system_lacks_descriptors";
+    fn retry_while_busy_retries_when_out_of_descriptors() {
+        const NAME: &str = "descriptors::tests::retry_while_busy_retries_when_out_of_descriptors";
         const IS_ALONE: &str = "DESCRIPTORS_TEST_IS_ALONE";
         if std::env::var_os(IS_ALONE).is_none() {
             // These errors close idle files, including those of other tests, so this test runs in a separate process.

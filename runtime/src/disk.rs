@@ -8,6 +8,9 @@
 //!
 //! A [`Disk`] is passed to the code that uses it. It belongs to one node and survives that node's crashes. Paths are
 //! relative to its root and separated by `/`; the empty path is the root.
+//!
+//! **Limitation.** Appends, segment rolls, truncations and file opens run on the async threads, so a file system that
+//! blocks writes stalls the whole node.
 
 mod page_cache;
 mod real;
@@ -587,9 +590,12 @@ mod tests {
     #[test]
     fn real_file_appends_reads_and_truncates() {
         let (_temporary, disk) = TempDir::new("file");
-        assert_eq!(disk.open("f", OpenMode::Existing).expect_err("absent").kind(), io::ErrorKind::NotFound);
+        assert_eq!(disk.open("f", OpenMode::Existing).expect_err("no such file").kind(), io::ErrorKind::NotFound);
         let file = disk.open("f", OpenMode::CreateNew).expect("created");
-        assert_eq!(disk.open("f", OpenMode::CreateNew).expect_err("there").kind(), io::ErrorKind::AlreadyExists);
+        assert_eq!(
+            disk.open("f", OpenMode::CreateNew).expect_err("the file exists").kind(),
+            io::ErrorKind::AlreadyExists
+        );
         assert_eq!(file.append(b"hello").expect("appended"), 0);
         assert_eq!(file.append(b" world").expect("appended"), 5);
         file.write_at(b"J", 0).expect("written");
@@ -598,7 +604,7 @@ mod tests {
         assert_eq!(&bytes[..count], b"Jello world");
         file.truncate(5).expect("truncated");
         assert_eq!((file.len().expect("length"), disk.read("f").expect("read")), (5, b"Jello".to_vec()));
-        assert_eq!(file.read_exact_at(&mut bytes, 0).expect_err("short").kind(), io::ErrorKind::UnexpectedEof);
+        assert_eq!(file.read_exact_at(&mut bytes, 0).expect_err("end of file").kind(), io::ErrorKind::UnexpectedEof);
         let slice = FileSlice { file, position: 1, length: 3 };
         assert_eq!(slice.read().expect("read"), b"ell");
         block_on_real(slice.file.sync()).expect("synced");
@@ -646,8 +652,8 @@ mod tests {
         let (_temporary, disk) = TempDir::new("lock");
         let space = disk.space().expect("disk space is reported");
         assert!(space.total_bytes > 0 && space.usable_bytes <= space.total_bytes);
-        let lock = disk.lock(".lock").expect("free");
-        assert_eq!(disk.lock(".lock").expect_err("held").kind(), io::ErrorKind::WouldBlock);
+        let lock = disk.lock(".lock").expect("the lock is free");
+        assert_eq!(disk.lock(".lock").expect_err("the lock is held").kind(), io::ErrorKind::WouldBlock);
         drop(lock);
         disk.lock(".lock").expect("lock is released");
     }

@@ -3,7 +3,8 @@
 //! Each function checks a thread-local to find out whether its caller is a task of a simulated node. If so, it acts on
 //! the simulation; otherwise it uses tokio and the operating system. The types are small enums with a real and a
 //! simulated variant, so callers need no type parameter, and the production server and the simulated cluster run the
-//! same source. A build without `--cfg madsim` omits the simulated variants.
+//! same source. A build without `--cfg madsim` omits the simulated variants. `.cargo/config.toml` sets that flag for
+//! every ordinary build; `make release` builds without it, and checks that the simulator is not in the binary.
 //!
 //! This crate contains nothing specific to Kafka and depends on no other gregor crate. The other crates do their I/O
 //! through it.

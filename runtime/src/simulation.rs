@@ -11,6 +11,11 @@
 //!
 //! A scenario drives the simulation from the [`HARNESS`] node, which never crashes: it adds nodes, starts programs on
 //! them and injects faults. The simulator is independent of the programs that it runs.
+//!
+//! Simulated code must not use anything that differs between runs: `std::{time, thread, fs, net}`,
+//! `tokio::sync::watch`, an unbiased `select!`, iteration in hash order, or a static that outlives a run. `clippy.toml`
+//! bans the types, methods and macros concerned. A handle to a simulated socket, file or timer is an id; the simulation
+//! holds its state.
 
 pub mod canaries;
 mod clock;

@@ -1,4 +1,13 @@
 //! Async tasks and blocking work, run by tokio in production and by the deterministic executor in a simulation.
+//!
+//! Three functions keep expensive work from delaying cheap requests. None has an effect in a simulation.
+//!
+//! - [`paced`] starts jobs one per processor at a time. The broker creates new logs through it, in one queue for all
+//!   log directories.
+//! - [`yield_to_cheap_work`] makes expensive steps on the async threads take turns: pipelined requests, a consumer's
+//!   CRC checks beyond 128 KiB, and reads of large requests while a listener holds 4 MiB of unfinished ones.
+//! - [`before_long_step`] wakes another thread to poll the sockets. The broker calls it before it handles a request of
+//!   more than 64 KiB, other than Produce.
 
 use crate::sync::Semaphore;
 use std::{

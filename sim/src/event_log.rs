@@ -81,14 +81,14 @@ fn row(time: &str, cells: &[String], width: usize) -> String {
 fn description(entry: &RecordingEntry, filter: &EventLogFilter) -> Option<String> {
     let is_selected = |partition: &str| filter.partition.as_deref().is_none_or(|only| only == partition);
     match &entry.what {
-        RecordedEvent::Fault { what, .. } => Some(format!("FAULT: {what}")),
+        RecordedEvent::Fault { description, .. } => Some(format!("FAULT: {description}")),
         RecordedEvent::FaultEnd { fault, .. } => Some(format!("{fault} ended")),
         RecordedEvent::Process { state } => Some(
             match state {
                 ProcessState::Started => "starts",
                 ProcessState::Killed => "KILLED",
                 ProcessState::LostPower => "LOST POWER",
-                ProcessState::EndedItself => "EXITED",
+                ProcessState::Exited => "EXITED",
                 ProcessState::Stopped => "stopped",
             }
             .to_owned(),
@@ -98,15 +98,15 @@ fn description(entry: &RecordingEntry, filter: &EventLogFilter) -> Option<String
             let isr: Vec<String> = isr.iter().map(ToString::to_string).collect();
             Some(format!("{partition}: leader {leader}, epoch {leader_epoch}, isr {}", isr.join(",")))
         }
-        RecordedEvent::Observed { partition, what, notable: true, .. } => match partition {
+        RecordedEvent::Observed { partition, description, notable: true, .. } => match partition {
             Some(partition) if !is_selected(partition) => None,
-            Some(partition) => Some(format!("{partition}: {what}")),
-            None => Some(what.clone()),
+            Some(partition) => Some(format!("{partition}: {description}")),
+            None => Some(description.clone()),
         },
         RecordedEvent::Phase { phase: RunPhase::Timeline } => Some("the timeline begins".into()),
         RecordedEvent::Phase { phase: RunPhase::Healed } => Some("ALL FAULTS HEALED".into()),
         RecordedEvent::Phase { phase: RunPhase::Settled } => Some("all partitions recovered".into()),
-        RecordedEvent::Violation { invariant, what } => Some(format!("VIOLATED {invariant}: {what}")),
+        RecordedEvent::Violation { invariant, message } => Some(format!("VIOLATED {invariant}: {message}")),
         _ => None,
     }
 }
@@ -132,9 +132,10 @@ fn wrapped(text: &str, width: usize) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn event(at_ms: u64, node: i32, partition: Option<&str>, what: &str) -> RecordingEntry {
+    fn event(at_ms: u64, node: i32, partition: Option<&str>, text: &str) -> RecordingEntry {
         let partition = partition.map(str::to_owned);
-        let what = RecordedEvent::Observed { event: "observed".into(), partition, what: what.into(), notable: true };
+        let what =
+            RecordedEvent::Observed { event: "observed".into(), partition, description: text.into(), notable: true };
         RecordingEntry { at: at_ms * 1_000_000, node, what }
     }
 
@@ -142,13 +143,14 @@ mod tests {
         let started =
             |node| RecordingEntry { at: 0, node, what: RecordedEvent::Process { state: ProcessState::Started } };
         let nodes = vec![1, 2];
-        let fault = RecordedEvent::Fault { id: 1, fault: "partition".into(), what: "cut 1 from 2".into(), nodes };
+        let fault =
+            RecordedEvent::Fault { id: 1, fault: "partition".into(), description: "cut 1 from 2".into(), nodes };
         let killed = RecordedEvent::Process { state: ProcessState::Killed };
         let (partition, isr) = ("orders-0".into(), vec![1, 2]);
         let committed = RecordedEvent::Committed { partition, leader: Some(1), leader_epoch: 0, isr };
         let violation = RecordedEvent::Violation {
             invariant: "acked_records_are_durable".into(),
-            what: "the record is missing".into(),
+            message: "the record is missing".into(),
         };
         let mut entries = vec![
             started(1),

@@ -1,7 +1,8 @@
 //! The recording of one run: all its events in order. It is stored as `timeline.jsonl`, and the event log and the HTML
 //! report are generated from it.
 //!
-//! Recording does not change a run: this module draws no random numbers, never waits and emits no events.
+//! Recording does not change a run: this module draws no random numbers, never waits and emits no events. A recorded
+//! run has the same trace hash as an unrecorded one. Its entries come from events, network bytes and log lines.
 
 pub mod event_text;
 pub mod messages;
@@ -64,7 +65,7 @@ pub enum RecordedEvent {
         /// The kind of fault.
         fault: String,
         /// A description of the fault and its target.
-        what: String,
+        description: String,
         /// The affected nodes.
         nodes: Vec<i32>,
     },
@@ -112,7 +113,7 @@ pub enum RecordedEvent {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         partition: Option<String>,
         /// A description whose implied subject is the node.
-        what: String,
+        description: String,
         /// Whether the event is important enough for the event log.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         notable: bool,
@@ -136,7 +137,7 @@ pub enum RecordedEvent {
         /// The name of the invariant.
         invariant: String,
         /// A description of the violation.
-        what: String,
+        message: String,
     },
 }
 
@@ -151,7 +152,7 @@ pub enum ProcessState {
     /// The host lost power.
     LostPower,
     /// The process exited on its own, because it could not continue.
-    EndedItself,
+    Exited,
     /// The process shut down on request.
     Stopped,
 }
@@ -219,9 +220,9 @@ impl Recording {
     }
 
     /// Records the failure of the run, unless a violation is already recorded.
-    pub fn record_failure(&mut self, at: u64, invariant: &str, what: &str) {
+    pub fn record_failure(&mut self, at: u64, invariant: &str, message: &str) {
         if !self.entries.iter().any(|entry| matches!(entry.what, RecordedEvent::Violation { .. })) {
-            self.record_violation(at, invariant, what);
+            self.record_violation(at, invariant, message);
         }
     }
 
@@ -235,8 +236,8 @@ impl Recording {
     }
 
     /// Records an invariant violation.
-    pub fn record_violation(&mut self, at: u64, invariant: &str, what: &str) {
-        self.add(at, SIMULATOR, RecordedEvent::Violation { invariant: invariant.into(), what: what.into() });
+    pub fn record_violation(&mut self, at: u64, invariant: &str, message: &str) {
+        self.add(at, SIMULATOR, RecordedEvent::Violation { invariant: invariant.into(), message: message.into() });
     }
 
     /// Records an event of a node. `applied` is whether the ledger has applied it.
@@ -272,8 +273,8 @@ impl Recording {
                     (None, AnyEvent::Member(event)) => event.action.partitions().first().map(ToString::to_string),
                     (None, _) => None,
                 };
-                let (event, what, notable) = (text.event.to_owned(), text.what, text.notable);
-                self.add(at, node, RecordedEvent::Observed { event, partition, what, notable });
+                let (event, description, notable) = (text.event.to_owned(), text.what, text.notable);
+                self.add(at, node, RecordedEvent::Observed { event, partition, description, notable });
             }
         }
         if let Some((_, record, _)) = ledger.new_record.as_ref().filter(|_| applied) {
@@ -292,48 +293,42 @@ impl Recording {
                 self.add(
                     at,
                     SIMULATOR,
-                    RecordedEvent::Fault { id: *id, fault: (*kind).into(), what: what.clone(), nodes },
+                    RecordedEvent::Fault { id: *id, fault: (*kind).into(), description: what.clone(), nodes },
                 );
             }
             ClusterEvent::FaultEnded { id, kind } => {
                 self.add(at, SIMULATOR, RecordedEvent::FaultEnd { id: *id, fault: (*kind).into() });
             }
             ClusterEvent::Operation { what } => {
-                let what = format!("admin operation: {what}");
-                self.add(
-                    at,
-                    SIMULATOR,
-                    RecordedEvent::Observed { event: "operated".into(), partition: None, what, notable: true },
-                );
+                let description = format!("admin operation: {what}");
+                let event = "operation".to_owned();
+                self.add(at, SIMULATOR, RecordedEvent::Observed { event, partition: None, description, notable: true });
             }
             ClusterEvent::Corrupted { broker, partition, offset } => {
-                let what = format!("the batch at offset {offset} is corrupted on disk");
+                let description = format!("the batch at offset {offset} is corrupted on disk");
                 let partition = Some(self.name(*partition, ledger));
-                self.add(
-                    at,
-                    *broker,
-                    RecordedEvent::Observed { event: "corrupted".into(), partition, what, notable: true },
-                );
+                let event = "corrupted".to_owned();
+                self.add(at, *broker, RecordedEvent::Observed { event, partition, description, notable: true });
             }
             ClusterEvent::Crashed { broker, power } => {
                 let state = if *power { ProcessState::LostPower } else { ProcessState::Killed };
                 self.add(at, *broker, RecordedEvent::Process { state });
             }
             ClusterEvent::DiskReplaced { broker } => {
-                let what = "loses its data disk and gets an empty one".to_owned();
+                let description = "loses its data disk and gets an empty one".to_owned();
                 let event = "disk-replaced".to_owned();
-                self.add(at, *broker, RecordedEvent::Observed { event, partition: None, what, notable: true });
+                self.add(at, *broker, RecordedEvent::Observed { event, partition: None, description, notable: true });
             }
             ClusterEvent::DiskChanged { broker, change } => {
-                let (event, what) = ("disk-changed".to_owned(), format!("it {change}"));
-                self.add(at, *broker, RecordedEvent::Observed { event, partition: None, what, notable: true });
+                let (event, description) = ("disk-changed".to_owned(), change.to_string());
+                self.add(at, *broker, RecordedEvent::Observed { event, partition: None, description, notable: true });
             }
             ClusterEvent::NodeLost { broker } => {
-                let (event, what) = ("node-lost".to_owned(), "is permanently lost".to_owned());
-                self.add(at, *broker, RecordedEvent::Observed { event, partition: None, what, notable: true });
+                let (event, description) = ("node-lost".to_owned(), "is permanently lost".to_owned());
+                self.add(at, *broker, RecordedEvent::Observed { event, partition: None, description, notable: true });
             }
             ClusterEvent::Exited { broker, .. } => {
-                self.add(at, *broker, RecordedEvent::Process { state: ProcessState::EndedItself });
+                self.add(at, *broker, RecordedEvent::Process { state: ProcessState::Exited });
             }
             ClusterEvent::Stopped { broker } => {
                 self.add(at, *broker, RecordedEvent::Process { state: ProcessState::Stopped })
@@ -350,9 +345,13 @@ impl Recording {
 
     /// Records a newly committed metadata record, if it changes a partition or the fencing of a broker.
     fn record(&mut self, at: u64, record: &Record, ledger: &Ledger) {
-        let mut fenced = |broker_id: &BrokerId, event: &str, what: &str| {
-            let what =
-                RecordedEvent::Observed { event: event.into(), partition: None, what: what.into(), notable: true };
+        let mut fenced = |broker_id: &BrokerId, event: &str, text: &str| {
+            let what = RecordedEvent::Observed {
+                event: event.into(),
+                partition: None,
+                description: text.into(),
+                notable: true,
+            };
             self.add(at, broker_id.0, what);
         };
         match record {
@@ -401,8 +400,12 @@ mod tests {
             bytes: 90,
             arrives,
         };
-        let described =
-            RecordedEvent::Observed { event: "diverged".into(), partition: None, what: "cuts".into(), notable: true };
+        let described = RecordedEvent::Observed {
+            event: "diverged".into(),
+            partition: None,
+            description: "truncates".into(),
+            notable: true,
+        };
         for what in
             [message(Some(7)), message(None), described, RecordedEvent::Process { state: ProcessState::LostPower }]
         {
@@ -417,7 +420,7 @@ mod tests {
     fn recording_maps_node_ids_and_records_failure_once() {
         let mut recording = Recording::default();
         recording.register_node(NodeId(7), 101);
-        let line = RecordedEvent::Log { level: "warn".into(), target: "broker".into(), message: "oh".into() };
+        let line = RecordedEvent::Log { level: "warn".into(), target: "broker".into(), message: "disk is full".into() };
         recording.log(15, NodeId(7), line.clone());
         recording.log(16, NodeId(8), line);
         recording.record_violation(17, "settles", "no leader");

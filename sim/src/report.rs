@@ -27,7 +27,7 @@ pub fn html(summary: &RunSummary, entries: &[RecordingEntry]) -> String {
 /// Returns the run as the JSON that the page reads. Frequent entries are arrays, to keep the file small.
 fn data(summary: &RunSummary, entries: &[RecordingEntry]) -> Value {
     let mut apis: Vec<&str> = Vec::new();
-    let (mut messages, mut events, mut logs, mut committed, mut processes, mut phases) =
+    let (mut messages, mut events, mut logs, mut states, mut processes, mut phases) =
         (Vec::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new());
     let mut watermarks: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
     let mut faults: BTreeMap<u32, Value> = BTreeMap::new();
@@ -45,8 +45,9 @@ fn data(summary: &RunSummary, entries: &[RecordingEntry]) -> Value {
                 let arrives = arrives.map_or(-1, |at| micros(at) as i64);
                 messages.push(json!([at, node, to, index, version, u8::from(*request), bytes, arrives]));
             }
-            RecordedEvent::Fault { id, fault, what, nodes } => {
-                let fault = json!({ "fault": fault, "what": what, "nodes": nodes, "from": at, "to": null });
+            RecordedEvent::Fault { id, fault, description, nodes } => {
+                let fault =
+                    json!({ "kind": fault, "description": description, "nodes": nodes, "from": at, "to": null });
                 faults.insert(*id, fault);
             }
             RecordedEvent::FaultEnd { id, .. } => {
@@ -59,32 +60,33 @@ fn data(summary: &RunSummary, entries: &[RecordingEntry]) -> Value {
                 processes.push(json!([at, node, state, u8::from(*state == ProcessState::Started)]));
             }
             RecordedEvent::Committed { partition, leader, leader_epoch, isr } => {
-                committed.push(json!([at, partition, leader, leader_epoch, isr]));
+                states.push(json!([at, partition, leader, leader_epoch, isr]));
             }
             RecordedEvent::HighWatermark { partition, leading, high_watermark, log_end_offset, .. } => {
                 let watermark = json!([at, node, u8::from(*leading), high_watermark, log_end_offset]);
                 watermarks.entry(partition).or_default().push(watermark);
             }
-            RecordedEvent::Observed { event, partition, what, notable } => {
-                events.push(json!([at, node, event, partition, what, u8::from(*notable)]));
+            RecordedEvent::Observed { event, partition, description, notable } => {
+                events.push(json!([at, node, event, partition, description, u8::from(*notable)]));
             }
             RecordedEvent::Log { level, target, message } => logs.push(json!([at, node, level, target, message])),
             RecordedEvent::Phase { phase } => phases.push(json!([at, phase_label(*phase)])),
-            RecordedEvent::Violation { invariant, what } => {
-                violation = json!({ "at": at, "claim": invariant, "what": what })
+            RecordedEvent::Violation { invariant, message } => {
+                violation = json!({ "at": at, "invariant": invariant, "message": message });
             }
         }
     }
     let (clients, nodes): (Vec<i32>, Vec<i32>) =
         ids.into_iter().filter(|id| *id > 0).partition(|id| *id >= FIRST_CLIENT);
     json!({
-        "summary": summary, "nodes": nodes, "clients": clients, "apis": apis, "messages": messages, "said": events,
-        "logs": logs, "committed": committed, "lives": processes, "phases": phases, "marks": watermarks,
-        "faults": faults.into_values().collect::<Vec<_>>(), "broken": violation,
+        "summary": summary, "nodes": nodes, "clients": clients, "apis": apis, "messages": messages, "events": events,
+        "logs": logs, "partition_states": states, "processes": processes, "phases": phases, "watermarks": watermarks,
+        "faults": faults.into_values().collect::<Vec<_>>(), "violation": violation,
         "end": entries.last().map_or(0, |entry| micros(entry.at)),
     })
 }
 
+/// Returns the label of a phase. The page finds the start of the timeline by its label.
 fn phase_label(phase: RunPhase) -> &'static str {
     match phase {
         RunPhase::Timeline => "the timeline begins",
@@ -100,16 +102,16 @@ mod tests {
     #[test]
     fn report_embeds_escaped_data_and_has_no_external_resources() {
         let what =
-            RecordedEvent::Violation { invariant: "acked_records_are_durable".into(), what: "</script><b>".into() };
+            RecordedEvent::Violation { invariant: "acked_records_are_durable".into(), message: "</script><b>".into() };
         let page = html(&RunSummary::default(), &[RecordingEntry { at: 3_000, node: 0, what }]);
-        assert!(!page.contains(DATA) && page.contains("\"claim\":\"acked_records_are_durable\""));
+        assert!(!page.contains(DATA) && page.contains("\"invariant\":\"acked_records_are_durable\""));
         assert!(!page.contains("</script><b>"), "recorded text must not close the script element");
         assert!(!page.contains("http://") && !page.contains("https://") && !page.contains("src="));
     }
 
     #[test]
     fn report_data_includes_fault_end_and_message_arrival() {
-        let fault = RecordedEvent::Fault { id: 4, fault: "kill".into(), what: "kill 1".into(), nodes: vec![1] };
+        let fault = RecordedEvent::Fault { id: 4, fault: "kill".into(), description: "kill 1".into(), nodes: vec![1] };
         let message = |arrives| RecordedEvent::Message {
             to: 2,
             api: "Fetch".into(),

@@ -19,7 +19,7 @@ use crate::{
 
 /// A starter scenario: three brokers, the topic `orders`, and two leader failures.
 pub const THREE_BROKERS: &str = r#"
-title = "A leader dies, and its successor too"
+title = "The leader crashes, and then the new leader loses power"
 lasts = "20s"
 timeline = [
   { at = "2s", fault = "kill", node = "leader of orders-0", lasts = "4s" },

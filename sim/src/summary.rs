@@ -23,7 +23,7 @@ pub struct RunSummary {
     /// The one-line description of the violated invariant.
     pub invariant_description: Option<String>,
     /// The failure message; for a violation, the two observations that contradict each other.
-    pub what: Option<String>,
+    pub message: Option<String>,
     /// The time of the failure, in virtual seconds since the start of the run.
     pub at_seconds: Option<f64>,
     /// The trace hash over all events.
@@ -59,7 +59,7 @@ impl RunSummary {
             code_version: crate::token::CODE_VERSION.into(),
             invariant_description: violated.map(|invariant| invariant.description().to_owned()),
             invariant: name,
-            what: failure.map(|failure| failure.what.clone()),
+            message: failure.map(|failure| failure.what.clone()),
             at_seconds: failure.map(|failure| failure.at_seconds),
             hash: outcome.hash.clone(),
             events: outcome.events,

@@ -2,6 +2,9 @@
 //! and targets.
 //!
 //! Swarm testing (Groce and others, 2012): each seed disables many kinds, so that the enabled ones interact more often.
+//!
+//! Each enabled kind draws a score for each step, and the highest score wins, so a new kind of fault changes only the
+//! steps that it wins. One seed in eight instead varies a built-in scenario (`sim/src/swarm/variation.rs`).
 
 use crate::{
     event::Budget,

@@ -81,7 +81,7 @@ impl Timeline {
                 self.log(at, &format!("broker {broker}"), &change.to_string());
             }
             AnyEvent::Simulator(ClusterEvent::NodeLost { broker }) => {
-                self.log(at, "GONE", &format!("node {broker}, permanently lost"))
+                self.log(at, "NODE LOST", &format!("node {broker} is permanently lost"))
             }
             AnyEvent::Simulator(ClusterEvent::Exited { broker, .. }) => {
                 self.log(at, &format!("broker {broker}"), "exited")

@@ -256,8 +256,8 @@ impl SimCluster {
                 (config, metadata_disk)
             });
             let broker = is_broker.then_some((config, log_disks));
-            if let Err(why) = serve(controller, broker, shutdown, &restarts).await {
-                tracing::error!(why, "node {id} exited with an error");
+            if let Err(error) = serve(controller, broker, shutdown, &restarts).await {
+                tracing::error!(error, "node {id} exited with an error");
                 exited.notify_one();
             }
         });

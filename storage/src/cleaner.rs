@@ -13,6 +13,21 @@
 //! Truncating or closing the log aborts the compaction: segments that were already swapped in remain, and the first
 //! dirty offset does not advance. The retention rules are in the pure submodules. The broker compacts one log at a time
 //! (like Kafka's `Cleaner` with one thread).
+//!
+//! Each cleaned segment retains its last batch, empty if necessary, so there is never an offset gap between two
+//! segments. Recovery can therefore distinguish compaction from lost data (`storage/src/recovery/scan.rs`), which Kafka
+//! cannot. A compacted log has the marker file `compacted`, because it is opened before its topic's configuration is
+//! known.
+//!
+//! The other files involved:
+//!
+//! - `broker/src/partitions/compaction.rs` chooses the dirtiest log and runs the steps above.
+//! - `broker/src/partition/compaction.rs` takes the partition's lock for the steps that need it.
+//! - `storage/src/cleaner/policy.rs` decides when compaction is due, and `storage/src/cleaner/filter.rs` which records
+//!   and tombstones are retained.
+//! - `protocol/src/record_batch/compaction.rs` rewrites a batch.
+//! - `storage/src/log/compaction.rs` swaps the segments, and `storage/src/recovery/leftovers.rs` completes a swap after
+//!   a crash.
 
 pub(crate) mod filter;
 pub(crate) mod offset_map;
@@ -152,7 +167,7 @@ pub struct CleanedSegment {
 
 impl std::fmt::Debug for LogIdentity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Identity").field("cuts_seen", &self.truncations_seen).finish_non_exhaustive()
+        f.debug_struct("LogIdentity").field("truncations_seen", &self.truncations_seen).finish_non_exhaustive()
     }
 }
 

@@ -1,7 +1,8 @@
 //! Flush state of one log: its recovery point, and the tasks that fsync it.
 //!
 //! A [`SyncTask`] is created under the partition's lock and awaited outside it, while appends continue. The state that
-//! the log and its tasks share is kept here, behind a separate, briefly held lock.
+//! the log and its tasks share is kept here, behind a separate, briefly held lock. A task that has started runs to
+//! completion even if its caller stops waiting. If it fails, the log goes offline: an fsync is never retried.
 
 use crate::{error::LogError, event::LogEvent, leader_epochs::LeaderEpochs};
 use protocol::ids::{Offset, TopicPartition, WallMillis};

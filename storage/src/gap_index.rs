@@ -9,6 +9,11 @@
 //! the segment was rewritten, is ignored: it matches no batch, or an identical later one, whose offset is at least the
 //! next batch's. A lost file loses only this check. The file is specific to gregor, Kafka ignores it, and a segment
 //! without gaps has none.
+//!
+//! Reads, the cleaner and recovery check batches against the file.
+//!
+//! **Limitation.** A flipped base offset next to a gap goes undetected if the file is missing: Kafka or an older gregor
+//! wrote the segment, or the power failed before the file was synced.
 
 use crate::{error::LogError, recovery::remove_if_present};
 use protocol::{

@@ -66,8 +66,7 @@ pub struct LogAppendInfo {
     pub base_offset: Offset,
     /// Last offset of the last batch; below `base_offset` if there was no batch.
     pub last_offset: Offset,
-    /// The timestamp that the leader assigned, if the topic uses `LogAppendTime`. For a duplicate, that of the original
-    /// append.
+    /// The leader's timestamp, if the topic uses `LogAppendTime`. For a duplicate, that of the original append.
     pub log_append_time: Option<WallMillis>,
     /// The log start offset at the time of the append.
     pub log_start_offset: Offset,
@@ -96,8 +95,7 @@ pub struct Log {
     pub(crate) missing: Vec<Gap>,
     /// Whether the directory has the marker file for a truncation since the recovery point was checkpointed.
     pub(crate) is_truncated: bool,
-    /// The base offset of the most recently truncated segment. Its new length is durable once the recovery point
-    /// reaches this offset.
+    /// The base offset of the last truncated segment. Its new length is durable once the recovery point reaches this.
     pub(crate) truncated_segment: Option<Offset>,
     /// The offset below which the log is known to be compacted.
     pub(crate) first_dirty_offset: Offset,
@@ -128,13 +126,11 @@ impl Log {
         recovery::create(disk, directory, TopicPartition { topic_id, partition }, config, now).await
     }
 
-    /// Opens a log, and recovers it after an unclean shutdown. Recovery validates every batch from the recovery point
-    /// on, truncates a torn tail, and rebuilds the indexes, leader epochs and producer state. It is idempotent, and its
-    /// truncations are durable on return.
+    /// Opens a log. After an unclean shutdown, validates every batch from the recovery point on, durably truncates a
+    /// torn tail, and rebuilds the indexes, leader epochs and producer state. Recovery is idempotent.
     ///
     /// # Errors
-    /// `Malformed` without a valid `partition.metadata`; `Corrupt` for corruption that recovery cannot repair; or an
-    /// I/O error.
+    /// `Malformed` without a valid `partition.metadata`; `Corrupt` if recovery cannot repair the log; or an I/O error.
     pub async fn open(
         disk: &Disk,
         directory: &str,
@@ -271,7 +267,6 @@ impl Log {
         self.segments.last_mut().expect("a log has at least one segment")
     }
 
-    /// Takes the log offline if `result` is an error.
     pub(crate) fn offline_on_error<T>(&self, result: Result<T, LogError>) -> Result<T, LogError> {
         if let Err(error) = &result {
             self.durability.fail(error, self.log_end_offset());
@@ -350,8 +345,7 @@ impl Log {
         })
     }
 
-    /// Appends batches fetched from the leader: validates each, and keeps its offsets and leader epoch. A partial last
-    /// batch is ignored.
+    /// Validates and appends the leader's batches, keeping their offsets and epochs. Ignores a partial last batch.
     ///
     /// # Errors
     /// `Invalid` if a batch is corrupt or does not start at the log end offset, `LeaderEpochDecreased` or `TooLarge`,
@@ -485,8 +479,7 @@ impl Log {
         Ok(())
     }
 
-    /// Rolls a new segment at the log end offset, writes a producer snapshot, and returns whether it rolled. It does
-    /// not roll:
+    /// Rolls a segment at the log end offset and writes a producer snapshot. Returns `false` without rolling:
     ///
     /// - if the active segment is empty;
     /// - if, after a truncation, the checkpointed recovery point may cover data that is not durable: recovery would
@@ -494,8 +487,7 @@ impl Log {
     /// - if a power loss could undo a truncation: the truncated records would reappear in the middle of the log, where
     ///   no leader epoch reveals the divergence.
     ///
-    /// A segment that cannot roll grows to twice `segment.bytes`, or 32 MiB if that is more. Appends are then rejected
-    /// until a flush completes.
+    /// A segment that cannot roll grows to twice `segment.bytes` (at least 32 MiB), then rejects appends until a flush.
     ///
     /// # Errors
     /// On an I/O error, which takes the log offline.

@@ -3,8 +3,14 @@
 //! After a crash, recovery scans the log from the segment that contains the recovery point. A batch is valid if it is
 //! complete, its CRC matches, it starts where the previous batch ended, and its leader epoch is not lower. The first
 //! invalid batch is a torn write, and is truncated, if no valid batch follows and it was not known to be durable.
-//! Otherwise the log is corrupt: see [`damage`]. Indexes, leader epochs and producer state are rebuilt from the
+//! Otherwise the log is corrupt: see [`corruption`]. Indexes, leader epochs and producer state are rebuilt from the
 //! remaining batches. Recovery can be interrupted and repeated at any point.
+//!
+//! Data that may not be on the device is written again, because an fsync of the previous process may have failed.
+//! Recovery emits the batches that it finds as events, because a crash can undo a truncation that was not synced.
+//!
+//! `broker/src/partitions/loading.rs` decides which logs need recovery. [`leftovers`] completes interrupted operations,
+//! [`scan`] validates the batches, and [`epochs`] and [`producers`] rebuild the derived state.
 
 mod corruption;
 mod epochs;

@@ -3,6 +3,7 @@
 //!
 //! A segment that extends past the high watermark is never eligible, so uncommitted records are never deleted
 //! (`UnifiedLog.deleteOldSegments`, KAFKA-5634). Called by [`crate::log::Log::apply_retention`].
+//! `broker/src/partitions/retention.rs` drives retention and lists the files involved.
 
 use crate::config::LogConfig;
 use protocol::ids::{Offset, WallMillis};

@@ -5,6 +5,9 @@
 //! response, including that of a read, waits until the high watermark in that leader epoch has passed all records that
 //! the operation could observe. The next coordinator therefore never contradicts a response. After a failed append the
 //! in-memory state may differ from the log, so the shard is reloaded (`CoordinatorRuntime`).
+//!
+//! The records of one operation are appended as one batch. A response that depends on other members, such as that of
+//! JoinGroup, is held until a later operation or a timeout completes it.
 
 use super::{
     CoordinatorConfig, WriteOperation,

@@ -43,12 +43,9 @@ use runtime::{
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-/// The first version in which consumers may fetch from followers (KIP-392).
-const FOLLOWER_READS_SINCE: i16 = 11;
-/// The first version that identifies topics by id (KIP-516).
-const TOPIC_IDS_SINCE: i16 = 13;
-/// The first version in which a follower sends its broker epoch (KIP-903).
-const REPLICA_STATE_SINCE: i16 = 15;
+const FOLLOWER_READS_SINCE: i16 = 11; // KIP-392: consumers may fetch from followers.
+const TOPIC_IDS_SINCE: i16 = 13; // KIP-516: topics are identified by id.
+const REPLICA_STATE_SINCE: i16 = 15; // KIP-903: a follower sends its broker epoch.
 /// The pause of a delayed fetch whose partitions changed while it read them.
 const BUSY_PAUSE: Duration = Duration::from_millis(1);
 /// The maximum number of concurrent disk prefetches for one fetch.
@@ -56,7 +53,6 @@ const PREFETCHES_MAX: usize = 4;
 /// The bytes that a consumer fetch verifies before it yields to cheap requests. Hundreds can be ready at once.
 const UNPACED_CHECK_BYTES_MAX: u64 = 128 << 10;
 
-/// The state of a fetch request in progress.
 struct Fetch {
     services: Arc<Services>,
     context: RequestContext,
@@ -70,7 +66,6 @@ struct Fetch {
 }
 
 struct TopicFetch {
-    /// The topic name or id, as in the request.
     key: SessionTopic,
     name: String,
     topic_id: TopicId,
@@ -83,7 +78,6 @@ struct PartitionFetch {
     position: FetchPosition,
     reader: FetchOrigin,
     bytes_max: usize,
-    /// The local replica, or the error if there is none.
     replica: Result<Arc<Partition>, ErrorCode>,
 }
 
@@ -103,7 +97,6 @@ struct ReadResults {
 }
 
 /// Responds once `min_bytes` are available, waiting is pointless, or `max_wait_ms` has passed.
-///
 /// A follower fetch on a client listener gets `TOPIC_AUTHORIZATION_FAILED`, as in Kafka without `CLUSTER_ACTION`.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: FetchRequest) -> HandlerResult {
     // Do not delay a follower: it retries, and producers wait for its other partitions.
@@ -148,7 +141,6 @@ fn fetch(services: &Arc<Services>, context: &RequestContext, request: FetchReque
     HandlerResult::Waiting(Box::pin(fetch.wait(results)))
 }
 
-/// Resolves the request against its fetch session, and returns the partitions to read.
 fn resolve_session(
     services: &Services,
     context: &RequestContext,
@@ -203,7 +195,6 @@ impl From<&FetchPartition> for PartitionFetchParams {
 }
 
 impl PartitionFetch {
-    /// Adds the sent record bytes to the replica's metrics.
     fn record_bytes_out(&self, bytes: usize) {
         let Ok(replica) = &self.replica else { return };
         match self.reader {
@@ -301,7 +292,6 @@ impl Fetch {
         PartitionFetch { partition, params, position, reader, bytes_max: bytes(params.partition_max_bytes), replica }
     }
 
-    /// Returns whether this is a follower fetch on a listener other than the inter-broker one.
     fn is_unauthorized(&self) -> bool {
         self.follower.is_some() && self.context.connection.plane != Plane::InterBroker
     }
@@ -341,8 +331,7 @@ impl Fetch {
         results
     }
 
-    /// Waits for `min_bytes` or the deadline. A new high watermark also completes a follower fetch, after a short
-    /// delay.
+    /// Waits for `min_bytes` or the deadline. A new high watermark also completes a follower fetch, after a delay.
     async fn wait(self, mut results: ReadResults) -> ResponseAction {
         let mut is_repeated = false;
         loop {
@@ -548,7 +537,6 @@ fn follower(request: &FetchRequest, version: i16) -> Option<(BrokerId, BrokerEpo
     BrokerId::from_wire(replica_id).map(|follower| (follower, BrokerEpoch(replica_epoch)))
 }
 
-/// Converts a byte count from the wire; a negative count becomes zero.
 fn bytes(count: i32) -> usize {
     usize::try_from(count).unwrap_or(0)
 }

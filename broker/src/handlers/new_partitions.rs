@@ -1,4 +1,4 @@
-//! Delays a client's request briefly for partitions that were just created.
+//! Delays a client's request by up to one second if the first leader of a new partition is not ready.
 //!
 //! A client can learn of a new partition before its leader has the metadata or the log. Kafka responds with
 //! `UNKNOWN_TOPIC_OR_PARTITION` or `NOT_LEADER_OR_FOLLOWER` then, and clients that do not retry fail.

@@ -1,4 +1,8 @@
 //! Replica configuration: the topic configs and replication throttles that apply to one replica.
+//!
+//! If one metadata update changes both a partition's state and its topic configs, `Partition::update` applies them
+//! under one lock. Applied separately, in either order, they could let a leader commit records that a replica in the
+//! ELR does not have.
 
 use super::Replica;
 use metadata::config::{TimestampType as TopicTimestampType, TopicConfig};

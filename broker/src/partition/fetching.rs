@@ -2,6 +2,9 @@
 //!
 //! A fetch returns file slices and copies no records. A fetch that finds too little data registers here as a delayed
 //! fetch. Driven by the Fetch, ListOffsets and OffsetForLeaderEpoch handlers.
+//!
+//! A follower reads up to the log end offset, and a consumer up to the high watermark. On an async thread a fetch reads
+//! only the page cache; after a miss, `broker/src/partition/prefetching.rs` loads the data on the disk's threads.
 
 use super::context::monotonic_now;
 use super::delayed_fetch::DelayedFetch;

@@ -3,6 +3,20 @@
 //! This module never reads a log or contacts the controller: [`super::state`] feeds it events and forwards its
 //! proposals. The state lasts for one leader epoch, because progress from an earlier epoch must not count in a later
 //! one.
+//!
+//! # High watermark
+//!
+//! The high watermark is the offset below which records are committed. Consumers read only below it, and an acks=all
+//! produce completes when it passes the batch. The leader advances it to the lowest log end offset among the current
+//! and proposed ISR members and the caught-up followers that are about to join. It does not advance while the ISR is
+//! smaller than `min.insync.replicas` (KIP-966). A follower learns it from fetch responses.
+//!
+//! - This module computes the bound from the followers' fetch offsets, and `broker/src/partition/state.rs` advances the
+//!   high watermark.
+//! - `broker/src/partition/state/flushed.rs` holds it back until a forced flush completes.
+//! - `broker/src/partition/purgatory.rs` holds the requests that wait for it.
+//! - `broker/src/replication/isr_updates.rs` sends ISR changes to the controller.
+//! - `broker/src/partitions/checkpoints.rs` writes it to disk, as a hint for the next start.
 
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpoch};

@@ -3,6 +3,12 @@
 //!
 //! A cleanly elected leader has every acknowledged record, so a follower truncates only unacknowledged ones. After an
 //! unclean leader election, the follower may hold the last copy of acknowledged records.
+//!
+//! Records are quarantined in two cases:
+//!
+//! - There was an unclean election, and the log has no batch of that leader epoch or a later one
+//!   (`PartitionImage::unclean_epoch`) and has not matched a leader's log since.
+//! - The truncation goes below the high watermark.
 
 use super::state::ReplicaRole;
 use super::{Partition, Replica};

@@ -1,5 +1,10 @@
 //! Checkpoints of high watermarks, recovery points, log start offsets and cleaner offsets, written periodically and at
 //! clean shutdown.
+//!
+//! The entries of a log that could not be opened are retained for as long as that log exists.
+//!
+//! A full disk does not fail the log directory when a checkpoint is written, a log is compacted or a log is created. It
+//! does when an append fails.
 
 use super::{Checkpoints, LogDirectory, OpenFailure, ReplicaManager};
 use crate::partition::Partition;

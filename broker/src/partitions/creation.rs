@@ -1,4 +1,10 @@
 //! Log creation for newly assigned replicas, including the choice of a log directory.
+//!
+//! A replaced disk is a different log directory, so an empty log on it is never mistaken for the old one
+//! (`Image::is_online`). The broker creates that log only if another replica is the leader, or if no other replica can
+//! have the records.
+//!
+//! A full disk does not fail the log directory here: the creation is retried.
 
 use super::removal::observe_quarantine;
 use super::{

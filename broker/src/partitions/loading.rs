@@ -2,6 +2,10 @@
 //!
 //! The broker first removes the clean shutdown file from every log directory, and only then opens logs. Otherwise a
 //! crash during loading would look like a clean shutdown at the next start (KAFKA-10471).
+//!
+//! After a clean shutdown, the broker lists the logs that failed to open or are missing records when it registers
+//! (`CleanShutdownProof`). The controller removes those replicas from the ISR and the ELR. `storage/src/recovery.rs`
+//! recovers each log.
 
 use super::{
     Checkpoints, CleanerStatus, FetcherCommand, LogDirectory, Moves, OpenFailure, ReplicaManager, ReplicaMap,
@@ -315,8 +319,9 @@ async fn take_shutdown_file(disk: &Disk) -> Result<Option<CleanShutdown>, LogErr
     Ok(shutdown)
 }
 
-/// Opens every log of a directory, several at a time. Returns the logs that failed to open or have lost records since a
-/// clean shutdown. An error applies to the whole directory.
+/// Opens every log of a directory, each in its own task so that recovery uses several processors. Returns the logs that
+/// failed to open or have lost records since a clean shutdown. An error applies to the whole directory. A disk failure
+/// is such an error: the log may be intact, and must not be re-replicated.
 async fn load_logs(
     config: &ReplicaManagerConfig,
     context: &Arc<ReplicaContext>,
@@ -345,7 +350,6 @@ async fn load_logs(
                 loading.push(async move {
                     let path = name.clone();
                     let location = LogLocation { name, topic, partition, number };
-                    // One task for each log, so that recovery uses several processors.
                     let opened = task::spawn(async move {
                         let log = open_log(&config.properties, &disk, &location, recovery, (start, cleaned)).await;
                         log.map(|log| location.to_partition(log, high_watermark, context))
@@ -375,7 +379,6 @@ async fn load_logs(
     while let Some(opened) = loaded.next().await {
         match opened {
             Ok(partition) => found.push(partition),
-            // The log may be intact: a disk failure must not cause re-replication.
             Err((.., error)) if error.is_disk_failure() => return Err(error),
             Err((name, clean, cause)) => {
                 corrupt_logs.extend(mark_unopened(disk, &mut checkpoints, (&name, clean), &cause).await)
@@ -425,10 +428,16 @@ fn incomplete_logs<'a>(
             incomplete_logs.push((log.topic().to_string(), log.id().partition));
         }
     }
-    for (topic, partition, had) in recovery_points.iter().filter(|(_, _, had)| *had > Offset::ZERO) {
-        let has = ends.get(&(topic, partition)).copied().unwrap_or(Offset::ZERO);
-        if has < had {
-            tracing::error!(topic, %partition, %had, %has, "log has lost records since the clean shutdown");
+    for (topic, partition, recovery_point) in recovery_points.iter().filter(|(_, _, offset)| *offset > Offset::ZERO) {
+        let log_end_offset = ends.get(&(topic, partition)).copied().unwrap_or(Offset::ZERO);
+        if log_end_offset < recovery_point {
+            tracing::error!(
+                topic,
+                %partition,
+                %recovery_point,
+                %log_end_offset,
+                "log has lost records since the clean shutdown"
+            );
             incomplete_logs.push((topic.to_owned(), partition));
         }
     }

@@ -7,6 +7,9 @@
 //!
 //! A move that a restart interrupts starts over: the unfinished future log identifies the target directory.
 //! [`crate::partition::moving`], not this module, decides whether an append is allowed.
+//!
+//! A crash during the swap leaves one complete log, or two identical ones. If the next start finds two logs, it keeps
+//! the more complete one (`broker/src/partitions/loading.rs`).
 
 use super::{HostedPartition, ReplicaManager};
 use crate::partition::Partition;
@@ -355,7 +358,7 @@ impl ReplicaManager {
         let (disk, name) = (self.directories[number].disk.clone(), name.to_owned());
         let removed = disk.clone().blocking(DiskWork::Maintenance, move || directory::remove(&disk, &name)).await;
         if !matches!(removed, Ok(Ok(()))) {
-            tracing::warn!(?removed, "failed to delete unfinished future log");
+            tracing::warn!(result = ?removed, "failed to delete unfinished future log");
         }
     }
 

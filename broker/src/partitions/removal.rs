@@ -1,4 +1,8 @@
 //! Replica removal: deletes the logs that this broker no longer needs, or quarantines them as `-stray`.
+//!
+//! A replica that leaves the assignment quarantines its whole log if it has records from before an unclean leader
+//! election, because the elected log may have gaps. A corrupt log is quarantined once another replica with all
+//! committed records is the leader.
 
 use super::{FetcherCommand, HostedPartition, ReplicaManager};
 use crate::event::ReplicaEvent;
@@ -167,7 +171,11 @@ impl ReplicaManager {
             let removed =
                 disk.clone().blocking(DiskWork::Maintenance, move || directory::remove(&disk, &renamed)).await;
             if !matches!((&synced, &removed), (Ok(()), Ok(Ok(())))) {
-                tracing::warn!(?synced, ?removed, "failed to remove the directory of a deleted log");
+                tracing::warn!(
+                    sync_result = ?synced,
+                    result = ?removed,
+                    "failed to remove the directory of a deleted log"
+                );
             }
         });
     }

@@ -3,6 +3,14 @@
 //!
 //! Each [`crate::partition`] has its log decide which segments have expired. The new log start offset is durable before
 //! any file is deleted.
+//!
+//! - `storage/src/retention.rs` selects the segments by `retention.ms` and `retention.bytes`.
+//! - `broker/src/expiry.rs` supplies the time, and ignores a wall clock that has just jumped forward.
+//! - `broker/src/partition/deletion.rs` advances the log start offset, also for DeleteRecords.
+//! - `broker/src/partitions/checkpoints.rs` runs the periodic check and checkpoints that offset.
+//! - `storage/src/log/deletion.rs` deletes the segments.
+//!
+//! For the retention of committed offsets, see `groups/src/offsets.rs`.
 
 use super::ReplicaManager;
 use crate::partition::Partition;
@@ -76,7 +84,7 @@ impl ReplicaManager {
             time::sleep(delay).await;
             let removed = disk.clone().blocking(DiskWork::Maintenance, move || deleted.remove(&disk)).await;
             if !matches!(removed, Ok(Ok(()))) {
-                tracing::warn!(?removed, "failed to remove deleted segment files");
+                tracing::warn!(result = ?removed, "failed to remove deleted segment files");
             }
         });
     }

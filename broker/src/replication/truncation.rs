@@ -1,8 +1,17 @@
-//! Pure. Log truncation: chooses the offset to which a follower truncates when its log diverges from the leader's.
+//! Pure. Follower truncation: chooses the offset to which a follower truncates when its log diverges from the leader's.
 //!
 //! The choice uses leader epochs, never the high watermark: records below a high watermark may still differ (KIP-101),
 //! and records above it may be committed (KIP-279). Driven by [`crate::partition`], under the replica's lock, with the
 //! leader's fetch response.
+//!
+//! Each fetch carries the leader epoch of the follower's last batch. If the logs diverge, the leader responds with a
+//! diverging epoch and its end offset instead of records. The follower truncates and fetches again, until the logs
+//! match.
+//!
+//! - `storage/src/leader_epochs.rs` finds the end offset of an epoch.
+//! - `broker/src/replication/fetcher.rs` receives the response, and `broker/src/partition/replicating.rs` applies it.
+//! - `broker/src/partition/quarantine.rs` first copies records that may have been acknowledged.
+//! - `storage/src/log/truncation.rs` truncates the files.
 
 use crate::partition::state::{EpochEnd, Truncation};
 use protocol::ids::Offset;

@@ -4,6 +4,15 @@
 //! The budget allocates nothing: connections report their usage. At the limit, only the connection that holds the
 //! overdraft permit continues to read a large request, so that one request can always complete. Small requests need no
 //! permit. Memory use is bounded by the limit, plus one large request, plus one read buffer per connection.
+//!
+//! Backpressure also applies in two other places:
+//!
+//! - `broker/src/server/responses.rs`: a connection handles no further request while its response queue is full or
+//!   holds 256 KiB of unsent responses, so a client that does not read delays only itself.
+//! - `broker/src/throttle.rs` limits the rate of replication.
+//!
+//! `broker/src/server/connection.rs` enforces the budget and the response limit by not reading from the socket. There
+//! are no client quotas.
 
 use runtime::sync::{OwnedSemaphorePermit, Semaphore};
 use std::sync::{

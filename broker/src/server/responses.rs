@@ -86,7 +86,7 @@ impl<A> ResponseQueue<A> {
         }
     }
 
-    /// Polls the oldest request's response. Returns `ResponseFuture`, without registering a waker, if the queue is
+    /// Polls the oldest request's response. Returns `Poll::Pending`, without registering a waker, if the queue is
     /// empty.
     pub(crate) fn poll_oldest(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let Some(oldest) = self.entries.front_mut() else { return Poll::Pending };

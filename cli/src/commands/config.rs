@@ -44,7 +44,7 @@ enum Command {
     )]
     Describe {
         #[command(flatten)]
-        whose: ConfigResourceArgs,
+        target: ConfigResourceArgs,
         /// Include the configs that have their default value
         #[arg(long)]
         all: bool,
@@ -56,9 +56,9 @@ enum Command {
     Set {
         /// Configs to set
         #[arg(required = true, value_name = "KEY=VALUE")]
-        settings: Vec<String>,
+        configs: Vec<String>,
         #[command(flatten)]
-        whose: ConfigResourceArgs,
+        target: ConfigResourceArgs,
     },
     /// Delete dynamic configs, so that the broker's value or the default applies again
     #[command(
@@ -69,7 +69,7 @@ enum Command {
         #[arg(required = true, value_name = "KEY")]
         keys: Vec<String>,
         #[command(flatten)]
-        whose: ConfigResourceArgs,
+        target: ConfigResourceArgs,
     },
     /// Show the configuration that a node would start with: each key, its value and its origin
     #[command(
@@ -123,16 +123,16 @@ impl ConfigArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         let options = self.bootstrap.options()?;
         match self.command {
-            Command::Describe { whose, all } => {
-                with_admin(options, async |admin| describe(admin, whose.resource(), all, self.output).await)?;
+            Command::Describe { target, all } => {
+                with_admin(options, async |admin| describe(admin, target.resource(), all, self.output).await)?;
             }
-            Command::Set { settings, whose } => {
-                let changes = settings.iter().map(|text| parse_change(text)).collect::<Result<AlterConfigOps, _>>()?;
-                with_admin(options, async |admin| alter(admin, whose.resource(), changes).await)?;
+            Command::Set { configs, target } => {
+                let changes = configs.iter().map(|text| parse_change(text)).collect::<Result<AlterConfigOps, _>>()?;
+                with_admin(options, async |admin| alter(admin, target.resource(), changes).await)?;
             }
-            Command::Delete { keys, whose } => {
+            Command::Delete { keys, target } => {
                 let changes = keys.into_iter().map(|key| (key, AlterConfigOp::Delete)).collect();
-                with_admin(options, async |admin| alter(admin, whose.resource(), changes).await)?;
+                with_admin(options, async |admin| alter(admin, target.resource(), changes).await)?;
             }
             Command::Show { config, overrides, effective, ignored, dynamic } => {
                 let mut properties = server::load(&config)?;
@@ -226,7 +226,7 @@ async fn describe(admin: &Admin, resource: ConfigResource, all: bool, format: Ou
             vec![key, value, source_name(entry.source).to_owned(), read_only.to_owned(), fallback.unwrap_or_default()]
         })
         .collect();
-    output::print_rows(format, &["KEY", "VALUE", "SOURCE", "READ ONLY", "OTHERWISE"], &rows)
+    output::print_rows(format, &["KEY", "VALUE", "SOURCE", "READ ONLY", "FALLBACK"], &rows)
 }
 
 async fn alter(admin: &Admin, resource: ConfigResource, changes: AlterConfigOps) -> Result<(), CliError> {

@@ -32,7 +32,7 @@ impl DoctorArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         let servers = self.bootstrap.servers()?;
         let (rows, advice) = block_on_real(diagnose(&servers))?;
-        output::print_rows(self.output, &["ADDRESS", "OF", "RESULT"], &rows)?;
+        output::print_rows(self.output, &["ADDRESS", "SERVER", "RESULT"], &rows)?;
         advice.iter().for_each(|line| eprintln!("gregor: {line}"));
         Ok(ExitCode::from(u8::from(!advice.is_empty())))
     }

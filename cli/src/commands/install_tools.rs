@@ -11,6 +11,7 @@ use std::{path::PathBuf, process::ExitCode};
 )]
 pub struct InstallToolsArgs {
     /// Directory for the symlinks; created if it does not exist
+    #[arg(value_name = "DIR")]
     folder: PathBuf,
 }
 

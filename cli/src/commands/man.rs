@@ -10,6 +10,7 @@ use std::{path::PathBuf, process::ExitCode};
 #[command(after_help = "Examples:\n  gregor man /usr/local/share/man/man1\n  gregor man . && man ./gregor-cluster.1")]
 pub struct ManArgs {
     /// Output directory, which must exist
+    #[arg(value_name = "DIR")]
     folder: PathBuf,
 }
 

@@ -1,4 +1,7 @@
 //! `gregor server`: runs one node from a properties file or from container environment variables.
+//!
+//! The process exits when its last log directory or the controller's metadata directory fails. If the cause is a full
+//! disk, the node instead restarts once space is available.
 
 use super::SERVER_LOG_FILTER;
 use crate::{

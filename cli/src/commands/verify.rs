@@ -54,13 +54,13 @@ pub struct VerifyArgs {
     #[arg(long, short, default_value_t = -1)]
     replicas: i16,
     /// How long to produce
-    #[arg(long = "for", default_value = "30s", value_parser = duration)]
+    #[arg(long = "for", default_value = "30s", value_parser = duration, value_name = "TIME")]
     length: Duration,
     /// Records per second
     #[arg(long, default_value_t = 5_000)]
     rate: u64,
     #[command(flatten)]
-    breaks: FaultArgs,
+    faults: FaultArgs,
     /// Data directory of the local cluster to inject faults into
     #[arg(long, default_value = "gregor-data/cluster")]
     dir: PathBuf,
@@ -119,21 +119,21 @@ struct Ledger {
 struct VerifyReport {
     sent: u64,
     acknowledged: u64,
-    refused: u64,
+    rejected: u64,
     unknown: u64,
     read: u64,
     lost: u64,
     duplicated: u64,
     reordered: u64,
     rejected_but_read: u64,
-    breaks: u64,
+    faults_injected: u64,
     longest_gap_ms: u64,
     acknowledged_per_second: u64,
 }
 
 impl VerifyReport {
     fn is_clean(&self) -> bool {
-        let balanced = self.sent == self.acknowledged + self.refused + self.unknown;
+        let balanced = self.sent == self.acknowledged + self.rejected + self.unknown;
         balanced && self.acknowledged > 0 && self.lost + self.duplicated + self.reordered + self.rejected_but_read == 0
     }
 }
@@ -145,9 +145,9 @@ impl VerifyArgs {
         match self.output {
             OutputFormat::Json => print_json(&report)?,
             OutputFormat::Table => {
-                let VerifyReport { sent, acknowledged, refused, unknown, lost, duplicated, reordered, .. } = &report;
+                let VerifyReport { sent, acknowledged, rejected, unknown, lost, duplicated, reordered, .. } = &report;
                 println!(
-                    "verify: sent {sent}  acknowledged {acknowledged}  rejected {refused}  unknown {unknown}  \
+                    "verify: sent {sent}  acknowledged {acknowledged}  rejected {rejected}  unknown {unknown}  \
                      lost {lost}  duplicated {duplicated}  reordered {reordered}   {}",
                     if report.is_clean() { "OK" } else { "FAILED" }
                 );
@@ -156,7 +156,7 @@ impl VerifyArgs {
                     report.read,
                     report.acknowledged_per_second,
                     report.longest_gap_ms,
-                    self.fault_summary(report.breaks)
+                    self.fault_summary(report.faults_injected)
                 );
             }
         }
@@ -164,13 +164,13 @@ impl VerifyArgs {
     }
 
     fn fault_summary(&self, times: u64) -> String {
-        self.breaks.selected().map_or_else(String::new, |(fault, _)| format!(", {times} {}", fault.plural_name()))
+        self.faults.selected().map_or_else(String::new, |(fault, _)| format!(", {times} {}", fault.plural_name()))
     }
 
     /// Runs the verification. With `--pause-every`, SIGINT and SIGTERM first resume all nodes, because one may be
     /// paused.
     async fn verify_and_resume(&self) -> Result<VerifyReport, CliError> {
-        if self.breaks.pause_every.is_none() {
+        if self.faults.pause_every.is_none() {
             return self.verify().await;
         }
         let local = LocalCluster::open(&self.dir)?;
@@ -185,7 +185,7 @@ impl VerifyArgs {
     }
 
     async fn verify(&self) -> Result<VerifyReport, CliError> {
-        let faults = self.breaks.selected();
+        let faults = self.faults.selected();
         let local = faults.map(|_| LocalCluster::open(&self.dir)).transpose()?;
         let servers = match &local {
             Some(local) => local.bootstrap(),
@@ -215,7 +215,8 @@ impl VerifyArgs {
         };
         progress(|| format!("reading back {} partitions", self.partitions));
         let mut report = self.read(&cluster, &topic, &ledger, sent).await?;
-        (report.breaks, report.acknowledged_per_second) = (faults, (report.acknowledged as f64 / seconds) as u64);
+        (report.faults_injected, report.acknowledged_per_second) =
+            (faults, (report.acknowledged as f64 / seconds) as u64);
         if let Some(error) = &ledger.lock().first_error
             && self.output == OutputFormat::Table
         {
@@ -296,7 +297,7 @@ impl VerifyArgs {
         }
         let ledger = ledger.lock();
         report.acknowledged = ledger.acknowledged.len() as u64;
-        (report.refused, report.unknown) = (ledger.rejected, ledger.unknown);
+        (report.rejected, report.unknown) = (ledger.rejected, ledger.unknown);
         report.rejected_but_read =
             ledger.rejected_numbers.iter().filter(|number| found.contains_key(number)).count() as u64;
         report.longest_gap_ms = u64::try_from(ledger.longest_gap.as_millis()).unwrap_or(u64::MAX);
@@ -367,7 +368,7 @@ mod tests {
 
     #[test]
     fn report_fails_when_no_record_was_acknowledged() {
-        assert!(!VerifyReport { sent: 3, refused: 2, unknown: 1, ..VerifyReport::default() }.is_clean());
+        assert!(!VerifyReport { sent: 3, rejected: 2, unknown: 1, ..VerifyReport::default() }.is_clean());
     }
 
     #[test]

@@ -96,7 +96,7 @@ fn group_commands_list_describe_reset_and_delete_group() {
     nodes.ok("topic create orders -p 1 -r 3");
     nodes.produce("orders", "a\nb\nc\nd\ne\n");
     assert_eq!(nodes.json("group list"), json!([]));
-    assert!(nodes.error_line("group describe billing").contains("there is no group billing"));
+    assert!(nodes.error_line("group describe billing").contains("group billing does not exist"));
 
     // The member consumes two of the five records and leaves.
     nodes.ok("consume orders --group billing --from-beginning -n 2");
@@ -131,14 +131,15 @@ fn group_commands_list_describe_reset_and_delete_group() {
         assert!(output.contains("group billing") && output.contains("members"), "{output}");
     }
     let output = nodes.error_line("group delete-offsets billing --topic orders");
-    assert!(output.contains("a member of group billing reads it"), "{output}");
+    assert!(output.contains("group billing is subscribed to the topic"), "{output}");
     assert_eq!(nodes.committed("billing"), [json!(5)]);
     member.leave();
 
-    assert_eq!(nodes.ok("group delete-offsets billing --topic orders"), "group billing has forgotten orders-0\n");
+    let output = nodes.ok("group delete-offsets billing --topic orders");
+    assert_eq!(output, "deleted the offset of group billing for orders-0\n");
     nodes.reset("billing", "--topic orders --to-earliest");
     assert_eq!(nodes.ok("group delete billing"), "deleted group billing\n");
-    assert!(nodes.error_line("group delete billing").contains("there is no group billing"));
+    assert!(nodes.error_line("group delete billing").contains("group billing does not exist"));
     assert_eq!(nodes.json("group list"), json!([]));
 }
 
@@ -169,7 +170,7 @@ fn reset_offsets_supports_every_target_and_clamps_to_log_range() {
     let planned = nodes.json("group reset-offsets g --topic orders --to-latest");
     let ends: Vec<i64> = (0..2).map(|at| planned[at]["new_offset"].as_i64().expect("the offset is a number")).collect();
     assert!(ends[0] > 5 && ends[1] > 5 && ends[0] + ends[1] == 40, "{planned}");
-    assert!(nodes.error_line("group describe g").contains("there is no group g"), "a dry run changes nothing");
+    assert!(nodes.error_line("group describe g").contains("group g does not exist"), "a dry run changes nothing");
 
     assert_eq!(nodes.reset("g", "--topic orders --to-latest"), json!(ends));
     assert_eq!(nodes.reset("g", "--all-topics --to-earliest"), json!([3, 0]));
@@ -181,23 +182,24 @@ fn reset_offsets_supports_every_target_and_clamps_to_log_range() {
     // An offset out of range is clamped, and the remark reports it.
     let far = nodes.json("group reset-offsets g --all-topics --to-offset 1000 --execute");
     assert_eq!((&far[0]["new_offset"], &far[1]["new_offset"]), (&json!(ends[0]), &json!(ends[1])));
-    assert_eq!(far[0]["remark"], "1000 is beyond the end of the log");
+    assert_eq!(far[0]["remark"], "1000 is above the log end offset");
     let low = nodes.json("group reset-offsets g --topic orders:0 --to-offset 1");
-    assert_eq!((&low[0]["new_offset"], &low[0]["remark"]), (&json!(3), &json!("1 is before the first record")));
+    assert_eq!((&low[0]["new_offset"], &low[0]["remark"]), (&json!(3), &json!("1 is below the log start offset")));
     let late = nodes.json("group reset-offsets g --topic orders:1 --to-datetime 2100-01-01T00:00:00.000");
     assert_eq!(late[0]["new_offset"], json!(ends[1]));
-    assert!(late[0]["remark"].as_str().expect("the remark is a string").contains("no record is that late"), "{late}");
+    let remark = late[0]["remark"].as_str().expect("the remark is a string");
+    assert!(remark.contains("no record at or after that time"), "{late}");
     let file = nodes.folder.join("offsets.csv");
     std::fs::write(&file, "orders,0,6\n\"orders\",1,1\n").expect("the file is written");
     assert_eq!(nodes.reset("g", &format!("--from-file {}", file.display())), json!([6, 1]));
     assert_eq!(nodes.reset("g", "--all-topics --shift-by -2"), json!([4, 0]));
 
     for (arguments, expected) in [
-        ("g --to-earliest", "write --topic TOPIC[:PARTITION,..] or --all-topics"),
-        ("g --topic none --to-earliest", "there is no topic none"),
-        ("g --topic orders:0,9 --to-earliest", "there is no partition orders-9"),
-        ("h --all-topics --to-earliest", "group h has committed nothing: name topics with --topic"),
-        ("h --topic orders --shift-by 1", "name an offset with --to-offset"),
+        ("g --to-earliest", "specify --topic TOPIC[:PARTITION,..] or --all-topics"),
+        ("g --topic none --to-earliest", "topic none does not exist"),
+        ("g --topic orders:0,9 --to-earliest", "unknown partitions: orders-9"),
+        ("h --all-topics --to-earliest", "group h has no committed offsets: select topics with --topic"),
+        ("h --topic orders --shift-by 1", "specify an offset with --to-offset"),
     ] {
         let error_line = nodes.error_line(&format!("group reset-offsets {arguments}"));
         assert!(error_line.contains(expected), "{arguments}: {error_line}");

@@ -183,7 +183,7 @@ fn node_hosts_more_partitions_than_open_file_limit() {
 fn cluster_stop_finds_nodes_when_dir_path_is_not_canonical() {
     let nodes = TestCluster::start("other-path", 1);
     let stopped = nodes.ok(&format!("cluster --dir {}/node-1/.. stop", nodes.folder.display()));
-    assert_eq!(stopped, "node 1 has stopped\n");
+    assert_eq!(stopped, "node 1 stopped\n");
 }
 
 #[test]

@@ -26,7 +26,7 @@ fn readme_quickstart_commands_succeed() {
     std::fs::create_dir_all(&base).expect("the directory is created");
     let port = free_ports(3);
     // These are the README's cluster directories. The guards stop the nodes even if the test fails.
-    let nodes = ["gregor-data", "apart"].map(|name| TestCluster { folder: base.join(name), base_port: port });
+    let nodes = ["gregor-data", "dedicated"].map(|name| TestCluster { folder: base.join(name), base_port: port });
     let program =
         std::path::Path::new(env!("CARGO_BIN_EXE_gregor")).parent().expect("the binary has a parent directory");
     let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap_or_default());
@@ -39,7 +39,9 @@ fn readme_quickstart_commands_succeed() {
         assert!(out.status.success(), "{command}\n{output}");
         transcript += &output;
     }
-    for output in ["created topic orders", "hello", "changed topic orders", "lost 0", "node 3 has stopped"] {
+    for output in
+        ["created topic orders", "hello", "updated the configuration of topic orders", "lost 0", "node 3 stopped"]
+    {
         assert!(transcript.contains(output), "{output} is not in:\n{transcript}");
     }
     drop(nodes);

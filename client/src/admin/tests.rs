@@ -17,16 +17,17 @@ fn admin_creates_lists_and_deletes_topics() {
         cluster.inject(api::CREATE_TOPICS, [not_controller, RequestFault::Disconnect]);
         let new_topics =
             [NewTopic::new("payments", 3, 2).with_config("retention.ms", "1000"), NewTopic::new(TOPIC, 1, 1)];
-        let created = admin.create_topics(&new_topics, false).await.expect("answers");
+        let created = admin.create_topics(&new_topics, false).await.expect("the broker responds");
         assert_eq!(created["payments"].as_ref().map(|topic| topic.partitions), Ok(Some(3)));
         let exists = created[TOPIC].as_ref().expect_err("the topic already exists");
         assert_eq!(exists.code(), Some(ErrorCode::TopicAlreadyExists));
         let names = || async {
-            let listed = admin.list_topics().await.expect("answers");
+            let listed = admin.list_topics().await.expect("the broker responds");
             listed.into_iter().map(|topic| topic.name).collect::<Vec<_>>()
         };
         assert_eq!(names().await, [TOPIC, "payments"]);
-        let deleted = admin.delete_topics(&["payments".to_owned(), TOPIC.to_owned()]).await.expect("answers");
+        let deleted =
+            admin.delete_topics(&["payments".to_owned(), TOPIC.to_owned()]).await.expect("the broker responds");
         assert_eq!(deleted["payments"], Ok(()));
         assert_eq!(deleted[TOPIC].as_ref().map_err(ClientError::code), Err(Some(ErrorCode::UnknownTopicOrPartition)));
         assert_eq!(names().await, [TOPIC]);
@@ -38,9 +39,9 @@ fn create_topics_creates_nothing_when_validate_only() {
     run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let admin = admin(&cluster);
-        let created = admin.create_topics(&[NewTopic::new("payments", 3, 1)], true).await.expect("answers");
+        let created = admin.create_topics(&[NewTopic::new("payments", 3, 1)], true).await.expect("the broker responds");
         assert!(created["payments"].is_ok());
-        assert_eq!(admin.list_topics().await.expect("answers").len(), 1);
+        assert_eq!(admin.list_topics().await.expect("the broker responds").len(), 1);
     });
 }
 
@@ -49,13 +50,13 @@ fn create_partitions_increases_count_and_rejects_decrease() {
     run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let admin = admin(&cluster);
-        admin.create_topics(&[NewTopic::new("payments", 3, 1)], false).await.expect("answers");
+        admin.create_topics(&[NewTopic::new("payments", 3, 1)], false).await.expect("the broker responds");
         cluster.inject(api::CREATE_PARTITIONS, [RequestFault::Reject(ErrorCode::NotController)]);
         let counts = |count| BTreeMap::from([("payments".to_owned(), count), ("gone".to_owned(), count)]);
-        let grown = admin.create_partitions(&counts(5), false).await.expect("answers");
+        let grown = admin.create_partitions(&counts(5), false).await.expect("the broker responds");
         assert_eq!(grown["payments"], Ok(()));
         assert_eq!(grown["gone"].as_ref().map_err(ClientError::code), Err(Some(ErrorCode::UnknownTopicOrPartition)));
-        let again = admin.create_partitions(&counts(4), false).await.expect("answers");
+        let again = admin.create_partitions(&counts(4), false).await.expect("the broker responds");
         assert_eq!(again["payments"].as_ref().map_err(ClientError::code), Err(Some(ErrorCode::InvalidPartitions)));
     });
 }
@@ -64,7 +65,7 @@ fn create_partitions_increases_count_and_rejects_decrease() {
 fn describe_topics_merges_all_pages() {
     run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 5).await;
-        let described = admin(&cluster).describe_topics(&[TOPIC.to_owned()]).await.expect("answers");
+        let described = admin(&cluster).describe_topics(&[TOPIC.to_owned()]).await.expect("the broker responds");
         let partitions = &described[TOPIC].as_ref().expect("the topic exists").partitions;
         assert_eq!(partitions.iter().map(|partition| partition.partition.0).collect::<Vec<_>>(), [0, 1, 2, 3, 4]);
         assert_eq!(cluster.versions_seen(api::DESCRIBE_TOPIC_PARTITIONS).len(), 3);
@@ -75,7 +76,7 @@ fn describe_topics_merges_all_pages() {
 fn describe_cluster_returns_id_controller_and_brokers() {
     run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(3, 1).await;
-        let described = admin(&cluster).describe_cluster().await.expect("answers");
+        let described = admin(&cluster).describe_cluster().await.expect("the broker responds");
         assert_eq!((described.cluster_id.as_str(), described.brokers.len()), ("fake", 3));
         assert_eq!(described.controller, Some(BrokerId(1)));
     });
@@ -92,7 +93,7 @@ fn alter_configs_sends_broker_resource_to_that_broker() {
             ConfigResource::Broker(Some(BrokerId(3))),
         ];
         let changes = resources.iter().map(|resource| (resource.clone(), set())).collect();
-        let outcomes = admin(&cluster).incremental_alter_configs(&changes, false).await.expect("answers");
+        let outcomes = admin(&cluster).incremental_alter_configs(&changes, false).await.expect("the broker responds");
         assert_eq!(outcomes, resources.map(|resource| (resource, Ok(()))).into());
     });
 }

@@ -31,7 +31,7 @@ fn cluster_bootstraps_when_first_address_is_unreachable() {
         let mut addresses = fake.addresses();
         addresses[0] = "127.0.0.1:1".to_owned();
         let cluster = Cluster::new(ClusterOptions::new(addresses));
-        let topic = cluster.topic(TOPIC, LONG).await.expect("broker 2 answers");
+        let topic = cluster.topic(TOPIC, LONG).await.expect("broker 2 responds");
         assert_eq!(topic.partitions.len(), 3);
         assert_eq!(cluster.leader(&orders()), Some(Leader { broker: BrokerId(1), leader_epoch: LeaderEpoch(0) }));
         assert_eq!(cluster.view().cluster_id(), Some("fake"));

@@ -214,7 +214,7 @@ fn consumer_lists_beginning_end_and_timestamp_offsets() {
         assert_eq!(listed(consumer.beginning_offsets(&both, LONG).await), offsets(5, 0));
         assert_eq!(listed(consumer.end_offsets(&both, LONG).await), offsets(10, 0));
         let timestamps = BTreeMap::from([(orders(0), WallMillis(7)), (orders(1), WallMillis(7))]);
-        let found = consumer.offsets_for_times(timestamps, LONG).await.expect("answers");
+        let found = consumer.offsets_for_times(timestamps, LONG).await.expect("the broker responds");
         assert_eq!(found[&orders(0)].map(|found| found.offset), Some(Offset(7)));
         assert_eq!(found[&orders(1)], None);
         let missing = consumer.end_offsets(&[orders(9)], Duration::from_millis(200)).await;

@@ -84,10 +84,10 @@ fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
         requests = plan.requests.len(),
         finished = plan.finished.len(),
         wake_at = ?plan.wake_at,
-        wants_identity = plan.needs_producer_id,
-        wants_route = plan.needs_route,
+        needs_producer_id = plan.needs_producer_id,
+        needs_route = plan.needs_route,
         has_leaderless,
-        "plans"
+        "sender planned produce requests"
     );
     if has_leaderless {
         shared.cluster.request_refresh();

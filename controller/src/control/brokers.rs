@@ -5,6 +5,19 @@
 //!
 //! When a log directory fails, its replicas go offline. The broker is fenced until it registers again if all of its
 //! directories have failed, or if it has replicas without an assigned directory.
+//!
+//! # Broker fencing
+//!
+//! A fenced broker is in no ISR, leads no partition, and is hidden from clients. The controller fences a broker when no
+//! heartbeat arrives for `broker.session.timeout.ms`. Unlike Kafka, it also does so as soon as a probe shows that the
+//! process has died. One batch of records removes the broker from all ISRs, elects new leaders and fences it. A later
+//! heartbeat unfences a broker that has caught up with the metadata.
+//!
+//! - `broker/src/lifecycle.rs` registers the broker and sends its heartbeats.
+//! - `controller/src/control/sessions.rs` decides when a broker is presumed dead.
+//! - `controller/src/server/probe.rs` probes the broker's listener.
+//! - `controller/src/control/partitions.rs` changes the ISRs and elects the leaders.
+//! - `broker/src/handlers/view.rs` omits fenced brokers from responses to clients.
 
 use super::directories;
 use super::draft::MetadataDraft;

@@ -3,6 +3,9 @@
 //! Each step of a decision sees the records of earlier steps in the same batch. For example, a topic that is named
 //! twice exists the second time. The offset of the next record is also available, which a registration needs for its
 //! broker epoch.
+//!
+//! Each record type requires a level of `metadata.version`. [`MetadataDraft::push`] panics if that level is not
+//! finalized.
 
 use metadata::config::{ElectionConfig, Properties};
 use metadata::delta::Delta;

@@ -3,6 +3,7 @@
 //! Partition changes go through [`ChangeBuilder`], which enforces the rules of KIP-966. Source: Kafka's
 //! `PartitionChangeBuilder` and `ReplicationControlManager`, with the ELR always enabled. One difference: if no replica
 //! is known to have all committed records, the most complete one is elected, not the last leader ([`recovery`]).
+//! `broker/src/replication.rs` lists the steps of a leader failover.
 
 mod elections;
 mod lost;

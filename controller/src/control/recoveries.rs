@@ -1,7 +1,8 @@
 //! Pure. The latest log reports for leaderless partitions: the input of unclean recovery.
 //!
 //! The reports are held only in this controller's memory and are lost on a controller failover. Brokers repeat them
-//! until there is a leader. [`super::partitions::recover`] runs the election.
+//! until there is a leader. [`super::partitions::recover`] runs the election. A report is valid for one leader epoch
+//! and one broker epoch.
 
 use metadata::image::Image;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMillis, TopicPartition};

@@ -6,6 +6,7 @@
 //! broker's listener. The evidence is two refused connections [`PROBE_INTERVAL_MS`] apart, or a response from another
 //! incarnation. A connect timeout is not evidence, because the network may be partitioned. If this controller has never
 //! reached the address, refused connections count only after the broker has had [`RECONNECT_MS`] to send a heartbeat.
+//! A broker that has not sent this controller a heartbeat yet also gets time for one ([`FAILOVER_MS`]).
 //!
 //! All times are on the controller's monotonic clock. Sessions do not survive a controller failover: a new active
 //! controller restarts every session and probes every broker immediately (`BrokerHeartbeatTracker`,

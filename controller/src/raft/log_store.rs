@@ -258,8 +258,8 @@ impl RaftLogStorage<RaftTypes> for LogStore {
         self.write_durably(Some(LogFrame::Vote(*vote))).await
     }
 
-    /// Not synced: it becomes durable with the next entry. A single node applies again what it had committed when it
-    /// restarts, and a power loss that forgets this only makes it wait for its own election.
+    /// Writes the commit point without a sync; it becomes durable with the next entry. After a restart a single node
+    /// reapplies the entries up to it. If a power loss drops the write, the node only has to wait for its election.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.0.state.lock().write([LogFrame::Committed(committed)])
     }

@@ -1,4 +1,8 @@
 //! Request batching: the active controller's request queue, and the batches that it commits as one Raft entry.
+//!
+//! Broker requests are processed before client requests. A batch accepts no further request once it has 10,000 records
+//! or 512 KiB. `controller/src/control/slices.rs` splits a large request, and `controller/src/raft/parts.rs` sends a
+//! large entry in parts.
 
 use crate::control::{ControlRequest, ControlResponse, ControllerState};
 use bytes::Bytes;

@@ -121,7 +121,7 @@ impl Authorizer {
             listener = %context.listener,
             client_id,
             api = context.api.name,
-            "denied"
+            "request denied: cluster authorization failed"
         );
         Err(ErrorCode::ClusterAuthorizationFailed)
     }

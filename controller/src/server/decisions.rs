@@ -151,7 +151,7 @@ impl ActiveController {
                     if last_term.replace(term) != Some(term) {
                         self.control.begin_term(TermId(rand::next()));
                     }
-                    tracing::info!(term, "active");
+                    tracing::info!(term, "controller became active");
                     emit(|| ControllerEvent::Activated { term });
                     let reason = self.run_active(term, &mut leadership).await;
                     tracing::info!(term, ?reason, "controller resigned: no longer active");
@@ -355,7 +355,7 @@ impl ActiveController {
     fn tick(&mut self, timers: &mut Timers, queue: &mut RequestQueue) {
         let late = time::now() - timers.sleep.deadline();
         let effects = if late > PAUSE_THRESHOLD {
-            tracing::info!(?late, "process pause detected: resetting broker sessions");
+            tracing::info!(pause = ?late, "process pause detected: resetting broker sessions");
             self.control.activate(&self.raft.applied().image(), now())
         } else {
             self.control.sessions_mut().tick(now())
@@ -387,7 +387,12 @@ impl ActiveController {
             match effect {
                 SessionEffect::Probe { broker_id, broker_epoch } => self.probe(broker_id, broker_epoch),
                 SessionEffect::Fence { broker_id, broker_epoch, refused } => {
-                    tracing::info!(%broker_id, %broker_epoch, refused, "fencing broker: session expired or liveness probe failed");
+                    tracing::info!(
+                        %broker_id,
+                        %broker_epoch,
+                        connection_refused = refused,
+                        "fencing broker: session expired or liveness probe failed"
+                    );
                     emit(|| ControllerEvent::BrokerDead { broker_id, refused });
                     queue.push_internal(ControlRequest::FenceBroker { broker_id, broker_epoch });
                 }

@@ -4,7 +4,7 @@
 //! against a node with a topic `orders` of one partition and one replica. Prints the client's latencies before and
 //! during the attack, and the node's peak resident memory.
 
-use enemy::{Enemy, batch, framed, produce};
+use enemy::{RequestFuzzer, batch, framed, produce};
 use std::{
     io::{self, Read, Write},
     net::{SocketAddr, TcpStream},
@@ -88,7 +88,7 @@ fn summarize(mut latencies: Vec<Duration>) -> String {
 }
 
 fn attack(address: SocketAddr, seed: u64, sent: &AtomicU64, count: u64) {
-    let (mut enemy, mut stream) = (Enemy::new(seed), None);
+    let (mut enemy, mut stream) = (RequestFuzzer::new(seed), None);
     while sent.fetch_add(1, Ordering::Relaxed) < count {
         let frame = enemy.next();
         let mut open = stream.take().unwrap_or_else(|| connect(address));

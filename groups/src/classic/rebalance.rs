@@ -1,5 +1,15 @@
 //! Pure. Rebalances of classic groups: starting a rebalance, completing its join phase, and the session, join and sync
 //! timeouts.
+//!
+//! A rebalance starts when a member joins, leaves or changes its subscription, or when its session expires:
+//!
+//! 1. The members learn of it from their next Heartbeat response (`groups/src/classic/heartbeat.rs`).
+//! 2. Each member sends JoinGroup (`groups/src/classic/join.rs`). The join phase ends when all have joined or the
+//!    rebalance timeout expires. The generation then increases, and the group leader receives all subscriptions.
+//! 3. The group leader computes the assignment and sends it in SyncGroup. Each member receives its part once the
+//!    assignment is committed (`groups/src/classic/sync.rs`).
+//!
+//! `groups/src/classic.rs` shows the states. For the rebalance protocol of KIP-848, see `groups/src/consumer.rs`.
 
 use super::members::{ExpiredSession, Member};
 use super::messages::{DelayedResponse, SyncResponse};

@@ -2,7 +2,7 @@
 //! SyncGroup returns its current assignment, and Heartbeat notifies it when it must rejoin.
 //!
 //! The member's generation is its member epoch. It acknowledges a revocation by rejoining without the revoked
-//! partitions.
+//! partitions. Unlike in a classic group, its JoinGroup and SyncGroup never wait for other members.
 
 use super::draft::GroupDraft;
 use super::heartbeat::{ReconcileResult, SessionRefresh, SubscriptionChange, replace_member, update_member};

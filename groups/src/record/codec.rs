@@ -1,4 +1,9 @@
 //! Pure. Serialization of `__consumer_offsets` records in Kafka's binary format.
+//!
+//! Two tagged fields are specific to gregor, and Kafka skips them:
+//!
+//! - The topic id of a committed offset, by which a shard drops the offsets of deleted topics when it loads.
+//! - The time since which a consumer group has been empty, from which offset retention counts.
 
 use super::{
     ClassicGroupValue, ClassicMemberMetadata, ClassicMemberValue, CommittedOffset, ConsumerGroupValue,

@@ -1,5 +1,7 @@
 //! Pure. Online migration between the classic and the consumer protocol, and classic requests to consumer groups
 //! (KIP-848).
+//!
+//! A migration is one batch of records: the tombstones of the old group, followed by the records of the new one.
 
 use super::{
     CoordinatorTime, DelayedResponse, Group, GroupShard, JoinRequest, LeaveResult, MemberIdentity, SyncRequest,

@@ -1,4 +1,16 @@
 //! Pure. OffsetCommit, OffsetDelete and the validation of OffsetFetch.
+//!
+//! An offset commit takes these steps:
+//!
+//! 1. `broker/src/handlers/offset_commit.rs` receives the request, and `broker/src/coordinator.rs` finds the group's
+//!    shard.
+//! 2. The group validates the member and its generation (`groups/src/classic/offsets.rs`) or member epoch
+//!    (`groups/src/consumer/offsets.rs`), which fences stale members.
+//! 3. This module returns one record per partition (`groups/src/record.rs`).
+//! 4. `broker/src/coordinator/shard.rs` appends the records to `__consumer_offsets`, and responds once the high
+//!    watermark has passed them.
+//!
+//! `groups/src/offsets.rs` holds the committed offsets and expires them.
 
 use super::{CoordinatorTime, DelayedResponse, Group, GroupShard};
 use crate::{

@@ -1,4 +1,4 @@
-"""Sends ten orders without waiting for each, and hears later how it went: callbacks.py [BOOTSTRAP]"""
+"""Sends ten orders asynchronously, and receives the results in callbacks: callbacks.py [BOOTSTRAP]"""
 
 import json
 import sys

@@ -1,4 +1,4 @@
-"""Commits by hand, after the work is done: commit.py [BOOTSTRAP]"""
+"""Commits the offset manually after processing a record: commit.py [BOOTSTRAP]"""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""Commits offsets that it names, with a word about them, and one without waiting for it: commit_offsets.py [BOOTSTRAP]"""
+"""Commits explicit offsets, one with metadata and one asynchronously: commit_offsets.py [BOOTSTRAP]"""
 
 import sys
 
@@ -22,5 +22,5 @@ while not future.is_done:
     consumer.poll(timeout_ms=100)
 print("committed", consumer.committed(partition))
 consumer.seek(partition, consumer.committed(partition))
-print("goes on at", next(consumer).offset)
+print("resumes at", next(consumer).offset)
 consumer.close()

@@ -1,4 +1,4 @@
-"""Reads orders in a group, from the beginning at first, and ends when nothing comes for a while: consumer.py [BOOTSTRAP]"""
+"""Consumes orders in a group, initially from the earliest offset, and exits when idle: consumer.py [BOOTSTRAP]"""
 
 import json
 import sys

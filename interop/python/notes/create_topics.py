@@ -1,4 +1,4 @@
-"""Creates the topics that the other notes use: create_topics.py [BOOTSTRAP]"""
+"""Creates the topics that the other examples use: create_topics.py [BOOTSTRAP]"""
 
 import sys
 
@@ -11,5 +11,5 @@ for name, partitions in [("orders", 3), ("orders-archive", 1), ("lines", 1), ("a
         admin.create_topics(new_topics=[NewTopic(name=name, num_partitions=partitions, replication_factor=1)], validate_only=False)
         print("created", name)
     except TopicAlreadyExistsError:
-        print(name, "is there already")
+        print(name, "already exists")
 admin.close()

@@ -1,4 +1,4 @@
-"""The groups of a cluster, who is in them and how far they have come: groups.py [BOOTSTRAP]"""
+"""Lists, describes and deletes consumer groups, and shows their committed offsets: groups.py [BOOTSTRAP]"""
 
 import sys
 

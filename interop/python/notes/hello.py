@@ -1,4 +1,4 @@
-"""The shortest producer: hello.py [BOOTSTRAP]"""
+"""A minimal producer: hello.py [BOOTSTRAP]"""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""The topics of a cluster, and the partitions of one: list_topics.py [BOOTSTRAP]"""
+"""Lists the topics of a cluster and the partitions of one topic: list_topics.py [BOOTSTRAP]"""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""Reads every topic whose name begins with "orders": pattern.py [BOOTSTRAP]"""
+"""Subscribes to every topic whose name starts with "orders": pattern.py [BOOTSTRAP]"""
 
 import sys
 

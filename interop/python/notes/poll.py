@@ -1,4 +1,4 @@
-"""Asks for messages a few at a time: poll.py [BOOTSTRAP]"""
+"""Polls for at most two records at a time: poll.py [BOOTSTRAP]"""
 
 import sys
 

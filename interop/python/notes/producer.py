@@ -1,4 +1,4 @@
-"""Sends ten orders as JSON, with a key each, and waits for each of them: producer.py [BOOTSTRAP]"""
+"""Sends ten keyed orders as JSON, and waits for each acknowledgement: producer.py [BOOTSTRAP]"""
 
 import json
 import sys

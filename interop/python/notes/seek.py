@@ -1,4 +1,4 @@
-"""Reads one partition without a group, from wherever it likes: seek.py [BOOTSTRAP]"""
+"""Consumes one partition without a group, and seeks to different offsets: seek.py [BOOTSTRAP]"""
 
 import sys
 

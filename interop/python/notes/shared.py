@@ -1,4 +1,4 @@
-"""Two consumers of one group share the partitions of a topic, and one has them all when the other leaves: shared.py [BOOTSTRAP]"""
+"""Two consumers in a group share a topic. When one leaves, the other gets all partitions: shared.py [BOOTSTRAP]"""
 
 import sys
 import threading

@@ -1,4 +1,4 @@
-"""Where a partition stood at some time: times.py [BOOTSTRAP]"""
+"""Looks up offsets by timestamp: times.py [BOOTSTRAP]"""
 
 import sys
 import time

@@ -4,6 +4,10 @@
 //! controller therefore starts its term with a record that holds a random id, and the image keeps the start offset of
 //! each term, as a partition's log does for leader epochs (KIP-101). Two logs with the same term id at an offset are
 //! identical up to that offset.
+//!
+//! A broker sends its offset and term id when it fetches metadata and when it registers. If the controllers do not have
+//! that position, they were restored: the broker restarts, and `controller/src/control/partitions/restore.rs` puts
+//! every partition into unclean recovery. `docs/upgrading.md` has the procedures.
 
 use super::Image;
 use protocol::ids::{MetadataOffset, TermId};

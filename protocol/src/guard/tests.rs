@@ -76,7 +76,7 @@ fn guard_checks_count_and_length_of_tagged_fields() {
 
 #[test]
 fn first_flexible_versions_match_kafka() {
-    // API key and first flexible version, from `message-schemas.tsv` of the fixtures.
+    // API key and first flexible version, from Kafka's message schemas.
     let kafka = [
         (0, 9),
         (1, 12),
@@ -106,7 +106,7 @@ fn first_flexible_versions_match_kafka() {
 #[test]
 fn guard_rejects_compact_string_over_32767_bytes() {
     let compact = |length: usize| {
-        let length_and_one = u32::try_from(length + 1).expect("small");
+        let length_and_one = u32::try_from(length + 1).expect("the length fits in a u32");
         let varint = [length_and_one as u8 | 0x80, (length_and_one >> 7) as u8 | 0x80, (length_and_one >> 14) as u8];
         // A null blob, no numbers, no parts, a null cursor and no tagged fields.
         [&varint[..], &vec![b'n'; length], &[0, 1, 1, 255, 0]].concat()

@@ -187,13 +187,13 @@ mod tests {
             let before = header(&original);
             let keeps = |offset_delta: i32| kept >> offset_delta & 1 == 1;
             let marks: Vec<bool> = (0..timestamps.len() as i32).map(keeps).collect();
-            let expected: Vec<_> = records(&original, LARGE).expect("sound").into_iter()
+            let expected: Vec<_> = records(&original, LARGE).expect("valid batch").into_iter()
                 .filter(|record| keeps((record.offset.0 - 1000) as i32)).collect();
             prop_assume!(!expected.is_empty());
-            let decompressed = DecompressedBatch::decompress(&original, LARGE).expect("sound");
-            let bytes = decompressed.retain(horizon.map(WallMillis), &marks).expect("sound");
+            let decompressed = DecompressedBatch::decompress(&original, LARGE).expect("valid batch");
+            let bytes = decompressed.retain(horizon.map(WallMillis), &marks).expect("valid batch");
             let after = header(&bytes);
-            prop_assert_eq!(records(&bytes, LARGE).expect("sound"), expected.clone());
+            prop_assert_eq!(records(&bytes, LARGE).expect("valid batch"), expected.clone());
             prop_assert_eq!((after.base_offset, after.last_offset()), (before.base_offset, before.last_offset()));
             prop_assert_eq!(after.last_sequence(), before.last_sequence());
             prop_assert_eq!(after.leader_epoch, before.leader_epoch);
@@ -201,9 +201,10 @@ mod tests {
             prop_assert_eq!((after.compression(), after.is_transactional()), (before.compression(), true));
             prop_assert_eq!(after.delete_horizon(), horizon.map(WallMillis));
             // An existing delete horizon is preserved.
-            let again = DecompressedBatch::decompress(&bytes, LARGE).expect("sound").retain(Some(WallMillis(1)), &[true; 20]).expect("sound");
+            let again = DecompressedBatch::decompress(&bytes, LARGE).expect("valid batch")
+                .retain(Some(WallMillis(1)), &[true; 20]).expect("valid batch");
             prop_assert_eq!(header(&again).delete_horizon(), Some(WallMillis(horizon.unwrap_or(1))));
-            prop_assert_eq!(records(&again, LARGE).expect("sound"), expected);
+            prop_assert_eq!(records(&again, LARGE).expect("valid batch"), expected);
         }
     }
 

@@ -1,4 +1,6 @@
 //! The lifecycle of simulated nodes: start, crash, pause and stall.
+//!
+//! A crash runs no destructors, so a program cannot clean up as it dies.
 
 use super::{
     HARNESS, ProcessId,

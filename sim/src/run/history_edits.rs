@@ -19,7 +19,7 @@ use storage::event::{AppendOrigin, LogEvent};
 mod members;
 
 const SCENARIO: &str = r#"
-title = "A leader dies and comes back"
+title = "The leader crashes and restarts"
 lasts = "9s"
 timeline = [{ at = "3s", fault = "kill", node = "leader of orders-0", lasts = "3s" }]
 [[topic]]

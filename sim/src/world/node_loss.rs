@@ -1,4 +1,7 @@
 //! Permanent node loss, up to the limit of the fault budget.
+//!
+//! In a scenario at the edge of the fault budget, the run removes as many nodes as `Ledger::tolerates_loss_of` and the
+//! quorum allow once the faults end. The remaining nodes must recover without them.
 
 use super::SimCluster;
 use crate::event::ClusterEvent;

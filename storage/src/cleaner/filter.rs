@@ -14,6 +14,9 @@
 //! learns epoch start offsets from the batches that it fetches. If it learned one that is too high and became leader, a
 //! returning follower would keep uncommitted records of the previous epoch (KIP-101; invariant
 //! `follower_log_is_leader_prefix`).
+//!
+//! **Limitation.** As in Kafka, this can still happen if the epoch's first batch is below the log start offset, or if
+//! an older cleaner removed it.
 
 use super::{offset_map::OffsetMap, transactions::CleanedTransactions};
 use crate::producer_state::{EndTransactionMarker, ProducerState};

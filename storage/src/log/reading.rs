@@ -1,4 +1,9 @@
 //! Log reads: zero-copy slices of segment files, and their verification before they are sent.
+//!
+//! Verification covers each batch's CRC. The fields outside the CRC, the base offset and the leader epoch, are checked
+//! against the neighbouring batches, the gap index and the leader epoch cache. Data that this process wrote recently is
+//! not verified. Kafka sends what it reads, and leaves the check to the receiver. `broker/src/partition/failure.rs`
+//! describes how the broker handles corruption.
 
 use super::Log;
 use crate::{

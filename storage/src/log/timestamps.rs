@@ -2,6 +2,8 @@
 //!
 //! If timestamps are out of order, a lookup may scan whole segments and decompress many batches. The log therefore only
 //! chooses the starting point, and the [`TimestampLookup`] runs without the log or the partition's lock.
+//!
+//! The broker runs it in bounded steps on the disk's threads, so a long search delays other work by only one step.
 
 use super::{Log, read};
 use crate::{

@@ -1,4 +1,7 @@
 //! Log truncation: from the end for a diverged follower, from the start by advancing the log start offset, or in full.
+//!
+//! A truncated segment does not roll until it is synced. Otherwise a power loss could restore its old records in front
+//! of newer ones. The `truncated` marker file upholds this across a restart.
 
 use super::Log;
 use crate::{

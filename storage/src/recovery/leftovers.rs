@@ -3,6 +3,13 @@
 //! A `.cleaned` file is incomplete and a `.deleted` file awaits deletion; both are removed. A `.swap` segment is
 //! complete and replaces the segments whose offsets it covers (`LogLoader.removeTempFilesAndCollectSwapFiles`): they
 //! are deleted, and it is renamed. Its `.log` file is renamed last, so an interrupted swap can be repeated.
+//!
+//! The marker files are:
+//!
+//! - `compacted`: the log may have offset gaps.
+//! - `damaged`: the running broker detected corruption, so the next start validates the whole log.
+//! - `unrecovered`: the log still needs recovery, even after a clean shutdown.
+//! - `truncated`: the last segment's new length may not be durable.
 
 use super::{LogLoader, parse_offset, remove_if_present};
 use crate::{

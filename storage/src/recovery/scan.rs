@@ -1,4 +1,10 @@
 //! The log recovery scan: validates batches up to the first torn write, and distinguishes torn writes from corruption.
+//!
+//! gregor's cleaner leaves no offset gap between two segments. After a crash, such a gap means that the records never
+//! reached the device.
+//!
+//! **Limitation.** Kafka's cleaner does leave such gaps. In a log that Kafka compacted, they count as compaction only
+//! below the recovery point, so shut Kafka down cleanly before gregor takes over its files.
 
 use super::{
     LogLoader, SCAN_BYTES,

@@ -50,8 +50,8 @@ fn contents(log: &Log) -> Vec<StoredBatch> {
         read.check().expect("data should be valid");
         assert!(!read.slice.is_empty() && read.next_offset > at, "read at {at} must make progress");
         for batch in batches(&read.slice.read().expect("read should succeed")) {
-            let (header, bytes) = batch.expect("whole");
-            check_crc(&header, bytes).expect("sound");
+            let (header, bytes) = batch.expect("batch is complete");
+            check_crc(&header, bytes).expect("batch is valid");
             assert!(
                 stored.last().is_none_or(|last| last.header.next_offset() <= header.base_offset),
                 "batches must be in offset order"
@@ -59,7 +59,7 @@ fn contents(log: &Log) -> Vec<StoredBatch> {
             stored.push(StoredBatch {
                 header,
                 bytes: bytes.to_vec(),
-                records: records(bytes, 1 << 20).expect("sound"),
+                records: records(bytes, 1 << 20).expect("batch is valid"),
             });
         }
         at = read.next_offset;
@@ -830,7 +830,7 @@ fn max_timestamp_lookup_ignores_batches_that_compaction_emptied() {
         let mut log = create(&disk, compacted()).await;
         for (key, timestamp) in [(0, 90), (1, 20), (0, 10)] {
             leader_append(&mut log, keyed(Compression::None, (-1, -1, -1), false, &[(key, true)], timestamp), 1)
-                .expect("healthy");
+                .expect("disk is healthy");
         }
         log.roll(NOW).expect("disk is healthy");
         compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
@@ -875,8 +875,9 @@ fn compaction_retains_last_batch_of_producer_as_empty_batch() {
     simulated(1, |disk, _| async move {
         let mut log = create(&disk, compacted()).await;
         leader_append(&mut log, keyed(Compression::None, (7, 3, 0), false, &[(0, true), (1, true)], 1), 0)
-            .expect("healthy");
-        leader_append(&mut log, keyed(Compression::None, (7, 3, 2), false, &[(0, true)], 2), 0).expect("healthy");
+            .expect("disk is healthy");
+        leader_append(&mut log, keyed(Compression::None, (7, 3, 2), false, &[(0, true)], 2), 0)
+            .expect("disk is healthy");
         put(&mut log, &[(0, true), (1, true)], 3);
         log.roll(NOW).expect("disk is healthy");
         compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
@@ -1030,8 +1031,9 @@ fn undecodable_batch_is_skipped_by_lookups_and_kept_by_compaction() {
         assert_eq!(found.map(|found| found.offset), Some(Offset(4)));
         log.roll(NOW).expect("disk is healthy");
         compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
-        let bytes = log.read(Offset(0), Offset(5), 1 << 20, true).expect("in range").slice.read().expect("healthy");
-        let counts: Vec<_> = batches(&bytes).map(|batch| batch.expect("whole").0.record_count).collect();
+        let bytes =
+            log.read(Offset(0), Offset(5), 1 << 20, true).expect("in range").slice.read().expect("disk is healthy");
+        let counts: Vec<_> = batches(&bytes).map(|batch| batch.expect("batch is complete").0.record_count).collect();
         assert_eq!(counts, [1, 2, 1], "key 0 keeps its readable value");
     });
 }

@@ -34,7 +34,7 @@ fn base_offsets(log: &Log) -> Vec<i64> {
         let read = log.read(at, log.log_end_offset(), 300, true).expect("offset should be in range");
         read.check().expect("data should be valid");
         let bytes = read.slice.read().expect("read should succeed");
-        found.extend(batches(&bytes).map(|batch| batch.expect("whole").0.base_offset.0));
+        found.extend(batches(&bytes).map(|batch| batch.expect("batch is complete").0.base_offset.0));
         at = read.next_offset.max(at.plus(1));
     }
     found
@@ -163,7 +163,7 @@ fn recovery_keeps_batches_after_gap_when_leader_epoch_before_it_is_corrupt() {
             let mut model = write_log(&disk).await;
             let starts = |path: &str| -> Vec<u64> {
                 let bytes = device.written(path).expect("file should exist");
-                let sizes = batches(&bytes).map(|batch| batch.expect("whole").1.len() as u64);
+                let sizes = batches(&bytes).map(|batch| batch.expect("batch is complete").1.len() as u64);
                 sizes.scan(0, |end, size| Some(std::mem::replace(end, *end + size))).collect()
             };
             let (first, second) = (segments(&device)[0].clone(), segments(&device)[1].clone());

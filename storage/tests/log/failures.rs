@@ -123,7 +123,7 @@ fn log_rejects_appends_until_deletion_of_truncated_segments_is_durable() {
             Err(AppendError::Log(LogError::SyncPending { .. }))
         ));
         task.await.expect("disk is healthy");
-        leader_append(&mut log, plain_batch(3, 0), 0).expect("settled");
+        leader_append(&mut log, plain_batch(3, 0), 0).expect("log should accept appends");
     });
 }
 
@@ -157,7 +157,7 @@ fn recovery_tolerates_missing_and_corrupt_indexes() {
                         // A time index entry that is too low only slows the lookup; one that is too high is detected or
                         // rebuilt.
                         if suffix == "index" || corruption == FileCorruption::Remove {
-                            assert!(found.expect("sound").is_some());
+                            assert!(found.expect("log is intact").is_some());
                         }
                     }
                 });

@@ -89,7 +89,7 @@ fn base_offsets(log: &Log) -> Vec<i64> {
         let read = log.read(at, log.log_end_offset(), 1 << 20, true).expect("offset should be in range");
         read.check().expect("data should be valid");
         let bytes = read.slice.read().expect("read should succeed");
-        found.extend(batches(&bytes).map(|batch| batch.expect("whole").0.base_offset.0));
+        found.extend(batches(&bytes).map(|batch| batch.expect("batch is complete").0.base_offset.0));
         at = read.next_offset.max(at.plus(1));
     }
     found

@@ -61,8 +61,11 @@ fn log_opens_partition_written_by_kafka() {
             assert_eq!((log.latest_epoch(), log.epochs().len()), (Some(LeaderEpoch(0)), 1));
             let producer = log.producers().get(ProducerId(0)).expect("an idempotent producer");
             assert_eq!(producer.last_batch().map(|batch| batch.last_offset), Some(Offset(1)));
-            let found =
-                log.timestamp_lookup(WallMillis(1_795_251_960_960), Offset(2)).run().expect("sound").expect("found");
+            let found = log
+                .timestamp_lookup(WallMillis(1_795_251_960_960), Offset(2))
+                .run()
+                .expect("log is intact")
+                .expect("found");
             assert_eq!(found.offset, Offset(1));
             assert_eq!(LogModel::from_log(&log).bytes(), T1.1[1].1);
         });
@@ -74,7 +77,7 @@ fn rebuilt_indexes_are_identical_to_kafka_indexes() {
     simulated(1, |disk, device| async move {
         let mut log = open_fixture(&disk, TRANSACTIONS, RecoveryMode::Unclean { recovery_point: Offset(0) }).await;
         assert_eq!((log.log_end_offset(), log.size()), (Offset(43), 5150));
-        log.close().expect("healthy").await.expect("healthy");
+        log.close().expect("disk is healthy").await.expect("disk is healthy");
         for (name, bytes) in TRANSACTIONS.1.iter().filter(|(name, _)| !name.ends_with("snapshot")) {
             let actual = device.written(&format!("__transaction_state-0/{name}"));
             assert_eq!(actual.as_deref(), Some(*bytes), "{name}");
@@ -93,7 +96,7 @@ fn partition_directory_matches_kafka_layout() {
         for at in 0..10 {
             leader_append(&mut log, producer_batch((1, 0, at * 3), 3, i64::from(at)), 0).expect("disk is healthy");
         }
-        log.close().expect("healthy").await.expect("healthy");
+        log.close().expect("disk is healthy").await.expect("disk is healthy");
         let files: Vec<String> = device.files().iter().map(|path| path.replace("orders-3/", "")).collect();
         assert_eq!(
             files,

@@ -122,7 +122,7 @@ fn check_reads(log: &storage::Log, model: &LogModel) {
     assert!(matches!(log.read(end.plus(1), end.plus(2), 10, true), Err(ReadError::OutOfRange { .. })));
     for timestamp in [0, 100, 250, 499, 600] {
         let first = model.batches.iter().find_map(|(header, bytes)| {
-            let records = protocol::record_batch::records(bytes, 1 << 20).expect("sound");
+            let records = protocol::record_batch::records(bytes, 1 << 20).expect("batch is valid");
             let found = records.into_iter().find(|record| record.timestamp >= WallMillis(timestamp))?;
             Some((found.offset, found.timestamp, header.leader_epoch))
         });
@@ -167,7 +167,7 @@ fn log_reads_closed_segments_through_index_files() {
             );
         }
         assert_matches_model(&log, &model);
-        log.close().expect("healthy").await.expect("healthy");
+        log.close().expect("disk is healthy").await.expect("disk is healthy");
         let log = open(&disk, config, RecoveryMode::Clean).await.expect("log should open");
         assert_matches_model(&log, &model);
     });

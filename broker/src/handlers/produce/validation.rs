@@ -1,5 +1,5 @@
 //! Validates and recompresses produced batches: on the connection's task while that is cheap, otherwise on a blocking
-//! thread.
+//! thread. Validation parses every record.
 //!
 //! A batch of a few KiB can decompress to 64 MiB. Inline work is bounded by the bytes that the client sent, so that
 //! such a batch delays only its own connection.

@@ -1,6 +1,6 @@
 //! `gregor cluster run FILE`: runs a simulator scenario on real processes. Signals inject crashes and pauses, and a
-//! proxy injects network faults. The workloads are the simulator's, and their client history is checked against the
-//! same invariants.
+//! proxy injects network faults. The workloads are the simulator's. Only the invariants that need nothing but the
+//! client history are checked (`InvariantChecker::for_history`).
 //!
 //! These runs are not deterministic: they use real time and the operating system's scheduler.
 
@@ -173,7 +173,7 @@ impl ClusterRunArgs {
                 "scenario": self.scenario,
                 "sent": history.sent,
                 "acknowledged": history.acknowledged,
-                "refused": history.rejected,
+                "rejected": history.rejected,
                 "unknown": history.unknown,
                 "drained": history.drained,
                 "failure": failed,

@@ -46,7 +46,7 @@ impl UpgradeArgs {
         admin.upgrade_feature(METADATA_VERSION, self.to, self.dry_run).await?;
         let result = match (from == self.to, self.dry_run) {
             (true, _) => "unchanged",
-            (false, true) => "possible",
+            (false, true) => "can be finalized",
             (false, false) => "finalized",
         };
         let row = vec![METADATA_VERSION.to_owned(), from.to_string(), self.to.to_string(), result.to_owned()];

@@ -26,9 +26,9 @@ pub struct ResetOffsetsArgs {
     /// Group ID
     group: String,
     #[command(flatten)]
-    whose: ResetScopeArgs,
+    scope: ResetScopeArgs,
     #[command(flatten)]
-    where_to: ResetTargetArgs,
+    target: ResetTargetArgs,
     /// Print the plan without applying it (the default)
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
@@ -80,7 +80,7 @@ struct ResetTargetArgs {
 }
 
 impl ResetTargetArgs {
-    fn target(self, group: &str) -> Result<ResetTarget, CliError> {
+    fn resolve(self, group: &str) -> Result<ResetTarget, CliError> {
         let ResetTargetArgs { to_latest, to_offset, shift_by, to_datetime, by_duration, to_current, from_file, .. } =
             self;
         if let Some(file) = from_file {
@@ -108,8 +108,8 @@ impl ResetTargetArgs {
 impl ResetOffsetsArgs {
     /// Prints the reset plan, and with `--execute` commits it first.
     pub async fn run(self, groups: &ConsumerGroupService, format: OutputFormat) -> Result<(), CliError> {
-        let target = self.where_to.target(&self.group)?;
-        let scope = match (&target, self.whose.all_topics, self.whose.topics) {
+        let target = self.target.resolve(&self.group)?;
+        let scope = match (&target, self.scope.all_topics, self.scope.topics) {
             (ResetTarget::Plan(_), ..) => ResetScope::Plan,
             (_, true, _) => ResetScope::Committed,
             (_, false, topics) if !topics.is_empty() => ResetScope::Topics(topics),

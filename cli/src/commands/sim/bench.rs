@@ -29,8 +29,8 @@ struct BenchTotals {
     events: u64,
 }
 
-/// Runs an idle cluster, swarm seeds and the load scenario in this process, and prints virtual seconds per CPU second
-/// for each.
+/// Runs an idle cluster, swarm seeds and the load scenario in this process, and prints the speedup of each: virtual
+/// seconds per CPU second.
 pub(super) fn run(format: OutputFormat) -> Result<ExitCode, CliError> {
     let idle = Scenario::parse(IDLE).map_err(CliError::new)?;
     let loads: [(&str, Vec<Scenario>); 3] = [
@@ -53,7 +53,8 @@ pub(super) fn run(format: OutputFormat) -> Result<ExitCode, CliError> {
             totals.events.to_string(),
         ]);
     }
-    let headings = ["LOAD", "VIRTUAL S", "CPU S", "VIRTUAL S A CPU S", "RUNS A CPU MINUTE", "CHECKS", "EVENTS"];
+    let headings =
+        ["WORKLOAD", "VIRTUAL SECONDS", "CPU SECONDS", "SPEEDUP", "RUNS PER CPU MINUTE", "CHECK OVERHEAD", "EVENTS"];
     output::print_rows(format, &headings, &rows)?;
     if format == OutputFormat::Table {
         let peak_kib = procfs::own_status("VmHWM:").unwrap_or(0);

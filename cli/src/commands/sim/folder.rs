@@ -83,6 +83,7 @@ pub fn record(folder: &Path, job: &SimJob, outcome: &RunOutcome) -> Result<(), C
 )]
 pub struct ShowArgs {
     /// Output directory of a run
+    #[arg(value_name = "DIR")]
     folder: PathBuf,
     /// Show only the events of this node
     #[arg(long)]
@@ -111,12 +112,12 @@ impl ShowArgs {
         );
         let rows = [
             ("run", summary.token.clone()),
-            ("claim", summary.invariant.unwrap_or_else(|| "no violation".into())),
+            ("violation", summary.invariant.unwrap_or_else(|| "none".into())),
             ("records", summary.history),
             ("report", path(REPORT).display().to_string()),
         ];
         let rows: Vec<Vec<String>> = rows.into_iter().map(|(label, value)| vec![label.into(), value]).collect();
-        print!("\n{}", table(&["WHAT", ""], &rows));
+        print!("\n{}", table(&["FIELD", "VALUE"], &rows));
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -53,7 +53,7 @@ impl SelftestArgs {
             rows.push(row);
         }
         if !mutants.is_empty() {
-            let headings = ["ID", "MUTANT", "RESULT", "BY", "SEEDS", "RATE", "DIVERGED", "REPLAY"];
+            let headings = ["ID", "MUTANT", "RESULT", "CAUGHT BY", "SEEDS", "RATE", "DIVERGED", "REPLAY"];
             output::print_rows(self.output, &headings, &rows)?;
         }
         rows.clear();
@@ -64,7 +64,7 @@ impl SelftestArgs {
             rows.push(row);
         }
         if !canaries.is_empty() {
-            output::print_rows(self.output, &["CANARY", "EXPECTED", "RESULT", "ABOUT"], &rows)?;
+            output::print_rows(self.output, &["CANARY", "EXPECTED", "RESULT", "DESCRIPTION"], &rows)?;
         }
         Ok(ExitCode::from(if missed > 0 { EXIT_COVERAGE_MISSED } else { 0 }))
     }

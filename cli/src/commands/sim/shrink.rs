@@ -217,13 +217,13 @@ fn comparison_table(before: (&Scenario, &RunOutcome), after: (&Scenario, &RunOut
     let rows = [
         row("faults injected", &|_, outcome| outcome.faults.values().sum::<u64>().to_string()),
         row("timeline steps", &|scenario, _| scenario.timeline.len().to_string()),
-        row("length", &|scenario, _| scenario.lasts.to_string()),
+        row("duration", &|scenario, _| scenario.lasts.to_string()),
         row("clients", &|scenario, _| scenario.workloads.iter().map(|load| load.clients).sum::<i32>().to_string()),
         row("records sent", &|_, outcome| sent(&outcome.history)),
         row("partitions", &|scenario, _| scenario.topics.iter().map(|topic| topic.partitions).sum::<i32>().to_string()),
         row("brokers", &|scenario, _| scenario.cluster.brokers.to_string()),
     ];
-    table(&["WHAT", "BEFORE", "AFTER"], &rows)
+    table(&["METRIC", "BEFORE", "AFTER"], &rows)
 }
 
 impl PinArgs {

@@ -214,7 +214,7 @@ fn list(format: OutputFormat) -> Result<ExitCode, CliError> {
     let canaries = runtime::simulation::canaries::ALL;
     canaries.iter().for_each(|canary| add("canary", canary.name, canary.about));
     mutants::all().for_each(|mutant| add("mutant", &format!("{} {}", mutant.id, mutant.name), mutant.about));
-    output::print_rows(format, &["KIND", "NAME", "ABOUT"], &rows)?;
+    output::print_rows(format, &["KIND", "NAME", "DESCRIPTION"], &rows)?;
     Ok(ExitCode::SUCCESS)
 }
 

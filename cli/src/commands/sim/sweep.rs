@@ -48,7 +48,7 @@ pub struct SimRunArgs {
     #[arg(long, conflicts_with_all = ["junit", "output", "twice", "hashes"])]
     pins_only: bool,
     #[command(flatten)]
-    how: BatchArgs,
+    batch: BatchArgs,
 }
 
 /// The arguments of `gregor sim sweep`.
@@ -76,7 +76,7 @@ pub struct SweepArgs {
     #[arg(long, conflicts_with_all = ["mutant", "shard"])]
     guided: bool,
     #[command(flatten)]
-    how: BatchArgs,
+    batch: BatchArgs,
 }
 
 /// The options that `gregor sim run` and `gregor sim sweep` share.
@@ -129,16 +129,16 @@ impl Shard {
 impl SimRunArgs {
     /// Runs the selected scenarios, and then checks that they catch their pinned mutants.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        map_for_bisect(self.how.bisect, self.run_scenarios())
+        map_for_bisect(self.batch.bisect, self.run_scenarios())
     }
 
     fn run_scenarios(&self) -> Result<ExitCode, CliError> {
         let jobs = select_jobs(&self.names, self.seeds)?;
         let code = match self.pins_only {
             true => ExitCode::SUCCESS,
-            false => run_jobs(plan(jobs.clone(), &self.how), &self.how, "scenarios", jobs.len() as u64, false)?,
+            false => run_jobs(plan(jobs.clone(), &self.batch), &self.batch, "scenarios", jobs.len() as u64, false)?,
         };
-        let stale = check_pins(&jobs, &self.how)?;
+        let stale = check_pins(&jobs, &self.batch)?;
         Ok(if stale > 0 && code == ExitCode::SUCCESS { ExitCode::FAILURE } else { code })
     }
 }
@@ -146,7 +146,7 @@ impl SimRunArgs {
 impl SweepArgs {
     /// Runs the sweep, and returns its exit code.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        map_for_bisect(self.how.bisect, self.search())
+        map_for_bisect(self.batch.bisect, self.search())
     }
 
     fn search(&self) -> Result<ExitCode, CliError> {
@@ -160,17 +160,17 @@ impl SweepArgs {
         let checks_coverage = mutant.is_none();
         let deadline = self.lasts.map(|lasts| time::now() + lasts.0);
         if self.guided {
-            let (folder, parallel) = (self.how.out.clone(), parallel(self.how.jobs));
-            let twice = self.how.twice;
+            let (folder, parallel) = (self.batch.out.clone(), parallel(self.batch.jobs));
+            let twice = self.batch.twice;
             let search = guided::GuidedSearch { from, count, folder, parallel, twice, deadline };
-            return run_and_report(&self.how, "sweep", deadline, required_runs, checks_coverage, |on_result| {
+            return run_and_report(&self.batch, "sweep", deadline, required_runs, checks_coverage, |on_result| {
                 block_on_real(search.run(on_result))
             });
         }
         let job = move |index| SimJob { source: SWARM.into(), seed: from + index, mutant: mutant.clone() };
-        let mut plan = plan(seeds.map(job), &self.how);
+        let mut plan = plan(seeds.map(job), &self.batch);
         plan.deadline = deadline;
-        run_jobs(plan, &self.how, "sweep", required_runs, checks_coverage)
+        run_jobs(plan, &self.batch, "sweep", required_runs, checks_coverage)
     }
 }
 
@@ -276,7 +276,7 @@ fn run_and_report(
         OutputFormat::Json => {
             let mut document = document(&all, args, &folders, seconds);
             if let Some(coverage) = &coverage {
-                document["runs_that_reached"] = serde_json::json!(coverage.names);
+                document["coverage"] = serde_json::json!(coverage.names);
             }
             output::print_json(&document)?;
         }
@@ -326,7 +326,7 @@ async fn print_divergence(done: &JobResult, args: &BatchArgs) -> Result<(), CliE
         return Ok(());
     };
     difference.before.iter().for_each(|line| print_status(args, format!("       {line}")));
-    for (side, lines) in ["one ", "other"].iter().zip(&difference.after) {
+    for (side, lines) in ["run 1", "run 2"].iter().zip(&difference.after) {
         lines.iter().for_each(|line| print_status(args, format!("{side:>5}  {line}")));
     }
     Ok(())
@@ -404,8 +404,8 @@ fn document(
         serde_json::json!({
             "source": done.job.source,
             "seed": format!("{:x}", done.job.seed),
-            "claim": failure.map(|failure| failure.invariant.to_string()),
-            "what": failure.map(|failure| failure.what.to_string()),
+            "invariant": failure.map(|failure| failure.invariant.to_string()),
+            "message": failure.map(|failure| failure.what.to_string()),
             "at_virtual_seconds": failure.map(|failure| failure.at_seconds),
             "after_faults": failure.map(|failure| failure.after_faults),
             "is_deterministic": done.other_hash.is_none(),
@@ -420,8 +420,8 @@ fn document(
         "not_deterministic": all.iter().filter(|done| done.other_hash.is_some()).count(),
         "virtual_minutes": all.iter().map(|done| done.outcome.virtual_seconds).sum::<f64>() / 60.0,
         "acknowledged": all.iter().map(|done| done.outcome.acknowledged).sum::<u64>(),
-        "runs_with_a_leader_change": all.iter().filter(|done| done.outcome.leader_changes > 0).count(),
-        "injected": injected_faults,
+        "runs_with_leader_change": all.iter().filter(|done| done.outcome.leader_changes > 0).count(),
+        "faults_injected": injected_faults,
         "failures": all.iter().filter(|done| has_failed(done)).map(failure).collect::<Vec<_>>(),
         "cpu_seconds": cpu_seconds(all),
         "seconds": seconds,

@@ -190,8 +190,8 @@ mod tests {
             headers,
         };
         let mut out = Vec::new();
-        formatter.write(&record, &mut out).expect("memory");
-        String::from_utf8(out).expect("text")
+        formatter.write(&record, &mut out).expect("in-memory write");
+        String::from_utf8(out).expect("valid UTF-8")
     }
 
     #[test]

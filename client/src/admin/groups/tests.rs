@@ -60,7 +60,7 @@ fn admin_lists_and_describes_group_despite_coordinator_errors() {
             api::LIST_GROUPS,
             [RequestFault::Reject(ErrorCode::CoordinatorLoadInProgress), RequestFault::Disconnect],
         );
-        let listed = admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await.expect("answers");
+        let listed = admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await.expect("the broker responds");
         let listed: Vec<_> = listed.iter().map(|group| (&*group.group_id, &group.state, &group.group_type)).collect();
         assert_eq!(listed, [(GROUP, &Some(GroupState::Stable), &Some(GroupType::Classic))]);
         let empty = admin.list_groups(&BTreeSet::from([GroupState::Empty]), &BTreeSet::new()).await;
@@ -92,7 +92,7 @@ fn admin_alters_offsets_only_when_group_is_empty() {
         let admin = admin(&cluster);
         let consumer = member(&cluster).await;
         let offsets = OffsetMap::from([(orders(0), at(7)), (orders(1), at(9))]);
-        let rejected = admin.alter_group_offsets(GROUP, &offsets).await.expect("answers");
+        let rejected = admin.alter_group_offsets(GROUP, &offsets).await.expect("the broker responds");
         assert_eq!(rejected.values().map(code_of).collect::<Vec<_>>(), [Some(ErrorCode::UnknownMemberId); 2]);
         assert_eq!(admin.list_group_offsets(&names([GROUP])).await[GROUP], Ok(OffsetMap::new()));
         consumer.close(LONG).await;
@@ -100,7 +100,7 @@ fn admin_alters_offsets_only_when_group_is_empty() {
             api::OFFSET_COMMIT,
             [RequestFault::Reject(ErrorCode::CoordinatorLoadInProgress), RequestFault::ApplyAndDisconnect],
         );
-        let altered = admin.alter_group_offsets(GROUP, &offsets).await.expect("answers");
+        let altered = admin.alter_group_offsets(GROUP, &offsets).await.expect("the broker responds");
         assert_eq!(altered, [(orders(0), Ok(())), (orders(1), Ok(()))].into());
         assert_eq!(admin.list_group_offsets(&names([GROUP])).await[GROUP], Ok(offsets));
     });
@@ -112,15 +112,15 @@ fn repeated_offset_or_group_deletion_returns_group_id_not_found() {
         let cluster = FakeCluster::start(2, 2).await;
         let admin = admin(&cluster);
         let offsets = OffsetMap::from([(orders(0), at(7))]);
-        admin.alter_group_offsets(GROUP, &offsets).await.expect("answers");
+        admin.alter_group_offsets(GROUP, &offsets).await.expect("the broker responds");
         cluster.inject(api::OFFSET_DELETE, [RequestFault::Reject(ErrorCode::NotCoordinator)]);
         let both = BTreeSet::from([orders(0), orders(1)]);
-        let deleted = admin.delete_group_offsets(GROUP, &both).await.expect("answers");
+        let deleted = admin.delete_group_offsets(GROUP, &both).await.expect("the broker responds");
         assert_eq!(deleted[&orders(0)], Ok(()));
         assert_eq!(code_of(&deleted[&orders(1)]), Some(ErrorCode::UnknownTopicOrPartition));
         let missing = admin.delete_group_offsets(GROUP, &both).await;
         assert_eq!(code_of(&missing), Some(ErrorCode::GroupIdNotFound));
-        admin.alter_group_offsets(GROUP, &offsets).await.expect("answers");
+        admin.alter_group_offsets(GROUP, &offsets).await.expect("the broker responds");
         cluster.inject(api::DELETE_GROUPS, [RequestFault::Reject(ErrorCode::CoordinatorNotAvailable)]);
         assert_eq!(admin.delete_groups(&names([GROUP])).await[GROUP], Ok(()));
         assert_eq!(code_of(&admin.delete_groups(&names([GROUP])).await[GROUP]), Some(ErrorCode::GroupIdNotFound));
@@ -134,7 +134,7 @@ fn admin_finds_new_coordinator_after_failover() {
         cluster.group(|group| group.coordinator = BrokerId(2));
         let admin = admin(&cluster);
         let offsets = OffsetMap::from([(orders(0), at(7))]);
-        admin.alter_group_offsets(GROUP, &offsets).await.expect("answers");
+        admin.alter_group_offsets(GROUP, &offsets).await.expect("the broker responds");
         cluster.stop_broker(BrokerId(2));
         let moving = cluster.clone();
         task::spawn(async move {

@@ -216,9 +216,9 @@ fn later_batches_wait_while_earlier_batch_is_retried() {
     let mut fixture = acknowledged_fixture();
     (1..=3).for_each(|record| fixture.send(record));
     let mut sent = fixture.plan();
-    let third = sent.pop().expect("three");
-    let second = sent.pop().expect("three");
-    let first = sent.pop().expect("three");
+    let third = sent.pop().expect("three batches were sent");
+    let second = sent.pop().expect("three batches were sent");
+    let first = sent.pop().expect("three batches were sent");
     fixture.respond(first, rejected(ErrorCode::NotEnoughReplicas));
     fixture.respond(second, rejected(ErrorCode::OutOfOrderSequenceNumber));
     fixture.respond(third, rejected(ErrorCode::OutOfOrderSequenceNumber));
@@ -362,7 +362,7 @@ fn sequence_error_fails_batch_immediately_without_idempotence() {
     (1..=3).for_each(|record| fixture.send(record));
     let mut sent = fixture.plan();
     assert_eq!(sent.len(), 3);
-    let third = sent.pop().expect("three");
+    let third = sent.pop().expect("three batches were sent");
     fixture.respond(third, rejected(ErrorCode::OutOfOrderSequenceNumber));
     assert_eq!(fixture.outcomes(), [(3, "refused".to_owned())], "a sequence error is not retried without idempotence");
 }
@@ -595,7 +595,7 @@ fn model_leader_returns_original_offset_for_duplicate_batch() {
     let mut model = FakePartition::new(BROKER);
     fixture.send(1);
     let mut batch = fixture.plan().pop().expect("one batch");
-    batch.stamp.as_mut().expect("stamped").base_sequence = Sequence(0);
+    batch.stamp.as_mut().expect("the batch has a sequence").base_sequence = Sequence(0);
     let bytes = batch.encode();
     assert_eq!(model.append(&bytes), Ok(Offset(0)));
     assert_eq!(model.append(&bytes), Ok(Offset(0)), "a duplicate returns the original offset");

@@ -1,5 +1,10 @@
 //! Pure. Replicas that lost their data to corruption or a replaced disk. They must be re-replicated before they can
 //! lead.
+//!
+//! A broker reports a corrupt replica by assigning it to the lost directory (AssignReplicasToDirs). If another replica
+//! has all committed records, that one leads, in a new leader epoch even if it was already the leader. The recreated
+//! replica has the same broker epoch, so only a new leader epoch discards the leader's record of its progress. If no
+//! other replica has all committed records, the controller rejects the report and the corrupt log is kept.
 
 use super::{ChangeBuilder, change_record, is_electable, new_change, recovery};
 use crate::control::draft::MetadataDraft;

@@ -1,8 +1,9 @@
 //! Pure. Partition reassignment (KIP-455).
 //!
 //! A reassignment starts by adding the new replicas to the assignment. It completes when all target replicas are in the
-//! ISR, which [`Change::build`] checks on every ISR change, and can be cancelled until then. Each partition of a
-//! request succeeds or fails independently. Source: Kafka's `ReplicationControlManager.alterPartitionReassignments`.
+//! ISR, which [`super::ChangeBuilder::build`] checks on every ISR change, and can be cancelled until then. Each
+//! partition of a request succeeds or fails independently. Source: Kafka's
+//! `ReplicationControlManager.alterPartitionReassignments`.
 
 use super::{Election, change_record, is_electable, new_change};
 use crate::control::configs::ApiError;

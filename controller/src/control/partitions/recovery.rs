@@ -4,6 +4,28 @@
 //! Kafka elects the last known leader as soon as it returns. After all replicas have crashed, that one may have lost
 //! the most records or have been restored from an old backup. The other replicas would then truncate the records that
 //! it is missing.
+//!
+//! Logs are ranked by their last leader epoch and their end offset, less the records that they are missing
+//! (`protocol/src/internal/log_extent.rs`). If only one log ends in a leader epoch that never had a leader, that epoch
+//! is corrupt, and the log is ranked by its previous epoch.
+//!
+//! # Unclean leader election
+//!
+//! An election is unclean if the new leader is in neither the ISR nor the ELR, so committed records may be lost.
+//! `unclean.recovery.strategy` determines when the controller holds one:
+//!
+//! - `None`: only when an operator requests it.
+//! - `Balanced`: when the ISR and the ELR are empty, and every replica that may have records has reported.
+//! - `Aggressive`: when the active replicas have reported or three seconds have passed, even if a complete replica is
+//!   offline. `unclean.leader.election.enable=true` selects this strategy.
+//!
+//! The other files involved:
+//!
+//! - `broker/src/replication/log_info.rs` reports where each log ends, and `controller/src/control/recoveries.rs` holds
+//!   the reports.
+//! - `controller/src/control/partitions/elections.rs` handles an operator's ElectLeaders request.
+//! - `broker/src/partition/quarantine.rs` and `broker/src/partitions/removal.rs` preserve the records that the elected
+//!   leader may be missing.
 
 use super::{ChangeBuilder, Election, change_record, is_electable};
 use crate::control::brokers::check_epoch;

@@ -44,8 +44,9 @@ fn placement_uses_fenced_broker_last() {
 
 #[test]
 fn placement_errors_match_kafka_messages() {
-    let error =
-        |racks, replication_factor| place(&brokers(racks), 1, 1, replication_factor).expect_err("refused").to_string();
+    let error = |racks, replication_factor| {
+        place(&brokers(racks), 1, 1, replication_factor).expect_err("placement fails").to_string()
+    };
     let errors =
         [error(&[(1, None, false)], 0), error(&[(1, None, false)], 2), error(&[(1, None, true)], 1), error(&[], 1)];
     insta::assert_snapshot!(errors.join("\n"), @"

@@ -34,7 +34,8 @@ fn set_rejects_invalid_value_without_changing_state() {
 #[test]
 fn set_rejects_removed_key_with_migration_advice() {
     let mut properties = Properties::new();
-    let error = properties.set("zookeeper.connect", "localhost:2181", PropertyOrigin::File).expect_err("gone");
+    let error =
+        properties.set("zookeeper.connect", "localhost:2181", PropertyOrigin::File).expect_err("the key is rejected");
     insta::assert_snapshot!(error, @"zookeeper.connect is no longer a setting: there is no ZooKeeper; delete it, and name the controllers in controller.quorum.voters");
 }
 

@@ -92,7 +92,7 @@ fn throttled_replicas_parse_as_pairs_or_wildcard() {
 
 #[test]
 fn validation_rejects_invalid_topic_configs() {
-    let error = |pairs: &[(&str, &str)]| validate(&configs(pairs)).expect_err("refused").to_string();
+    let error = |pairs: &[(&str, &str)]| validate(&configs(pairs)).expect_err("the config is rejected").to_string();
     let errors = [
         error(&[("retention.msec", "1")]),
         error(&[("retention.ms", "one")]),

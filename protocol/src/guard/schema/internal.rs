@@ -64,7 +64,7 @@ pub const REPLICA_LOG_INFO_REQUEST: Schema = Schema {
                 int32("last_written_leader_epoch"),
                 int64("log_end_offset"),
                 int64("missing_offsets"),
-                int8("is_damaged"),
+                int8("is_corrupt"),
                 structs("epochs", &[int32("leader_epoch"), int64("start_offset")]),
             ],
         ),

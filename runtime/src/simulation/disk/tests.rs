@@ -114,8 +114,8 @@ fn process_crash_keeps_written_data_and_releases_locks() {
         let node = add_node("n", [10, 0, 0, 1].into());
         let handle = disk.clone();
         start(node, async move {
-            let lock = handle.lock(".lock").expect("free");
-            assert_eq!(handle.lock(".lock").expect_err("held").kind(), io::ErrorKind::WouldBlock);
+            let lock = handle.lock(".lock").expect("the lock is free");
+            assert_eq!(handle.lock(".lock").expect_err("the lock is held").kind(), io::ErrorKind::WouldBlock);
             handle.open("f", OpenMode::CreateNew).expect("created").append(b"kept").expect("appended");
             std::future::pending::<()>().await;
             drop(lock);
@@ -144,7 +144,7 @@ fn disk_faults_inject_errors_and_delays() {
         assert!(disk.read("f").is_err());
         set(DiskFaults { short_write: 1000, ..DiskFaults::default() });
         assert!(file.append(&[2; 100]).is_err());
-        assert_eq!(file.len().expect("alive"), 100, "a failed write does not advance the append position");
+        assert_eq!(file.len().expect("the file is open"), 100, "a failed write does not advance the append position");
         set(DiskFaults { sync_error: 1000, ..DiskFaults::default() });
         assert!(file.sync().await.is_err());
         set(DiskFaults { offline: true, ..DiskFaults::default() });

@@ -10,7 +10,7 @@ use groups::{
 use std::sync::Arc;
 
 const GROUP: &str = r#"
-title = "Two members read while their coordinators die"
+title = "Two group members consume during coordinator failovers"
 lasts = "30s"
 timeline = [
   { at = "8s", fault = "kill", node = "leader of __consumer_offsets-0", lasts = "2s" },
