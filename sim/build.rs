@@ -8,16 +8,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-const CRATES: [&str; 9] =
-    ["protocol", "runtime", "metadata", "storage", "client", "controller", "broker", "sim", "cli"];
-
 fn main() {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR").expect("cargo sets this variable")).join("..");
     let mut sources = vec![root.join("Cargo.lock")];
-    for name in CRATES {
+    let crates = workspace_members(&root);
+    for name in &crates {
         println!("cargo:rerun-if-changed=../{name}/src");
         files(&root.join(name).join("src"), "rs", &mut sources);
     }
+    println!("cargo:rustc-env=GREGOR_CODE_CRATES={}", crates.join(" "));
     println!("cargo:rerun-if-changed=../Cargo.lock");
     println!("cargo:rerun-if-changed=../scenarios");
     let digest = sources.iter().filter_map(|path| fs::read(path).ok()).fold(0xcbf2_9ce4_8422_2325, |hash, bytes| {
@@ -51,4 +50,12 @@ fn files(dir: &Path, extension: &str, into: &mut Vec<PathBuf>) {
             into.push(path);
         }
     }
+}
+
+/// Returns the `members` of the workspace manifest, so that the digest covers a new crate without a change here.
+fn workspace_members(root: &Path) -> Vec<String> {
+    let manifest = fs::read_to_string(root.join("Cargo.toml")).expect("the workspace has a manifest");
+    let (_, rest) = manifest.split_once("members = [").expect("the manifest lists its members");
+    let (members, _) = rest.split_once(']').expect("the list of members is closed");
+    members.split('"').skip(1).step_by(2).map(str::to_owned).collect()
 }

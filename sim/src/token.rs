@@ -97,6 +97,15 @@ mod tests {
     }
 
     #[test]
+    fn code_version_covers_every_workspace_crate() {
+        let manifest: toml::Table = include_str!("../../Cargo.toml").parse().unwrap();
+        let members = manifest["workspace"]["members"].as_array().unwrap().iter().filter_map(toml::Value::as_str);
+        let covered: Vec<&str> = env!("GREGOR_CODE_CRATES").split(' ').collect();
+        assert_eq!(covered, members.collect::<Vec<_>>());
+        assert!(covered.contains(&"groups"));
+    }
+
+    #[test]
     fn builtin_scenarios_all_parse() {
         for (name, text) in SCENARIOS {
             crate::scenario::Scenario::parse(text).unwrap_or_else(|error| panic!("{name}: {error}"));
