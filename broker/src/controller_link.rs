@@ -247,25 +247,6 @@ impl ControllerLink {
         }
     }
 
-    /// Returns the connection to the active controller, connecting if necessary, for callers that send requests
-    /// themselves. A caller that finds the controller inactive, or the connection hung, reports that with
-    /// [`Self::mark_inactive`].
-    ///
-    /// # Errors
-    /// [`ControllerLinkError::NoActiveController`] if none is found before the deadline.
-    pub async fn connection(&self, deadline: Instant) -> Result<(BrokerId, Connection), ControllerLinkError> {
-        self.active(deadline).await.map(|active| (active.id, active.connection))
-    }
-
-    /// Reports that `controller` is inactive or unreachable, so that the next call starts discovery. Does nothing if
-    /// the link is no longer connected to that controller.
-    pub fn mark_inactive(&self, controller: BrokerId) {
-        let active = self.state.lock().active.clone();
-        if let Some(active) = active.filter(|active| active.id == controller) {
-            self.abandon(&active);
-        }
-    }
-
     /// Abandons the current controller if a sibling link found another one active. The current one may have failed
     /// without closing the connection, and a caller's deadline may be too short to detect that.
     fn on_active_discovered(&self, found: BrokerId) {

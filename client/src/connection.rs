@@ -42,7 +42,7 @@ pub struct ConnectionOptions {
     pub request_timeout: Duration,
     /// The maximum response size in bytes. A larger frame closes the connection.
     pub frame_bytes_max: usize,
-    /// The number of unwritten bytes above which [`Connection::send_one_way`] waits.
+    /// The number of unwritten bytes above which [`Connection::wait_for_capacity`] waits.
     pub queued_bytes_max: usize,
 }
 
@@ -243,16 +243,6 @@ impl Connection {
         self.handle.shared.queue(version, request, None)?;
         flush(&self.handle.shared);
         Ok(())
-    }
-
-    /// Like [`Connection::submit_one_way`], at the highest common version, after waiting for queue capacity.
-    ///
-    /// # Errors
-    /// Those of [`Connection::submit_one_way`], and [`ClientError::UnsupportedVersion`].
-    pub async fn send_one_way<R: Request>(&self, request: &R) -> Result<(), ClientError> {
-        let version = self.version_of::<R>()?;
-        self.wait_for_capacity().await;
-        self.submit_one_way(version, request)
     }
 
     /// Applies backpressure: waits until the unwritten bytes are within the limit, or the connection is closed.

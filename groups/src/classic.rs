@@ -328,12 +328,6 @@ impl ClassicGroup {
         Record::ClassicGroup { group: self.group.clone(), value: None }
     }
 
-    /// Unloads the group after a coordinator change or a failed append. Pending requests fail with `NOT_COORDINATOR`
-    /// (`GroupMetadataManager.onUnloaded`).
-    pub fn unload(&mut self, wall: WallMillis) -> Effects<DelayedResponse> {
-        self.close(ErrorCode::NotCoordinator, wall)
-    }
-
     /// Marks the group as dead, and fails all pending requests with the given error.
     fn close(&mut self, error: ErrorCode, wall: WallMillis) -> Effects<DelayedResponse> {
         let mut out = Effects::default();

@@ -9,7 +9,7 @@
 //! program is a pseudo-random function of the seed, the purpose, the entity concerned and the number of earlier draws
 //! with that key. An additional draw, task or message therefore affects only the events that it causes.
 //!
-//! A scenario drives the simulation from the [`HARNESS`] node, which never crashes: it adds nodes, starts programs on
+//! A scenario drives the simulation from the [`HARNESS`] node, which never crashes: it adds starts programs on
 //! them and injects faults. The simulator is independent of the programs that it runs.
 //!
 //! Simulated code must not use anything that differs between runs: `std::{time, thread, fs, net}`,
@@ -37,8 +37,8 @@ pub(crate) use executor::{SimJoinHandle, spawn};
 pub use hold::hold;
 pub(crate) use hold::injected_delay;
 pub use nodes::{
-    CrashKind, add_node, crash, earliest_send_time, incarnation_of, is_alive, is_client, is_paused, is_running,
-    mark_client, name_of, nodes, pause, resume, set_slowness, stall, start,
+    CrashKind, add_node, crash, earliest_send_time, incarnation_of, is_alive, is_paused, is_running, name_of, pause,
+    resume, set_slowness, stall, start,
 };
 pub use random::{between, buggify, chance, count_fault, draw, end_buggify, prf, with_mutant};
 pub(crate) use random::{count_diverged, count_reached, is_mutant_enabled, program_draw};

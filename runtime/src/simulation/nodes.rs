@@ -27,7 +27,6 @@ pub(super) struct SimNode {
     /// The virtual time before which no task is polled, because the thread is blocked in a system call.
     stalled_until: u64,
     slowness: u64,
-    client: bool,
 }
 
 /// The way in which a node crashes.
@@ -78,7 +77,6 @@ pub fn add_node(name: &str, ip: IpAddr) -> NodeId {
             waiting: Vec::new(),
             stalled_until: 0,
             slowness: 1,
-            client: false,
         });
         drop(nodes);
         sim.net.borrow_mut().add_node();
@@ -249,21 +247,6 @@ pub fn is_paused(node_id: NodeId) -> bool {
 /// Returns a node's latest incarnation, which is the number of times it has been started.
 pub fn incarnation_of(node_id: NodeId) -> u32 {
     sim(|sim| node(sim, node_id).incarnation)
-}
-
-/// Returns all nodes except the harness, in the order in which they were added.
-pub fn nodes() -> Vec<NodeId> {
-    sim(|sim| (1..sim.nodes.borrow().len()).map(|id| NodeId(id as u32)).collect())
-}
-
-/// Marks a node as a client rather than a cluster member, for faults that select their targets by role.
-pub fn mark_client(node_id: NodeId) {
-    sim(|sim| node(sim, node_id).client = true);
-}
-
-/// Returns whether [`mark_client`] was called for a node.
-pub fn is_client(node_id: NodeId) -> bool {
-    sim(|sim| node(sim, node_id).client)
 }
 
 /// Returns a node's name, which is also its host name.

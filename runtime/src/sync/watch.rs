@@ -137,11 +137,6 @@ impl<T> Sender<T> {
     pub fn is_closed(&self) -> bool {
         self.0.state().receivers == 0
     }
-
-    /// Returns the current number of receivers.
-    pub fn receiver_count(&self) -> usize {
-        self.0.state().receivers
-    }
 }
 
 impl<T> Receiver<T> {
@@ -181,11 +176,6 @@ impl<T> Receiver<T> {
     /// Returns whether there is a change that this receiver has not seen.
     pub fn has_changed(&self) -> bool {
         self.shared.state().version != self.seen
-    }
-
-    /// Makes the next [`Self::changed`] return immediately.
-    pub fn mark_changed(&mut self) {
-        self.seen = self.seen.wrapping_sub(1);
     }
 
     /// Returns whether all senders have been dropped.

@@ -102,10 +102,10 @@ fn load_accepts_record_with_members_but_no_protocol() {
 }
 
 #[test]
-fn unload_fails_pending_requests_with_not_coordinator() {
+fn close_fails_pending_requests_with_given_error() {
     let (mut fixture, ids) = Fixture::stable(&["ann", "bob"]);
     let join = fixture.join(consumer(&ids[0]));
-    let effects = fixture.group.unload(fixture.wall());
+    let effects = fixture.group.close(ErrorCode::NotCoordinator, fixture.wall());
     fixture.apply(effects);
     assert_eq!(fixture.join_error(join), ErrorCode::NotCoordinator);
     assert_eq!(fixture.join_response(join).member, ids[0]);
@@ -113,17 +113,17 @@ fn unload_fails_pending_requests_with_not_coordinator() {
     fixture.join(consumer(&ids[0]));
     fixture.join(consumer(&ids[1]));
     let sync = fixture.sync(&ids[1]);
-    let effects = fixture.group.unload(fixture.wall());
+    let effects = fixture.group.close(ErrorCode::NotCoordinator, fixture.wall());
     fixture.apply(effects);
     assert_eq!(fixture.sync_error(sync), ErrorCode::NotCoordinator);
     assert_eq!(fixture.group.next_deadline(), None);
-    assert!(fixture.records.len() == 1, "unloading writes no record");
+    assert!(fixture.records.len() == 1, "closing writes no record");
 }
 
 #[test]
 fn dead_group_rejects_all_requests() {
     let (mut fixture, ids) = Fixture::stable(&["ann"]);
-    let effects = fixture.group.unload(fixture.wall());
+    let effects = fixture.group.close(ErrorCode::NotCoordinator, fixture.wall());
     fixture.apply(effects);
     for request in [new_member("bob"), consumer(&ids[0])] {
         let ticket = fixture.join(request);

@@ -254,7 +254,7 @@ impl Run {
 
     /// Simulates a coordinator failover: pending requests fail, and only the recorded state survives.
     fn reload(&mut self) {
-        let effects = self.fixture.group.unload(self.fixture.wall());
+        let effects = self.fixture.group.close(ErrorCode::NotCoordinator, self.fixture.wall());
         self.fixture.apply(effects);
         let (now, wall) = (self.fixture.at(), self.fixture.wall());
         self.fixture.group = match self.fixture.records.last() {
