@@ -51,8 +51,8 @@ pub(crate) fn latest_snapshot(log: &Log, now: WallMillis) -> Result<Option<Produ
 
 /// Rebuilds the producer state at the log end offset from the latest snapshot and the batches after it.
 pub(crate) fn load_producers(log: &Log, now: WallMillis) -> Result<ProducerState, LogError> {
-    let snapshot = latest_snapshot(log, now)?;
-    let mut producers = snapshot.clone().unwrap_or_else(|| ProducerState::new(log.log_start_offset));
+    let mut producers = latest_snapshot(log, now)?.unwrap_or_else(|| ProducerState::new(log.log_start_offset));
+    let stale = runtime::mutant!("Z13").then(|| producers.clone());
     for segment in &log.segments {
         let from = producers.end_offset().max(segment.base_offset);
         let Some(start) = segment.find(from)? else { continue };
@@ -70,8 +70,7 @@ pub(crate) fn load_producers(log: &Log, now: WallMillis) -> Result<ProducerState
         }
     }
     producers.advance_to(log.log_end_offset());
-    if runtime::mutant!("Z13") {
-        let mut stale = snapshot.unwrap_or_else(|| ProducerState::new(log.log_start_offset));
+    if let Some(mut stale) = stale {
         stale.advance_to(log.log_end_offset());
         if stale != producers {
             runtime::mutant_diverged!("Z13");
