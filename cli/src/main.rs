@@ -14,6 +14,9 @@ mod node;
 mod output;
 mod procfs;
 mod properties;
+#[cfg(any(test, not(madsim)))]
+#[cfg_attr(madsim, expect(dead_code, reason = "a build with the simulator only tests this module"))]
+mod simulator;
 
 use clap::Parser;
 use std::process::ExitCode;

@@ -1,12 +1,12 @@
-# An image with one file that does anything: the static build. From the root of the repository:
+# An image that contains only the static build, without the simulator. From the root of the repository:
 #   docker build -f packaging/docker/Dockerfile -t gregor .
-# It starts as Kafka's own images do: KAFKA_* variables are the settings, CLUSTER_ID is the cluster.
+# As in Kafka's images, KAFKA_* variables set the configuration and CLUSTER_ID sets the cluster id.
 FROM rust:1-slim-trixie AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc make libc6-dev binutils
 WORKDIR /source
 COPY . .
-RUN make static && install -Dm755 target/gregor-static /usr/bin/gregor && strip --strip-debug /usr/bin/gregor
-# Kafka's scripts, where scripts of others look for them; data that the user of the image may write.
+RUN make static && install -Dm755 target/gregor-static /usr/bin/gregor
+# Kafka's scripts at their usual path, and data directories that the image's user can write.
 RUN gregor install-tools /image/opt/kafka/bin && install -Dm755 /usr/bin/gregor /image/usr/bin/gregor \
  && install -d /image/etc /image/tmp /image/var/lib/gregor \
  && echo 'appuser:x:1000:1000::/:' >/image/etc/passwd && chown -R 1000:1000 /image/tmp /image/var/lib/gregor

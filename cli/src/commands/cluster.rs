@@ -81,6 +81,9 @@ enum Command {
     /// Run a simulator scenario on real processes, and check the client history
     #[cfg(madsim)]
     Run(run::ClusterRunArgs),
+    /// Run a simulator scenario on real processes, and check the client history
+    #[cfg(not(madsim))]
+    Run(crate::simulator::DelegatedArgs),
     /// Finalize a higher metadata.version on any cluster, once all of its nodes run the new build
     Upgrade(upgrade::UpgradeArgs),
     /// Shut down all nodes, or one node, gracefully
@@ -98,6 +101,8 @@ impl ClusterArgs {
             match self.command {
                 #[cfg(madsim)]
                 Command::Run(run) => return run.run().await,
+                #[cfg(not(madsim))]
+                Command::Run(_) => return Err(crate::simulator::exec()),
                 Command::Start { nodes, controllers, base_port, foreground, output } => {
                     let size = ClusterSize { brokers: nodes, controllers };
                     let cluster = LocalCluster::open_or_create(&dir, size, base_port).await?;

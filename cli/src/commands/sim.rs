@@ -1,4 +1,4 @@
-//! `gregor sim`: the deterministic simulator. A build without the simulator prints where to get it.
+//! `gregor sim`: the deterministic simulator. A build without the simulator delegates to `gregor-sim`.
 
 use crate::output::CliError;
 use std::process::ExitCode;
@@ -20,8 +20,8 @@ pub struct SimArgs {
     #[command(subcommand)]
     command: subcommands::SimCommand,
     #[cfg(not(madsim))]
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
-    _rest: Vec<String>,
+    #[command(flatten)]
+    _arguments: crate::simulator::DelegatedArgs,
 }
 
 impl SimArgs {
@@ -31,12 +31,9 @@ impl SimArgs {
         self.command.run()
     }
 
-    /// Fails with a usage error that names the build with the simulator.
+    /// Runs the subcommand in `gregor-sim`.
     #[cfg(not(madsim))]
     pub fn run(self) -> Result<ExitCode, CliError> {
-        Err(CliError::usage(
-            "this build does not include the simulator: use gregor-sim, which `make build` builds from the same \
-             source",
-        ))
+        Err(crate::simulator::exec())
     }
 }
