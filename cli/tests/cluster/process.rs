@@ -332,6 +332,13 @@ fn delayed_fetch_does_not_reread_backlog_on_each_append() {
 }
 
 #[test]
+fn idle_node_uses_less_than_16_mib_of_anonymous_memory() {
+    let nodes = TestCluster::start("idle-memory", 1);
+    let resident_kib = restart_after(&nodes, "true").statistic("status", "RssAnon:");
+    assert!(resident_kib < 16 << 10, "{resident_kib} KiB");
+}
+
+#[test]
 fn connection_releases_read_buffer_when_idle() {
     const CONNECTIONS: u64 = 300;
     let nodes = TestCluster::start("idle-buffers", 1);
