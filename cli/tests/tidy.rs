@@ -1,8 +1,9 @@
-//! Enforces the rules of ARCHITECTURE.md: dependencies between crates, layers within `broker`, pure files, and length
-//! limits.
+//! Enforces the rules of ARCHITECTURE.md and CONTRIBUTING.md: dependencies between crates, layers within `broker`, pure
+//! files, length limits, and vocabulary.
 
 #![allow(clippy::disallowed_methods, reason = "a test reads the source tree")]
 
+use regex::Regex;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
@@ -184,16 +185,45 @@ fn broker_modules_do_not_depend_on_higher_layers() {
         let inside = name.trim_start_matches("broker/src/").trim_end_matches(".rs");
         let module = inside.split('/').next().expect("a path has a first component");
         let own = layer(module).unwrap_or_else(|| panic!("{name}: module '{module}' is missing from the layer table"));
-        for (number, line) in without_tests(text).lines().enumerate() {
-            for named in line
-                .match_indices("crate::")
-                .filter_map(|(at, _)| line[at + 7..].split([':', ';', ' ', ',', '(']).next())
-            {
-                let Some(other) = layer(named) else { continue };
-                assert!(other <= own, "{name}:{} is in layer {own} and refers to {named} in layer {other}", number + 1);
+        for named in crate_modules(without_tests(text)) {
+            let Some(other) = layer(named) else { continue };
+            assert!(other <= own, "{name} is in layer {own} and refers to {named} in layer {other}");
+        }
+    }
+}
+
+/// Returns the first segment of each path that starts with `crate::`, including each path of `crate::{..}`.
+fn crate_modules(text: &str) -> Vec<&str> {
+    fn first_word(path: &str) -> Option<&str> {
+        path.trim_start().split(|c: char| !c.is_alphanumeric() && c != '_').next().filter(|word| !word.is_empty())
+    }
+    let mut modules = Vec::new();
+    for path in text.match_indices("crate::").map(|(at, prefix)| &text[at + prefix.len()..]) {
+        modules.extend(first_word(path));
+        if !path.starts_with('{') {
+            continue;
+        }
+        let mut depth = 0;
+        for (at, character) in path.char_indices() {
+            depth += i32::from(character == '{') - i32::from(character == '}');
+            match (depth, character) {
+                (0, _) => break,
+                (1, '{' | ',') => modules.extend(first_word(&path[at + 1..])),
+                _ => {}
             }
         }
     }
+    modules
+}
+
+#[test]
+fn layer_check_sees_every_path_of_grouped_import() {
+    let text = "use crate::{
+    config::{server, Limits},
+    handlers,
+};
+use crate::event::{a, b};";
+    assert_eq!(crate_modules(text), ["config", "handlers", "event"]);
 }
 
 #[test]
@@ -207,24 +237,14 @@ fn files_stay_within_line_limit() {
 
 #[test]
 fn functions_stay_within_line_limit() {
+    let signature = Regex::new(r"^(pub(\([a-z: ]+\))? )?(const |async )?fn (?<name>\w+)").unwrap();
     for (name, text) in sources().iter().filter(|(name, _)| !is_test(name)) {
         let mut open: Option<(usize, usize, String)> = None;
         for (number, line) in without_tests(text).lines().enumerate() {
             let indent = line.len() - line.trim_start().len();
             let trimmed = line.trim_start();
-            let prefixes = [
-                "fn ",
-                "pub fn ",
-                "pub(crate) fn ",
-                "pub(super) fn ",
-                "async fn ",
-                "pub async fn ",
-                "pub(crate) async fn ",
-                "const fn ",
-            ];
-            if open.is_none() && prefixes.iter().any(|prefix| trimmed.starts_with(prefix)) && !trimmed.ends_with(';') {
-                let function =
-                    trimmed.split('(').next().unwrap_or(trimmed).rsplit(' ').next().unwrap_or(trimmed).to_string();
+            if open.is_none() && signature.is_match(trimmed) && !trimmed.ends_with(';') {
+                let function = signature.captures(trimmed).expect("the line matches")["name"].to_string();
                 open = Some((number, indent, function));
             }
             if let Some((start, own, function)) = &open
