@@ -69,6 +69,37 @@ const IMPURE: &[&str] = &[
     "HashSet",
 ];
 
+/// Words that stand in for a standard term or hide the actor of a sentence. CONTRIBUTING.md has the glossary.
+const BANNED_WORDS: &[&str] = &[
+    "story",
+    "stories",
+    "whoever",
+    "nobody",
+    "somebody",
+    "everybody",
+    "anew",
+    "zoo",
+    "told",
+    "tells",
+    "telling",
+    "errand",
+    "heir",
+    "stood still",
+    "goes over",
+    "see the module",
+];
+
+/// The only places where banned words may occur: a file, and the text that starts and ends the exempt part.
+const BANNED_WORD_EXEMPTIONS: &[(&str, &str, &str)] = &[
+    ("cli/tests/tidy.rs", "const BANNED_WORDS", "];"),
+    ("sim/src/stable_keys.rs", "    match name {", "\n    }"),
+    ("CHANGELOG.md", "### Old names", "\n#"),
+];
+
+/// The extensions of the files that are checked for banned words. Help texts and log messages are in `rs` files.
+const TEXT_EXTENSIONS: &[&str] =
+    &["rs", "md", "toml", "snap", "html", "sh", "py", "go", "java", "js", "yml", "properties"];
+
 /// The maximum length in lines of a file without its tests, and of a function.
 const FILE_LINES_MAX: usize = 600;
 const FUNCTION_LINES_MAX: usize = 70;
@@ -89,17 +120,22 @@ fn crates() -> Vec<&'static str> {
 fn sources() -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     for name in crates() {
-        collect(&root().join(name).join("src"), &mut found);
+        collect(&root().join(name).join("src"), &["rs"], &mut found);
     }
     found
 }
 
-fn collect(folder: &Path, into: &mut BTreeMap<String, String>) {
+/// Reads the files with these extensions below `folder`, except for hidden folders, build output and run data.
+fn collect(folder: &Path, extensions: &[&str], into: &mut BTreeMap<String, String>) {
     for entry in fs::read_dir(folder).expect("a source folder is readable") {
         let path = entry.expect("a source folder is readable").path();
         if path.is_dir() {
-            collect(&path, into);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            let is_generated = ["target", "node_modules", "apart"].contains(&&*name) || name.starts_with("gregor-");
+            if !is_generated && !name.starts_with('.') {
+                collect(&path, extensions, into);
+            }
+        } else if path.extension().is_some_and(|found| extensions.iter().any(|extension| found == *extension)) {
             let name = path.strip_prefix(root()).expect("the path is under the root").to_string_lossy().into_owned();
             into.insert(name, fs::read_to_string(&path).expect("a source file is UTF-8"));
         }
@@ -270,4 +306,83 @@ fn sources_contain_no_unfinished_work_markers() {
             assert!(!text.contains(pattern), "{name} contains '{pattern}'");
         }
     }
+}
+
+/// Returns the banned words in `text`. Each part of an identifier counts as a word, and a phrase may span lines.
+fn banned_words(text: &str) -> Vec<&'static str> {
+    let mut words = String::from(" ");
+    let mut previous = ' ';
+    for character in text.chars() {
+        let ends_word = !character.is_alphabetic() || (character.is_uppercase() && previous.is_lowercase());
+        if ends_word && !words.ends_with(' ') {
+            words.push(' ');
+        }
+        if character.is_alphabetic() {
+            words.push(character.to_ascii_lowercase());
+        }
+        previous = character;
+    }
+    words.push(' ');
+    BANNED_WORDS.iter().copied().filter(|word| words.contains(&format!(" {word} "))).collect()
+}
+
+#[test]
+fn files_contain_no_banned_words() {
+    let mut files = BTreeMap::new();
+    collect(&root(), TEXT_EXTENSIONS, &mut files);
+    for (name, start, end) in BANNED_WORD_EXEMPTIONS {
+        let text = files.get_mut(*name).expect("the exempt file exists");
+        let from = text.find(start).expect("the exempt part exists");
+        let to = text[from..].find(end).map_or(text.len(), |length| from + length);
+        text.replace_range(from..to, "");
+    }
+    let found = files.iter().map(|(name, text)| (name, banned_words(&format!("{name} {text}"))));
+    let found: Vec<_> = found.filter(|(_, words)| !words.is_empty()).collect();
+    assert!(found.is_empty(), "use the terms of CONTRIBUTING.md instead: {found:?}");
+}
+
+#[test]
+fn word_check_rejects_each_banned_word_but_not_longer_words() {
+    for word in BANNED_WORDS {
+        let capitalized = word[..1].to_uppercase() + &word[1..];
+        for text in [
+            word.to_string(),
+            format!("/// {capitalized}."),
+            format!("fn one_{}_two()", word.replace(' ', "_")),
+            format!("struct One{capitalized}Two"),
+            word.replace(' ', "\n    // "),
+        ] {
+            assert_eq!(banned_words(&text), [*word], "{text}");
+        }
+    }
+    assert_eq!(banned_words("their history, a zoom, toldo"), [""; 0]);
+}
+
+/// Returns the type names that `files` declare more than once with any `pub` visibility, and the files of each.
+fn duplicate_types<'a>(files: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(&'a str, Vec<&'a str>)> {
+    let declaration = Regex::new(r"(?m)^ *pub(\([a-z: ]+\))? (struct|enum|union|trait|type) (?<name>\w+)")
+        .expect("the pattern is valid");
+    let mut declared: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (file, text) in files {
+        for name in declaration.captures_iter(text).filter_map(|captures| captures.name("name")) {
+            declared.entry(name.as_str()).or_default().push(file);
+        }
+    }
+    declared.into_iter().filter(|(_, files)| files.len() > 1).collect()
+}
+
+#[test]
+fn public_type_names_are_unique_within_crate() {
+    let sources = sources();
+    for name in crates() {
+        let own = sources.iter().filter(|(file, _)| file.starts_with(&format!("{name}/")));
+        let duplicates = duplicate_types(own.map(|(file, text)| (file.as_str(), text.as_str())));
+        assert!(duplicates.is_empty(), "types of {name} share a name: {duplicates:?}");
+    }
+}
+
+#[test]
+fn type_check_rejects_shared_public_name_but_not_private_one() {
+    let files = [("a", "pub struct Lease;\nstruct Entry;"), ("b", "pub(crate) enum Lease {}\npub struct Entry;")];
+    assert_eq!(duplicate_types(files.into_iter()), [("Lease", vec!["a", "b"])]);
 }
