@@ -32,7 +32,12 @@ impl Raft {
     pub async fn run_background_tasks(&self) {
         let mut failure = self.voter.failure.subscribe();
         let stop = self.voter.stop.listener();
-        let work = futures_util::future::try_join3(self.join(), self.snapshot_by_size(), self.compare_histories());
+        let work = futures_util::future::try_join4(
+            self.join(),
+            self.snapshot_by_size(),
+            self.compare_histories(),
+            self.pause_ticks_while_sole_leader(),
+        );
         runtime::select! {
             _ = failure.wait_for(Option::is_some) => {}
             () = stop.requested() => return,
@@ -48,6 +53,21 @@ impl Raft {
     pub async fn fail(&self, reason: String) {
         self.voter.failure.send_replace(Some(reason));
         self.stop().await;
+    }
+
+    /// Stops Raft's timer while this controller leads a quorum of one. The timer fires five times per heartbeat
+    /// interval, and such a leader has no heartbeat to send and no election to start.
+    async fn pause_ticks_while_sole_leader(&self) -> Result<(), BackgroundError> {
+        if self.quorum.voters.len() == 1 {
+            let mut leadership = self.leadership();
+            loop {
+                self.raft.runtime_config().tick(!leadership.current().is_leader);
+                if !leadership.changed().await {
+                    break;
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn join(&self) -> Result<(), BackgroundError> {

@@ -351,3 +351,21 @@ fn idle_quorum_stays_below_step_budget() {
     let per_second = outcome.steps / 60;
     assert!(per_second < 2_000, "{per_second} steps per second");
 }
+
+#[test]
+fn sole_controller_sleeps_when_idle() {
+    let steps_within = |seconds| {
+        let outcome = simulation::run(1, simulation::SimOptions::default(), move || async move {
+            let mut quorum = SimulatedQuorum::new();
+            quorum.voters.retain(|id, _| *id == BrokerId(1));
+            quorum.boot(BrokerId(1));
+            time::sleep(Duration::from_secs(seconds)).await;
+            assert_eq!(quorum.running.lock().unwrap().len(), 1);
+        });
+        outcome.result.unwrap();
+        outcome.steps
+    };
+    // With Raft's timer running, a minute takes more than 10,000 steps.
+    let idle_steps = steps_within(70) - steps_within(10);
+    assert!(idle_steps < 600, "{idle_steps} executor steps in an idle minute");
+}
