@@ -131,7 +131,7 @@ fn collect(folder: &Path, extensions: &[&str], into: &mut BTreeMap<String, Strin
         let path = entry.expect("a source folder is readable").path();
         if path.is_dir() {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            let is_generated = ["target", "node_modules", "apart"].contains(&&*name) || name.starts_with("gregor-");
+            let is_generated = ["target", "node_modules"].contains(&&*name) || name.starts_with("gregor-");
             if !is_generated && !name.starts_with('.') {
                 collect(&path, extensions, into);
             }
