@@ -121,7 +121,7 @@ pub enum BatchError {
         magic: i8,
     },
     /// The stored checksum does not match the batch's contents.
-    #[error("checksum mismatch: stored CRC {stored:#010x}, computed {computed:#010x}")]
+    #[error("stored CRC {stored:#010x} is not the computed {computed:#010x}")]
     BadCrc {
         /// The CRC in the header.
         stored: u32,

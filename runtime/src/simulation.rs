@@ -42,7 +42,7 @@ pub use nodes::{
 };
 pub use random::{between, buggify, chance, count_fault, draw, end_buggify, prf, with_mutant};
 pub(crate) use random::{count_diverged, count_reached, is_mutant_enabled, program_draw};
-pub use run::{SimFailure, SimOptions, SimOutcome, run};
+pub use run::{KeyMap, SimFailure, SimOptions, SimOutcome, run};
 pub(crate) use trace::emit;
 pub use trace::subscribe;
 

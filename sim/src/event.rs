@@ -10,6 +10,7 @@ pub use disk::DiskChange;
 pub use member::{CommitValue, GroupMember, MemberAction, MemberEvent};
 pub use raw::{BadBatch, RawReply, RawRequest};
 
+use crate::stable_keys;
 use protocol::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
 use runtime::observe::{Digest, Event};
 use serde::{Deserialize, Serialize};
@@ -269,7 +270,7 @@ impl Event for ClientEvent {
                 (&NO_RECORD, -1)
             }
             Self::RawReplied { request, reply, .. } => {
-                into.str(&format!("{request}: {reply}"));
+                into.str(&format!("{request}: {reply}").replace("rejected with", &stable_keys::key("rejected with")));
                 (&NO_RECORD, -1)
             }
         };
@@ -440,7 +441,7 @@ impl Event for ClusterEvent {
             Self::FaultBegan { id, kind, what, .. } => {
                 into.u64(u64::from(*id));
                 into.str(kind);
-                into.str(what);
+                into.str(&stable_keys::description_key(what));
             }
             Self::FaultEnded { id, kind } => {
                 into.u64(u64::from(*id));

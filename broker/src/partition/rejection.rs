@@ -12,7 +12,7 @@ pub enum AppendRejection {
     #[error("this broker does not lead the partition")]
     NotLeader,
     /// The request has acks=all and the ISR is too small (`NOT_ENOUGH_REPLICAS`).
-    #[error("the ISR has {in_sync} replicas, but {effective_min_isr} are required")]
+    #[error("{in_sync} replicas are in sync, of {effective_min_isr} that are needed")]
     NotEnoughReplicas {
         /// The size of the ISR.
         in_sync: usize,

@@ -120,9 +120,9 @@ impl<'a> RecordViews<'a> {
 
     #[inline]
     fn take(&mut self) -> Result<RecordView<'a>, &'static str> {
-        let length = take_i32(&mut self.rest).ok_or("its length is truncated")?;
+        let length = take_i32(&mut self.rest).ok_or("its length is cut off")?;
         let length = usize::try_from(length).map_err(|_| "its length is negative")?;
-        let Some((mut body, rest)) = self.rest.split_at_checked(length) else { return Err("it is truncated") };
+        let Some((mut body, rest)) = self.rest.split_at_checked(length) else { return Err("it is cut off") };
         self.rest = rest;
         let record = take_body(&mut body)?;
         if !body.is_empty() {
@@ -219,11 +219,11 @@ fn short_varint(bytes: &[u8], at: usize) -> Option<(usize, usize)> {
 fn take_body<'a>(body: &mut &'a [u8]) -> Result<RecordView<'a>, &'static str> {
     // Record-level attributes are unused.
     *body = body.get(1..).ok_or("its attributes are truncated")?;
-    let timestamp_delta = take_i64(body).ok_or("its timestamp is truncated")?;
-    let offset_delta = take_i32(body).ok_or("its offset is truncated")?;
-    let key = take_nullable(body, "its key is truncated")?;
-    let value = take_nullable(body, "its value is truncated")?;
-    let count = take_i32(body).ok_or("its header count is truncated")?;
+    let timestamp_delta = take_i64(body).ok_or("its timestamp is cut off")?;
+    let offset_delta = take_i32(body).ok_or("its offset is cut off")?;
+    let key = take_nullable(body, "its key is cut off")?;
+    let value = take_nullable(body, "its value is cut off")?;
+    let count = take_i32(body).ok_or("its header count is cut off")?;
     let header_count = usize::try_from(count).map_err(|_| "its header count is negative")?;
     let header_bytes = *body;
     for _ in 0..header_count {
@@ -233,8 +233,8 @@ fn take_body<'a>(body: &mut &'a [u8]) -> Result<RecordView<'a>, &'static str> {
 }
 
 fn take_header<'a>(bytes: &mut &'a [u8]) -> Result<(&'a [u8], Option<&'a [u8]>), &'static str> {
-    let key = take_nullable(bytes, "a header is truncated")?.ok_or("a header key is null")?;
-    let value = take_nullable(bytes, "a header is truncated")?;
+    let key = take_nullable(bytes, "a header is cut off")?.ok_or("a header key is null")?;
+    let value = take_nullable(bytes, "a header is cut off")?;
     Ok((key, value))
 }
 

@@ -79,7 +79,7 @@ pub(super) struct Simulation {
     pub(super) counts: RefCell<RunCounters>,
     pub(super) buggify: Cell<bool>,
     /// See [`super::SimOptions::stable_key`].
-    pub(super) stable_key: fn(&str) -> &str,
+    pub(super) stable_key: super::KeyMap,
     /// The injected message delays, by node, direction and kind of message.
     pub(super) holds: RefCell<BTreeMap<(super::NodeId, crate::hold::HoldPoint, i16), std::time::Duration>>,
     /// Whether the run has ended. Events from destructors that run afterwards are not recorded.

@@ -413,7 +413,7 @@ pub(crate) fn spawn<T: Send + 'static>(
     let shared = Arc::new(Mutex::new(JoinState::Running(None)));
     let joined = Joined { future, completion: Completion(shared.clone()) };
     let id = sim(|sim| {
-        let (parent, child) = (sim.current.get().task, name_hash((sim.stable_key)(name)));
+        let (parent, child) = (sim.current.get().task, name_hash(&(sim.stable_key)(name)));
         let ordinal = {
             let mut ordinals = sim.ordinals.borrow_mut();
             let ordinal = ordinals.entry((CHILD, parent, child)).or_default();

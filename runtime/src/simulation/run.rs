@@ -25,6 +25,9 @@ use std::{
     time::Duration,
 };
 
+/// A function from a name to its key. See [`SimOptions::stable_key`].
+pub type KeyMap = fn(&str) -> std::borrow::Cow<'_, str>;
+
 /// The options of a simulation run. Only `buggify` and `mutant` affect the events in it.
 #[derive(Clone, Debug)]
 pub struct SimOptions {
@@ -42,7 +45,7 @@ pub struct SimOptions {
     pub time_limit: Option<Duration>,
     /// Maps the name of a task, a `buggify!` site or an event kind to the key that enters random draws and the trace
     /// hash. A name that maps to its former spelling leaves every seed's run unchanged.
-    pub stable_key: fn(&str) -> &str,
+    pub stable_key: KeyMap,
 }
 
 impl Default for SimOptions {
@@ -55,7 +58,7 @@ impl Default for SimOptions {
             observe_network: false,
             watchdog_timeout: Duration::from_secs(60),
             time_limit: Some(Duration::from_secs(86_400)),
-            stable_key: |name| name,
+            stable_key: |name| name.into(),
         }
     }
 }
