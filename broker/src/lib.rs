@@ -98,7 +98,7 @@ pub struct Broker {
     server: Arc<SocketServer>,
     serving: watch::Receiver<bool>,
     failure: FailureSlot,
-    /// The broker epoch of the last clean shutdown. It remains a valid proof until the broker registers.
+    /// The broker epoch of the last clean shutdown. It remains valid until the broker registers.
     unused_proof: Option<BrokerEpoch>,
     stop_heartbeats: ShutdownTrigger,
     stop_tasks: ShutdownTrigger,

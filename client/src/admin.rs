@@ -2,7 +2,7 @@
 //!
 //! A request goes to any broker, which forwards it to the controller if necessary, or to the specific broker that it
 //! concerns. Retriable failures are retried, possibly on another broker, until the timeout. The admin client keeps no
-//! state. Used by `cli` and by the workloads of `sim`.
+//! state.
 
 mod config_resources;
 mod coordinators;
@@ -54,7 +54,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 const PARTITIONS_PER_PAGE: i32 = 2000;
 
 /// The first version of DeleteTopics that identifies each topic by a struct with a name or an id.
-const NAMES_OR_IDS_FROM: i16 = 6;
+const NAMES_OR_IDS_MIN_VERSION: i16 = 6;
 
 /// The result for each topic, group or partition of a call, by name.
 pub type AdminResults<T> = BTreeMap<String, Result<T, ClientError>>;
@@ -159,7 +159,7 @@ impl Admin {
             let request = |version| {
                 let request = DeleteTopicsRequest::default().with_timeout_ms(self.attempt_timeout_ms());
                 let names = remaining.iter().map(|name| topic_name(name));
-                if version < NAMES_OR_IDS_FROM {
+                if version < NAMES_OR_IDS_MIN_VERSION {
                     return request.with_topic_names(names.collect());
                 }
                 request.with_topics(names.map(|name| DeleteTopicState::default().with_name(Some(name))).collect())

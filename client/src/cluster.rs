@@ -2,7 +2,6 @@
 //!
 //! Metadata is refreshed on demand, when a connection closes, and periodically; the response updates the
 //! [`ClusterView`]. This module never retries a caller's request: the caller is notified of the change and retries.
-//! Used by `producer`, `consumer` and `admin`.
 
 mod pool;
 mod refresh;

@@ -2,8 +2,7 @@
 //!
 //! A poll sends the requests that the state machine in [`positions`] plans, and returns records from the fetch buffer.
 //! Each request runs in its own task. Fetches are sent only during a poll. This module is the I/O layer: [`positions`]
-//! interprets the leaders' responses, and [`membership`] the coordinator's. Used by `cli` and by the workloads of
-//! `sim`.
+//! interprets the leaders' responses, and [`membership`] the coordinator's.
 
 pub mod assignors;
 pub mod completed_fetch;

@@ -1,9 +1,8 @@
 //! The producer: sends records to partitions in order, and reports each record's offset or whether it may have been
 //! appended.
 //!
-//! One task sends the requests that the state machine in [`batches`] plans, and one task per request waits for its
-//! response. The state machines make all decisions on retries and sequence numbers. Used by `cli` and by the workloads
-//! of `sim`.
+//! One task sends the requests that the state machine in [`accumulator`] plans, and one task per request waits for its
+//! response. The state machines make all decisions on retries and sequence numbers.
 
 pub mod accumulator;
 pub mod batch;

@@ -1,7 +1,6 @@
 //! Pure. Exponential retry backoff with jitter.
 //!
-//! The caller supplies the random number, so that a simulated run is deterministic. Used by `cluster`, `producer`,
-//! `consumer` and `admin`, and by other code that retries requests to a peer.
+//! The caller supplies the random number, so that a simulated run is deterministic.
 
 use std::time::Duration;
 

@@ -14,8 +14,8 @@
 //!                                  a member joins or leaves, or its session expires
 //! ```
 //!
-//! A state change cannot be rolled back. If an append fails, the caller fails the pending requests
-//! ([`ClassicGroup::unload`]), drops the group and reloads it from the log.
+//! A state change cannot be rolled back. If an append fails, the caller fails the pending requests, drops the group and
+//! reloads it from the log.
 
 mod describe;
 mod heartbeat;

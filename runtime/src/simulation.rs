@@ -2,14 +2,14 @@
 //!
 //! Each simulation runs on one OS thread. The executor, clock and network are implemented here. madsim intercepts the C
 //! library calls of third-party code (time, entropy, threads), so that their results also depend only on the seed. A
-//! thread-local holds the node and incarnation of the running code; the rest of this crate calls [`here`] to choose
-//! between the simulation and the operating system.
+//! thread-local holds the node and incarnation of the running code; the rest of this crate calls [`current_process`] to
+//! choose between the simulation and the operating system.
 //!
 //! **All randomness is keyed.** There is no shared generator. Each delay, fault, wake-up latency and random number of a
 //! program is a pseudo-random function of the seed, the purpose, the entity concerned and the number of earlier draws
 //! with that key. An additional draw, task or message therefore affects only the events that it causes.
 //!
-//! A scenario drives the simulation from the [`HARNESS`] node, which never crashes: it adds starts programs on
+//! A scenario drives the simulation from the [`HARNESS`] node, which never crashes: it adds nodes, starts programs on
 //! them and injects faults. The simulator is independent of the programs that it runs.
 //!
 //! Simulated code must not use anything that differs between runs: `std::{time, thread, fs, net}`,

@@ -126,8 +126,8 @@ impl StepCondition {
     }
 }
 
-/// Returns the tightest leader epoch and high watermark conditions that a partition meets now, the more significant
-/// first. Both values only grow, so a step that starts now could wait for one of these conditions instead.
+/// Returns `when` conditions for the partition's current leader epoch and high watermark, in that order. Both values
+/// only grow, so a step that starts now could wait for one of these conditions instead.
 pub fn current_conditions(ledger: &Ledger, topic: &str, partition: PartitionIndex) -> Vec<String> {
     let growing = [("leader_epoch", Measure::LeaderEpoch), ("high_watermark", Measure::HighWatermark)];
     let measured =

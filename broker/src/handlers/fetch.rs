@@ -316,7 +316,7 @@ impl Fetch {
                 Ok(fetched) => {
                     results.bytes += length(fetched);
                     results.is_uncached |= fetched.uncached_bytes.is_some();
-                    let partial = fetched.records.as_ref().filter(|records| records.next_offset < fetched.upto);
+                    let partial = fetched.records.as_ref().filter(|records| records.next_offset < fetched.max_offset);
                     results.available += length(fetched).max(if partial.is_some() { limits.bytes_max } else { 0 });
                     results.is_final |=
                         fetched.diverging.is_some() || partial.is_some_and(|records| records.ends_segment);
@@ -344,7 +344,7 @@ impl Fetch {
             let wait = DelayedFetch::new();
             for (requested, fetched) in self.requested().zip(&results.partitions) {
                 if let (Ok(replica), Ok(fetched)) = (&requested.replica, fetched) {
-                    replica.delay_fetch(&wait, &requested.position, &requested.reader, fetched.upto);
+                    replica.delay_fetch(&wait, &requested.position, &requested.reader, fetched.max_offset);
                 }
             }
             // Appends may arrive faster than a fetch of many partitions can read them.
@@ -371,10 +371,14 @@ impl Fetch {
         {
             let (mut loads, mut loading_bytes) = (FuturesUnordered::new(), 0);
             for (requested, fetched) in self.requested().zip(&results.partitions) {
-                if let (Ok(replica), Ok(LogReadResult { uncached_bytes: Some(bytes), upto, .. })) =
+                if let (Ok(replica), Ok(LogReadResult { uncached_bytes: Some(bytes), max_offset, .. })) =
                     (&requested.replica, fetched)
                 {
-                    loads.push(replica.prefetch(self.disk_work(), requested.position.fetch_offset..*upto, *bytes));
+                    loads.push(replica.prefetch(
+                        self.disk_work(),
+                        requested.position.fetch_offset..*max_offset,
+                        *bytes,
+                    ));
                     loading_bytes += bytes;
                     if loading_bytes >= self.bytes_max {
                         break;

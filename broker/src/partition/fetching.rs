@@ -63,7 +63,7 @@ pub struct LogReadResult {
     /// The log start offset.
     pub log_start_offset: Offset,
     /// The exclusive upper bound of the read. A delayed fetch waits for it to change.
-    pub upto: Offset,
+    pub max_offset: Offset,
     /// Set if locating the records missed the page cache. The caller should [`Partition::prefetch`] this many bytes and
     /// retry.
     pub uncached_bytes: Option<usize>,
@@ -189,17 +189,17 @@ impl Partition {
             state.plan_fetch(position, reader, last_stable_offset, epoch_end, &self.context.image)
         };
         let plan = plan.inspect_err(|rejection| self.emit_out_of_range(&replica, rejection, reader))?;
-        let (upto, diverging) = match plan {
-            FetchPlan::Read { upto } => (upto, None),
+        let (max_offset, diverging) = match plan {
+            FetchPlan::Read { max_offset } => (max_offset, None),
             FetchPlan::Diverges(end) => (position.fetch_offset, Some(end)),
         };
         sometimes!(diverging.is_some() && matches!(reader, FetchOrigin::Follower(_)), "a follower's fetch diverges");
         let (mut records, mut uncached_bytes) = (None, None);
-        if position.fetch_offset < upto
+        if position.fetch_offset < max_offset
             && load != Some(FollowerPrefetch::Running)
             && !self.is_throttled(&replica, reader)
         {
-            match self.read(&mut replica, position.fetch_offset, upto, limits, attempt) {
+            match self.read(&mut replica, position.fetch_offset, max_offset, limits, attempt) {
                 Ok(found) => records = found?,
                 Err(CacheMiss { .. }) => uncached_bytes = Some(limits.bytes_max),
             }
@@ -207,7 +207,7 @@ impl Partition {
             if let (Some(follower), None, FetchAttempt::First | FetchAttempt::Delayed) = (follower, load, attempt)
                 && (uncached_bytes.is_some() || records.as_ref().is_some_and(is_cold))
             {
-                self.prefetch_for(&mut replica, follower, position.fetch_offset..upto, limits.bytes_max);
+                self.prefetch_for(&mut replica, follower, position.fetch_offset..max_offset, limits.bytes_max);
                 (records, uncached_bytes) = (None, None);
             }
         }
@@ -233,7 +233,7 @@ impl Partition {
             high_watermark: replica.state.high_watermark(),
             last_stable_offset,
             log_start_offset: replica.state.log_start_offset(),
-            upto,
+            max_offset,
             uncached_bytes,
             generation: replica.log_generation(),
         })
@@ -275,19 +275,19 @@ impl Partition {
         &self,
         replica: &mut LockGuard<'_, Replica>,
         from: Offset,
-        upto: Offset,
+        max_offset: Offset,
         limits: FetchLimits,
         attempt: FetchAttempt,
     ) -> Result<Result<Option<LogSlice>, ReadError>, CacheMiss> {
         let bytes_max =
             if buggify!("fetch returns at most one batch") { limits.bytes_max.min(1) } else { limits.bytes_max };
-        let read = || replica.log.read(from, upto, bytes_max, limits.at_least_one);
+        let read = || replica.log.read(from, max_offset, bytes_max, limits.at_least_one);
         Ok(match if attempt == FetchAttempt::Blocking { read() } else { disk::cached_only(read)? } {
             Ok(found) => Ok((!found.slice.is_empty()).then_some(found)),
             Err(ReadError::Log(cause)) => {
                 self.fail(replica, &cause);
                 // The corrupt header may belong to a later batch.
-                match cause.is_corruption().then(|| replica.log.read_one(from, upto)) {
+                match cause.is_corruption().then(|| replica.log.read_one(from, max_offset)) {
                     Some(Ok(Some(first))) => {
                         Ok((limits.at_least_one || first.slice.length <= bytes_max as u64).then_some(first))
                     }
@@ -298,15 +298,15 @@ impl Partition {
         })
     }
 
-    /// Registers a delayed fetch that waits for the readable bound to move from `upto`. The fetch is notified
-    /// immediately if the bound has already moved, or if the fetch would now be rejected.
-    pub fn delay_fetch(&self, wait: &DelayedFetch, position: &FetchPosition, reader: &FetchOrigin, upto: Offset) {
+    /// Registers a delayed fetch that waits until the reader's maximum offset is no longer `max_offset`. The fetch is
+    /// notified immediately if that offset has already changed, or if the fetch would now be rejected.
+    pub fn delay_fetch(&self, wait: &DelayedFetch, position: &FetchPosition, reader: &FetchOrigin, max_offset: Offset) {
         let notifier = wait.notifier();
         let mut replica = self.replica.lock();
         let high_watermark = replica.state.high_watermark();
         let last_stable_offset = replica.log.last_stable_offset(high_watermark);
         let is_valid = replica.state.check_position(position, reader).is_ok();
-        if !is_valid || replica.state.upper_bound(reader, last_stable_offset) != upto {
+        if !is_valid || replica.state.upper_bound(reader, last_stable_offset) != max_offset {
             notifier.notify();
             return;
         }

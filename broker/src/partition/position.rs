@@ -85,6 +85,6 @@ pub enum FetchPlan {
     /// Return records starting at the fetch offset.
     Read {
         /// The exclusive upper bound of the read.
-        upto: Offset,
+        max_offset: Offset,
     },
 }

@@ -353,7 +353,7 @@ impl PartitionState {
         if offset > log_end_offset {
             return Err(out_of_range);
         }
-        Ok(FetchPlan::Read { upto: self.upper_bound(reader, last_stable_offset) })
+        Ok(FetchPlan::Read { max_offset: self.upper_bound(reader, last_stable_offset) })
     }
 
     /// Returns the exclusive upper bound of the offsets that `reader` may fetch.

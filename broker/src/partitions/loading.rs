@@ -73,7 +73,7 @@ pub struct LoadedReplicas {
     /// The broker epoch of the last shutdown, if it was clean in every log directory. It proves to the controller that
     /// no records were lost (KIP-966).
     pub previous_broker_epoch: Option<BrokerEpoch>,
-    /// The logs that this proof does not cover: they failed to open, or have lost records since the shutdown.
+    /// The logs that failed to open, or that lost records despite the clean shutdown.
     pub corrupt_logs: Vec<(String, PartitionIndex)>,
     /// The channels that the tasks in `replication` consume.
     pub channels: ReplicationChannels,

@@ -124,8 +124,8 @@ impl HeldOverdraft {
     }
 }
 
-/// The task of a request with [`Outcome::Running`]. It is aborted when the connection closes, because a late append
-/// could otherwise follow the client's retry.
+/// The task of a request with [`HandlerResult::Running`]. It is aborted when the connection closes, because a late
+/// append could otherwise follow the client's retry.
 struct RunningRequest {
     task: task::JoinHandle<HandlerResult>,
     deadline: Instant,

@@ -2,7 +2,7 @@
 //! or times out.
 //!
 //! A [`AdminApiHandler`] builds the request for a version and parses the response; this module is independent of the
-//! API. Used by `groups`.
+//! API.
 
 use super::{ATTEMPT_TIMEOUT, Admin, AdminResults, back_off};
 use crate::cluster::ConnectionPurpose;
@@ -19,7 +19,7 @@ use std::time::Duration;
 /// have failed.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The first version of FindCoordinator that looks up several groups in one request (KIP-699).
-const BATCHED_LOOKUP_FROM: i16 = 4;
+const BATCHED_LOOKUP_MIN_VERSION: i16 = 4;
 
 /// Builds the requests and parses the responses of one group coordinator API.
 pub(super) trait AdminApiHandler {
@@ -30,7 +30,7 @@ pub(super) trait AdminApiHandler {
     /// The highest version that this handler supports.
     const VERSION_MAX: i16 = i16::MAX;
     /// The first version in which one request can cover several groups.
-    const BATCHED_FROM: i16 = 0;
+    const BATCHED_MIN_VERSION: i16 = 0;
 
     /// Builds the request for `groups` at `version`.
     fn build_request(&self, groups: &[&str], version: i16) -> Self::Request;
@@ -83,7 +83,7 @@ impl Admin {
         while let Some(first) = remaining.first().cloned() {
             let request = |version| {
                 let request = FindCoordinatorRequest::default();
-                match version < BATCHED_LOOKUP_FROM {
+                match version < BATCHED_LOOKUP_MIN_VERSION {
                     true => request.with_key(text(&first)),
                     false => request.with_coordinator_keys(remaining.iter().map(|group| text(group)).collect()),
                 }
@@ -137,7 +137,7 @@ impl Admin {
             Ok(negotiated) => negotiated,
             Err(error) => return groups.iter().map(|group| (group.clone(), Err(error.clone()))).collect(),
         };
-        let batch_size = if version < Q::BATCHED_FROM { 1 } else { groups.len().max(1) };
+        let batch_size = if version < Q::BATCHED_MIN_VERSION { 1 } else { groups.len().max(1) };
         let mut results = AdminResults::new();
         for chunk in groups.chunks(batch_size) {
             let named: Vec<&str> = chunk.iter().map(String::as_str).collect();

@@ -1,7 +1,5 @@
 //! Pure. The argument and result types of the admin client for topics, brokers and configuration, independent of the
 //! wire format.
-//!
-//! Used by `admin`.
 
 use crate::error::ClientError;
 use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};

@@ -1,7 +1,6 @@
 //! Pure. The connection pool: at most one connection per broker and purpose, with reconnect backoff.
 //!
 //! The pool does no I/O: it decides when to connect, and the caller reports the result. `C` is the connection type.
-//! Used by `cluster`.
 
 use crate::retry::Backoff;
 use protocol::ids::{BrokerId, MonotonicMillis};

@@ -2,7 +2,7 @@
 //!
 //! A partition's metadata is replaced only by metadata with the same or a later leader epoch (KIP-320). Topic ids
 //! (KIP-516) have no order, so a stale response can replace the current id with an old one: a replaced id is reinstated
-//! only when most responses contain it. Used by `cluster`.
+//! only when most responses contain it.
 
 use crate::PartitionName;
 use protocol::error_code::ErrorCode;

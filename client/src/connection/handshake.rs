@@ -1,6 +1,6 @@
 //! API version negotiation: the ApiVersions exchange that opens each connection (KIP-35, KIP-511).
 //!
-//! It runs before the connection's reader task starts, so it uses the socket directly. Used by `connection`.
+//! It runs before the connection's reader task starts, so it uses the socket directly.
 
 use super::ConnectionOptions;
 use bytes::{Bytes, BytesMut};

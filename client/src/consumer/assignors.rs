@@ -1,7 +1,7 @@
 //! Pure. Client-side partition assignors, under the names that Kafka's consumers use for them.
 //!
 //! Only the group leader runs an assignor, over the subscriptions of all members. The caller passes in the partition
-//! counts. Called by `membership`.
+//! counts.
 
 mod cooperative_sticky;
 mod range;

@@ -1,7 +1,7 @@
 //! Pure. The fetched batches of one partition, validated and decoded one at a time as their records are consumed.
 //!
 //! Control batches are skipped, and with `read_committed` so are the batches of aborted transactions. The position
-//! still advances past them. Source: Kafka's `CompletedFetch`. Called by `consumer`.
+//! still advances past them. Source: Kafka's `CompletedFetch`.
 
 use super::positions::FetchPosition;
 use bytes::Bytes;

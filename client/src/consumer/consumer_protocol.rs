@@ -2,7 +2,7 @@
 //! exchange through the coordinator.
 //!
 //! Each is a version number followed by a message of that version (`ConsumerProtocol`). This module only encodes and
-//! decodes; `assignors` computes the assignment. Called by `membership` and `assignors`.
+//! decodes; `assignors` computes the assignment.
 
 use super::membership::Generation;
 use crate::PartitionName;

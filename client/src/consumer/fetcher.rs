@@ -1,7 +1,7 @@
 //! The fetcher: sends the ListOffsets, OffsetForLeaderEpoch and Fetch requests that the position state machine plans,
 //! and passes the responses back to it.
 //!
-//! Called by `consumer` during a poll. Each request runs in its own task.
+//!  Each request runs in its own task.
 
 use super::completed_fetch::CompletedFetch;
 use super::group::offset_fetch;
@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The first Fetch version that identifies topics by id only.
-const TOPIC_IDS_FROM: i16 = 13;
+const TOPIC_IDS_MIN_VERSION: i16 = 13;
 /// The replica id that identifies a consumer.
 const CONSUMER_REPLICA_ID: WireBrokerId = WireBrokerId(-1);
 /// The session epoch of a full fetch without a fetch session (KIP-227).
@@ -240,7 +240,7 @@ async fn fetch(
         .with_topics(topics.into_values().collect());
     let connection = shared.cluster.connection(broker, ConnectionPurpose::Fetch, options.request_timeout).await?;
     let highest = connection.version_of::<FetchRequest>()?;
-    let version = if names.contains_key(&TopicId::ZERO) { highest.min(TOPIC_IDS_FROM - 1) } else { highest };
+    let version = if names.contains_key(&TopicId::ZERO) { highest.min(TOPIC_IDS_MIN_VERSION - 1) } else { highest };
     let pending = connection.submit(version, &request, options.fetch_max_wait + options.request_timeout)?;
     let response = pending.wait().await.inspect_err(|error| error.close_on_timeout(&connection))?;
     if let Some(error) = ClientError::from_code(response.error_code, None) {

@@ -4,7 +4,7 @@
 //! The state machine returns a [`MembershipAction`] to the I/O layer, which sends the request and passes back an
 //! [`MembershipResponse`]. It returns a [`RebalanceCallback`] to the poll loop, which alone calls the application and
 //! changes positions. There is one state machine per group protocol: in [`classic`] the group leader computes the
-//! assignment, in [`reconciling`] the coordinator does (KIP-848). Called by `group`.
+//! assignment, in [`consumer_group`] the coordinator does (KIP-848).
 
 pub mod classic;
 pub mod consumer_group;

@@ -1,6 +1,6 @@
 //! Offset lookups on partition leaders: ListOffsets and OffsetForLeaderEpoch.
 //!
-//! Each call sends one request to one leader, for all the given partitions, and does not retry. Called by `consumer`.
+//! Each call sends one request to one leader, for all the given partitions, and does not retry.
 
 use crate::PartitionName;
 use crate::cluster::{Cluster, ConnectionPurpose, Leader};

@@ -2,7 +2,7 @@
 //!
 //! A position moves only when records are consumed, on a seek, or on an offset reset. After a leader change it is
 //! validated, and a truncation below it is reported. Source: Kafka's `SubscriptionState` and `OffsetFetcher`, except
-//! that an offset reset never hides a truncation. Called by `consumer`.
+//! that an offset reset never hides a truncation.
 
 use crate::PartitionName;
 use crate::cluster::Leader;

@@ -1,7 +1,7 @@
 //! Pure. The record accumulator: batching, ordered sending, retries and delivery timeouts.
 //!
 //! It decides which batches to send to which broker, and how each response affects a batch and its successors. The
-//! caller encodes and sends the batches, and returns each with an [`AttemptResult`]. Used by `producer`.
+//! caller encodes and sends the batches, and returns each with an [`AttemptResult`].
 //!
 //! Source: Kafka's `RecordAccumulator`, `Sender` and `TransactionManager` for an idempotent producer.
 

@@ -2,7 +2,7 @@
 //! response.
 //!
 //! The accumulator hands the batch to the sender, which encodes it, and gets it back with the result of the attempt.
-//! `T` is the completion handle of a record. Used by `batches` and `producer`.
+//! `T` is the completion handle of a record.
 
 use super::outcome::ProduceErrorKind;
 use super::sequence::SequenceStamp;

@@ -1,7 +1,7 @@
 //! Pure. The outcome of a record or of one send attempt: appended, definitely not appended, or unknown.
 //!
 //! A history checker, like a careful application, must distinguish the three: a *rejected* record will never be
-//! consumed, but a record with an *unknown* outcome may be. Used by `producer` and its state machines.
+//! consumed, but a record with an *unknown* outcome may be.
 
 use crate::error::ClientError;
 use protocol::error_code::ErrorCode;

@@ -1,8 +1,7 @@
 //! Pure. The default partitioner: selects a partition when the caller does not specify one.
 //!
 //! A record with a key is partitioned by the key's hash, as in the Java client. Records without a key stick to one
-//! partition for a batch's worth of bytes, then switch (KIP-480, and KIP-794 without adaptive partitioning). Used by
-//! `producer`.
+//! partition for a batch's worth of bytes, then switch (KIP-480, and KIP-794 without adaptive partitioning).
 
 use protocol::ids::PartitionIndex;
 use protocol::record_batch::partition_for_key;

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The first version of Produce that identifies topics only by id.
-const TOPIC_IDS_FROM: i16 = 13;
+const TOPIC_IDS_MIN_VERSION: i16 = 13;
 /// The timeout of an InitProducerId request, and of opening the connection for it.
 const INIT_PRODUCER_ID_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -67,7 +67,8 @@ fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
             };
             let open = || {
                 let connection = shared.cluster.open_connection(leader.broker, ConnectionPurpose::Produce)?;
-                let has_ids = connection.version_of::<ProduceRequest>().is_ok_and(|version| version >= TOPIC_IDS_FROM);
+                let has_ids =
+                    connection.version_of::<ProduceRequest>().is_ok_and(|version| version >= TOPIC_IDS_MIN_VERSION);
                 Some((connection, has_ids))
             };
             match connections.entry(leader.broker).or_insert_with(open) {
@@ -154,7 +155,7 @@ fn submit(
         let data = PartitionProduceData::default().with_index(partition.partition.0).with_records(Some(batch.encode()));
         topic.partition_data.push(data);
     }
-    let version = if has_ids { highest } else { highest.min(TOPIC_IDS_FROM - 1) };
+    let version = if has_ids { highest } else { highest.min(TOPIC_IDS_MIN_VERSION - 1) };
     let timeout = shared.options.request_timeout;
     // The broker's timeout is 10% shorter than the client's, so that its response still arrives in time.
     let broker_timeout_ms = i32::try_from(millis(timeout - timeout / 10)).unwrap_or(i32::MAX);

@@ -3,7 +3,7 @@
 //!
 //! Source: KIP-98, KIP-360, and Kafka's `TransactionManager` and `TxnPartitionEntry`. This implementation is stricter
 //! in one case: a batch that may have been appended never gets a new sequence number for the same topic id, where the
-//! Java client would risk a duplicate. Used by `batches`.
+//! Java client would risk a duplicate.
 
 use protocol::ids::{ProducerEpoch, ProducerId, Sequence};
 

@@ -17,8 +17,8 @@ pub(super) fn check(before: &Image, record: &Record, after: &Image, properties: 
     unclean_elections_are_marked(before, record, after);
 }
 
-/// Invariant 6: epochs never decrease. The partition epoch increases by one with each change, and the leader epoch by
-/// one with each leader change.
+/// Epochs never decrease. The partition epoch increases by one with each change, and the leader epoch by one with each
+/// leader change.
 fn epochs_never_decrease(before: &Image, after: &Image) {
     for (tp, new) in after.partitions() {
         let Some(old) = before.partition(tp).filter(|old| *old != new) else { continue };
@@ -49,13 +49,13 @@ fn epochs_never_decrease(before: &Image, after: &Image) {
     }
 }
 
-/// Invariant 7: each broker has one registration, and broker epochs are unique.
+/// Each broker has one registration, and broker epochs are unique.
 fn broker_epochs_are_unique(image: &Image) {
     let epochs: BTreeSet<BrokerEpoch> = image.brokers().map(|(_, broker)| broker.epoch).collect();
     assert_eq!(epochs.len(), image.brokers().count(), "broker epochs {epochs:?}");
 }
 
-/// Invariant 8: a broker that is fenced, in controlled shutdown or unregistered is neither in an ISR nor a leader.
+/// A broker that is fenced, in controlled shutdown or unregistered is neither in an ISR nor a leader.
 fn leaders_and_isr_members_are_active(image: &Image) {
     for (tp, state) in image.partitions() {
         for member in state.isr.iter().chain(&state.leader) {
@@ -65,8 +65,8 @@ fn leaders_and_isr_members_are_active(image: &Image) {
     }
 }
 
-/// Invariant 9: the ISR and the ELR are disjoint subsets of the replicas, without duplicates. The ELR is empty if the
-/// ISR has the minimum size. The leader is in the ISR. Only a leaderless partition has a last known leader (KIP-966).
+/// The ISR and the ELR are disjoint subsets of the replicas, without duplicates. The ELR is empty if the ISR has the
+/// minimum size. The leader is in the ISR. Only a leaderless partition has a last known leader (KIP-966).
 fn isr_and_elr_are_valid(image: &Image, properties: &Properties) {
     for topic in image.topics() {
         let config = TopicConfig::resolve(image, properties, &topic.name);
@@ -125,8 +125,8 @@ fn reassignments_are_valid(image: &Image) {
     }
 }
 
-/// Invariant 10: an elected leader is active, and an election from outside the ISR and the ELR is marked unclean. A
-/// reassignment that completes may elect a replica that the same record adds to the ISR.
+/// An elected leader is active, and an election from outside the ISR and the ELR is marked unclean. A reassignment that
+/// completes may elect a replica that the same record adds to the ISR.
 fn unclean_elections_are_marked(before: &Image, record: &Record, after: &Image) {
     let Record::PartitionChange { topic_id, partition, leader: Some(Some(leader)), isr, replicas, .. } = record else {
         return;

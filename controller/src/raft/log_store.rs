@@ -285,9 +285,9 @@ impl RaftLogStorage<RaftTypes> for LogStore {
         self.write_durably(Some(LogFrame::Truncated(after))).await
     }
 
-    async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        self.write_durably(Some(LogFrame::Purged(upto))).await?;
-        let purged = SealedSegment::take_purged(&mut self.0.state.lock().sealed, upto.index);
+    async fn purge(&mut self, up_to: LogId) -> io::Result<()> {
+        self.write_durably(Some(LogFrame::Purged(up_to))).await?;
+        let purged = SealedSegment::take_purged(&mut self.0.state.lock().sealed, up_to.index);
         self.0.directory.remove(purged).await
     }
 }

@@ -109,8 +109,8 @@ impl<'a> RecordViews<'a> {
                 let record = &before[..before.len() - rest.len()];
                 let count = count_repeats(record, rest, index..end.min(*TWO_BYTE_DELTAS.end() + 1)).unwrap_or(0);
                 (rest, index) = (&rest[count * record.len()..], index + count as i32);
-                // After a run of repeats, the next record may differ only in its timestamp. Without one, sizes vary and
-                // further checks waste time.
+                // If records repeated, parse one more, whose timestamp may differ, and look for repeats again.
+                // Otherwise the sizes vary, so stop looking.
                 until = if count > 0 { index.saturating_add(1).min(end) } else { end };
             }
             (self.rest, self.next_index, self.offset_delta_min) = (rest, index, index);

@@ -1,5 +1,5 @@
-//! Pure. Invariant 25, lost write: within the fault budget, the final drain reads every record that was acknowledged
-//! with acks=all (Jepsen, `kafka.clj`; KIP-966 for the budget). The same check covers invariant 35, unseen records.
+//! Pure. Lost write: within the fault budget, the final drain reads every record that was acknowledged with acks=all
+//! (Jepsen, `kafka.clj`; KIP-966 for the budget). The same check covers invariant 35, unseen records.
 
 use super::{Invariant, RunEnd};
 use crate::{event::NamedPartition, ledger::Ledger};
@@ -27,7 +27,8 @@ impl Invariant for AckedRecordsAreDurable {
             |at: &NamedPartition| ledger.has_only_client_history() || ledger.image.partition(at.by_id()).is_some();
         let missing = missing.map(|(tag, sent)| (tag, &sent.to, sent.offset));
         let missing = missing.filter(|(_, partition, _)| exists(partition));
-        // Records removed by deletion (invariant 62) or by compaction (invariant 63) do not count as lost.
+        // Records removed by deletion (`deletion_is_allowed`) or by compaction (`compaction_keeps_latest_value`) do not
+        // count as lost.
         let mut lost = missing.filter(|(_, partition, offset)| match offset {
             Some(offset) => *offset >= ledger.deleted_below(partition) && !ledger.is_removed(partition, *offset),
             None => ledger.deleted_below(partition) == Offset::ZERO && !ledger.is_any_removed(partition),

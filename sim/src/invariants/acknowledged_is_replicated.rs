@@ -1,6 +1,6 @@
-//! Pure. Invariant 20, acknowledgement durability: when a leader acknowledges an acks=all produce request, the batch is
-//! in its log, below its high watermark in the epoch of the append, and on at least `min.insync.replicas` replicas
-//! (Redpanda #3003).
+//! Pure. Acknowledgement durability: when a leader acknowledges an acks=all produce request, the batch is in its log,
+//! below its high watermark in the epoch of the append, and on at least `min.insync.replicas` replicas (Redpanda
+//! #3003).
 
 use super::Invariant;
 use crate::{

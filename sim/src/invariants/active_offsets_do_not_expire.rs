@@ -1,6 +1,6 @@
-//! Pure. Invariant 58, offset expiration: a group's committed offsets for a topic never expire while a member
-//! subscribes to the topic, regardless of their age and of clock faults (KIP-211;
-//! `OffsetMetadataManager.cleanupExpiredOffsets`, KAFKA-13636).
+//! Pure. Offset expiration: a group's committed offsets for a topic never expire while a member subscribes to the
+//! topic, regardless of their age and of clock faults (KIP-211; `OffsetMetadataManager.cleanupExpiredOffsets`,
+//! KAFKA-13636).
 //!
 //! Exemption: the topic that the offset was committed for has been deleted. Clients commit by topic name, so the
 //! coordinator's metadata at the time of the commit determines that topic. The exemption does not extend to a later

@@ -1,6 +1,5 @@
-//! Pure. Invariant 55, offset commit fencing: once a newer generation or member epoch is committed, the coordinator
-//! accepts no offset commit from an older one (`ClassicGroup.validateOffsetCommit`,
-//! `ConsumerGroup.validateOffsetCommit`).
+//! Pure. Offset commit fencing: once a newer generation or member epoch is committed, the coordinator accepts no offset
+//! commit from an older one (`ClassicGroup.validateOffsetCommit`, `ConsumerGroup.validateOffsetCommit`).
 
 use super::Invariant;
 use crate::{

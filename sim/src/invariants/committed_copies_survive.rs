@@ -1,6 +1,6 @@
-//! Pure. Invariant 78: regardless of data loss elsewhere, no replica discards a committed record that its leader is
-//! missing, and log recovery never discards an intact record that no other replica has. This also holds beyond the
-//! fault budget: a record that some replicas lost must not be deleted on the others (KIP-966, "Unclean recovery").
+//! Pure. Regardless of data loss elsewhere, no replica discards a committed record that its leader is missing, and log
+//! recovery never discards an intact record that no other replica has. This also holds beyond the fault budget: a
+//! record that some replicas lost must not be deleted on the others (KIP-966, "Unclean recovery").
 //!
 //! Removals that users requested are exempt: retention, deletion, compaction, and a manual unclean leader election,
 //! which discards the records that the elected replica is missing.

@@ -1,6 +1,6 @@
-//! Pure. Invariants 63 and 65, log compaction: the latest record of each key is retained, a tombstone is retained for
-//! `delete.retention.ms`, a deleted value never reappears, and an uncommitted record never counts as a key's latest
-//! record (Kafka's `Cleaner`, KAFKA-4529, KIP-534).
+//! Pure. Log compaction: the latest record of each key is retained, a tombstone is retained for `delete.retention.ms`,
+//! a deleted value never reappears, and an uncommitted record never counts as a key's latest record (Kafka's `Cleaner`,
+//! KAFKA-4529, KIP-534).
 //!
 //! Exemption: the cleaner may remove the latest known record of a key if a later record may exist whose acknowledgement
 //! was lost. That requires a send for this key with an indeterminate result, and a later offset whose contents no

@@ -1,6 +1,5 @@
-//! Pure. Invariant 59, coordinator loading: the state that a group coordinator loads equals a replay of all group
-//! records in the order in which they were written, regardless of log compaction (`CoordinatorLoaderImpl`,
-//! KAFKA-17306).
+//! Pure. Coordinator loading: the state that a group coordinator loads equals a replay of all group records in the
+//! order in which they were written, regardless of log compaction (`CoordinatorLoaderImpl`, KAFKA-17306).
 //!
 //! A batch that no coordinator wrote has no effect on group state. Exemption: after a failed write to the partition,
 //! part of the write may be in the log although the coordinator never reported it, so its contents are unknown.

@@ -1,5 +1,4 @@
-//! Pure. Invariant 68: a broker detects on-disk corruption when it reads the data, and never sends it to a client or a
-//! follower.
+//! Pure. A broker detects on-disk corruption when it reads the data, and never sends it to a client or a follower.
 //!
 //! Kafka leaves this check to the receiver (`check.crcs`, `UnifiedLog.append`). TigerBeetle's storage fault model has
 //! the same rule as gregor: a replica never forwards corruption that it could have detected.

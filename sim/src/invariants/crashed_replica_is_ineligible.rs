@@ -1,6 +1,6 @@
-//! Pure. Invariant 21, exclusion after an unclean shutdown: a broker that restarts after a crash is not the leader of a
-//! partition, nor in its ISR or ELR, until the leader has counted a fetch from the new incarnation at or above both the
-//! high watermark and the leader epoch start offset. A declared unclean election is the exception (KIP-903, KIP-966).
+//! Pure. Exclusion after an unclean shutdown: a broker that restarts after a crash is not the leader of a partition,
+//! nor in its ISR or ELR, until the leader has counted a fetch from the new incarnation at or above both the high
+//! watermark and the leader epoch start offset. A declared unclean election is the exception (KIP-903, KIP-966).
 
 use super::Invariant;
 use crate::{

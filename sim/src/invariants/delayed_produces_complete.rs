@@ -1,5 +1,5 @@
-//! Pure. Invariant 73: a delayed produce completes by its timeout, regardless of the state of the ISR. No request is
-//! left in the purgatory (`DelayedProduce`).
+//! Pure. A delayed produce completes by its timeout, regardless of the state of the ISR. No request is left in the
+//! purgatory (`DelayedProduce`).
 //!
 //! A broker is exempt in two cases: its process exited, which ends the request; or its process is paused, and then it
 //! must respond as soon as it resumes. No other fault exempts it, because a timeout needs neither a disk nor another

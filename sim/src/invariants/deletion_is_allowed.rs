@@ -1,4 +1,4 @@
-//! Pure. Invariant 62, retention and DeleteRecords (KAFKA-5634, KIP-107):
+//! Pure. Retention and DeleteRecords (KAFKA-5634, KIP-107):
 //!
 //! - A record that is deleted from the start of a log is committed, and is either past retention or covered by a
 //!   request.
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn check_fails_when_newer_records_are_deleted_long_after_delete_all() {
+    fn delete_records_does_not_justify_deleting_later_records() {
         let deletes = |broker, offset| requested(None).log(1, to(1)).wait(60).log(broker, to(offset)).verdict;
         assert!(deletes(2, 1).is_ok());
         assert!(deletes(1, 2).is_err());

@@ -1,6 +1,6 @@
-//! Pure. Invariant 19, leader epoch cache: the cache lists exactly the epochs of the log's batches, each with its first
-//! offset in the log. At most one more entry may start at the log end offset, for a leader that has not appended yet,
-//! and not if the log was just truncated there (`LeaderEpochFileCache`).
+//! Pure. Leader epoch cache: the cache lists exactly the epochs of the log's batches, each with its first offset in the
+//! log. At most one more entry may start at the log end offset, for a leader that has not appended yet, and not if the
+//! log was just truncated there (`LeaderEpochFileCache`).
 
 use super::Invariant;
 use crate::{

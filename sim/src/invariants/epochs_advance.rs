@@ -1,6 +1,6 @@
-//! Pure. Invariant 6, epoch monotonicity: a partition's epochs never decrease, in the metadata or on a replica within
-//! one broker incarnation. The partition epoch increases by one with each change, the leader epoch increases with each
-//! new leader, and a leader epoch has one leader (Kafka's `PartitionChangeBuilder`).
+//! Pure. Epoch monotonicity: a partition's epochs never decrease, in the metadata or on a replica within one broker
+//! incarnation. The partition epoch increases by one with each change, the leader epoch increases with each new leader,
+//! and a leader epoch has one leader (Kafka's `PartitionChangeBuilder`).
 
 use super::Invariant;
 use crate::{

@@ -1,6 +1,6 @@
-//! Pure. Invariant 69: after a write or an fsync of a log fails, nothing is appended to the log or reported as durable
-//! until it is reopened. The contents of the device are unknown, and a later successful fsync does not cover the
-//! dropped pages (KIP-112; Rebello and others, 2020: "Can applications recover from fsync failures?").
+//! Pure. After a write or an fsync of a log fails, nothing is appended to the log or reported as durable until it is
+//! reopened. The contents of the device are unknown, and a later successful fsync does not cover the dropped pages
+//! (KIP-112; Rebello and others, 2020: "Can applications recover from fsync failures?").
 
 use super::Invariant;
 use crate::{

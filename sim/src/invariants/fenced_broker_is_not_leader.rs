@@ -1,6 +1,6 @@
-//! Pure. Invariant 8, broker fencing: in the controller's metadata, a broker that is fenced or in controlled shutdown
-//! is neither in an ISR nor a leader (KIP-841). The records of one controller operation are applied together, so the
-//! check runs at the first event with a later timestamp.
+//! Pure. Broker fencing: in the controller's metadata, a broker that is fenced or in controlled shutdown is neither in
+//! an ISR nor a leader (KIP-841). The records of one controller operation are applied together, so the check runs at
+//! the first event with a later timestamp.
 
 use super::Invariant;
 use crate::{

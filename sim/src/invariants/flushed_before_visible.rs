@@ -1,4 +1,4 @@
-//! Pure. Invariant 79: with `flush.messages=1`, a record is synced to the leader's disk before any consumer reads it
+//! Pure. With `flush.messages=1`, a record is synced to the leader's disk before any consumer reads it
 //! (`UnifiedLog.append` flushes before it returns, and the high watermark advances past the record after that).
 
 use super::Invariant;

@@ -1,5 +1,5 @@
-//! Pure. Invariant 23: a follower's high watermark never exceeds the committed offset, and below it the follower's log
-//! matches the committed log. Only a leader commits records; a follower just learns the high watermark.
+//! Pure. A follower's high watermark never exceeds the committed offset, and below it the follower's log matches the
+//! committed log. Only a leader commits records; a follower just learns the high watermark.
 
 use super::Invariant;
 use crate::{

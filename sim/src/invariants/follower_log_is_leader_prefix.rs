@@ -1,5 +1,5 @@
-//! Pure. Invariant 18: after a follower has truncated to the divergence point and resumed fetching, its whole log is a
-//! prefix of the leader's log (KIP-101, KIP-279).
+//! Pure. After a follower has truncated to the divergence point and resumed fetching, its whole log is a prefix of the
+//! leader's log (KIP-101, KIP-279).
 //!
 //! The whole log is compared at the follower's first append in a leader epoch. After that, only each new batch is
 //! compared.

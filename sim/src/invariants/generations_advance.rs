@@ -1,6 +1,6 @@
-//! Pure. Invariant 56: the generation of a classic group, and the group and member epochs of a consumer group, never
-//! decrease, even across coordinator failovers. No member is assigned partitions in an uncommitted generation or epoch
-//! (A18: the assignment is persisted before the SyncGroup response; KIP-848: and before the heartbeat response).
+//! Pure. The generation of a classic group, and the group and member epochs of a consumer group, never decrease, even
+//! across coordinator failovers. No member is assigned partitions in an uncommitted generation or epoch (A18: the
+//! assignment is persisted before the SyncGroup response; KIP-848: and before the heartbeat response).
 
 use super::Invariant;
 use crate::{

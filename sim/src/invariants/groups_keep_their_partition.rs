@@ -1,5 +1,5 @@
-//! Pure. Invariant 60: all records of a group are in one partition of `__consumer_offsets` for the lifetime of the
-//! cluster. A group that mapped to another partition would get a coordinator without its members and offsets
+//! Pure. All records of a group are in one partition of `__consumer_offsets` for the lifetime of the cluster. A group
+//! that mapped to another partition would get a coordinator without its members and offsets
 //! (`GroupCoordinatorService.partitionFor`: the hash of the group id modulo the number of partitions).
 //!
 //! There are no exemptions: the controller rejects adding partitions to `__consumer_offsets`.

@@ -94,7 +94,10 @@ impl Invariant for GroupsSkipNothing {
                     let Record::Offset { group, topic, partition, value: Some(value) } = record else { continue };
                     let tp = PartitionName::new(topic, *partition);
                     if let Some(read) = ledger.group_max_read_offset(group, &tp).filter(|read| *read < value.offset) {
-                        return Err(format!("{group} commits {} for {tp}, but has not read {read}", value.offset));
+                        return Err(format!(
+                            "group {group} committed offset {} for {tp} without reading offset {read}",
+                            value.offset
+                        ));
                     }
                 }
             }

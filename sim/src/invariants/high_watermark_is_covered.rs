@@ -1,6 +1,6 @@
-//! Pure. Invariant 15: a leader's high watermark is at most the actual log end offset of every replica in the maximal
-//! ISR, does not advance while the ISR is below `min.insync.replicas`, never decreases within a leader epoch, and lies
-//! within the log (KIP-966, KAFKA-15583).
+//! Pure. A leader's high watermark is at most the actual log end offset of every replica in the maximal ISR, does not
+//! advance while the ISR is below `min.insync.replicas`, never decreases within a leader epoch, and lies within the log
+//! (KIP-966, KAFKA-15583).
 
 use super::Invariant;
 use crate::{

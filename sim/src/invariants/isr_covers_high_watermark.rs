@@ -1,5 +1,5 @@
-//! Pure. Invariant 11, leader candidate completeness: every replica in the controller's ISR or ELR that runs under its
-//! registered broker epoch has all committed records (KIP-966; KIP-497, KIP-903).
+//! Pure. Leader candidate completeness: every replica in the controller's ISR or ELR that runs under its registered
+//! broker epoch has all committed records (KIP-966; KIP-497, KIP-903).
 
 use super::Invariant;
 use crate::{

@@ -1,6 +1,6 @@
-//! Pure. Invariant 85, log directory failure: in the controller's metadata, a partition's leader is never in a failed
-//! log directory. After a failure, another replica leads or the partition has no leader (KIP-112, KIP-858). The records
-//! of one controller operation are applied together, so the check runs at the first event with a later timestamp.
+//! Pure. Log directory failure: in the controller's metadata, a partition's leader is never in a failed log directory.
+//! After a failure, another replica leads or the partition has no leader (KIP-112, KIP-858). The records of one
+//! controller operation are applied together, so the check runs at the first event with a later timestamp.
 
 use super::Invariant;
 use crate::{

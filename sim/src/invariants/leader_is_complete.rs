@@ -1,5 +1,5 @@
-//! Pure. Invariant 12, leader completeness: a new leader has every record that was ever committed, except after a
-//! declared unclean leader election beyond the fault budget (KIP-101, KIP-966).
+//! Pure. Leader completeness: a new leader has every record that was ever committed, except after a declared unclean
+//! leader election beyond the fault budget (KIP-101, KIP-966).
 
 use super::Invariant;
 use crate::{

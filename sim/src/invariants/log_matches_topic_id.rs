@@ -1,5 +1,5 @@
-//! Pure. Invariant 24, topic recreation: a log that is opened for a topic holds only records that were written under
-//! that topic id, and none from an earlier topic of the same name (KAFKA-14616).
+//! Pure. Topic recreation: a log that is opened for a topic holds only records that were written under that topic id,
+//! and none from an earlier topic of the same name (KAFKA-14616).
 
 use super::Invariant;
 use crate::{

@@ -1,5 +1,5 @@
-//! Pure. Invariant 14, quorum superset: the maximal ISR, which a leader waits for, includes every replica that the
-//! controller could elect (KIP-497, KIP-966).
+//! Pure. Quorum superset: the maximal ISR, which a leader waits for, includes every replica that the controller could
+//! elect (KIP-497, KIP-966).
 
 use super::Invariant;
 use crate::{

@@ -1,5 +1,5 @@
-//! Pure. Invariant 91: a coordinator admits every member that follows the group protocol. Scenario members never exceed
-//! a group's limits and always share an assignor, so any rejection is a bug.
+//! Pure. A coordinator admits every member that follows the group protocol. Scenario members never exceed a group's
+//! limits and always share an assignor, so any rejection is a bug.
 //!
 //! A member that is rejected because another member uses its `group.instance.id`, or did until it crashed, is reported
 //! as terminated instead.

@@ -1,6 +1,6 @@
-//! Pure. Invariant 5, metadata log consistency: every node applies the same metadata record at the same offset, and
-//! every image, whether loaded from a snapshot or built from records, equals a replay of the preceding records. After a
-//! quorum restore a broker may have an image of the lost history, but never a mix of the two histories.
+//! Pure. Metadata log consistency: every node applies the same metadata record at the same offset, and every image,
+//! whether loaded from a snapshot or built from records, equals a replay of the preceding records. After a quorum
+//! restore a broker may have an image of the lost history, but never a mix of the two histories.
 
 use super::Invariant;
 use crate::{

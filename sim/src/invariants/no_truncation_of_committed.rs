@@ -1,4 +1,4 @@
-//! Pure. Invariant 17: no electable replica truncates its log below the committed offset (KIP-101).
+//! Pure. No electable replica truncates its log below the committed offset (KIP-101).
 //!
 //! A replica outside the ISR and ELR may have a divergent suffix and must truncate it, wherever it starts, but must not
 //! truncate a batch that equals the committed one. Such a replica has two exemptions:

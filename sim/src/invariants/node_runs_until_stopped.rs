@@ -1,5 +1,5 @@
-//! Pure. Invariant 90: a node's process exits without being stopped only if its disks fail or belong to another node.
-//! An exit for any other reason removes a healthy replica or controller from the cluster.
+//! Pure. A node's process exits without being stopped only if its disks fail or belong to another node. An exit for any
+//! other reason removes a healthy replica or controller from the cluster.
 
 use super::Invariant;
 use crate::{

@@ -1,7 +1,7 @@
-//! Pure. Invariant 57, offset commit durability: an acknowledged offset commit is committed in the coordinator's log,
-//! and a later offset fetch returns it or a newer one (`GroupCoordinatorService.commitOffsets`, A20: the response is
-//! sent once its records are below the high watermark). A fetched offset must itself be committed: a member that
-//! resumes from an offset that is later lost skips records.
+//! Pure. Offset commit durability: an acknowledged offset commit is committed in the coordinator's log, and a later
+//! offset fetch returns it or a newer one (`GroupCoordinatorService.commitOffsets`, A20: the response is sent once its
+//! records are below the high watermark). A fetched offset must itself be committed: a member that resumes from an
+//! offset that is later lost skips records.
 //!
 //! Exemption: an acknowledged commit may be absent from the log if the same member has committed a newer offset,
 //! because the client then drops the older commits that it has not sent yet.

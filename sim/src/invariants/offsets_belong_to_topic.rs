@@ -1,6 +1,6 @@
-//! Pure. Invariant 58, topic recreation: a committed offset that a member fetches belongs to the topic that currently
-//! has the name, so the group has read every record below it. An offset from an earlier topic of the same name would
-//! make the group skip records (`GroupCoordinatorService.onPartitionsDeleted`, KIP-848's topic ids).
+//! Pure. Topic recreation: a committed offset that a member fetches belongs to the topic that currently has the name,
+//! so the group has read every record below it. An offset from an earlier topic of the same name would make the group
+//! skip records (`GroupCoordinatorService.onPartitionsDeleted`, KIP-848's topic ids).
 //!
 //! Exemptions:
 //!

@@ -1,5 +1,5 @@
-//! Pure. Invariant 7: a broker epoch identifies one incarnation of one broker in the whole cluster, and a broker's next
-//! incarnation gets a larger epoch (KIP-631, KIP-903).
+//! Pure. A broker epoch identifies one incarnation of one broker in the whole cluster, and a broker's next incarnation
+//! gets a larger epoch (KIP-631, KIP-903).
 
 use super::Invariant;
 use crate::{

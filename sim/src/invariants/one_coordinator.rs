@@ -1,5 +1,5 @@
-//! Pure. Invariant 60, coordinator failover: a group coordinator writes only in a leader epoch in which it has loaded
-//! all committed records of its partition (`CoordinatorRuntime.scheduleLoadOperation`).
+//! Pure. Coordinator failover: a group coordinator writes only in a leader epoch in which it has loaded all committed
+//! records of its partition (`CoordinatorRuntime.scheduleLoadOperation`).
 
 use super::Invariant;
 use crate::{

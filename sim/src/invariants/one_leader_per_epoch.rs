@@ -1,5 +1,5 @@
-//! Pure. Invariant 16: only one broker appends as leader in a leader epoch, and a pair of offset and leader epoch
-//! identifies the same batch on every replica (KIP-101, KIP-279).
+//! Pure. Only one broker appends as leader in a leader epoch, and a pair of offset and leader epoch identifies the same
+//! batch on every replica (KIP-101, KIP-279).
 
 use super::Invariant;
 use crate::{

@@ -1,5 +1,4 @@
-//! Pure. Invariant 27, duplicates: a record from an idempotent producer appears at only one offset (KIP-98; Jepsen,
-//! `kafka.clj`).
+//! Pure. Duplicates: a record from an idempotent producer appears at only one offset (KIP-98; Jepsen, `kafka.clj`).
 
 use super::Invariant;
 use crate::{

@@ -1,6 +1,6 @@
-//! Pure. Invariant 54, exclusive partition ownership: within a generation no two members consume the same partition,
-//! and a coordinator never assigns a partition before its previous owner has revoked it (violated for consumer groups
-//! by KAFKA-16147; Kafka's `ConsumerCoordinator` for classic groups).
+//! Pure. Exclusive partition ownership: within a generation no two members consume the same partition, and a
+//! coordinator never assigns a partition before its previous owner has revoked it (violated for consumer groups by
+//! KAFKA-16147; Kafka's `ConsumerCoordinator` for classic groups).
 
 use super::Invariant;
 use crate::{

@@ -1,5 +1,5 @@
-//! Pure. Invariant 26, inconsistent offsets: all sends and polls agree on one record for each partition and offset
-//! (Jepsen, `kafka.clj`).
+//! Pure. Inconsistent offsets: all sends and polls agree on one record for each partition and offset (Jepsen,
+//! `kafka.clj`).
 
 use super::Invariant;
 use crate::{

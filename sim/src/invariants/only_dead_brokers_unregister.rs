@@ -1,5 +1,4 @@
-//! Pure. Invariant 86: only a fenced broker is unregistered. Unregistering a live broker would remove it from every
-//! ISR.
+//! Pure. Only a fenced broker is unregistered. Unregistering a live broker would remove it from every ISR.
 
 use super::Invariant;
 use crate::{

@@ -1,5 +1,5 @@
-//! Pure. Invariant 37: a broker returns `OFFSET_OUT_OF_RANGE` only for an offset below its log start offset or, as
-//! leader, beyond its log end offset (KIP-392, KAFKA-9543). The error makes a consumer reset its position.
+//! Pure. A broker returns `OFFSET_OUT_OF_RANGE` only for an offset below its log start offset or, as leader, beyond its
+//! log end offset (KIP-392, KAFKA-9543). The error makes a consumer reset its position.
 
 use super::Invariant;
 use crate::{

@@ -1,6 +1,6 @@
-//! Pure. Invariant 29, poll skip and nonmonotonic poll: a consumer with a manual assignment receives every record of a
-//! partition once and in order, except for records removed in the meantime (Jepsen, `kafka.clj`). The check assumes
-//! that every record has a value and that no offset holds a control record.
+//! Pure. Poll skip and nonmonotonic poll: a consumer with a manual assignment receives every record of a partition once
+//! and in order, except for records removed in the meantime (Jepsen, `kafka.clj`). The check assumes that every record
+//! has a value and that no offset holds a control record.
 
 use super::Invariant;
 use crate::{

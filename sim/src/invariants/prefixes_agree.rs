@@ -1,5 +1,5 @@
-//! Pure. Invariant 13, log matching: below its high watermark, a replica's log is byte-identical to the committed log
-//! (KIP-101, KIP-279).
+//! Pure. Log matching: below its high watermark, a replica's log is byte-identical to the committed log (KIP-101,
+//! KIP-279).
 
 use super::Invariant;
 use crate::{

@@ -1,6 +1,6 @@
-//! Pure. Invariant 38, idempotent producer: the committed batches of one producer in one partition have contiguous
-//! sequence numbers without duplicates. A new producer epoch starts at sequence zero, and so does the first batch of a
-//! partition (KIP-98, KIP-360, KAFKA-15591).
+//! Pure. Idempotent producer: the committed batches of one producer in one partition have contiguous sequence numbers
+//! without duplicates. A new producer epoch starts at sequence zero, and so does the first batch of a partition
+//! (KIP-98, KIP-360, KAFKA-15591).
 //!
 //! Retention and compaction do not excuse a gap, because this check remembers every committed batch. Neither does
 //! producer state expiration: it takes a day without a record (`producer.id.expiration.ms`), and clocks jump by at most

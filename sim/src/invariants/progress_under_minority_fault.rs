@@ -1,5 +1,5 @@
-//! Pure. Invariant 75, availability: while a partition and the controller quorum can tolerate the impaired nodes, the
-//! partition keeps acknowledging every acks=all producer, with no stall longer than ten seconds.
+//! Pure. Availability: while a partition and the controller quorum can tolerate the impaired nodes, the partition keeps
+//! acknowledging every acks=all producer, with no stall longer than ten seconds.
 //!
 //! Progress is checked per producer and partition: acknowledgements from other partitions or to other producers do not
 //! count. A partition is exempt in these cases:

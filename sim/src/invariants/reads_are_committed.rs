@@ -1,5 +1,5 @@
-//! Pure. Invariant 34: a consumer never receives a record at or above the highest high watermark that any leader has
-//! had. After an unclean leader election, only the leaders since that election count (KIP-392).
+//! Pure. A consumer never receives a record at or above the highest high watermark that any leader has had. After an
+//! unclean leader election, only the leaders since that election count (KIP-392).
 
 use super::Invariant;
 use crate::{

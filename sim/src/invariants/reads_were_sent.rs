@@ -1,5 +1,5 @@
-//! Pure. Invariant 68: every record that a consumer receives was produced to the partition that it was read from. This
-//! holds under any amount of data loss: records may disappear, but are never fabricated.
+//! Pure. Every record that a consumer receives was produced to the partition that it was read from. This holds under
+//! any amount of data loss: records may disappear, but are never fabricated.
 
 use super::Invariant;
 use crate::{

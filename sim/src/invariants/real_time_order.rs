@@ -1,4 +1,4 @@
-//! Pure. Invariant 33, real-time order: a record that was acknowledged before another was sent has the lower offset.
+//! Pure. Real-time order: a record that was acknowledged before another was sent has the lower offset.
 
 use super::Invariant;
 use crate::{

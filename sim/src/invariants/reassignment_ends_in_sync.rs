@@ -1,5 +1,5 @@
-//! Pure. Invariant 22: a partition reassignment completes only when all target replicas are in the ISR, and does not
-//! shrink the ISR below `min.insync.replicas` (KAFKA-15665). A cancelled reassignment adds no replicas.
+//! Pure. A partition reassignment completes only when all target replicas are in the ISR, and does not shrink the ISR
+//! below `min.insync.replicas` (KAFKA-15665). A cancelled reassignment adds no replicas.
 
 use super::Invariant;
 use crate::{

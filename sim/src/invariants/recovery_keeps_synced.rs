@@ -1,5 +1,5 @@
-//! Pure. Invariant 66, log recovery: after a crash, a log has every record that was synced to disk, and no record that
-//! it did not have before.
+//! Pure. Log recovery: after a crash, a log has every record that was synced to disk, and no record that it did not
+//! have before.
 
 use super::Invariant;
 use crate::{

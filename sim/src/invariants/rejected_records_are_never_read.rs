@@ -1,5 +1,5 @@
-//! Pure. Invariant 36, definite errors: a record that was definitively rejected is in no log, so no consumer ever reads
-//! it (`Errors` that are not retriable or are returned before the append, after which a correct client fails the send).
+//! Pure. Definite errors: a record that was definitively rejected is in no log, so no consumer ever reads it (`Errors`
+//! that are not retriable or are returned before the append, after which a correct client fails the send).
 
 use super::Invariant;
 use crate::{

@@ -1,5 +1,5 @@
-//! Pure. Invariant 31, nonmonotonic send: the final drain reads the records of one idempotent producer in one partition
-//! in the order in which they were sent (KIP-98; Jepsen, `kafka.clj`).
+//! Pure. Nonmonotonic send: the final drain reads the records of one idempotent producer in one partition in the order
+//! in which they were sent (KIP-98; Jepsen, `kafka.clj`).
 
 use super::Invariant;
 use crate::{

@@ -1,5 +1,5 @@
-//! Pure. Invariant 4: no node acts on uncommitted metadata. A broker applies only records that a controller has already
-//! applied, and a controller response (a registration or an ISR change) reflects only applied records (KIP-631).
+//! Pure. No node acts on uncommitted metadata. A broker applies only records that a controller has already applied, and
+//! a controller response (a registration or an ISR change) reflects only applied records (KIP-631).
 
 use super::Invariant;
 use crate::{

@@ -1,5 +1,5 @@
-//! Pure. Invariant 70, liveness: after all faults are healed and before the run's deadline, the cluster has an active
-//! controller, every partition has a leader and a full ISR, and new records can be produced and consumed.
+//! Pure. Liveness: after all faults are healed and before the run's deadline, the cluster has an active controller,
+//! every partition has a leader and a full ISR, and new records can be produced and consumed.
 
 use super::{Invariant, RunEnd};
 use crate::ledger::Ledger;

@@ -1,6 +1,6 @@
-//! Pure. Invariant 87: after an unclean leader election, a follower quarantines the committed records that its leader
-//! is missing before it truncates them or leaves the assignment. An operator who chose to continue without them may
-//! still want to recover them.
+//! Pure. After an unclean leader election, a follower quarantines the committed records that its leader is missing
+//! before it truncates them or leaves the assignment. An operator who chose to continue without them may still want to
+//! recover them.
 
 use super::Invariant;
 use crate::{

@@ -1,5 +1,5 @@
-//! Pure. Invariant 74: a follower finds the point at which it diverges from its leader in a few truncation rounds. Each
-//! fetch response names an older epoch, so four rounds per replica and leader epoch are ample
+//! Pure. A follower finds the point at which it diverges from its leader in a few truncation rounds. Each fetch
+//! response names an older epoch, so four rounds per replica and leader epoch are ample
 //! (`AbstractFetcherThread.truncateOnFetchResponse`). A reassignment that never completes is detected by `settles`.
 
 use super::Invariant;

@@ -1,5 +1,5 @@
-//! Pure. Invariant 10: an elected leader is an active broker from the ISR or ELR, unless the same record declares an
-//! unclean leader election by marking the partition as recovering (KIP-966).
+//! Pure. An elected leader is an active broker from the ISR or ELR, unless the same record declares an unclean leader
+//! election by marking the partition as recovering (KIP-966).
 
 use super::Invariant;
 use crate::{

@@ -1,5 +1,5 @@
-//! Pure. Invariant 67: after an unclean shutdown a log goes through log recovery before it is used, however often the
-//! recovery is interrupted. Nothing makes an unclean shutdown look clean (KAFKA-10471). Invariant 66 covers the result
+//! Pure. After an unclean shutdown a log goes through log recovery before it is used, however often the recovery is
+//! interrupted. Nothing makes an unclean shutdown look clean (KAFKA-10471). `recovery_keeps_synced` covers the result
 //! of the recovery.
 
 use super::Invariant;

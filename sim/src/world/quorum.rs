@@ -54,7 +54,7 @@ impl SimCluster {
         // A controller cannot detect that its disk is an older copy, so it votes immediately.
         let has_all = |other: &i32| self.shared.borrow().checker.ledger.has_all_metadata(BrokerId(*other));
         if copy.is_some() && !voters.iter().filter(|other| **other != id).all(has_all) {
-            return Err("the controller could elect a lagging voter");
+            return Err("a stale disk could let a lagging voter win the election");
         }
         self.replace_metadata_disk(id, copy);
         Ok(())

@@ -521,7 +521,7 @@ fn fetch_checks_run_in_kafka_order() {
     assert_eq!(plan(Some(3), 2, 200, 5, Some(1)), diverges(1, 4), "past the end of the epoch");
     assert_eq!(plan(Some(3), 2, 200, 5, Some(3)), diverges(2, 10), "epoch unknown to the leader");
     assert_eq!(plan(Some(3), 2, 200, 11, None), Err(Code::OffsetOutOfRange), "past the log end");
-    assert_eq!(plan(Some(3), 2, 200, 10, Some(2)), Ok(FetchPlan::Read { upto: Offset(10) }));
+    assert_eq!(plan(Some(3), 2, 200, 10, Some(2)), Ok(FetchPlan::Read { max_offset: Offset(10) }));
 }
 
 #[test]
@@ -536,13 +536,13 @@ fn consumer_fetch_stops_at_high_watermark_on_leader_and_follower() {
         plan.map_err(FetchRejection::error_code)
     };
     use IsolationLevel::{ReadCommitted, ReadUncommitted};
-    let upto = |offset| Ok(FetchPlan::Read { upto: Offset(offset) });
-    assert_eq!(plan(&leader, ReadUncommitted, true, 3), upto(8));
-    assert_eq!(plan(&leader, ReadCommitted, true, 3), upto(6));
-    assert_eq!(plan(&leader, ReadUncommitted, true, 9), upto(8), "a new leader's high watermark may lag");
+    let max_offset = |offset| Ok(FetchPlan::Read { max_offset: Offset(offset) });
+    assert_eq!(plan(&leader, ReadUncommitted, true, 3), max_offset(8));
+    assert_eq!(plan(&leader, ReadCommitted, true, 3), max_offset(6));
+    assert_eq!(plan(&leader, ReadUncommitted, true, 9), max_offset(8), "a new leader's high watermark may lag");
     assert_eq!(plan(&leader, ReadUncommitted, true, 11), Err(ErrorCode::OffsetOutOfRange));
     assert_eq!(plan(&follower, ReadUncommitted, true, 3), Err(ErrorCode::NotLeaderOrFollower));
-    assert_eq!(plan(&follower, ReadUncommitted, false, 3), upto(8));
+    assert_eq!(plan(&follower, ReadUncommitted, false, 3), max_offset(8));
     assert_eq!(plan(&follower, ReadUncommitted, false, 9), Err(ErrorCode::OffsetNotAvailable));
     assert_eq!(plan(&follower, ReadUncommitted, false, 99), Err(ErrorCode::OffsetNotAvailable));
 }

@@ -1,6 +1,4 @@
 //! Pure. The result types of the admin client for consumer groups, independent of the wire format.
-//!
-//! Used by `groups`.
 
 use crate::PartitionName;
 use crate::consumer::MemberId;

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The last version of OffsetCommit and OffsetFetch that identifies topics by name.
 const TOPIC_NAMES_UNTIL: i16 = 9;
 /// The first version of OffsetFetch that covers several groups in one request (KIP-709).
-const BATCHED_FROM: i16 = 8;
+const BATCHED_MIN_VERSION: i16 = 8;
 /// The generation of an offset commit from outside the group. Such a commit also has an empty member id.
 const NO_GENERATION: i32 = -1;
 
@@ -75,11 +75,11 @@ impl AdminApiHandler for ListGroupOffsetsHandler {
     type Request = OffsetFetchRequest;
     type Output = OffsetMap;
     const VERSION_MAX: i16 = TOPIC_NAMES_UNTIL;
-    const BATCHED_FROM: i16 = BATCHED_FROM;
+    const BATCHED_MIN_VERSION: i16 = BATCHED_MIN_VERSION;
 
     fn build_request(&self, groups: &[&str], version: i16) -> OffsetFetchRequest {
         let request = OffsetFetchRequest::default();
-        if version < BATCHED_FROM {
+        if version < BATCHED_MIN_VERSION {
             let group = groups.first().copied().unwrap_or_default();
             return request.with_group_id(GroupId(text(group))).with_topics(None);
         }
@@ -180,7 +180,7 @@ impl AdminApiHandler for AlterGroupOffsetsHandler<'_> {
     type Request = OffsetCommitRequest;
     type Output = PartitionResults;
     const VERSION_MAX: i16 = TOPIC_NAMES_UNTIL;
-    const BATCHED_FROM: i16 = i16::MAX;
+    const BATCHED_MIN_VERSION: i16 = i16::MAX;
 
     fn build_request(&self, groups: &[&str], _version: i16) -> OffsetCommitRequest {
         let topics = by_topic(self.offsets.iter(), |index, committed| {
@@ -221,7 +221,7 @@ struct DeleteGroupOffsetsHandler<'a> {
 impl AdminApiHandler for DeleteGroupOffsetsHandler<'_> {
     type Request = OffsetDeleteRequest;
     type Output = PartitionResults;
-    const BATCHED_FROM: i16 = i16::MAX;
+    const BATCHED_MIN_VERSION: i16 = i16::MAX;
 
     fn build_request(&self, groups: &[&str], _version: i16) -> OffsetDeleteRequest {
         let topics = by_topic(self.partitions.iter().map(|name| (name, ())), |index, ()| {

@@ -2,7 +2,7 @@
 //! two owners at once (KIP-54, KIP-429).
 //!
 //! The result has the same properties as that of `CooperativeStickyAssignor`, which is all that members rely on. The
-//! exact placement may differ. Called by `assignors`.
+//! exact placement may differ.
 
 use super::{GroupAssignment, MemberInfo, PartitionCounts, empty_assignment, subscribed_partitions};
 use crate::PartitionName;

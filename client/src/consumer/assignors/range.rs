@@ -1,7 +1,7 @@
 //! Pure. The `range` assignor: each member gets a contiguous range of each topic's partitions. If they do not divide
 //! evenly, the first members get one more (`RangeAssignor`).
 //!
-//! The assignment is not rack-aware. Called by `assignors`.
+//! The assignment is not rack-aware.
 
 use super::{GroupAssignment, MemberInfo, PartitionCounts, empty_assignment, subscribed_topics, topic_partition};
 

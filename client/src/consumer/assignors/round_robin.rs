@@ -1,7 +1,5 @@
 //! Pure. The `roundrobin` assignor: each partition, in sorted order, goes to the next member that subscribes to its
 //! topic (`RoundRobinAssignor`).
-//!
-//! Called by `assignors`.
 
 use super::{GroupAssignment, MemberInfo, PartitionCounts, empty_assignment, subscribed_partitions};
 

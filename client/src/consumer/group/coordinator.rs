@@ -1,8 +1,7 @@
 //! Coordinator discovery (FindCoordinator), and sending requests to the group coordinator, including the request to
 //! leave.
 //!
-//! Requests are not retried here, apart from the cluster's reconnects. Called by `driving`, `committing` and
-//! `committed`.
+//! Requests are not retried here, apart from the cluster's reconnects.
 
 use crate::cluster::{Cluster, ConnectionPurpose};
 use crate::consumer::membership::LeaveRequest;
@@ -13,9 +12,9 @@ use protocol::messages::{FindCoordinatorRequest, LeaveGroupRequest, Request, Str
 use std::time::Duration;
 
 /// The first FindCoordinator version that batches several keys (KIP-699).
-const BATCHES_FROM: i16 = 4;
+const BATCHES_MIN_VERSION: i16 = 4;
 /// The first LeaveGroup version that has a list of members (KIP-345).
-const MEMBERS_FROM: i16 = 3;
+const MEMBERS_MIN_VERSION: i16 = 3;
 
 /// Returns the group coordinator, and discovers it first if it is unknown.
 pub(super) async fn ensure_known(shared: &Shared) -> Result<BrokerId, ClientError> {
@@ -37,7 +36,7 @@ pub(super) async fn find(cluster: &Cluster, group_id: &str, timeout: Duration) -
     let connection = cluster.any_connection(timeout).await?;
     let version = connection.version_of::<FindCoordinatorRequest>()?;
     let key = StrBytes::from_string(group_id.to_owned());
-    let request = if version < BATCHES_FROM {
+    let request = if version < BATCHES_MIN_VERSION {
         FindCoordinatorRequest::default().with_key(key)
     } else {
         FindCoordinatorRequest::default().with_coordinator_keys(vec![key])
@@ -75,7 +74,11 @@ pub(super) async fn send<R: Request>(
 /// Adapts a LeaveGroup request to a version, which has either a single member id or a list of members.
 fn leave_request(request: &LeaveGroupRequest, version: i16) -> LeaveGroupRequest {
     let request = request.clone();
-    if version < MEMBERS_FROM { request.with_members(Vec::new()) } else { request.with_member_id(StrBytes::default()) }
+    if version < MEMBERS_MIN_VERSION {
+        request.with_members(Vec::new())
+    } else {
+        request.with_member_id(StrBytes::default())
+    }
 }
 
 /// Notifies the coordinator that the member is leaving. Errors are only logged, because the session expires anyway.

@@ -2,7 +2,7 @@
 //! polls.
 //!
 //! It performs the actions of the membership state machine and passes the responses back to it. It stops when the
-//! consumer closes. Spawned by `group`.
+//! consumer closes.
 
 use super::coordinator;
 use crate::cluster::ConnectionPurpose;

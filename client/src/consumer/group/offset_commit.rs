@@ -1,8 +1,7 @@
 //! Offset commits: manual commits, and auto-commit during polls, before revocation and on close.
 //!
 //! An earlier commit never overwrites a later one from the same consumer: commits are numbered when they are created,
-//! and sent one at a time. Errors are also reported to the membership state machine. Called by `group`, and by the
-//! application through `Consumer`.
+//! and sent one at a time. Errors are also reported to the membership state machine.
 
 use super::coordinator;
 use crate::PartitionName;

@@ -2,7 +2,7 @@
 //! application.
 //!
 //! Only stable offsets are returned: the request is retried while a transactional commit is pending (`require_stable`,
-//! KIP-447). Called by `fetching`, and by the application through `Consumer`.
+//! KIP-447).
 
 use super::coordinator;
 use super::offset_commit::{CommitError, OffsetAndMetadata, OffsetMap};
@@ -25,13 +25,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The first OffsetFetch version that batches several groups (KIP-709).
-const BATCHES_FROM: i16 = 8;
+const BATCHES_MIN_VERSION: i16 = 8;
 /// The last version that identifies topics by name.
 const NAMES_UNTIL: i16 = 9;
 /// The first version that supports `require_stable`.
-const STABLE_FROM: i16 = 7;
+const STABLE_MIN_VERSION: i16 = 7;
 /// The first version that carries the member id and member epoch (KIP-848).
-const MEMBERS_FROM: i16 = 9;
+const MEMBERS_MIN_VERSION: i16 = 9;
 
 impl Consumer {
     /// Returns the group's committed offsets for these partitions. Partitions without one are omitted.
@@ -176,8 +176,8 @@ fn request(
         topics.entry(&partition.topic).or_default().push(partition.partition.0);
     }
     let group_id = GroupId(StrBytes::from_string(group_id.to_owned()));
-    let request = OffsetFetchRequest::default().with_require_stable(version >= STABLE_FROM);
-    if version < BATCHES_FROM {
+    let request = OffsetFetchRequest::default().with_require_stable(version >= STABLE_MIN_VERSION);
+    if version < BATCHES_MIN_VERSION {
         let topics = topics.into_iter().map(|(topic, indexes)| {
             OffsetFetchRequestTopic::default().with_name(topic_name(topic)).with_partition_indexes(indexes)
         });
@@ -187,7 +187,7 @@ fn request(
         OffsetFetchRequestTopics::default().with_name(topic_name(topic)).with_partition_indexes(indexes)
     });
     let mut group = OffsetFetchRequestGroup::default().with_group_id(group_id).with_topics(Some(topics.collect()));
-    if let Some((member_id, member_epoch)) = member.filter(|_| version >= MEMBERS_FROM) {
+    if let Some((member_id, member_epoch)) = member.filter(|_| version >= MEMBERS_MIN_VERSION) {
         group.member_id = Some(StrBytes::from_string(member_id.to_string()));
         group.member_epoch = member_epoch.0;
     }
@@ -208,7 +208,7 @@ fn results(
             });
             results.insert(PartitionName::new(topic, index.into()), code_of(code).map_or(Ok(committed), Err));
         };
-    let code = if version < BATCHES_FROM {
+    let code = if version < BATCHES_MIN_VERSION {
         for topic in response.topics {
             for entry in topic.partitions {
                 let (offset, leader_epoch) = (entry.committed_offset, entry.committed_leader_epoch);

@@ -1,7 +1,7 @@
 //! Pure. Membership in a classic group: JoinGroup, SyncGroup, heartbeats and rebalances (KIP-394, KIP-345, KIP-429).
 //!
 //! Source: Kafka's `AbstractCoordinator` and `ConsumerCoordinator`. The state machine never calls the application or
-//! changes a position: the poll loop does that when it runs a [`RebalanceCallback`]. Called by `group`.
+//! changes a position: the poll loop does that when it runs a [`RebalanceCallback`].
 //!
 //! ```text
 //!             poll          response           leader only       response

@@ -5,7 +5,7 @@
 //!
 //! Source: Kafka's `AbstractMembershipManager`, `ConsumerMembershipManager` and `ConsumerHeartbeatRequestManager`. The
 //! state machine never calls the application or changes a position: the poll loop does that when it runs a
-//! [`RebalanceCallback`]. Heartbeats continue meanwhile. Called by `group`.
+//! [`RebalanceCallback`]. Heartbeats continue meanwhile.
 //!
 //! ```text
 //!             poll           response             new target assignment

@@ -224,12 +224,12 @@ impl LogContents {
                     self.base = after;
                 }
             }
-            LogFrame::Purged(upto) => {
-                while self.entries.front().is_some_and(|entry| entry.log_id.index <= upto.index) {
+            LogFrame::Purged(up_to) => {
+                while self.entries.front().is_some_and(|entry| entry.log_id.index <= up_to.index) {
                     self.entries.pop_front();
                 }
-                self.purged = self.purged.max(Some(upto));
-                self.base = self.base.max(Some(upto));
+                self.purged = self.purged.max(Some(up_to));
+                self.base = self.base.max(Some(up_to));
             }
             LogFrame::Committed(committed) => self.committed = self.committed.max(committed),
         }

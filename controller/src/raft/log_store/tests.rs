@@ -133,9 +133,9 @@ fn outcomes(view: &LogView, step: &Step) -> Vec<LogView> {
             view.entries.retain(|index, _| after.is_some_and(|after| *index <= after.index));
             view.last = *after;
         }
-        Step::Purge(upto) => {
-            view.entries.retain(|index, _| *index > upto.index);
-            view.purged = Some(*upto);
+        Step::Purge(up_to) => {
+            view.entries.retain(|index, _| *index > up_to.index);
+            view.purged = Some(*up_to);
         }
         Step::Committed(_) => {}
     }
@@ -147,7 +147,7 @@ async fn apply_step(log: &mut LogStore, step: Step) -> io::Result<()> {
         Step::Append(entries) => append(log, entries).await,
         Step::Vote(vote) => log.save_vote(&vote).await,
         Step::Truncate(after) => log.truncate_after(after).await,
-        Step::Purge(upto) => log.purge(upto).await,
+        Step::Purge(up_to) => log.purge(up_to).await,
         Step::Committed(committed) => log.save_committed(committed).await,
     }
 }

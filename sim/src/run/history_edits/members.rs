@@ -225,7 +225,7 @@ const CONSUMER_PROTOCOL_EDITS: &[Edit] = &[
 ];
 
 #[test]
-fn invariants_catch_every_edit_of_consumer_protocol_history() {
+fn invariants_detect_anomalies_injected_into_consumer_protocol_history() {
     let consumer_protocol = GROUP.replace("clients = 2\n", "clients = 2\nassigning = \"coordinator\"\n");
     assert_edits_are_caught(&consumer_protocol, CONSUMER_PROTOCOL_EDITS);
 }

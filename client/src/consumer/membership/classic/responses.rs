@@ -1,6 +1,6 @@
 //! Pure. Handles JoinGroup, SyncGroup and Heartbeat responses, including their error codes.
 //!
-//! Source: the response handlers of Kafka's `AbstractCoordinator` and `ConsumerCoordinator`. Called by `classic`.
+//! Source: the response handlers of Kafka's `AbstractCoordinator` and `ConsumerCoordinator`.
 
 use super::{AssignmentSnapshot, ClassicMembership, MemberState, counts_of, millis};
 use crate::consumer::assignors::{Assignor, GroupAssignment, MemberInfo, PartitionCounts};

@@ -1,7 +1,7 @@
 //! Pure. Handles ConsumerGroupHeartbeat responses (KIP-848), including their error codes.
 //!
 //! Source: Kafka's `AbstractHeartbeatRequestManager.onErrorResponse` and
-//! `ConsumerHeartbeatRequestManager.handleSpecificError`. Called by `reconciling`.
+//! `ConsumerHeartbeatRequestManager.handleSpecificError`.
 
 use super::{Assignment, ConsumerProtocolMembership, MemberState};
 use crate::consumer::membership::{GroupError, MemberEpoch, MemberId};
