@@ -17,6 +17,8 @@ fn main() {
         files(&root.join(name).join("src"), "rs", &mut sources);
     }
     println!("cargo:rustc-env=GREGOR_CODE_CRATES={}", crates.join(" "));
+    files(&root.join("vendor"), "rs", &mut sources);
+    println!("cargo:rerun-if-changed=../vendor");
     println!("cargo:rerun-if-changed=../Cargo.lock");
     println!("cargo:rerun-if-changed=../scenarios");
     let digest = sources.iter().filter_map(|path| fs::read(path).ok()).fold(0xcbf2_9ce4_8422_2325, |hash, bytes| {

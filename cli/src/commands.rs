@@ -92,8 +92,24 @@ impl Cli {
     }
 }
 
+/// Fails if a `gregor` from other source has started this program as its `gregor-sim`. The results would say nothing
+/// about that `gregor`.
+fn check_caller_version() -> Result<(), CliError> {
+    match std::env::var(crate::CALLER_VERSION_VARIABLE) {
+        Ok(caller) if caller != ::sim::CODE_VERSION => Err(CliError::usage(format!(
+            "gregor has code version {caller}, but gregor-sim has {}: install the gregor-sim of the same build, or run \
+             gregor-sim directly",
+            ::sim::CODE_VERSION
+        ))),
+        _ => Ok(()),
+    }
+}
+
 /// Runs the selected subcommand, or the development server if there is none.
 pub fn run(arguments: Cli) -> Result<ExitCode, CliError> {
+    if matches!(arguments.command, Some(Command::Sim(_) | Command::Cluster(_))) {
+        check_caller_version()?;
+    }
     let log_options = arguments.log_options();
     match arguments.command {
         None => dev::run(),

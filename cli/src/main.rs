@@ -27,6 +27,9 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// The environment variable in which a deployed `gregor` passes its code version to `gregor-sim`.
+const CALLER_VERSION_VARIABLE: &str = "GREGOR_CALLER_CODE_VERSION";
+
 fn main() -> ExitCode {
     let code = run();
     logging::flush();

@@ -34,7 +34,11 @@ pub fn exec() -> CliError {
         ));
     };
     logging::flush();
-    let error = Command::new(&program).arg0("gregor").args(std::env::args_os().skip(1)).exec();
+    let error = Command::new(&program)
+        .arg0("gregor")
+        .env(crate::CALLER_VERSION_VARIABLE, sim::CODE_VERSION)
+        .args(std::env::args_os().skip(1))
+        .exec();
     CliError::new(format!("cannot run {}: {error}", program.display()))
 }
 

@@ -494,3 +494,16 @@ mod simulated {
         }
     }
 }
+
+#[cfg(madsim)]
+#[test]
+fn simulator_rejects_caller_with_other_code_version() {
+    let list = |version| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
+        command.args(["sim", "list"]).env("GREGOR_CALLER_CODE_VERSION", version).output().expect("the binary runs")
+    };
+    assert!(list(sim::CODE_VERSION).status.success());
+    let rejected = list("0");
+    assert_eq!(rejected.status.code(), Some(2));
+    assert!(text(&rejected.stderr).contains("gregor has code version 0"), "{}", text(&rejected.stderr));
+}

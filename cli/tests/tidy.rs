@@ -92,7 +92,7 @@ const BANNED_WORDS: &[&str] = &[
 /// The only places where banned words may occur: a file, and the text that starts and ends the exempt part.
 const BANNED_WORD_EXEMPTIONS: &[(&str, &str, &str)] = &[
     ("cli/tests/tidy.rs", "const BANNED_WORDS", "];"),
-    ("sim/src/stable_keys.rs", "    match name {", "\n    }"),
+    ("sim/src/stable_keys.rs", "const FORMER_NAMES", "\n];"),
     ("CHANGELOG.md", "### Old names", "\n#"),
 ];
 

@@ -5,7 +5,8 @@ FROM rust:1-slim-trixie AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc make libc6-dev binutils
 WORKDIR /source
 COPY . .
-RUN make static && install -Dm755 target/gregor-static /usr/bin/gregor
+# The image has no symbol file, so the binary keeps its function names for backtraces.
+RUN make static && strip --strip-debug -o /usr/bin/gregor target/*-linux-gnu/release/gregor
 # Kafka's scripts at their usual path, and data directories that the image's user can write.
 RUN gregor install-tools /image/opt/kafka/bin && install -Dm755 /usr/bin/gregor /image/usr/bin/gregor \
  && install -d /image/etc /image/tmp /image/var/lib/gregor \

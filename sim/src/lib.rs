@@ -51,3 +51,6 @@ pub mod when;
 pub mod workloads;
 #[cfg(madsim)]
 pub mod world;
+
+/// The digest of the source that this binary was built from.
+pub const CODE_VERSION: &str = env!("GREGOR_CODE_VERSION");

@@ -3,8 +3,7 @@
 
 use std::fmt;
 
-/// The digest of the source that this binary was built from.
-pub const CODE_VERSION: &str = env!("GREGOR_CODE_VERSION");
+pub use crate::CODE_VERSION;
 
 /// The name and TOML text of each scenario that is built into this binary.
 pub const SCENARIOS: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/scenarios.rs"));

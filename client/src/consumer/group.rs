@@ -1,8 +1,8 @@
 //! Consumer group support: subscription, rebalance callbacks, offset commits and leaving the group.
 //!
-//! A background task (`driving`) exchanges requests with the coordinator. Their effects reach the application only
-//! during a poll, which runs the rebalance callbacks that the membership state machine has pending. The state machine
-//! interprets all responses. Called by the application through `Consumer`.
+//! A background task (`membership_task`) exchanges requests with the coordinator. Their effects reach the application
+//! only during a poll, which runs the rebalance callbacks that the membership state machine has pending. The state
+//! machine interprets all responses. Called by the application through `Consumer`.
 
 mod coordinator;
 mod membership_task;

@@ -1,4 +1,4 @@
-//! Metadata invariants that the unit tests check after every record: invariants 6 to 10 of `docs/invariants.md`.
+//! Metadata invariants that the unit tests check after every record.
 
 use super::partitions::is_unclean_election;
 use metadata::config::{Properties, TopicConfig};

@@ -456,7 +456,7 @@ impl Fixture {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
-    /// The fixture checks invariants 6 to 10 after every record. Invariant 70 (liveness) is checked at the end.
+    /// The fixture checks the metadata invariants after every record. Liveness is checked at the end.
     #[test]
     fn invariants_hold_and_cluster_recovers_after_random_events(steps in prop::collection::vec(step(), 1..80)) {
         let mut fixture = Fixture::with_brokers(&[], 5);

@@ -1,5 +1,5 @@
 //! Pure. Lost write: within the fault budget, the final drain reads every record that was acknowledged with acks=all
-//! (Jepsen, `kafka.clj`; KIP-966 for the budget). The same check covers invariant 35, unseen records.
+//! (Jepsen, `kafka.clj`; KIP-966 for the budget). The same check covers Jepsen's unseen records.
 
 use super::{Invariant, RunEnd};
 use crate::{event::NamedPartition, ledger::Ledger};

@@ -1,6 +1,6 @@
 //! Pure. At-least-once delivery: a group commits an offset only after its members have read all records below it, and
-//! by the end of the run it has read every record that was not deleted (a lost write in Jepsen's `kafka`; invariant 71
-//! as clients see it).
+//! by the end of the run it has read every record that was not deleted (a lost write in Jepsen's `kafka` as clients see
+//! it).
 //!
 //! Partitions that an operator adds are checked like the original ones. Exemptions:
 //!

@@ -1,6 +1,6 @@
-//! Pure. ISR expansion, a companion of invariant 15: a leader proposes to add a follower to the ISR only if the
-//! follower has fetched recently. An old fetch is not enough (`Partition.maybeExpandIsr`, which runs when a follower
-//! fetches).
+//! Pure. ISR expansion, a companion of `high_watermark_is_covered`: a leader proposes to add a follower to the ISR only
+//! if the follower has fetched recently. An old fetch is not enough (`Partition.maybeExpandIsr`, which runs when a
+//! follower fetches).
 
 use super::Invariant;
 use crate::{

@@ -1,5 +1,6 @@
-//! Pure. The converse of invariant 68: a broker reports a replica as corrupt only if corruption was injected into it.
-//! Re-replicating an intact replica would mask another bug, such as an incorrect epoch end offset (KIP-279).
+//! Pure. The converse of `corruption_is_never_served`: a broker reports a replica as corrupt only if corruption was
+//! injected into it. Re-replicating an intact replica would mask another bug, such as an incorrect epoch end offset
+//! (KIP-279).
 
 use super::Invariant;
 use crate::{

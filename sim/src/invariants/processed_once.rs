@@ -1,5 +1,6 @@
 //! Pure. At-most-once delivery: if members commit records first and process them only after the commit succeeds, their
-//! group never processes a record twice while its committed offsets are retained (the counterpart of invariant 71).
+//! group never processes a record twice while its committed offsets are retained (the counterpart of
+//! `groups_skip_nothing`).
 
 use super::Invariant;
 use crate::{

@@ -1,6 +1,6 @@
 //! Pure. Log compaction in the ledger. The ledger keeps every log as it was written: when an event describes a
-//! compacted log, the batches that the cleaner removed are filled back in. Invariants 63 and 65 check whether the
-//! cleaner was allowed to remove them.
+//! compacted log, the batches that the cleaner removed are filled back in. `compaction_keeps_latest_value` checks
+//! whether the cleaner was allowed to remove them.
 //!
 //! A batch that the cleaner rewrote is identified by its original CRC. All other invariants therefore see the logs as
 //! if nothing had been compacted.
