@@ -527,7 +527,7 @@ impl Ledger {
             Some(lowest) => *lowest = (*lowest).min(min_isr),
             // A topic that was created without the config used the broker default until now.
             None if topic.partitions().next().is_none() => {
-                drop(self.lowest_configured_min_isr.insert(topic.id, min_isr))
+                self.lowest_configured_min_isr.insert(topic.id, min_isr);
             }
             None => {}
         }

@@ -127,7 +127,7 @@ impl Invariant for CrashedReplicaIsIneligible {
                 self.opened.insert(observed.broker);
             }
             AnyEvent::Log(LogEvent::Deleted { partition }) => {
-                drop(self.stopping.remove(&(observed.broker, *partition)))
+                self.stopping.remove(&(observed.broker, *partition));
             }
             // Stopping the replica of a deleted topic does not mean that the broker is shutting down.
             AnyEvent::Replica(ReplicaEvent::Stopped { partition }) if ledger.image.partition(*partition).is_some() => {

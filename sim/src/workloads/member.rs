@@ -137,7 +137,7 @@ pub(super) struct MemberIdentity {
     pub pending: PendingOperations,
 }
 
-/// Runs one member after another until the run stops. `calm` signals that the faults have ended: from then on, members
+/// Runs one member after another until the run stops. `healed` signals that the faults have ended: from then on, members
 /// stay in the group and no longer stall or crash.
 pub(super) async fn run(
     cluster: Cluster,
