@@ -30,11 +30,11 @@ pub struct ListenerConfig {
 /// The startup configuration of a broker.
 #[derive(Clone, Debug)]
 pub struct BrokerConfig {
-    /// The broker id: `node.id`.
+    /// `node.id`, under which the broker registers with the controller.
     pub node_id: BrokerId,
     /// The id of the cluster that the broker belongs to.
     pub cluster_id: String,
-    /// The broker's rack: `broker.rack`.
+    /// `broker.rack`, which the controller uses for replica placement; `None` if it is not set.
     pub rack: Option<String>,
     /// The listener for clients.
     pub client_listener: ListenerConfig,
@@ -84,11 +84,11 @@ pub struct ServerConfig {
     pub queued_bytes_max: usize,
     /// `auto.create.topics.enable`
     pub auto_create_topics: bool,
-    /// `num.partitions`
+    /// `num.partitions`: the partition count of a topic that is created without one.
     pub num_partitions: i32,
-    /// `default.replication.factor`
+    /// `default.replication.factor`: the replica count of a topic that is created without one.
     pub default_replication_factor: i16,
-    /// `fetch.max.bytes`
+    /// `fetch.max.bytes`: caps the `max_bytes` of every Fetch request.
     pub fetch_bytes_max: usize,
     /// `max.incremental.fetch.session.cache.slots`
     pub fetch_session_slots: usize,
@@ -108,7 +108,7 @@ pub struct ServerConfig {
     pub offsets_topic_partitions: i32,
     /// `offsets.topic.replication.factor`
     pub offsets_topic_replicas: i16,
-    /// `offsets.topic.segment.bytes`
+    /// `offsets.topic.segment.bytes`: the `segment.bytes` with which `__consumer_offsets` is created.
     pub offsets_topic_segment_bytes: i32,
 }
 

@@ -16,7 +16,7 @@ pub enum ReplicaEvent {
     MetadataApplied {
         /// The record's offset in the metadata log.
         offset: MetadataOffset,
-        /// The applied record.
+        /// The metadata change, which the controller quorum has committed.
         record: Arc<metadata::record::Record>,
     },
     /// The broker loaded a metadata snapshot instead of replaying records.
@@ -30,12 +30,12 @@ pub enum ReplicaEvent {
     MetadataImage {
         /// The next offset after the image.
         next: MetadataOffset,
-        /// The digest of the image.
+        /// A hash of the image's contents, for comparison between nodes.
         digest: u64,
     },
     /// This replica became the leader and is ready to serve.
     BecameLeader {
-        /// The replica's partition.
+        /// The partition that this broker now leads.
         partition: TopicPartition,
         /// The new leader epoch.
         leader_epoch: LeaderEpoch,
@@ -50,20 +50,20 @@ pub enum ReplicaEvent {
     },
     /// This replica became a follower.
     BecameFollower {
-        /// The replica's partition.
+        /// The partition that this broker now follows.
         partition: TopicPartition,
         /// The leader epoch in which the replica follows.
         leader_epoch: LeaderEpoch,
         /// The partition's leader, if it has one.
         leader: Option<BrokerId>,
-        /// The follower's log end offset.
+        /// The offset after the last local record at the time of the transition.
         log_end_offset: Offset,
-        /// The follower's high watermark.
+        /// The local high watermark at the time of the transition.
         high_watermark: Offset,
     },
     /// The high watermark changed, on the leader or on a follower.
     HighWatermark {
-        /// The replica's partition.
+        /// The partition whose high watermark changed.
         partition: TopicPartition,
         /// The current leader epoch.
         leader_epoch: LeaderEpoch,
@@ -82,13 +82,13 @@ pub enum ReplicaEvent {
     },
     /// The leader recorded a follower's fetch position.
     FollowerFetched {
-        /// The fetched partition.
+        /// The partition that the follower replicates from this broker.
         partition: TopicPartition,
         /// The current leader epoch.
         leader_epoch: LeaderEpoch,
         /// The follower that sent the fetch.
         follower: BrokerId,
-        /// The follower's broker epoch.
+        /// The registration epoch that the follower sent in its request.
         broker_epoch: BrokerEpoch,
         /// The follower's log end offset.
         fetch_offset: Offset,
@@ -101,7 +101,7 @@ pub enum ReplicaEvent {
         leader_epoch: LeaderEpoch,
         /// The committed ISR.
         isr: BTreeSet<BrokerId>,
-        /// The proposed ISR.
+        /// The complete ISR that the leader requests, not only the change.
         proposed: BTreeSet<BrokerId>,
     },
     /// The leader learned that an ISR change is committed.
@@ -159,7 +159,7 @@ pub enum ReplicaEvent {
     },
     /// A follower truncated its log at the point where it diverges from the leader's.
     Diverged {
-        /// The replica's partition.
+        /// The partition whose local log was truncated.
         partition: TopicPartition,
         /// The leader epoch in which the divergence was detected.
         leader_epoch: LeaderEpoch,
@@ -168,7 +168,7 @@ pub enum ReplicaEvent {
     },
     /// Records that a follower is about to truncate were durably quarantined in a `-stray` directory.
     Quarantined {
-        /// The replica's partition.
+        /// The partition whose log held the records.
         partition: TopicPartition,
         /// The offset from which all records are quarantined.
         from: Offset,
@@ -209,7 +209,7 @@ pub enum ReplicaEvent {
     },
     /// This broker stopped serving the replica.
     Stopped {
-        /// The replica's partition.
+        /// The partition that this broker no longer leads or follows.
         partition: TopicPartition,
     },
 }

@@ -76,7 +76,7 @@ pub enum FetchContext {
     Full,
     /// An incremental fetch in an existing session.
     Incremental {
-        /// The id of the session.
+        /// The id that the broker assigned when a full fetch created the session.
         session_id: i32,
         /// The session epoch after this request, valid until the next request.
         epoch: i32,

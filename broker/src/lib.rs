@@ -200,7 +200,7 @@ impl Broker {
         }
     }
 
-    /// Returns the broker's `node.id`.
+    /// Returns the id under which the broker registers with the controller (`node.id`).
     pub fn node_id(&self) -> BrokerId {
         self.services.config.node_id
     }

@@ -55,7 +55,7 @@ pub struct BrokerMetrics {
     requests: Vec<Counter>,
     /// Accepted connections.
     pub connections: Counter,
-    /// Closed connections.
+    /// The number of connections closed since the broker started.
     pub connections_closed: Counter,
 }
 

@@ -92,7 +92,7 @@ impl Cli {
     }
 }
 
-/// Fails if a `gregor` from other source has started this program as its `gregor-sim`. The results would say nothing
+/// Fails if a `gregor` from other source has started this program as its `gregor-sim`. The results would show nothing
 /// about that `gregor`.
 fn check_caller_version() -> Result<(), CliError> {
     match std::env::var(crate::CALLER_VERSION_VARIABLE) {

@@ -125,7 +125,7 @@ fn sources() -> BTreeMap<String, String> {
     found
 }
 
-/// Reads the files with these extensions below `folder`, except for hidden folders, build output and run data.
+/// Reads the files with these extensions below `folder`, except for hidden directories, build output and run data.
 fn collect(folder: &Path, extensions: &[&str], into: &mut BTreeMap<String, String>) {
     for entry in fs::read_dir(folder).expect("a source folder is readable") {
         let path = entry.expect("a source folder is readable").path();

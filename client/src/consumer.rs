@@ -103,7 +103,7 @@ impl Default for ConsumerOptions {
 /// A record returned by a poll.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerRecord {
-    /// The topic name.
+    /// The topic from which the record was fetched.
     pub topic: Arc<str>,
     /// The topic id, which changes when the topic is recreated. Zero if the cluster has no topic ids.
     pub topic_id: TopicId,
@@ -121,7 +121,7 @@ pub struct ConsumerRecord {
     pub key: Option<Bytes>,
     /// The value, or `None` for a null value.
     pub value: Option<Bytes>,
-    /// The record headers.
+    /// The key-value pairs that the producer attached, in their original order.
     pub headers: Vec<RecordHeader>,
 }
 

@@ -91,15 +91,15 @@ pub enum ClientError {
     /// The timeout expired while the metadata had no leader for the partition, or did not contain its topic.
     #[error("no leader known for {topic}-{partition}")]
     NoLeader {
-        /// The topic name.
+        /// The topic of the leaderless partition.
         topic: String,
-        /// The partition index.
+        /// The index of the leaderless partition within `topic`.
         partition: i32,
     },
     /// The topic is not in the metadata.
     #[error("no topic named {topic}")]
     UnknownTopic {
-        /// The topic name.
+        /// The name that was looked up.
         topic: String,
     },
     /// No bootstrap server or discovered broker responds.

@@ -2,7 +2,7 @@
 //! also use.
 //!
 //! The client persists nothing and does not depend on broker internals. Kafka's client logic (sequence numbers, fetch
-//! positions, group membership, metadata staleness) is in pure state machines: [`producer::batches`],
+//! positions, group membership, metadata staleness) is in pure state machines: [`producer::accumulator`],
 //! [`producer::sequence`], [`consumer::positions`], [`consumer::membership`], [`consumer::assignors`],
 //! [`cluster::view`], [`retry`]. A thin I/O layer on `runtime` drives them, so the same client runs over real sockets
 //! and in a simulated node.
@@ -36,9 +36,9 @@ use std::sync::Arc;
 /// A topic-partition that identifies its topic by name, as most client APIs do. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionName {
-    /// The topic name.
+    /// The name alone, which does not distinguish a recreated topic from its predecessor.
     pub topic: Arc<str>,
-    /// The partition index.
+    /// The zero-based index within `topic`.
     pub partition: PartitionIndex,
 }
 

@@ -141,7 +141,7 @@ pub struct ProducerRecord {
     pub key: Option<Bytes>,
     /// The value; `None` is a tombstone, which deletes the key in a compacted topic.
     pub value: Option<Bytes>,
-    /// The record headers.
+    /// Application-defined key-value pairs. Their order is preserved, and keys may repeat.
     pub headers: Vec<RecordHeader>,
     /// The create time; `None` uses the current time.
     pub timestamp: Option<WallMillis>,

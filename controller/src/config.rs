@@ -15,7 +15,7 @@ const IDLE_UNLIMITED: Duration = Duration::from_secs(365 * 24 * 3600);
 /// The configuration of one controller node. [`ControllerConfig::new`] reads it from the node's properties.
 #[derive(Clone, Debug)]
 pub struct ControllerConfig {
-    /// `node.id`.
+    /// `node.id`, which identifies this controller in the quorum.
     pub node_id: BrokerId,
     /// The cluster id from `meta.properties`: 22 characters.
     pub cluster_id: String,

@@ -25,7 +25,7 @@ pub enum ControllerEvent {
     Applied {
         /// The record's offset in the metadata log.
         offset: MetadataOffset,
-        /// The applied record.
+        /// The metadata change, which the controller's image now includes.
         record: Arc<Record>,
     },
     /// The image was replaced from a snapshot, either received from the leader or loaded at startup.

@@ -38,7 +38,7 @@ macro_rules! name {
 }
 
 name!(
-    /// The id of a group: `group.id`.
+    /// The `group.id` that a group's clients share. It determines the group's partition of `__consumer_offsets`.
     GroupId
 );
 name!(
@@ -50,7 +50,7 @@ name!(
     InstanceId
 );
 name!(
-    /// The name of a topic.
+    /// A topic as subscriptions and committed offsets refer to it. Unlike the id, the name survives recreation.
     TopicName
 );
 
@@ -93,7 +93,7 @@ impl Generation {
 }
 
 impl GroupEpoch {
-    /// Returns the next epoch.
+    /// Returns this epoch plus one.
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0 + 1)

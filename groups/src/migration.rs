@@ -44,11 +44,9 @@ impl MigrationPolicy {
 /// The state of a classic protocol member that an upgrade or downgrade carries over.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConvertedMember {
-    /// The member id.
     pub member: MemberId,
     /// The `group.instance.id` of a static member.
     pub instance: Option<InstanceId>,
-    /// The member's `client.id`.
     pub client_id: String,
     /// The host that the member connected from.
     pub client_host: String,

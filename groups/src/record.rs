@@ -21,71 +21,71 @@ pub type TopicPartitions = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
 pub enum Record {
     /// A group's committed offset for one partition: key versions 0 and 1.
     Offset {
-        /// The group id.
+        /// The group that committed the offset.
         group: GroupId,
-        /// The topic name.
+        /// The topic that the group consumes.
         topic: TopicName,
-        /// The partition index.
+        /// The index of the consumed partition within `topic`.
         partition: PartitionIndex,
         /// The committed offset, or `None` to delete it.
         value: Option<CommittedOffset>,
     },
     /// The metadata of a classic group after its last rebalance: key version 2.
     ClassicGroup {
-        /// The group id.
+        /// The group that `value` describes; the only field of the key.
         group: GroupId,
         /// The group's metadata, or `None` to delete the group.
         value: Option<ClassicGroupValue>,
     },
     /// The epoch of a consumer group: key version 3.
     ConsumerGroup {
-        /// The group id.
+        /// The group that `value` describes; the only field of the key.
         group: GroupId,
         /// The epoch and metadata hash, or `None` to delete the group.
         value: Option<ConsumerGroupValue>,
     },
     /// The topic metadata that earlier Kafka versions stored for a group: key version 4. Written only as a tombstone.
     PartitionMetadata {
-        /// The group id.
+        /// The group whose obsolete record the tombstone deletes.
         group: GroupId,
     },
     /// The metadata and subscription of a consumer group member: key version 5.
     Member {
-        /// The group id.
+        /// The group that the member belongs to.
         group: GroupId,
-        /// The member id.
+        /// The member that `value` describes.
         member: MemberId,
         /// The member's metadata, or `None` to remove the member.
         value: Option<MemberValue>,
     },
     /// The epoch of a consumer group's target assignment: key version 6.
     TargetEpoch {
-        /// The group id.
+        /// The group for which the target assignment was computed.
         group: GroupId,
         /// The group epoch for which the target assignment was computed.
         value: Option<GroupEpoch>,
     },
     /// A member's target assignment: key version 7.
     TargetAssignment {
-        /// The group id.
+        /// The group that the member belongs to.
         group: GroupId,
-        /// The member id.
+        /// The member that must converge on the target.
         member: MemberId,
         /// The partitions that the member should eventually own.
         value: Option<TopicPartitions>,
     },
     /// A member's current assignment: key version 8.
     CurrentAssignment {
-        /// The group id.
+        /// The group that the member belongs to.
         group: GroupId,
-        /// The member id.
+        /// The member whose reconciliation progress is recorded.
         member: MemberId,
         /// The member's partitions, epoch and reconciliation state.
         value: Option<CurrentAssignmentValue>,
     },
     /// A resolved regular expression: key version 16.
     RegularExpression {
-        /// The group id.
+        /// The group whose members subscribe with `regex`.
         group: GroupId,
         /// The subscribed regular expression.
         regex: String,
@@ -149,11 +149,11 @@ pub struct ClassicGroupValue {
 /// A member's entry in the record of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicMemberValue {
-    /// The member id.
+    /// The id that the member keeps using after a coordinator failover.
     pub member: MemberId,
     /// The `group.instance.id` of a static member.
     pub instance: Option<InstanceId>,
-    /// The member's `client.id`.
+    /// The `client.id` from the member's request header, stored for DescribeGroups.
     pub client_id: String,
     /// The host that the member connected from.
     pub client_host: String,
@@ -170,7 +170,7 @@ pub struct ClassicMemberValue {
 /// The group-level metadata of a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupValue {
-    /// The group epoch.
+    /// The version of the group's membership and subscriptions. An increase calls for a new target assignment.
     pub epoch: GroupEpoch,
     /// A hash of the subscribed topics' metadata, or zero if there is none; a tagged field since Kafka 4.1.
     pub metadata_hash: i64,
@@ -185,7 +185,7 @@ pub struct MemberValue {
     pub instance: Option<InstanceId>,
     /// The member's `client.rack`, if set.
     pub rack: Option<String>,
-    /// The member's `client.id`.
+    /// The `client.id` from the member's request header, stored for ConsumerGroupDescribe.
     pub client_id: String,
     /// The host that the member connected from.
     pub client_host: String,
@@ -213,7 +213,7 @@ pub struct ClassicMemberMetadata {
 /// The current assignment of a consumer group member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CurrentAssignmentValue {
-    /// The current member epoch.
+    /// The epoch that the member must send in its heartbeats and offset commits.
     pub member_epoch: MemberEpoch,
     /// The previous member epoch, which a member still sends if a response was lost.
     pub previous_member_epoch: MemberEpoch,

@@ -319,7 +319,7 @@ records! {
     }
     /// A topic was created; its partitions follow in the same batch.
     5 / 0 since 27 Topic {
-        /// The topic name.
+        /// The name, which no existing topic has.
         name: String,
         /// The id assigned to the topic.
         topic_id: TopicId,
@@ -331,9 +331,9 @@ records! {
     }
     /// A partition was created.
     7 / 0 since 27 Partition {
-        /// The id of the partition's topic.
+        /// The topic that gains the partition.
         topic_id: TopicId,
-        /// The partition index.
+        /// The zero-based index of the new partition within its topic.
         partition: PartitionIndex,
         /// The replica assignment, with the preferred leader first.
         replicas: Vec<BrokerId>,
@@ -357,9 +357,9 @@ records! {
     /// A partition changed; fields that are `None` are unchanged. Increments the partition epoch, and also the leader
     /// epoch if `leader` is set, even to the same leader.
     8 / 1 since 27 PartitionChange {
-        /// The id of the partition's topic.
+        /// The topic that contains the changed partition.
         topic_id: TopicId,
-        /// The partition index.
+        /// The index of the changed partition within its topic.
         partition: PartitionIndex,
         /// The new in-sync replicas.
         isr: Option<Vec<BrokerId>>,
@@ -400,7 +400,7 @@ records! {
     }
     /// A feature was finalized at a level (KIP-584); level 0 is "not finalized".
     11 / 0 since 27 FeatureLevel {
-        /// The feature name.
+        /// The feature whose level is set, such as `metadata.version`.
         name: String,
         /// The finalized level.
         level: i16,
@@ -411,7 +411,7 @@ records! {
     20 / 0 since 27 ReplicaDirectory {
         /// The id of the partition's topic.
         topic_id: TopicId,
-        /// The partition index.
+        /// The index of the replica's partition within its topic.
         partition: PartitionIndex,
         /// The broker that hosts the replica.
         broker_id: BrokerId,
@@ -427,7 +427,7 @@ records! {
     22 / 0 since 28 LeaderEpochBump {
         /// The id of the partition's topic.
         topic_id: TopicId,
-        /// The partition index.
+        /// The index, within its topic, of the partition that skips epochs.
         partition: PartitionIndex,
         /// The new leader epoch, which is higher than the current one.
         leader_epoch: LeaderEpoch,

@@ -50,7 +50,7 @@ pub struct FetchedTopic<S> {
 /// The result for one partition in a [`FetchResponseData`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedPartition<S> {
-    /// The partition index.
+    /// The zero-based index within the enclosing topic.
     pub partition: PartitionIndex,
     /// The partition-level error code.
     pub error_code: ErrorCode,

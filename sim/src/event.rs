@@ -23,7 +23,7 @@ pub struct NamedPartition {
     pub topic: Arc<str>,
     /// The topic id, or zero if the client does not know it yet.
     pub topic_id: TopicId,
-    /// The partition index.
+    /// The zero-based index within the topic.
     pub partition: PartitionIndex,
 }
 
@@ -200,7 +200,7 @@ pub enum ClientEvent {
     RawSent {
         /// The partition whose leader receives the request.
         at: NamedPartition,
-        /// The request.
+        /// What the client sends to the broker.
         request: RawRequest,
     },
     /// A raw request completed, with or without a response.
@@ -330,11 +330,11 @@ pub enum ClusterEvent {
         /// The nodes or the link that the fault impairs while it lasts.
         impairs: Impairment,
     },
-    /// A fault ended.
+    /// A fault that an earlier `FaultBegan` reported is no longer active.
     FaultEnded {
         /// The id from the matching `FaultBegan`.
         id: u32,
-        /// The fault's kind.
+        /// The same kind as in the matching `FaultBegan`.
         kind: &'static str,
     },
     /// An operator action started.

@@ -43,19 +43,19 @@ pub struct EventKinds(u8);
 impl EventKinds {
     /// The empty set.
     pub const NONE: Self = Self(0);
-    /// Log events.
+    /// Events of the storage layer, such as appends, flushes and truncations.
     pub const LOG: Self = Self(1);
     /// Broker events other than [`Self::FETCHES`].
     pub const REPLICA: Self = Self(1 << 1);
     /// Follower fetches, which outnumber all other broker events.
     pub const FETCHES: Self = Self(1 << 2);
-    /// Controller events.
+    /// Events that controllers emit, such as applied metadata records.
     pub const CONTROLLER: Self = Self(1 << 3);
     /// Client requests and their results.
     pub const CLIENT: Self = Self(1 << 4);
     /// Group member events.
     pub const MEMBER: Self = Self(1 << 5);
-    /// Simulator events.
+    /// Faults, operator actions and node lifecycle changes.
     pub const SIMULATOR: Self = Self(1 << 6);
     /// The number of kinds.
     pub const COUNT: usize = 7;

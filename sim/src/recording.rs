@@ -87,7 +87,7 @@ pub enum RecordedEvent {
         partition: String,
         /// The leader, or `None` if the partition has no leader.
         leader: Option<i32>,
-        /// The leader epoch.
+        /// The leader epoch that the partition has after the change.
         leader_epoch: i32,
         /// The in-sync replicas.
         isr: Vec<i32>,
@@ -96,7 +96,7 @@ pub enum RecordedEvent {
     HighWatermark {
         /// The partition, as `topic-index`.
         partition: String,
-        /// The leader epoch.
+        /// The epoch in which the replica leads or follows.
         leader_epoch: i32,
         /// Whether the replica is the leader rather than a follower.
         leading: bool,
@@ -145,7 +145,7 @@ pub enum RecordedEvent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ProcessState {
-    /// The process started.
+    /// The process began to run, for the first time or after a stop.
     Started,
     /// The process was killed; its host stayed up.
     Killed,
@@ -157,7 +157,7 @@ pub enum ProcessState {
     Stopped,
 }
 
-/// The phases of a run.
+/// The milestones that a run passes, in chronological order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RunPhase {

@@ -120,7 +120,7 @@ impl Default for ClusterSpec {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TopicSpec {
-    /// The topic name.
+    /// The name by which the rest of the scenario refers to the topic.
     pub name: String,
     /// The number of partitions.
     #[serde(default = "one", skip_serializing_if = "is_one")]

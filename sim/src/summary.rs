@@ -1,4 +1,4 @@
-//! Pure. The summary of a run, written to `run.json` in the run's folder.
+//! Pure. The summary of a run, written to `run.json` in the run's directory.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -16,7 +16,7 @@ pub struct LogConfig {
     /// `max.message.bytes`: the largest batch that a producer may send. The broker enforces it when it validates the
     /// batch.
     pub max_message_bytes: usize,
-    /// `message.timestamp.type`.
+    /// `message.timestamp.type`: whether the producer or the broker sets record timestamps.
     pub message_timestamp_type: TimestampType,
     /// `flush.messages`: the number of unflushed records at which [`crate::log::Log::is_flush_due`] returns `true`.
     pub flush_messages: u64,

@@ -31,9 +31,9 @@ const NAME_BYTES_MAX: usize = 255;
 /// The contents of `meta.properties`, which identifies the owner of a log directory (version 1, KIP-631 and KIP-858).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
-    /// `cluster.id`.
+    /// `cluster.id`: the cluster for which the directory was formatted.
     pub cluster_id: String,
-    /// `node.id`.
+    /// `node.id`: the node for which the directory was formatted.
     pub node_id: BrokerId,
     /// `directory.id`; a directory that was formatted before KIP-858 has none.
     pub directory_id: Option<DirectoryId>,
@@ -214,7 +214,7 @@ pub enum SubdirectoryKind {
     Log {
         /// The topic's name.
         topic: String,
-        /// The partition index.
+        /// The index parsed from the directory name.
         partition: PartitionIndex,
     },
     /// The log of a deleted partition, pending removal.
@@ -225,7 +225,7 @@ pub enum SubdirectoryKind {
     Future {
         /// The topic's name.
         topic: String,
-        /// The partition index.
+        /// The index parsed from the directory name.
         partition: PartitionIndex,
     },
     /// A directory with an unrecognised name.

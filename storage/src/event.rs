@@ -42,7 +42,7 @@ impl CleanedBatch {
 pub enum LogEvent {
     /// The log was opened, and any recovery is complete.
     Opened {
-        /// The log's partition.
+        /// The partition whose log is now available.
         partition: TopicPartition,
         /// The first readable offset.
         log_start_offset: Offset,
@@ -53,7 +53,7 @@ pub enum LogEvent {
     },
     /// The log that is being opened has lost a range of records.
     Missing {
-        /// The log's partition.
+        /// The partition that lost the records.
         partition: TopicPartition,
         /// The first offset of the gap.
         from: Offset,
@@ -62,13 +62,13 @@ pub enum LogEvent {
     },
     /// Recovery validated one batch. It scans the tail of the log in order before it opens the log.
     Recovered {
-        /// The log's partition.
+        /// The partition whose log is being recovered.
         partition: TopicPartition,
         /// First offset of the batch.
         base_offset: Offset,
         /// Last offset of the batch.
         last_offset: Offset,
-        /// The batch's leader epoch.
+        /// The epoch of the leader that first appended the batch, from the batch header.
         leader_epoch: LeaderEpoch,
         /// The batch's CRC-32C.
         crc: u32,
@@ -81,13 +81,13 @@ pub enum LogEvent {
     },
     /// One batch was written to the log.
     Appended {
-        /// The log's partition.
+        /// The partition whose log received the batch.
         partition: TopicPartition,
         /// First offset of the batch.
         base_offset: Offset,
         /// Last offset of the batch.
         last_offset: Offset,
-        /// The batch's leader epoch.
+        /// The epoch of the leader that first appended the batch, from the batch header.
         leader_epoch: LeaderEpoch,
         /// The batch's CRC-32C, which identifies it in comparisons between replicas.
         crc: u32,
@@ -102,7 +102,7 @@ pub enum LogEvent {
     },
     /// The log was truncated: all records from `to` on were removed.
     Truncated {
-        /// The log's partition.
+        /// The partition whose log lost its tail.
         partition: TopicPartition,
         /// The new log end offset.
         to: Offset,
@@ -111,35 +111,35 @@ pub enum LogEvent {
     },
     /// A full truncation is about to start. If it fails partway, any prefix of the log may remain.
     Emptying {
-        /// The log's partition.
+        /// The partition whose records are about to be removed.
         partition: TopicPartition,
         /// The intended log start and end offset.
         at: Offset,
     },
     /// A full truncation completed: the log is empty and starts at a new offset.
     Restarted {
-        /// The log's partition.
+        /// The partition whose log is now empty.
         partition: TopicPartition,
         /// The new log start and end offset.
         at: Offset,
     },
     /// A flush made all records below `up_to` durable.
     Synced {
-        /// The log's partition.
+        /// The partition whose log was flushed.
         partition: TopicPartition,
         /// The offset after the last durable record.
         up_to: Offset,
     },
     /// A write or an fsync failed. The log must not be written again until it is reopened.
     Failed {
-        /// The log's partition.
+        /// The partition whose log had the I/O error.
         partition: TopicPartition,
         /// The offset after the records in flight, some of which may be present when the log is reopened.
         writing: Offset,
     },
     /// The log start offset advanced.
     StartAdvanced {
-        /// The log's partition.
+        /// The partition whose records below `to` are no longer readable.
         partition: TopicPartition,
         /// The new log start offset.
         to: Offset,
@@ -150,7 +150,7 @@ pub enum LogEvent {
     /// unchanged. Emitted just before the swap: the next start completes an interrupted swap, and a crash may undo one
     /// that is not yet durable.
     Cleaned {
-        /// The log's partition.
+        /// The partition whose log was compacted.
         partition: TopicPartition,
         /// The base offset of the first compacted segment.
         from: Offset,
@@ -161,12 +161,12 @@ pub enum LogEvent {
     },
     /// The log was deleted: its directory is renamed and pending removal.
     Deleted {
-        /// The log's partition.
+        /// The partition that no longer has this log.
         partition: TopicPartition,
     },
     /// The log's leader epoch cache, after a possible change.
     Epochs {
-        /// The log's partition.
+        /// The partition that the cache belongs to.
         partition: TopicPartition,
         /// The entries, oldest first.
         entries: Vec<EpochEntry>,

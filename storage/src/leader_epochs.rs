@@ -9,7 +9,7 @@ use std::fmt::Write;
 /// A leader epoch and its start offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EpochEntry {
-    /// The leader epoch.
+    /// The epoch that begins at `start_offset`.
     pub leader_epoch: LeaderEpoch,
     /// The first offset written in the epoch.
     pub start_offset: Offset,

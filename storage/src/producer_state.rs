@@ -166,7 +166,7 @@ pub enum ProducerError {
         producer_id: ProducerId,
         /// The batch's producer epoch.
         producer_epoch: ProducerEpoch,
-        /// The producer's current epoch.
+        /// The newer epoch that the log has recorded for this producer id.
         current: ProducerEpoch,
     },
     /// `OUT_OF_ORDER_SEQUENCE_NUMBER`: an earlier batch is missing, or this is a retry of a batch that is no longer

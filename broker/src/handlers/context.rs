@@ -48,9 +48,9 @@ pub struct ConnectionInfo {
 pub struct RequestContext {
     /// The connection that the request arrived on.
     pub connection: Arc<ConnectionInfo>,
-    /// The API of the request.
+    /// The API that the header's API key selects.
     pub api: &'static Api,
-    /// The API version of the request.
+    /// The schema version of both the request and its response.
     pub api_version: i16,
     /// The correlation id that the response must echo.
     pub correlation_id: i32,

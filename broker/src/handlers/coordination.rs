@@ -33,7 +33,7 @@ pub(super) fn shard_for(services: &Services, group: &str) -> Result<Arc<Shard>, 
 /// Waits for the commit barrier of an operation, and returns its result.
 ///
 /// # Errors
-/// Those of the operation and of [`crate::coordinator::CommitBarrier::committed`].
+/// Those of the operation and of `CommitBarrier::committed`.
 pub(super) async fn committed<T>(services: &Services, pending: UncommittedResult<T>) -> Result<T, ErrorCode> {
     let (result, barrier) = pending?;
     barrier.committed(time::now() + services.server_config.offsets_commit_timeout).await?;

@@ -104,7 +104,7 @@ pub struct LogAppendResult {
     pub base_offset: Offset,
     /// The offset of the last record.
     pub last_offset: Offset,
-    /// The leader epoch of the append.
+    /// The epoch in which this broker led the partition when it accepted the batch.
     pub leader_epoch: LeaderEpoch,
     /// The timestamp that the broker assigned to the batch, if the topic uses `LogAppendTime`.
     pub log_append_time: Option<WallMillis>,

@@ -58,9 +58,9 @@ pub struct LogReadResult {
     pub diverging: Option<EpochEnd>,
     /// The high watermark after this fetch updated the follower's progress.
     pub high_watermark: Offset,
-    /// The last stable offset.
+    /// The exclusive upper bound for `read_committed` consumers.
     pub last_stable_offset: Offset,
-    /// The log start offset.
+    /// The first offset that can still be fetched.
     pub log_start_offset: Offset,
     /// The exclusive upper bound of the read. A delayed fetch waits for it to change.
     pub max_offset: Offset,

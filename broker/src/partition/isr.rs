@@ -39,13 +39,13 @@ pub trait BrokerLookup {
 /// The replica state that a follower reports in a fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFetch {
-    /// The follower's broker id.
+    /// The broker that sent the request.
     pub follower: BrokerId,
-    /// The follower's broker epoch.
+    /// The epoch of the sender's registration, which distinguishes its restarts (KIP-903).
     pub broker_epoch: BrokerEpoch,
     /// The fetch offset. The follower has all records below it.
     pub fetch_offset: Offset,
-    /// The follower's log start offset.
+    /// The first offset that the follower still retains.
     pub log_start_offset: Offset,
     /// The follower's high watermark, or `None` before Fetch version 18 (KIP-1166).
     pub high_watermark: Option<Offset>,
@@ -85,11 +85,11 @@ impl IsrProposal {
 pub enum IsrResponse {
     /// The controller committed a new ISR.
     Committed {
-        /// The partition's leader epoch.
+        /// The leader epoch in the controller's response.
         leader_epoch: LeaderEpoch,
         /// The partition epoch after the change.
         partition_epoch: PartitionEpoch,
-        /// The committed ISR.
+        /// The complete ISR after the change.
         isr: BTreeSet<BrokerId>,
     },
     /// The controller rejected the proposal, or the request failed.

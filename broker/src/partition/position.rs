@@ -51,9 +51,9 @@ pub struct FollowerPosition {
     pub fetch_offset: Offset,
     /// The latest leader epoch in the log, or the one before the first gap, if any.
     pub last_fetched_epoch: Option<LeaderEpoch>,
-    /// The follower's log start offset.
+    /// The first offset that the local log still retains.
     pub log_start_offset: Offset,
-    /// The follower's high watermark.
+    /// The offset below which this replica knows all records to be committed.
     pub high_watermark: Offset,
 }
 

@@ -20,9 +20,9 @@ use storage::{AppendError, LogError};
 pub struct LeaderData<'a> {
     /// Complete batches starting at the fetch offset, possibly followed by a partial batch.
     pub records: &'a [u8],
-    /// The leader's high watermark.
+    /// The offset below which the leader reports all records as committed.
     pub high_watermark: Offset,
-    /// The leader's log start offset.
+    /// The first offset that the leader still retains.
     pub log_start_offset: Offset,
 }
 

@@ -47,9 +47,9 @@ pub struct MoveProgress {
 /// The status of a future replica, as DescribeLogDirs reports it.
 #[derive(Clone, Debug)]
 pub struct FutureReplica {
-    /// The topic name.
+    /// The topic of the replica that is moving to another log directory.
     pub topic: Arc<str>,
-    /// The partition index.
+    /// The index of the moving partition within `topic`.
     pub partition: PartitionIndex,
     /// The log end offset of the future log.
     pub end_offset: Offset,

@@ -51,12 +51,12 @@ pub struct PartitionReset {
 pub enum OffsetAdjustment {
     /// The requested offset is above the log end offset.
     AboveEnd {
-        /// The requested offset.
+        /// The offset before it was lowered to the log end offset.
         requested: Offset,
     },
     /// The requested offset is below the log start offset.
     BelowStart {
-        /// The requested offset.
+        /// The offset before it was raised to the log start offset.
         requested: Offset,
     },
     /// No record has a timestamp at or after the requested time, so the log end offset is used.
@@ -74,7 +74,7 @@ pub enum ResetError {
          for their sessions to expire (see `gregor group describe {group} --members`)"
     )]
     HasMembers {
-        /// The group ID.
+        /// The group whose offsets cannot be reset while it is active.
         group: String,
         /// The group's current state.
         state: GroupState,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A whole topic, or some of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicScope {
-    /// The topic name.
+    /// The topic that the command applies to.
     pub topic: String,
     /// The selected partitions. An empty set selects all of them.
     pub partitions: BTreeSet<PartitionIndex>,

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 /// A topic to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
-    /// The topic name.
+    /// The name, which no existing topic may have.
     pub name: String,
     /// The number of partitions; `None` uses the cluster's `num.partitions`.
     pub partitions: Option<i32>,
@@ -91,9 +91,9 @@ impl CreatedTopic {
 /// One entry in the list of the cluster's topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicListing {
-    /// The topic name.
+    /// The name, which is unique among the existing topics.
     pub name: String,
-    /// The topic id.
+    /// The id that distinguishes this topic from a deleted one of the same name.
     pub topic_id: TopicId,
     /// Whether this is an internal topic, such as `__consumer_offsets`.
     pub is_internal: bool,
@@ -115,7 +115,7 @@ impl TopicListing {
 /// The current metadata of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicDescription {
-    /// The topic id.
+    /// The id that distinguishes this topic from a deleted one of the same name.
     pub topic_id: TopicId,
     /// Whether this is an internal topic, such as `__consumer_offsets`.
     pub is_internal: bool,
@@ -126,7 +126,7 @@ pub struct TopicDescription {
 /// The leader, replicas and ISR of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionDescription {
-    /// The partition index.
+    /// The zero-based index within the topic.
     pub partition: PartitionIndex,
     /// The leader, or `None` if the partition has no leader.
     pub leader: Option<BrokerId>,
@@ -197,7 +197,7 @@ impl TopicDescription {
 /// The id, controller and brokers of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterDescription {
-    /// The cluster id.
+    /// The id with which the cluster's storage was formatted.
     pub cluster_id: String,
     /// The broker that accepts requests for the controller.
     pub controller: Option<BrokerId>,
@@ -208,7 +208,7 @@ pub struct ClusterDescription {
 /// A broker and its advertised endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerDescription {
-    /// The broker id.
+    /// The `node.id` in the broker's configuration.
     pub broker_id: BrokerId,
     /// The advertised host name or IP address.
     pub host: String,

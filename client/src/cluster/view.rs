@@ -66,7 +66,7 @@ pub struct PartitionMetadata {
 /// A partition leader whose address is known, and its leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leader {
-    /// The leader's broker id.
+    /// The broker to which requests for the partition are sent.
     pub broker: BrokerId,
     /// The leader epoch; [`LeaderEpoch::UNKNOWN`] if the metadata does not include it.
     pub leader_epoch: LeaderEpoch,

@@ -96,7 +96,7 @@ impl fmt::Display for MemberId {
 /// The group identity of a consumer, as sent with offset commits, including transactional ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupMetadata {
-    /// The group id (`group.id`).
+    /// The group for which offsets are committed (`group.id`).
     pub group_id: Arc<str>,
     /// The generation id or member epoch, or [`Generation::NONE`].
     pub generation: Generation,
@@ -188,11 +188,11 @@ pub enum MembershipAction {
 /// The result of an action: the coordinator's response or, for [`MembershipAction::CountPartitions`], topic metadata.
 #[derive(Clone, Copy, Debug)]
 pub enum MembershipResponse<'a> {
-    /// The response to [`MembershipAction::Join`].
+    /// The response to [`MembershipAction::JoinGroup`].
     JoinGroup(&'a JoinGroupResponse),
     /// The result of [`MembershipAction::CountPartitions`]. Topics that do not exist are omitted.
     PartitionCounts(&'a PartitionCounts),
-    /// The response to [`MembershipAction::Sync`].
+    /// The response to [`MembershipAction::SyncGroup`].
     SyncGroup(&'a SyncGroupResponse),
     /// The response to [`MembershipAction::Heartbeat`].
     Heartbeat(&'a HeartbeatResponse),

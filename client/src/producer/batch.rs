@@ -21,11 +21,11 @@ const CHECKSUMMED_FROM: usize = 21;
 pub struct RecordParts<'a> {
     /// The create time of the record.
     pub timestamp: WallMillis,
-    /// The record key.
+    /// The serialized key; `None` is encoded as null, which differs from an empty key.
     pub key: Option<&'a [u8]>,
     /// The value; `None` is a tombstone, which deletes the key in a compacted topic.
     pub value: Option<&'a [u8]>,
-    /// The record headers.
+    /// Application-defined key-value pairs, encoded in this order.
     pub headers: &'a [RecordHeader],
 }
 

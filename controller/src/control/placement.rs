@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 /// A broker that can receive new replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct UsableBroker {
-    /// The broker id.
     pub id: BrokerId,
     /// The broker's rack (`broker.rack`), if it has one.
     pub rack: Option<String>,

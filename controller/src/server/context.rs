@@ -42,9 +42,9 @@ pub struct RequestContext {
     pub principal: Principal,
     /// The client id from the request header.
     pub client_id: Option<StrBytes>,
-    /// The API of the request.
+    /// The API that the header's API key selects.
     pub api: &'static Api,
-    /// The API version of the request.
+    /// The schema version of both the request and its response.
     pub api_version: i16,
     /// The correlation id to return in the response.
     pub correlation_id: i32,

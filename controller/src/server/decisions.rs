@@ -52,7 +52,7 @@ pub enum ControllerCommand {
     },
     /// A liveness probe completed.
     Probed {
-        /// The probed broker.
+        /// The broker to whose listener the controller tried to connect.
         broker_id: BrokerId,
         /// The epoch of the probed registration.
         broker_epoch: BrokerEpoch,

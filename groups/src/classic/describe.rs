@@ -7,7 +7,7 @@ use bytes::Bytes;
 /// A classic group's entry in a ListGroups response (`ClassicGroup.asListedGroup`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicGroupListing {
-    /// The group id.
+    /// The `group.id` that the group's clients use.
     pub group: GroupId,
     /// The protocol type of the current or last members; empty if the group never had members.
     pub protocol_type: String,
@@ -18,7 +18,7 @@ pub struct ClassicGroupListing {
 /// A classic group's entry in a DescribeGroups response (`GroupMetadataManager.describeGroups`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicGroupDescription {
-    /// The group id.
+    /// The `group.id` that the request named.
     pub group: GroupId,
     /// The group's rebalance state.
     pub state: ClassicGroupState,
@@ -33,11 +33,11 @@ pub struct ClassicGroupDescription {
 /// A member's entry in a DescribeGroups response (`ClassicGroupMember.describe`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicMemberDescription {
-    /// The member id.
+    /// The id that the coordinator assigned when the member joined.
     pub member: MemberId,
     /// The `group.instance.id` of a static member.
     pub instance: Option<InstanceId>,
-    /// The member's `client.id`.
+    /// The `client.id` from the member's request header. It need not be unique.
     pub client_id: String,
     /// The host that the member connected from.
     pub client_host: String,

@@ -76,7 +76,7 @@ impl JoinResponse {
 /// A member's entry in the leader's JoinGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinMember {
-    /// The member id.
+    /// The id under which the leader returns this member's assignment in SyncGroup.
     pub member: MemberId,
     /// The `group.instance.id` of a static member.
     pub instance: Option<InstanceId>,
@@ -87,7 +87,7 @@ pub struct JoinMember {
 /// A decoded SyncGroup request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncRequest {
-    /// The sender's member id.
+    /// The id that the sender received in its JoinGroup response.
     pub member: MemberId,
     /// The `group.instance.id` of a static member.
     pub instance: Option<InstanceId>,

@@ -12,7 +12,6 @@ use protocol::ids::{MonotonicMillis, WallMillis};
 
 /// The state that a downgrade carries over from a consumer group to the new classic group.
 pub(crate) struct ClassicConversion {
-    /// The group id.
     pub group: GroupId,
     /// The generation to start from, which is the consumer group's epoch.
     pub generation: Generation,

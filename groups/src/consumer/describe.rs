@@ -47,7 +47,7 @@ impl fmt::Display for ConsumerGroupState {
 /// A consumer group's entry in a ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupListing {
-    /// The group id.
+    /// The `group.id` that the group's clients use.
     pub group: GroupId,
     /// The protocol type: always `consumer`.
     pub protocol_type: &'static str,
@@ -60,7 +60,7 @@ pub struct ConsumerGroupListing {
 /// The partitions of one topic in a described assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedPartitions {
-    /// The topic id.
+    /// The id by which the assignment refers to the topic.
     pub topic_id: TopicId,
     /// The topic's current name.
     pub topic: TopicName,
@@ -81,7 +81,7 @@ pub enum MemberType {
 /// A member's entry in a ConsumerGroupDescribe response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerMemberDescription {
-    /// The member id.
+    /// The id that the member sends in its heartbeats.
     pub member: MemberId,
     /// The current member epoch.
     pub member_epoch: MemberEpoch,

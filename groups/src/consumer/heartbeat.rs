@@ -19,7 +19,7 @@ use std::time::Duration;
 /// The response to a ConsumerGroupHeartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeartbeatResponse {
-    /// The member id.
+    /// The id to use in the next request. The coordinator generates it if the member joined without one.
     pub member: MemberId,
     /// The member epoch to use in the next request.
     pub member_epoch: MemberEpoch,
@@ -32,7 +32,7 @@ pub struct HeartbeatResponse {
 /// The member whose session a request renews, to be passed to [`ConsumerGroup::refresh_session`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionRefresh {
-    /// The member id.
+    /// The sender of the heartbeat.
     pub member: MemberId,
     /// Whether the request recomputed the metadata hash of the subscribed topics.
     pub refreshed: bool,

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 /// The current owner of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionOwner {
-    /// The owner's member id.
+    /// The member that must release the partition before another member can own it.
     pub member: MemberId,
     /// The owner's member epoch (`currentPartitionEpoch`).
     pub member_epoch: MemberEpoch,

@@ -13,7 +13,7 @@ const CLIENT_MEMBER_ID_VERSION: i16 = 1;
 /// A decoded ConsumerGroupHeartbeat request. A field that is `None` is unchanged since the member last sent it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeartbeatRequest {
-    /// The API version of the request.
+    /// The version from the request header. From version 1, the client generates its own member id.
     pub api_version: i16,
     /// The member id; may be empty when joining with version 0.
     pub member: MemberId,
@@ -65,13 +65,13 @@ pub enum HeartbeatError {
     /// The consumer group does not exist, and the request is not a join: `GROUP_ID_NOT_FOUND`.
     #[error("Group {group} not found")]
     GroupNotFound {
-        /// The group id.
+        /// The group that the heartbeat named.
         group: GroupId,
     },
     /// The group is a non-empty classic group that cannot be upgraded: `GROUP_ID_NOT_FOUND`.
     #[error("Cannot upgrade classic group {group} to consumer group because {reason}.")]
     NotUpgraded {
-        /// The group id.
+        /// The classic group that the member tried to join.
         group: GroupId,
         /// The reason why the upgrade is not possible.
         reason: &'static str,
@@ -87,7 +87,7 @@ pub enum HeartbeatError {
     UnknownMember {
         /// The member id in the request.
         member: MemberId,
-        /// The group id.
+        /// The group that does not contain the sender.
         group: GroupId,
     },
     /// No member has the instance id: `UNKNOWN_MEMBER_ID`.
@@ -125,7 +125,7 @@ pub enum HeartbeatError {
     /// Another member has taken over the instance id: `FENCED_INSTANCE_ID`.
     #[error("Member {member} with instance id {instance} was fenced by member {owner}")]
     FencedInstanceId {
-        /// The fenced member.
+        /// The sender, which no longer owns the instance id.
         member: MemberId,
         /// The instance id in the request.
         instance: InstanceId,

@@ -142,7 +142,7 @@ impl ReplicatedGroupState {
         }
     }
 
-    /// Returns the group id.
+    /// Returns the `group.id`, which is part of the key of each of the group's records.
     pub fn id(&self) -> &GroupId {
         &self.id
     }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The metadata of a topic that an assignment depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicSpec {
-    /// The topic id.
+    /// The id by which assignments refer to the topic. It changes when the topic is recreated.
     pub id: TopicId,
     /// The partition count.
     pub partitions: usize,

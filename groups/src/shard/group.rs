@@ -43,7 +43,7 @@ impl GroupType {
 /// A group's entry in a ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupListing {
-    /// The group id.
+    /// The `group.id` that the group's clients use.
     pub group: GroupId,
     /// The protocol type of the current or last members; empty if the group never had members.
     pub protocol_type: String,

@@ -29,11 +29,11 @@ use protocol::{
 /// One partition of an OffsetCommit request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionCommit {
-    /// The topic name.
+    /// The topic for which the offset is committed.
     pub topic: TopicName,
     /// The id of that topic when the request arrived.
     pub topic_id: TopicId,
-    /// The partition index.
+    /// The zero-based index within `topic`.
     pub partition: PartitionIndex,
     /// The offset of the next record to consume.
     pub offset: Offset,

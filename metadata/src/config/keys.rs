@@ -20,7 +20,7 @@ use std::fmt;
 pub enum ConfigScope {
     /// A node, configured through `server.properties` and dynamic broker configs.
     Broker,
-    /// A topic.
+    /// A single topic. Its value overrides the broker's default.
     Topic,
     /// A consumer group (KIP-848).
     Group,

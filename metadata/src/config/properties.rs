@@ -17,7 +17,7 @@ pub enum PropertyOrigin {
     File,
     /// `KAFKA_*` variables.
     Environment,
-    /// The command line.
+    /// An argument of the process, which overrides all other static sources.
     CommandLine,
 }
 

@@ -55,61 +55,61 @@ pub enum ThrottledReplicas {
 /// The effective configuration of one topic. Times are in milliseconds and sizes in bytes; `None` means no limit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicConfig {
-    /// `cleanup.policy`
+    /// `cleanup.policy`: whether retention, log compaction or both remove old records.
     pub cleanup_policy: CleanupPolicy,
-    /// `compression.type`
+    /// `compression.type`: the codec of stored batches.
     pub compression_type: CompressionType,
-    /// `compression.gzip.level`
+    /// `compression.gzip.level`: applies when the broker recompresses a batch with gzip.
     pub compression_gzip_level: i32,
-    /// `compression.lz4.level`
+    /// `compression.lz4.level`, which is parsed but does not affect recompression.
     pub compression_lz4_level: i32,
-    /// `compression.zstd.level`
+    /// `compression.zstd.level`: applies when the broker recompresses a batch with zstd.
     pub compression_zstd_level: i32,
-    /// `delete.retention.ms`
+    /// `delete.retention.ms`: how long log compaction retains tombstones.
     pub delete_retention_ms: u64,
-    /// `file.delete.delay.ms`
+    /// `file.delete.delay.ms`: how long the files of a deleted segment stay on disk.
     pub file_delete_delay_ms: u64,
-    /// `flush.messages`
+    /// `flush.messages`: the number of unflushed records that triggers an fsync.
     pub flush_messages: u64,
-    /// `flush.ms`
+    /// `flush.ms`: the time since the last flush after which an fsync is due.
     pub flush_ms: u64,
     /// `follower.replication.throttled.replicas`
     pub follower_throttled_replicas: ThrottledReplicas,
-    /// `index.interval.bytes`
+    /// `index.interval.bytes`: the amount of log data between two offset index entries.
     pub index_interval_bytes: u64,
     /// `leader.replication.throttled.replicas`
     pub leader_throttled_replicas: ThrottledReplicas,
-    /// `max.compaction.lag.ms`
+    /// `max.compaction.lag.ms`: the longest time that a record stays ineligible for log compaction.
     pub max_compaction_lag_ms: u64,
-    /// `max.message.bytes`
+    /// `max.message.bytes`: the size limit of a record batch.
     pub max_message_bytes: u32,
-    /// `message.timestamp.after.max.ms`
+    /// `message.timestamp.after.max.ms`: how far a create time may be ahead of the broker's clock.
     pub message_timestamp_after_max_ms: u64,
-    /// `message.timestamp.before.max.ms`
+    /// `message.timestamp.before.max.ms`: how far a create time may be behind the broker's clock.
     pub message_timestamp_before_max_ms: u64,
-    /// `message.timestamp.type`
+    /// `message.timestamp.type`: whether the producer or the broker sets record timestamps.
     pub message_timestamp_type: TimestampType,
-    /// `min.cleanable.dirty.ratio`
+    /// `min.cleanable.dirty.ratio`: the uncompacted fraction of the log above which compaction starts.
     pub min_cleanable_dirty_ratio: f64,
-    /// `min.compaction.lag.ms`
+    /// `min.compaction.lag.ms`: the age below which a record is not compacted.
     pub min_compaction_lag_ms: u64,
     /// `min.insync.replicas` as configured, not capped at the replication factor.
     pub min_insync_replicas: usize,
-    /// `preallocate`
+    /// `preallocate`, which has no effect: segment files are not preallocated.
     pub preallocate: bool,
     /// `producer.id.expiration.ms`, which is a broker config.
     pub producer_id_expiration_ms: u64,
-    /// `retention.bytes`
+    /// `retention.bytes`: the size of a partition above which its oldest segments are deleted.
     pub retention_bytes: Option<u64>,
-    /// `retention.ms`
+    /// `retention.ms`: the age after which a segment is deleted.
     pub retention_ms: Option<u64>,
     /// `internal.segment.bytes` if it is set, otherwise `segment.bytes`.
     pub segment_bytes: u64,
-    /// `segment.index.bytes`
+    /// `segment.index.bytes`: the index size at which the active segment rolls.
     pub segment_index_bytes: u64,
-    /// `segment.jitter.ms`
+    /// `segment.jitter.ms`, which is parsed but does not affect segment rolling.
     pub segment_jitter_ms: u64,
-    /// `segment.ms`
+    /// `segment.ms`: the age at which the active segment rolls even if it is not full.
     pub segment_ms: u64,
     /// The same as [`ElectionConfig::unclean_recovery_strategy`].
     pub unclean_recovery_strategy: RecoveryStrategy,

@@ -23,7 +23,7 @@ pub enum ConfigError {
     Unknown {
         /// The scope in which the key was looked up.
         scope: ConfigScope,
-        /// The unknown key.
+        /// The key as the user spelled it.
         key: String,
         /// The most similar known key, if any.
         suggestion: Option<&'static str>,
@@ -31,7 +31,7 @@ pub enum ConfigError {
     /// The key was removed from Kafka.
     #[error("{key} is no longer a setting: {advice}")]
     Removed {
-        /// The removed key.
+        /// The obsolete key that the configuration still sets.
         key: String,
         /// Migration advice for the operator.
         advice: &'static str,

@@ -65,9 +65,9 @@ impl PartitionImage {
 /// The metadata of one topic and its partitions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicImage {
-    /// The topic id.
+    /// The id assigned at creation. A recreated topic gets a new one.
     pub id: TopicId,
-    /// The topic name.
+    /// The name, which is unique among the existing topics.
     pub name: Arc<str>,
     pub(crate) partitions: OrdMap<PartitionIndex, Arc<PartitionImage>>,
 }

@@ -196,7 +196,7 @@ fn decode_rejects_trailing_bytes() {
 
 #[test]
 fn decode_rejects_list_length_beyond_input() {
-    // A partition record whose replica list claims 2^32 - 1 entries.
+    // A partition record whose replica list declares 2^32 - 1 entries.
     let mut bytes = vec![0, 7, 0, 0, 16];
     bytes.extend([0; 16]);
     bytes.push(0);

@@ -11,7 +11,7 @@ pub type CommitValue = (Offset, String);
 /// One incarnation of a consumer group member. A member that restarts gets a new identity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupMember {
-    /// The group id.
+    /// The `group.id` with which the member joins.
     pub group: String,
     /// The reader id under which the member's polls are reported.
     pub reader: u32,
@@ -53,7 +53,7 @@ pub enum MemberAction {
     CommitsFirst,
     /// The member was assigned partitions, in addition to those that it already owns.
     Assigned {
-        /// The member id.
+        /// The member id under which the assignment was received.
         id: String,
         /// The generation of a classic group, or the member epoch.
         generation: i32,
@@ -71,7 +71,7 @@ pub enum MemberAction {
     CommitInvoked {
         /// The attempt number, counted per member.
         attempt: u64,
-        /// The member id.
+        /// The member id that the commit request carries.
         id: String,
         /// The member's current generation or member epoch.
         generation: i32,

@@ -62,7 +62,7 @@ impl LastRecords {
 /// The filter parameters that apply to all batches of one compaction.
 pub(crate) struct RecordFilter {
     pub now: WallMillis,
-    /// `delete.retention.ms`
+    /// `delete.retention.ms`: how long tombstones are retained.
     pub delete_retention_ms: i64,
     /// The offset at which compaction stops.
     pub first_uncleanable: Offset,

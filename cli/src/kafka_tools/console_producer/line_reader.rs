@@ -38,7 +38,7 @@ pub enum LineReaderError {
     /// The line has no headers delimiter or no key separator.
     #[error("No {name} found on line number {number}: '{line}'")]
     MissingSeparator {
-        /// The name of the missing separator.
+        /// Which of the two is missing, as the error message words it.
         name: &'static str,
         /// The line number, counted from 1.
         number: u64,

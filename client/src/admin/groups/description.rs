@@ -110,7 +110,7 @@ impl fmt::Display for GroupState {
 /// One entry of a ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupListing {
-    /// The group id.
+    /// The `group.id` that the group's clients use.
     pub group_id: String,
     /// The protocol type: `consumer` for consumers, and empty for a group that only commits offsets.
     pub protocol_type: String,
@@ -169,7 +169,7 @@ pub struct GroupDescription {
     pub state: GroupState,
     /// The name of the partition assignor; empty until one is selected.
     pub assignor: String,
-    /// The group coordinator.
+    /// The broker that manages the group's membership and offsets.
     pub coordinator: BrokerId,
     /// The group epoch. Only for the consumer protocol.
     pub group_epoch: Option<GroupEpoch>,
@@ -186,7 +186,7 @@ pub struct MemberDescription {
     pub member_id: MemberId,
     /// The `group.instance.id` of a static member.
     pub instance_id: Option<String>,
-    /// The member's `client.id`.
+    /// The `client.id` from the member's request header. It need not be unique.
     pub client_id: String,
     /// The host from which the member connected.
     pub client_host: String,

@@ -45,9 +45,9 @@ pub enum LogFrame {
 /// The cluster and node that own a log. The owner never changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogOwner {
-    /// The owner's `cluster.id`.
+    /// The `cluster.id` for which the log was created.
     pub cluster_id: String,
-    /// The owner's `node.id`.
+    /// The `node.id` of the controller for which the log was created.
     pub node_id: BrokerId,
 }
 
