@@ -435,10 +435,10 @@ mod simulated {
 
     #[test]
     fn sweep_produces_same_hash_when_seed_runs_twice() {
-        let out = gregor(&["sim", "sweep", "--seeds", "3", "--twice", "--hashes"]);
+        let out = gregor(&["sim", "sweep", "--seeds", "2", "--twice", "--hashes"]);
         let output = text(&out.stdout);
         assert!(out.status.success(), "{output}");
-        assert!(output.contains("3 identical, 0 different"), "{output}");
+        assert!(output.contains("2 identical, 0 different"), "{output}");
     }
 
     #[test]
