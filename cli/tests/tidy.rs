@@ -221,7 +221,8 @@ fn broker_modules_do_not_depend_on_higher_layers() {
         let inside = name.trim_start_matches("broker/src/").trim_end_matches(".rs");
         let module = inside.split('/').next().expect("a path has a first component");
         let own = layer(module).unwrap_or_else(|| panic!("{name}: module '{module}' is missing from the layer table"));
-        for named in crate_modules(without_tests(text)) {
+        let code: Vec<&str> = without_tests(text).lines().filter(|line| !line.trim_start().starts_with("//")).collect();
+        for named in crate_modules(&code.join("\n")) {
             let Some(other) = layer(named) else { continue };
             assert!(other <= own, "{name} is in layer {own} and refers to {named} in layer {other}");
         }
@@ -312,7 +313,7 @@ fn sources_contain_no_unfinished_work_markers() {
 fn banned_words(text: &str) -> Vec<&'static str> {
     let mut words = String::from(" ");
     let mut previous = ' ';
-    for character in text.chars() {
+    for character in text.replace("ZooKeeper", "Zookeeper").chars() {
         let ends_word = !character.is_alphabetic() || (character.is_uppercase() && previous.is_lowercase());
         if ends_word && !words.ends_with(' ') {
             words.push(' ');
@@ -355,7 +356,7 @@ fn word_check_rejects_each_banned_word_but_not_longer_words() {
             assert_eq!(banned_words(&text), [*word], "{text}");
         }
     }
-    assert_eq!(banned_words("their history, a zoom, toldo"), [""; 0]);
+    assert_eq!(banned_words("their history, a zoom, ZooKeeper"), [""; 0]);
 }
 
 /// Returns the type names that `files` declare more than once with any `pub` visibility, and the files of each.

@@ -244,14 +244,14 @@ impl ConsumerGroup {
         current.member_epoch.0 < state.group_epoch().0
             || match current.state {
                 MemberState::UnrevokedPartitions => true,
-                MemberState::UnreleasedPartitions => !self.awaits_unreleased(member),
+                MemberState::UnreleasedPartitions => !self.has_unreleased(member),
                 MemberState::Stable | MemberState::Unknown => false,
             }
     }
 
     /// Whether another member still owns a partition of this member's target
     /// (`ConsumerGroup.waitingOnUnreleasedPartition`).
-    fn awaits_unreleased(&self, member: &MemberId) -> bool {
+    fn has_unreleased(&self, member: &MemberId) -> bool {
         let state = self.state();
         let current = state.current(member);
         let target = state.targets().get(member).into_iter().flatten();
