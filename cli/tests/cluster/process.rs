@@ -288,13 +288,13 @@ fn node_handles_sigterm_during_log_recovery() {
 }
 
 /// Produces one record of this size to partition 0, and returns the error code.
-fn produce_bytes(stream: &mut TcpStream, topic: &str, bytes: usize, timeout_ms: i32) -> i16 {
+fn produce_bytes(stream: &mut TcpStream, topic: &str, bytes: usize) -> i16 {
     let (mut builder, value) = (BatchBuilder::new(Compression::None), vec![b'x'; bytes]);
     builder.push(WallMillis(runtime::time::wall_now()), None, Some(value.as_slice()), &[]);
     let batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
     let partition = PartitionProduceData::default().with_index(0).with_records(Some(batch));
     let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![partition]);
-    let request = ProduceRequest::default().with_acks(1).with_timeout_ms(timeout_ms).with_topic_data(vec![topic]);
+    let request = ProduceRequest::default().with_acks(1).with_timeout_ms(10_000).with_topic_data(vec![topic]);
     send_request(stream, "test", 9, &request).expect("the node responds").responses[0].partition_responses[0].error_code
 }
 
@@ -304,7 +304,7 @@ fn delayed_fetch_does_not_reread_backlog_on_each_append() {
     let nodes = TestCluster::start("min-bytes", 1);
     nodes.ok("topic create orders");
     assert_eq!(write_lines(&nodes, "waits for the leader\n"), "");
-    assert_eq!(produce_bytes(&mut connect(nodes.base_port), "orders", BACKLOG_BYTES, 10_000), 0);
+    assert_eq!(produce_bytes(&mut connect(nodes.base_port), "orders", BACKLOG_BYTES), 0);
     // Restart, because a broker does not read and verify batches that it has just written.
     let node = restart_after(&nodes, "true");
     assert_eq!(write_lines(&nodes, "waits for the leader\n"), "");
@@ -322,7 +322,7 @@ fn delayed_fetch_does_not_reread_backlog_on_each_append() {
         .write_all(&encode_request(1, None, 12, &fetch).expect("the request encodes"))
         .expect("the request is sent");
     for bytes in std::iter::repeat_n(1, 200).chain([BACKLOG_BYTES]) {
-        assert_eq!(produce_bytes(&mut producer, "orders", bytes, 10_000), 0);
+        assert_eq!(produce_bytes(&mut producer, "orders", bytes), 0);
     }
     let mut length = [0; 4];
     consumer.read_exact(&mut length).expect("the node responds");
@@ -343,12 +343,13 @@ fn connection_releases_read_buffer_when_idle() {
     const CONNECTIONS: u64 = 300;
     let nodes = TestCluster::start("idle-buffers", 1);
     let node = restart_after(&nodes, "true");
-    // Two requests fill most of the 64 KiB read buffer. Each is too small to get a dedicated buffer. The short
-    // timeout keeps the broker from waiting for the topic to appear.
+    // With an unknown topic, the broker would make each connection wait for the topic to appear.
+    nodes.ok("topic create orders");
+    // Two requests fill most of the 64 KiB read buffer. Each is too small to get a dedicated buffer.
     let used_connection = || {
         let mut stream = connect(nodes.base_port);
         for _ in 0..2 {
-            assert_ne!(produce_bytes(&mut stream, "unknown", 30_000, 1), 0);
+            assert_eq!(produce_bytes(&mut stream, "orders", 30_000), 0);
         }
         stream
     };
