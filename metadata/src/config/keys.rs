@@ -14,6 +14,7 @@ pub(super) use group::LIMITS as GROUP_LIMITS;
 pub use topic::{ConfigSynonym, UnitConversion, broker_key_synonyms, synonyms, topic_keys_for};
 
 use std::fmt;
+use strsim::osa_distance;
 
 /// The type of resource that a config key applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -217,35 +218,15 @@ pub fn find(scope: ConfigScope, name: &str) -> Option<&'static ConfigKey> {
 }
 
 /// Suggests the public key that is closest to a misspelled name. The edit distance may be at most a quarter of the
-/// name's length, and never more than three.
+/// name's length, and never more than three. Swapping two adjacent characters counts as one edit.
 pub fn did_you_mean(scope: ConfigScope, name: &str) -> Option<&'static str> {
     let allowed = (name.chars().count() / 4).clamp(1, 3);
     all(scope)
         .filter(|key| !key.internal)
-        .map(|key| (edit_distance(key.name, name), key.name))
+        .map(|key| (osa_distance(key.name, name), key.name))
         .filter(|(distance, _)| *distance <= allowed)
         .min()
         .map(|(_, name)| name)
-}
-
-/// Returns the number of insertions, deletions, substitutions and adjacent transpositions that turn one string into the
-/// other (the restricted Damerau-Levenshtein distance).
-fn edit_distance(from: &str, to: &str) -> usize {
-    let (from, to): (Vec<char>, Vec<char>) = (from.chars().collect(), to.chars().collect());
-    let mut before: Vec<usize> = Vec::new();
-    let mut last: Vec<usize> = (0..=to.len()).collect();
-    for (i, a) in from.iter().enumerate() {
-        let mut row = vec![i + 1];
-        for (j, b) in to.iter().enumerate() {
-            let mut best = (last[j] + usize::from(a != b)).min(last[j + 1] + 1).min(row[j] + 1);
-            if i > 0 && j > 0 && *a == to[j - 1] && from[i - 1] == *b {
-                best = best.min(before[j - 1] + 1);
-            }
-            row.push(best);
-        }
-        before = std::mem::replace(&mut last, row);
-    }
-    last[to.len()]
 }
 
 #[cfg(test)]

@@ -79,10 +79,10 @@ fn did_you_mean_suggests_closest_key_for_typo() {
 
 #[test]
 fn edit_distance_counts_edits_and_transpositions() {
-    assert_eq!(edit_distance("", "abc"), 3);
-    assert_eq!(edit_distance("abc", "abc"), 0);
-    assert_eq!(edit_distance("abc", "acb"), 1);
-    assert_eq!(edit_distance("kitten", "sitting"), 3);
+    assert_eq!(osa_distance("", "abc"), 3);
+    assert_eq!(osa_distance("abc", "abc"), 0);
+    assert_eq!(osa_distance("abc", "acb"), 1);
+    assert_eq!(osa_distance("kitten", "sitting"), 3);
 }
 
 #[test]
