@@ -1,5 +1,8 @@
 //! A parser for Java properties files (`java.util.Properties.load`): `key=value`, `key: value` or `key value`, comments
 //! that start with `#` or `!`, line continuation with a backslash, and escapes.
+//!
+//! The `java-properties` crate (2.0) is not used because it rejects files that Kafka accepts, such as one with the
+//! comment `# C:\users`, drops a last line that ends in a backslash, and adds `encoding_rs` to the build.
 
 use crate::output::CliError;
 use runtime::disk::Disk;
