@@ -1,6 +1,9 @@
 //! Pure. Command-line parsing as in Kafka's tools (`joptsimple.OptionParser(false)`, `CommandLineUtils`).
 //!
 //! Option names cannot be abbreviated. A value follows a space or an equals sign. Some options can be repeated.
+//!
+//! The parser is hand-written because `clap` and `lexopt` read `-daemon` as six short options, `getopts` does not take
+//! an optional value after a space (`--state stable`), and Kafka's messages would have to be rebuilt from their errors.
 
 /// The definition of one command-line option.
 #[derive(Clone, Copy, Debug)]
