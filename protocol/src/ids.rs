@@ -3,6 +3,7 @@
 //!
 //! Each numeric type is an ordered, copyable wrapper that prints as its number. Each kind of epoch has a distinct type.
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use uuid::Uuid;
@@ -184,12 +185,12 @@ macro_rules! identity {
 
             /// Parses Kafka's 22-character base64 format. Returns `None` if the text is not in canonical form.
             pub fn parse(text: &str) -> Option<Self> {
-                base64_decode(text).map(|bytes| Self(Uuid::from_bytes(bytes)))
+                Uuid::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(text).ok()?).ok().map(Self)
             }
         }
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(&base64_encode(self.0.as_bytes()))
+                f.write_str(&BASE64_URL_SAFE_NO_PAD.encode(self.0))
             }
         }
         impl fmt::Debug for $name {
@@ -247,33 +248,6 @@ impl fmt::Display for TopicPartition {
     }
 }
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
-fn base64_encode(bytes: &[u8; 16]) -> String {
-    let bits = u128::from_be_bytes(*bytes);
-    // 22 digits of six bits hold 132 bits, so the last digit holds the final two bits of the UUID and four zero bits.
-    let digit = |at: u32| if at < 21 { (bits >> (122 - 6 * at)) & 63 } else { (bits & 3) << 4 };
-    (0..22).map(|at| char::from(ALPHABET[digit(at) as usize])).collect()
-}
-
-fn base64_decode(text: &str) -> Option<[u8; 16]> {
-    if text.len() != 22 {
-        return None;
-    }
-    let mut bits = 0u128;
-    for (at, symbol) in text.bytes().enumerate() {
-        let digit = ALPHABET.iter().position(|known| *known == symbol)? as u128;
-        if at < 21 {
-            bits |= digit << (122 - 6 * at);
-        } else if digit & 15 == 0 {
-            bits |= digit >> 4;
-        } else {
-            return None;
-        }
-    }
-    Some(bits.to_be_bytes())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -284,6 +258,13 @@ mod tests {
         let id = TopicId(Uuid::from_u128(0x0123_4567_89ab_cdef_0123_4567_89ab_cdef));
         assert_eq!(id.to_string(), "ASNFZ4mrze8BI0VniavN7w");
         assert_eq!(TopicId::ZERO.to_string(), "AAAAAAAAAAAAAAAAAAAAAA");
+    }
+
+    #[test]
+    fn topic_id_rejects_wrong_length_padding_alphabet_and_trailing_bits() {
+        for ending in ["", "wAA", "w==", "+", "x"] {
+            assert_eq!(TopicId::parse(&format!("ASNFZ4mrze8BI0VniavN7{ending}")), None, "{ending}");
+        }
     }
 
     #[test]
