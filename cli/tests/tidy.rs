@@ -192,6 +192,16 @@ fn restricted_crates_are_used_only_by_their_owners() {
     }
 }
 
+/// `clippy.toml` cannot ban tokio's macro, because Clippy would also report each expansion of `runtime::select!`.
+#[test]
+fn tokio_select_is_used_only_by_its_wrapper_and_its_canary() {
+    let allowed = ["runtime/src/lib.rs", "runtime/src/select.rs", "runtime/src/simulation/canaries.rs"];
+    for (name, text) in sources().iter().filter(|(name, _)| !allowed.contains(&name.as_str())) {
+        let is_used = text.contains("tokio::select") || text.contains("tokio_select");
+        assert!(!is_used, "{name} uses tokio's select!, which picks a ready branch at random: use runtime::select!");
+    }
+}
+
 #[test]
 fn pure_files_use_no_io_clock_async_or_hash_collections() {
     for (name, text) in sources().iter().filter(|(_, text)| text.starts_with("//! Pure.")) {

@@ -10,7 +10,7 @@
 //! do their I/O through it.
 
 // This crate wraps the APIs that clippy.toml forbids in the other crates.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::disallowed_macros)]
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 /// Matches on an enum with `Real` and `Simulated` variants. The second arm is compiled only with the simulator.
 macro_rules! either {
@@ -46,5 +46,5 @@ pub use instrumentation::{buggify, mutated, reachable, sometimes};
 /// Items used by the expansions of this crate's macros; not public API.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::select::{Branch, BranchPoll, Branches, Either, End, Select, branch, first_of};
+    pub use tokio::select as tokio_select;
 }

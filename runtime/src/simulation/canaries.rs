@@ -133,7 +133,6 @@ fn spawn_thread() -> u64 {
     std::thread::spawn(|| 7).join().unwrap_or(0)
 }
 
-#[allow(clippy::disallowed_macros)]
 async fn select_order() -> u64 {
     let mut bits = 0;
     for _ in 0..32 {

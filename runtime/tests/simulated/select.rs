@@ -4,7 +4,9 @@ use crate::{ms, run};
 use runtime::{select, sync::mpsc, time};
 use std::{
     future::{pending, ready},
+    pin::pin,
     sync::Arc,
+    task::{Context, Waker},
 };
 
 #[test]
@@ -85,6 +87,21 @@ fn select_drops_other_futures_before_handler_runs() {
         assert_eq!(count, 2);
         drop(held);
         assert_eq!(Arc::strong_count(&shared), 1);
+    });
+}
+
+#[test]
+fn select_never_yields_for_cooperative_budget_in_simulation() {
+    run(1, || async {
+        // On tokio's threads, a task's budget lasts for 128 channel operations.
+        let receiving = pin!(async {
+            let (send, mut receive) = mpsc::channel(1);
+            for number in 0..1_000 {
+                send.send(number).await.unwrap();
+                select! { received = receive.recv() => assert_eq!(received, Some(number)) }
+            }
+        });
+        assert!(receiving.poll(&mut Context::from_waker(Waker::noop())).is_ready());
     });
 }
 
