@@ -1,4 +1,7 @@
 //! Pure. Formats the results of simulation runs as JUnit XML for CI systems.
+//!
+//! This module writes the XML itself, because `quick-junit` would add five crates to the build to save about 25 lines,
+//! and `quick-xml` alone passes on the control characters that XML forbids.
 
 use sim::{driver::JobResult, token::ReplayToken};
 use std::fmt::Write;
