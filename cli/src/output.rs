@@ -1,4 +1,7 @@
 //! Command output: tables, JSON and one-line error messages.
+//!
+//! [`table`] uses no crate, because `tabwriter` splits a cell that contains a tab, and `comfy-table` and `tabled` add
+//! thousands of lines for borders and wrapping to the build to save about ten here.
 
 use serde::Serialize;
 use serde_json::Value;

@@ -1,4 +1,7 @@
 //! `kafka-consumer-groups` (`org.apache.kafka.tools.consumer.group.ConsumerGroupCommand`).
+//!
+//! The tables use no crate, because they reproduce Kafka's format strings, in which a cell that is wider than its
+//! column shifts only the rest of its own row.
 
 mod describe;
 mod reset;
