@@ -2,6 +2,9 @@
 //!
 //! Messages that bypass the filter (the node is ready, or why it failed) use the same format, so that a JSON log
 //! contains only JSON.
+//!
+//! The JSON formatter is not tracing-subscriber's, because that one writes a key twice when an event has a field named
+//! `target` or `message`, as some of gregor's events do, and a parser then loses one of the two values.
 
 use runtime::{
     log_writer::LogWriter,
