@@ -10,7 +10,6 @@ pub mod compaction;
 pub mod config;
 pub mod context;
 pub mod coordinator_log;
-pub mod delayed_fetch;
 pub mod deletion;
 mod failure;
 pub mod fetching;
@@ -28,14 +27,13 @@ pub mod state;
 
 use crate::event::ReplicaEvent;
 use crate::metrics::ReplicaTraffic;
-use appending::{AckError, DelayedProduces};
+use appending::AckError;
 use config::{ReplicaConfig, ThrottledRoles};
 use context::{QueuedIsrProposal, ReplicaContext, monotonic_now, wall_now};
-use delayed_fetch::FetchNotifier;
 use isr::{IsrProposal, IsrResponse};
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, TopicPartition};
 use protocol::internal::{EPOCHS_MAX, LogExtent};
-use purgatory::DelayedFetches;
+use purgatory::Purgatory;
 use runtime::sync::{Lock, LockGuard, Notify};
 use runtime::{buggify, mutated, observe, rand, sometimes, task, time};
 use state::{
@@ -65,8 +63,7 @@ pub struct Partition {
 struct Replica {
     state: PartitionState,
     log: Log,
-    delayed_produces: DelayedProduces,
-    delayed_fetches: DelayedFetches<FetchNotifier>,
+    purgatory: Purgatory,
     /// Notified when the low watermark may have advanced, or this replica may no longer be the leader.
     low_watermark_moved: Arc<Notify>,
     throttled: ThrottledRoles,
@@ -160,13 +157,11 @@ impl Partition {
         let high_watermark = mutated!("S02", clamped, checkpoint);
         sometimes!(checkpoint > end, "checkpointed high watermark exceeds the recovered log end offset");
         let state = PartitionState::new(context.local, context.lag_max, (start, end), high_watermark);
-        let (delayed_produces, delayed_fetches) = (DelayedProduces::default(), DelayedFetches::default());
         let low_watermark_moved = Arc::default();
         let replica = Replica {
             state,
             log,
-            delayed_produces,
-            delayed_fetches,
+            purgatory: Purgatory::new(id),
             low_watermark_moved,
             throttled: ThrottledRoles::default(),
             truncations: 0,
@@ -455,14 +450,9 @@ impl Partition {
 
     /// Fails all delayed produces at the end of a leader epoch, even if their batches are in the log (Redpanda #3003).
     fn step_down(&self, replica: &mut LockGuard<'_, Replica>) {
-        sometimes!(!replica.delayed_produces.is_empty(), "a produce with acks=all waited when its leader stepped down");
-        if mutated!("Z10", false, !replica.delayed_produces.is_empty()) {
-            let high_watermark = replica.state.high_watermark();
-            replica.delayed_produces.acknowledge_all(self.id, high_watermark);
-        } else {
-            replica.delayed_produces.complete_all(Err(AckError::NotLeader));
-        }
-        replica.wake_all_fetches();
+        let has_produces = replica.purgatory.has_produces();
+        sometimes!(has_produces, "a produce with acks=all waited when its leader stepped down");
+        replica.complete_delayed(if mutated!("Z10", false, has_produces) { Ok(()) } else { Err(AckError::NotLeader) });
     }
 
     /// Re-evaluates the high watermark and ISR expansion after their inputs may have changed.
@@ -502,10 +492,10 @@ impl Partition {
         });
         let high_watermark = state.high_watermark();
         if state.is_leader() {
-            replica.delayed_produces.complete_committed(self.id, high_watermark, state.may_acknowledge());
+            replica.purgatory.complete_produces(high_watermark, state.may_acknowledge());
         }
-        replica.delayed_fetches.take_consumers().for_each(|consumer| consumer.notify());
-        replica.delayed_fetches.followers_behind(high_watermark).for_each(FetchNotifier::notify_high_watermark);
+        replica.purgatory.wake_consumers();
+        replica.purgatory.notify_followers_behind(high_watermark);
     }
 
     fn propose(&self, replica: &Replica, proposal: IsrProposal) {
@@ -523,10 +513,16 @@ impl Partition {
 }
 
 impl Replica {
+    /// Completes all delayed produces with `result` and wakes all other requests, when the replica's role ends.
+    fn complete_delayed(&mut self, result: Result<(), AckError>) {
+        self.purgatory.complete_all_produces(result, self.state.high_watermark());
+        self.wake_all_fetches();
+    }
+
     /// Wakes all delayed fetches, deletions and flush waiters after a change of the role or the log end offset.
     fn wake_all_fetches(&mut self) {
-        self.delayed_fetches.take_followers().for_each(|follower| follower.notify());
-        self.delayed_fetches.take_consumers().for_each(|consumer| consumer.notify());
+        self.purgatory.wake_followers();
+        self.purgatory.wake_consumers();
         self.low_watermark_moved.notify_waiters();
         self.flush_ended.notify_waiters();
     }

@@ -20,6 +20,9 @@ use std::{
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+/// Exempts a future from the budget after which tokio makes a task yield. A simulated task has no budget.
+pub use tokio::task::coop::unconstrained;
+
 /// The size limit of the blocking thread pool. Each disk limits its own threads, so this is reached only if about 16
 /// disks hang at once.
 pub(crate) const BLOCKING_THREADS_MAX: usize = 4_096;

@@ -15,9 +15,9 @@ use crate::{
     partition::{
         Partition,
         context::monotonic_now,
-        delayed_fetch::DelayedFetch,
         fetching::{FetchAttempt, FetchLimits, INLINE_CHECK_BYTES_MAX, LogReadResult},
         isr::FollowerFetch,
+        purgatory::DelayedFetch,
         state::{FetchOrigin, FetchPosition, IsolationLevel},
     },
 };

@@ -15,8 +15,9 @@ use super::{
     view::{ClusterView, is_internal, text},
 };
 use crate::partition::{
-    appending::{AckError, Acks, AppendError, DelayedProduce},
+    appending::{AckError, Acks, AppendError},
     flushing::PendingFlush,
+    purgatory::DelayedProduce,
 };
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, future::join_all};

@@ -1,4 +1,4 @@
-//! Leader appends, and the delayed produces that wait for their batches to be committed.
+//! Leader appends, and the conditions under which the leader acknowledges them.
 //!
 //! An append takes the lock, checks the role, writes to the log, wakes the delayed fetches and releases the lock. A
 //! produce with acks=all gets a [`DelayedProduce`] and waits outside the lock. Driven by the Produce handler and by
@@ -6,22 +6,17 @@
 
 use super::context::{monotonic_now, wall_now};
 use super::flushing::PendingFlush;
-use super::purgatory::{ProduceKey, ProduceQueue};
+use super::purgatory::DelayedProduce;
 use super::rejection::AppendRejection;
 use super::state::ReplicaRole;
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
 use protocol::error_code::ErrorCode;
-use protocol::ids::{LeaderEpoch, Offset, TopicPartition, WallMillis};
+use protocol::ids::{LeaderEpoch, Offset, WallMillis};
 use protocol::record_batch::BatchHeader;
 use runtime::sync::LockGuard;
-use runtime::time::{self, Instant};
 use runtime::{mutated, observe, sometimes};
-use std::collections::BTreeMap;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
 
 /// The producer's `acks` setting, which determines when the broker responds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,91 +113,6 @@ pub struct LogAppendResult {
     pub delayed: Option<DelayedProduce>,
 }
 
-/// An acks=all produce that waits for the high watermark. Dropping it cancels the wait, but not the append.
-#[derive(Debug)]
-pub struct DelayedProduce {
-    partition: Arc<Partition>,
-    key: ProduceKey,
-    is_complete: bool,
-    is_awaited: bool,
-}
-
-/// The state needed to complete a delayed produce.
-struct Waiter {
-    waker: Option<Waker>,
-    base_offset: Offset,
-    duplicate: bool,
-}
-
-/// The produce purgatory of one replica: waiting produces, and the results that their tasks have not yet polled.
-#[derive(Default)]
-pub(super) struct DelayedProduces {
-    queue: ProduceQueue<Waiter>,
-    leader_epoch: LeaderEpoch,
-    outcomes: BTreeMap<ProduceKey, Result<(), AckError>>,
-}
-
-impl DelayedProduces {
-    pub(super) fn is_empty(&self) -> bool {
-        self.queue.is_empty()
-    }
-
-    fn enqueue(&mut self, leader_epoch: LeaderEpoch, required: Offset, waiter: Waiter) -> ProduceKey {
-        self.leader_epoch = leader_epoch;
-        self.queue.insert(leader_epoch, required, waiter)
-    }
-
-    /// Completes, in order, the produces below the high watermark. They succeed only if the ISR is still large enough.
-    pub(super) fn complete_committed(
-        &mut self,
-        partition: TopicPartition,
-        high_watermark: Offset,
-        enough_in_sync: bool,
-    ) {
-        while let Some((key, waiter)) = self.queue.pop_committed(high_watermark) {
-            if enough_in_sync {
-                self.acknowledge(partition, key, waiter, high_watermark);
-            } else {
-                self.complete(key, waiter, Err(AckError::NotEnoughReplicasAfterAppend));
-            }
-        }
-    }
-
-    /// Completes all waiting produces with `outcome`.
-    pub(super) fn complete_all(&mut self, outcome: Result<(), AckError>) {
-        while let Some((key, waiter)) = self.queue.pop_first() {
-            self.complete(key, waiter, outcome);
-        }
-    }
-
-    /// Mutant Z10: acknowledges all waiting produces regardless of the high watermark.
-    pub(super) fn acknowledge_all(&mut self, partition: TopicPartition, high_watermark: Offset) {
-        while let Some((key, waiter)) = self.queue.pop_first() {
-            self.acknowledge(partition, key, waiter, high_watermark);
-        }
-    }
-
-    fn acknowledge(&mut self, partition: TopicPartition, key: ProduceKey, waiter: Waiter, high_watermark: Offset) {
-        observe::emit(|| ReplicaEvent::Acknowledged {
-            partition,
-            leader_epoch: self.leader_epoch,
-            base_offset: waiter.base_offset,
-            last_offset: key.required.plus(-1),
-            acks: -1,
-            high_watermark,
-            duplicate: waiter.duplicate,
-        });
-        self.complete(key, waiter, Ok(()));
-    }
-
-    fn complete(&mut self, key: ProduceKey, waiter: Waiter, outcome: Result<(), AckError>) {
-        self.outcomes.insert(key, outcome);
-        if let Some(waker) = waiter.waker {
-            waker.wake();
-        }
-    }
-}
-
 impl Partition {
     /// Returns whether the replica is not the leader yet and has seen no leader epoch after the first.
     pub fn awaits_first_leadership(&self) -> bool {
@@ -261,7 +171,7 @@ impl Partition {
             self.traffic.bytes_in.add(batches.len() as u64);
             let log_end_offset = replica.log.log_end_offset();
             let high_watermark = replica.state.on_leader_append(log_end_offset, monotonic_now(), &self.context.image);
-            replica.delayed_fetches.take_followers().for_each(|follower| follower.notify());
+            replica.purgatory.wake_followers();
             if high_watermark.is_some() {
                 self.on_high_watermark_raised(replica);
             }
@@ -270,16 +180,19 @@ impl Partition {
         checked?;
         let is_retry = appended.duplicate && appended.last_offset < before;
         sometimes!(is_retry, "producer retried a batch that was already appended");
+        let is_committed = appended.last_offset < replica.state.high_watermark();
         let delayed = match acks {
             Acks::All if acknowledged_early => None,
-            Acks::All => self.delay_produce(replica, leader_epoch, &appended),
-            Acks::Leader => {
+            Acks::All if !(is_committed && replica.state.may_acknowledge()) => {
+                Some(self.delay_produce(replica, appended.base_offset, appended.last_offset, appended.duplicate))
+            }
+            Acks::All | Acks::Leader => {
                 observe::emit(|| ReplicaEvent::Acknowledged {
                     partition: self.id,
                     leader_epoch,
                     base_offset: appended.base_offset,
                     last_offset: appended.last_offset,
-                    acks: 1,
+                    acks: if acks == Acks::All { -1 } else { 1 },
                     high_watermark: replica.state.high_watermark(),
                     duplicate: appended.duplicate,
                 });
@@ -299,37 +212,6 @@ impl Partition {
         })
     }
 
-    /// Enqueues a delayed produce. Returns `None` if the batch can be acknowledged immediately.
-    fn delay_produce(
-        self: &Arc<Self>,
-        replica: &mut LockGuard<'_, Replica>,
-        leader_epoch: LeaderEpoch,
-        appended: &storage::LogAppendInfo,
-    ) -> Option<DelayedProduce> {
-        let waiter = Waiter { waker: None, base_offset: appended.base_offset, duplicate: appended.duplicate };
-        let required = appended.last_offset.plus(1);
-        let (high_watermark, may_acknowledge) = (replica.state.high_watermark(), replica.state.may_acknowledge());
-        let key = replica.delayed_produces.enqueue(leader_epoch, required, waiter);
-        replica.delayed_produces.complete_committed(self.id, high_watermark, may_acknowledge);
-        if replica.delayed_produces.outcomes.get(&key) == Some(&Ok(())) {
-            replica.delayed_produces.outcomes.remove(&key);
-            return None;
-        }
-        Some(DelayedProduce { partition: self.clone(), key, is_complete: false, is_awaited: false })
-    }
-
-    /// Enqueues a wait for the high watermark to reach `end`, for a caller that appended nothing.
-    pub(super) fn wait_for_commit(
-        self: &Arc<Self>,
-        replica: &mut LockGuard<'_, Replica>,
-        leader_epoch: LeaderEpoch,
-        end: Offset,
-    ) -> DelayedProduce {
-        let waiter = Waiter { waker: None, base_offset: end.plus(-1), duplicate: true };
-        let key = replica.delayed_produces.enqueue(leader_epoch, end, waiter);
-        DelayedProduce { partition: self.clone(), key, is_complete: false, is_awaited: false }
-    }
-
     /// Mutant S01: the leader acknowledges a batch before appending it.
     fn acknowledge_before_append(&self, replica: &Replica, headers: &[BatchHeader], leader_epoch: LeaderEpoch) {
         let base_offset = replica.state.log_end_offset();
@@ -343,72 +225,6 @@ impl Partition {
             high_watermark: replica.state.high_watermark(),
             duplicate: false,
         });
-    }
-}
-
-impl DelayedProduce {
-    /// Waits until the batch is committed or the deadline passes.
-    ///
-    /// # Errors
-    /// See [`AckError`].
-    pub async fn wait_until(mut self, deadline: Instant) -> Result<(), AckError> {
-        let (partition, required) = (self.partition.id, self.key.required);
-        self.is_awaited = true;
-        observe::emit(|| {
-            let within_ms = u64::try_from((deadline - time::now()).as_millis()).unwrap_or(u64::MAX);
-            ReplicaEvent::ProduceDelayed { partition, required, within_ms }
-        });
-        if mutated!("S12", false, true) {
-            return self.await;
-        }
-        let outcome = time::timeout_at(deadline, self).await;
-        sometimes!(outcome.is_err(), "produce with acks=all timed out");
-        outcome.unwrap_or(Err(AckError::TimedOut))
-    }
-}
-
-impl Future for DelayedProduce {
-    type Output = Result<(), AckError>;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let key = self.key;
-        let outcome = {
-            let mut replica = self.partition.replica.lock();
-            let acknowledgements = &mut replica.delayed_produces;
-            match acknowledgements.queue.get_mut(key) {
-                Some(waiter) => {
-                    match &mut waiter.waker {
-                        Some(waker) => waker.clone_from(context.waker()),
-                        none => *none = Some(context.waker().clone()),
-                    }
-                    None
-                }
-                None => acknowledgements.outcomes.remove(&key),
-            }
-        };
-        let is_waiting = outcome.is_none();
-        assert!(!(is_waiting && self.is_complete), "a delayed produce must not be polled after completion");
-        match outcome {
-            Some(outcome) => {
-                self.is_complete = true;
-                Poll::Ready(outcome)
-            }
-            None => Poll::Pending,
-        }
-    }
-}
-
-impl Drop for DelayedProduce {
-    fn drop(&mut self) {
-        if self.is_awaited {
-            let (partition, required) = (self.partition.id, self.key.required);
-            observe::emit(|| ReplicaEvent::ProduceDelayEnded { partition, required });
-        }
-        if !self.is_complete {
-            let mut replica = self.partition.replica.lock();
-            replica.delayed_produces.queue.remove(self.key);
-            replica.delayed_produces.outcomes.remove(&self.key);
-        }
     }
 }
 

@@ -2,8 +2,9 @@
 //!
 //! Driven by [`crate::coordinator`]. A coordinator acts in one leader epoch, and its calls are rejected in any other.
 
-use super::appending::{AckError, Acks, AppendError, DelayedProduce, LogAppendResult};
+use super::appending::{AckError, Acks, AppendError, LogAppendResult};
 use super::fetching::FetchError;
+use super::purgatory::DelayedProduce;
 use super::rejection::{AppendRejection, FetchRejection};
 use super::{Partition, Replica};
 use protocol::ids::{LeaderEpoch, Offset};
@@ -85,7 +86,7 @@ impl Partition {
         is_current
     }
 
-    /// Returns a future that completes when the high watermark reaches `end`, or `None` if it already has. The wait is
+    /// Returns a wait that completes when the high watermark reaches `end`, or `None` if it already has. The wait is
     /// bound to `leader_epoch`, because the records may never be committed in a later epoch.
     ///
     /// # Errors
@@ -102,7 +103,8 @@ impl Partition {
         if replica.state.high_watermark() >= end {
             return Ok(None);
         }
-        Ok(Some(self.wait_for_commit(&mut replica, leader_epoch, end)))
+        // The caller appended nothing, so it waits like a duplicate of the last record.
+        Ok(Some(self.delay_produce(&mut replica, end.plus(-1), end.plus(-1), true)))
     }
 }
 

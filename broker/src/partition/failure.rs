@@ -53,8 +53,7 @@ impl Partition {
         let mut replica = self.replica.lock();
         if !matches!(replica.state.role(), ReplicaRole::Offline) {
             replica.state.go_offline();
-            replica.delayed_produces.complete_all(Err(AckError::Offline));
-            replica.wake_all_fetches();
+            replica.complete_delayed(Err(AckError::Offline));
         }
     }
 
@@ -82,8 +81,7 @@ impl Partition {
         tracing::error!(partition = %self.id, topic = %self.topic, %error, "log failed and is now offline");
         runtime::reachable!("log went offline");
         replica.state.go_offline();
-        replica.delayed_produces.complete_all(Err(AckError::Offline));
-        replica.wake_all_fetches();
+        replica.complete_delayed(Err(AckError::Offline));
         if !error.is_corruption() {
             // The send fails only if the receiver has already stopped.
             let _ = self.context.failures.send(self.directory());

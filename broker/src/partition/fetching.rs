@@ -7,9 +7,9 @@
 //! only the page cache; after a miss, `broker/src/partition/prefetching.rs` loads the data on the disk's threads.
 
 use super::context::monotonic_now;
-use super::delayed_fetch::DelayedFetch;
 use super::isr::FollowerFetch;
 use super::prefetching::FollowerPrefetch;
+use super::purgatory::DelayedFetch;
 use super::rejection::FetchRejection;
 use super::state::{EpochEnd, FetchOrigin, FetchPlan, FetchPosition, IsolationLevel};
 use super::{Partition, Replica};
@@ -299,32 +299,31 @@ impl Partition {
 
     /// Registers a delayed fetch that waits until the reader's maximum offset is no longer `max_offset`. The fetch is
     /// notified immediately if that offset has already changed, or if the fetch would now be rejected.
-    pub fn delay_fetch(&self, wait: &DelayedFetch, position: &FetchPosition, reader: &FetchOrigin, max_offset: Offset) {
-        let notifier = wait.notifier();
+    pub fn delay_fetch(
+        &self,
+        wait: &Arc<DelayedFetch>,
+        position: &FetchPosition,
+        reader: &FetchOrigin,
+        max_offset: Offset,
+    ) {
         let mut replica = self.replica.lock();
         let high_watermark = replica.state.high_watermark();
         let last_stable_offset = replica.log.last_stable_offset(high_watermark);
         let is_valid = replica.state.check_position(position, reader).is_ok();
         if !is_valid || replica.state.upper_bound(reader, last_stable_offset) != max_offset {
-            notifier.notify();
+            wait.notify();
             return;
         }
         match reader {
-            FetchOrigin::Consumer { .. } => {
-                replica.delayed_fetches.add_consumer(notifier, |earlier| earlier.is_cancelled())
-            }
+            FetchOrigin::Consumer { .. } => replica.purgatory.add_consumer(wait),
             FetchOrigin::Follower(fetch)
                 if replica.loads.get(&fetch.follower) == Some(&FollowerPrefetch::Completed) =>
             {
-                notifier.notify()
+                wait.notify()
             }
             FetchOrigin::Follower(fetch) => {
-                let known = fetch.high_watermark;
-                replica.delayed_fetches.add_follower(notifier, known, |earlier| earlier.is_cancelled());
-                replica
-                    .delayed_fetches
-                    .followers_behind(high_watermark)
-                    .for_each(super::FetchNotifier::notify_high_watermark);
+                replica.purgatory.add_follower(wait, fetch.high_watermark);
+                replica.purgatory.notify_followers_behind(high_watermark);
             }
         }
     }

@@ -55,7 +55,7 @@ impl Partition {
             }
             let mut replica = partition.replica.lock();
             replica.loads.insert(follower, FollowerPrefetch::Completed);
-            replica.delayed_fetches.take_followers().for_each(|fetch| fetch.notify());
+            replica.purgatory.wake_followers();
         });
     }
 }

@@ -1,164 +1,279 @@
-//! Pure. The purgatory of one replica: delayed produces wait for the high watermark, and delayed fetches wait for data.
+//! The purgatory of one replica: delayed produces wait for the high watermark, and delayed fetches wait for data.
 //!
-//! These queues only return waiters in order. The owner, [`crate::partition`], completes and wakes them under the
-//! replica's lock. `W` is the handle with which the owner reaches a waiter.
+//! A request checks its condition and enters the purgatory under the replica's lock, which every completion holds too,
+//! so no wake-up is lost. It then waits without the lock, and keeps its own deadline.
+//!
+//! - A [`DelayedProduce`] waits on one partition, and receives its result through a one-shot channel. If it is
+//!   cancelled, it leaves the queue at once.
+//! - A [`DelayedFetch`] waits on many partitions, and any of them can wake it; it then reads the logs again. Partitions
+//!   refer to it weakly, so that it ends without taking their locks. They purge those references later.
 
-use protocol::ids::{LeaderEpoch, Offset};
+use super::appending::AckError;
+use super::{Partition, Replica};
+use crate::event::ReplicaEvent;
+use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
+use runtime::sync::{Notify, oneshot};
+use runtime::time::{self, Instant};
+use runtime::{mutated, observe, sometimes, task};
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 /// The number of delayed fetches at which cancelled ones are first purged. The next purge runs when the count has
 /// doubled.
 const PURGE_THRESHOLD: usize = 16;
 
-/// The key of a delayed produce in its queue. Keys sort in completion order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ProduceKey {
-    /// The required high watermark: the offset after the last record of the produce.
-    pub required: Offset,
-    arrival: u64,
-}
+/// How long a follower fetch waits for records when only the high watermark has changed. If records arrive more often
+/// than this, the high watermark travels with them and causes no extra fetches. On an idle partition, each follower
+/// gets one extra response.
+const HIGH_WATERMARK_LINGER: Duration = Duration::from_millis(10);
 
-/// The waiting acks=all produces, ordered by required offset. All belong to one leader epoch, and all must be completed
-/// when it ends, even if their records are still in the log.
-#[derive(Clone, Debug)]
-pub struct ProduceQueue<W> {
+/// Flag of a delayed fetch: more data may be available.
+const READY: u8 = 1;
+/// Flag of a delayed fetch: the follower's high watermark is out of date.
+const STALE: u8 = 2;
+
+/// The requests that wait on one replica.
+pub(super) struct Purgatory {
+    tp: TopicPartition,
+    /// The leader epoch of all delayed produces. They fail when it ends, even if their records are still in the log.
     leader_epoch: LeaderEpoch,
-    queue: BTreeMap<ProduceKey, W>,
+    /// The delayed produces in completion order: by required high watermark, then by arrival.
+    produces: BTreeMap<(Offset, u64), QueuedProduce>,
     arrivals: u64,
+    /// The fetches that wait for an append, each with the follower's high watermark until it is out of date.
+    followers: Vec<(Weak<DelayedFetch>, Option<Offset>)>,
+    /// The fetches that wait for the high watermark.
+    consumers: Vec<Weak<DelayedFetch>>,
+    purge_at: usize,
 }
 
-impl<W> Default for ProduceQueue<W> {
-    fn default() -> Self {
-        Self { leader_epoch: LeaderEpoch::UNKNOWN, queue: BTreeMap::new(), arrivals: 0 }
+/// The purgatory's end of a [`DelayedProduce`].
+struct QueuedProduce {
+    result: oneshot::Sender<Result<(), AckError>>,
+    base_offset: Offset,
+    duplicate: bool,
+}
+
+impl Purgatory {
+    pub(super) fn new(tp: TopicPartition) -> Self {
+        Self {
+            tp,
+            leader_epoch: LeaderEpoch::UNKNOWN,
+            produces: BTreeMap::new(),
+            arrivals: 0,
+            followers: Vec::new(),
+            consumers: Vec::new(),
+            purge_at: PURGE_THRESHOLD,
+        }
     }
-}
 
-impl<W> ProduceQueue<W> {
-    /// Adds a produce that waits for the high watermark to reach `required` within `leader_epoch`.
-    ///
-    /// # Panics
-    /// If the queue contains a waiter of another leader epoch.
-    pub fn insert(&mut self, leader_epoch: LeaderEpoch, required: Offset, waiter: W) -> ProduceKey {
+    pub(super) fn has_produces(&self) -> bool {
+        !self.produces.is_empty()
+    }
+
+    /// Adds a produce that waits for the high watermark to reach `required`, and returns its key.
+    fn add_produce(&mut self, leader_epoch: LeaderEpoch, required: Offset, produce: QueuedProduce) -> (Offset, u64) {
         assert!(
-            self.queue.is_empty() || self.leader_epoch == leader_epoch,
+            self.produces.is_empty() || self.leader_epoch == leader_epoch,
             "waiters of leader epoch {} must complete before epoch {leader_epoch} starts",
             self.leader_epoch
         );
         self.leader_epoch = leader_epoch;
         self.arrivals += 1;
-        let key = ProduceKey { required, arrival: self.arrivals };
-        self.queue.insert(key, waiter);
+        let key = (required, self.arrivals);
+        self.produces.insert(key, produce);
         key
     }
 
-    /// Removes and returns the first waiter if the high watermark has reached its offset.
-    pub fn pop_committed(&mut self, high_watermark: Offset) -> Option<(ProduceKey, W)> {
-        let first = self.queue.first_entry().filter(|first| first.key().required <= high_watermark)?;
-        Some(first.remove_entry())
+    /// Completes, in order, the produces below the high watermark. They succeed only if the ISR is still large enough.
+    pub(super) fn complete_produces(&mut self, high_watermark: Offset, enough_in_sync: bool) {
+        let result = if enough_in_sync { Ok(()) } else { Err(AckError::NotEnoughReplicasAfterAppend) };
+        while self.produces.first_key_value().is_some_and(|((required, _), _)| *required <= high_watermark) {
+            self.complete_first(result, high_watermark);
+        }
     }
 
-    /// Removes and returns the first waiter regardless of its offset.
-    pub fn pop_first(&mut self) -> Option<(ProduceKey, W)> {
-        self.queue.pop_first()
+    /// Completes all produces with `result`, regardless of the high watermark.
+    pub(super) fn complete_all_produces(&mut self, result: Result<(), AckError>, high_watermark: Offset) {
+        while self.has_produces() {
+            self.complete_first(result, high_watermark);
+        }
     }
 
-    /// Returns the waiter with the given key, if it is still waiting.
-    pub fn get_mut(&mut self, key: ProduceKey) -> Option<&mut W> {
-        self.queue.get_mut(&key)
+    fn complete_first(&mut self, result: Result<(), AckError>, high_watermark: Offset) {
+        let ((required, _), produce) = self.produces.pop_first().expect("a produce is waiting");
+        if result.is_ok() {
+            observe::emit(|| ReplicaEvent::Acknowledged {
+                partition: self.tp,
+                leader_epoch: self.leader_epoch,
+                base_offset: produce.base_offset,
+                last_offset: required.plus(-1),
+                acks: -1,
+                high_watermark,
+                duplicate: produce.duplicate,
+            });
+        }
+        // The send fails only if the produce is being cancelled.
+        let _ = produce.result.send(result);
     }
 
-    /// Removes a cancelled waiter.
-    pub fn remove(&mut self, key: ProduceKey) -> Option<W> {
-        self.queue.remove(&key)
+    /// Adds a follower fetch that waits for an append. `high_watermark` is the follower's, if the request includes it.
+    pub(super) fn add_follower(&mut self, fetch: &Arc<DelayedFetch>, high_watermark: Option<Offset>) {
+        self.purge_fetches();
+        self.followers.push((Arc::downgrade(fetch), high_watermark));
     }
 
-    /// Returns the number of waiting produces.
-    pub fn len(&self) -> usize {
-        self.queue.len()
+    /// Adds a consumer fetch that waits for the high watermark to advance.
+    pub(super) fn add_consumer(&mut self, fetch: &Arc<DelayedFetch>) {
+        self.purge_fetches();
+        self.consumers.push(Arc::downgrade(fetch));
     }
 
-    /// Returns whether no produce is waiting.
-    pub fn is_empty(&self) -> bool {
-        self.queue.is_empty()
+    /// Wakes and removes all follower fetches.
+    pub(super) fn wake_followers(&mut self) {
+        self.followers.drain(..).filter_map(|(fetch, _)| fetch.upgrade()).for_each(|fetch| fetch.notify());
+    }
+
+    /// Wakes and removes all consumer fetches.
+    pub(super) fn wake_consumers(&mut self) {
+        self.consumers.drain(..).filter_map(|fetch| fetch.upgrade()).for_each(|fetch| fetch.notify());
+    }
+
+    /// Notifies, once each, the follower fetches whose high watermark is below `high_watermark`. They still wait for an
+    /// append. A follower that serves consumers needs a current high watermark (KIP-392) and reports its own in the
+    /// fetch (KIP-1166).
+    pub(super) fn notify_followers_behind(&mut self, high_watermark: Offset) {
+        for (fetch, known) in &mut self.followers {
+            if known.take_if(|known| *known < high_watermark).is_some()
+                && let Some(fetch) = fetch.upgrade()
+            {
+                fetch.set_flag(STALE);
+            }
+        }
+    }
+
+    fn purge_fetches(&mut self) {
+        if self.followers.len() + self.consumers.len() >= self.purge_at {
+            self.followers.retain(|(fetch, _)| fetch.strong_count() > 0);
+            self.consumers.retain(|fetch| fetch.strong_count() > 0);
+            self.purge_at = (2 * (self.followers.len() + self.consumers.len())).max(PURGE_THRESHOLD);
+        }
     }
 }
 
-/// A delayed follower fetch.
-#[derive(Clone, Debug)]
-struct FollowerWaiter<W> {
-    waiter: W,
-    /// The follower's high watermark, if the request includes it.
-    high_watermark: Option<Offset>,
-    /// Whether the waiter was already notified of a newer high watermark.
-    notified: bool,
+/// An acks=all produce that waits for the high watermark. Dropping it cancels the wait, but not the append. It may take
+/// the replica's lock to do so.
+#[derive(Debug)]
+pub struct DelayedProduce {
+    partition: Arc<Partition>,
+    /// The required high watermark and the arrival number.
+    key: (Offset, u64),
+    result: oneshot::Receiver<Result<(), AckError>>,
+    is_awaited: bool,
 }
 
-/// The delayed fetches of one replica. Followers wait for the log end offset to advance, and consumers for the high
-/// watermark.
-#[derive(Clone, Debug)]
-pub struct DelayedFetches<W> {
-    followers: Vec<FollowerWaiter<W>>,
-    consumers: Vec<W>,
-    purge_at: usize,
-}
-
-impl<W> Default for DelayedFetches<W> {
-    fn default() -> Self {
-        Self { followers: Vec::new(), consumers: Vec::new(), purge_at: PURGE_THRESHOLD }
+impl Partition {
+    /// Starts a wait for the commit of the records from `base_offset` to `last_offset`, on the leader. `duplicate` says
+    /// that an earlier request appended them.
+    pub(super) fn delay_produce(
+        self: &Arc<Self>,
+        replica: &mut Replica,
+        base_offset: Offset,
+        last_offset: Offset,
+        duplicate: bool,
+    ) -> DelayedProduce {
+        let Replica { state, purgatory, .. } = replica;
+        let (sender, result) = oneshot::channel();
+        let produce = QueuedProduce { result: sender, base_offset, duplicate };
+        let key = purgatory.add_produce(state.leader_epoch(), last_offset.plus(1), produce);
+        // The high watermark may have passed the records already.
+        purgatory.complete_produces(state.high_watermark(), state.may_acknowledge());
+        DelayedProduce { partition: self.clone(), key, result, is_awaited: false }
     }
 }
 
-impl<W> DelayedFetches<W> {
-    /// Adds a follower fetch that waits for an append. `is_cancelled` identifies cancelled waiters, which may be
-    /// purged.
-    pub fn add_follower(&mut self, waiter: W, high_watermark: Option<Offset>, is_cancelled: impl Fn(&W) -> bool) {
-        self.purge(is_cancelled);
-        self.followers.push(FollowerWaiter { waiter, high_watermark, notified: false });
+impl DelayedProduce {
+    /// Waits until the batch is committed or the deadline passes.
+    ///
+    /// # Errors
+    /// See [`AckError`].
+    pub async fn wait_until(mut self, deadline: Instant) -> Result<(), AckError> {
+        self.is_awaited = true;
+        observe::emit(|| {
+            let within_ms = u64::try_from((deadline - time::now()).as_millis()).unwrap_or(u64::MAX);
+            ReplicaEvent::ProduceDelayed { partition: self.partition.id, required: self.key.0, within_ms }
+        });
+        if mutated!("S12", false, true) {
+            return self.wait().await;
+        }
+        let outcome = time::timeout_at(deadline, self.wait()).await;
+        sometimes!(outcome.is_err(), "produce with acks=all timed out");
+        outcome.unwrap_or(Err(AckError::TimedOut))
     }
 
-    /// Adds a consumer fetch that waits for the high watermark to advance. `is_cancelled` is as for
-    /// [`Self::add_follower`].
-    pub fn add_consumer(&mut self, waiter: W, is_cancelled: impl Fn(&W) -> bool) {
-        self.purge(is_cancelled);
-        self.consumers.push(waiter);
+    /// Waits without a deadline.
+    pub(super) async fn wait(&mut self) -> Result<(), AckError> {
+        // One task awaits all partitions of a request, and would poll the rest again each time its budget ran out.
+        task::unconstrained(&mut self.result).await.expect("a produce leaves the purgatory only with a result")
+    }
+}
+
+impl Drop for DelayedProduce {
+    fn drop(&mut self) {
+        if self.is_awaited {
+            observe::emit(|| ReplicaEvent::ProduceDelayEnded { partition: self.partition.id, required: self.key.0 });
+        }
+        if !self.result.is_terminated() {
+            // Dropping the sender of an open channel would wake this task.
+            self.result.close();
+            self.partition.replica.lock().purgatory.produces.remove(&self.key);
+        }
+    }
+}
+
+/// A fetch that waits for data. Dropping it cancels the wait on every partition.
+pub struct DelayedFetch {
+    flags: AtomicU8,
+    wakeup: Notify,
+}
+
+impl DelayedFetch {
+    /// Creates a delayed fetch to pass to [`Partition::delay_fetch`] for each of its partitions.
+    pub fn new() -> Arc<Self> {
+        Arc::new(Self { flags: AtomicU8::new(0), wakeup: Notify::new() })
     }
 
-    /// Removes and returns all follower fetches, for example after an append.
-    pub fn take_followers(&mut self) -> impl Iterator<Item = W> {
-        self.followers.drain(..).map(|follower| follower.waiter)
+    /// Waits until a partition has more data, or a high watermark update has been pending for long enough. The caller
+    /// then reads again, and creates a new delayed fetch if the data is still insufficient.
+    pub async fn ready(&self) {
+        loop {
+            match self.flags.load(Ordering::Acquire) {
+                0 => self.wakeup.notified().await,
+                STALE => {
+                    if time::timeout(HIGH_WATERMARK_LINGER, self.wakeup.notified()).await.is_err() {
+                        return;
+                    }
+                }
+                _ => return,
+            }
+        }
     }
 
-    /// Removes and returns all consumer fetches, for example after the high watermark advances.
-    pub fn take_consumers(&mut self) -> impl Iterator<Item = W> {
-        self.consumers.drain(..)
+    /// Returns whether [`Self::ready`] would return immediately.
+    pub fn is_notified(&self) -> bool {
+        self.flags.load(Ordering::Acquire) & READY != 0
     }
 
-    /// Returns, once each, the follower fetches whose high watermark is below `high_watermark`, without removing them.
-    /// A follower that serves consumers needs a current high watermark (KIP-392) and reports its own in the fetch
-    /// (KIP-1166).
-    pub fn followers_behind(&mut self, high_watermark: Offset) -> impl Iterator<Item = &W> {
-        self.followers.iter_mut().filter_map(move |follower| {
-            let behind = !follower.notified && follower.high_watermark.is_some_and(|known| known < high_watermark);
-            follower.notified |= behind;
-            behind.then_some(&follower.waiter)
-        })
+    /// Signals that more data may be available.
+    pub(super) fn notify(&self) {
+        self.set_flag(READY);
     }
 
-    /// Returns the number of delayed fetches, including cancelled ones that have not been purged.
-    pub fn len(&self) -> usize {
-        self.followers.len() + self.consumers.len()
-    }
-
-    /// Returns whether there are no delayed fetches.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    fn purge(&mut self, is_cancelled: impl Fn(&W) -> bool) {
-        if self.len() >= self.purge_at {
-            self.followers.retain(|follower| !is_cancelled(&follower.waiter));
-            self.consumers.retain(|consumer| !is_cancelled(consumer));
-            self.purge_at = (self.len() * 2).max(PURGE_THRESHOLD);
+    fn set_flag(&self, flag: u8) {
+        if self.flags.fetch_or(flag, Ordering::AcqRel) & flag == 0 {
+            self.wakeup.notify_one();
         }
     }
 }
@@ -166,90 +281,132 @@ impl<W> DelayedFetches<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
     use proptest::prelude::*;
+    use protocol::ids::{PartitionIndex, TopicId};
 
     const EPOCH: LeaderEpoch = LeaderEpoch(4);
 
-    fn released<W>(produces: &mut ProduceQueue<W>, high_watermark: i64) -> Vec<(i64, W)> {
-        std::iter::from_fn(|| produces.pop_committed(Offset(high_watermark)))
-            .map(|(key, waiter)| (key.required.0, waiter))
-            .collect()
+    fn purgatory() -> Purgatory {
+        Purgatory::new(TopicPartition { topic_id: TopicId(uuid::Uuid::from_u128(7)), partition: PartitionIndex(0) })
     }
 
-    #[test]
-    fn produce_queue_releases_waiters_by_offset_then_arrival() {
-        let mut produces = ProduceQueue::default();
-        for (required, name) in [(10, "first"), (12, "second"), (10, "duplicate of the first"), (15, "third")] {
-            produces.insert(EPOCH, Offset(required), name);
+    /// A purgatory, and the receivers of its produces, each of which yields its name unless it is cancelled.
+    struct Fixture<N> {
+        purgatory: Purgatory,
+        receivers: FuturesUnordered<BoxFuture<'static, Option<N>>>,
+    }
+
+    impl<N: Send + 'static> Fixture<N> {
+        fn new() -> Self {
+            Self { purgatory: purgatory(), receivers: FuturesUnordered::new() }
         }
-        assert_eq!(released(&mut produces, 9), []);
-        assert_eq!(released(&mut produces, 12), [(10, "first"), (10, "duplicate of the first"), (12, "second")]);
-        assert_eq!(produces.len(), 1);
-        assert_eq!(produces.pop_first().map(|(_, waiter)| waiter), Some("third"));
+
+        fn add(&mut self, leader_epoch: LeaderEpoch, required: i64, name: N) -> (Offset, u64) {
+            let (result, receiver) = oneshot::channel();
+            self.receivers.push(receiver.map(|result| result.is_ok().then_some(name)).boxed());
+            // After this first poll, the receivers yield in the order of their wake-ups.
+            assert!(self.completed().is_empty());
+            let produce = QueuedProduce { result, base_offset: Offset(0), duplicate: false };
+            self.purgatory.add_produce(leader_epoch, Offset(required), produce)
+        }
+
+        fn completed(&mut self) -> Vec<N> {
+            std::iter::from_fn(|| self.receivers.next().now_or_never().flatten()).flatten().collect()
+        }
+
+        fn released(&mut self, high_watermark: i64) -> Vec<N> {
+            self.purgatory.complete_produces(Offset(high_watermark), true);
+            self.completed()
+        }
+
+        fn failed(&mut self) -> Vec<N> {
+            self.purgatory.complete_all_produces(Err(AckError::NotLeader), Offset(0));
+            self.completed()
+        }
     }
 
     #[test]
-    fn produce_queue_skips_waiter_after_cancellation() {
-        let mut produces = ProduceQueue::default();
-        let key = produces.insert(EPOCH, Offset(3), "gone");
-        produces.insert(EPOCH, Offset(3), "patient");
-        assert_eq!(produces.remove(key), Some("gone"));
-        assert_eq!(produces.remove(key), None);
-        assert_eq!(released(&mut produces, 3), [(3, "patient")]);
+    fn purgatory_completes_produces_by_offset_then_arrival() {
+        let mut fixture = Fixture::new();
+        for (required, name) in [(10, "first"), (12, "second"), (10, "duplicate of the first"), (15, "third")] {
+            fixture.add(EPOCH, required, name);
+        }
+        assert_eq!(fixture.released(9), [""; 0]);
+        assert_eq!(fixture.released(12), ["first", "duplicate of the first", "second"]);
+        assert_eq!(fixture.purgatory.produces.len(), 1);
+        assert_eq!(fixture.failed(), ["third"]);
+    }
+
+    #[test]
+    fn purgatory_skips_produce_after_cancellation() {
+        let mut fixture = Fixture::new();
+        let key = fixture.add(EPOCH, 3, "gone");
+        fixture.add(EPOCH, 3, "patient");
+        assert!(fixture.purgatory.produces.remove(&key).is_some());
+        assert!(fixture.purgatory.produces.remove(&key).is_none());
+        assert_eq!(fixture.released(3), ["patient"]);
     }
 
     #[test]
     #[should_panic(expected = "waiters of leader epoch 4 must complete before epoch 5 starts")]
-    fn produce_queue_panics_when_leader_epochs_are_mixed() {
-        let mut produces = ProduceQueue::default();
-        produces.insert(EPOCH, Offset(3), ());
-        produces.insert(EPOCH.next(), Offset(4), ());
+    fn purgatory_panics_when_leader_epochs_are_mixed() {
+        let mut fixture = Fixture::new();
+        fixture.add(EPOCH, 3, ());
+        fixture.add(EPOCH.next(), 4, ());
     }
 
     #[test]
     fn follower_fetch_is_notified_once_for_high_watermark_and_again_on_append() {
-        let mut fetches = DelayedFetches::default();
-        fetches.add_follower("knows 5", Some(Offset(5)), |_| false);
-        fetches.add_follower("knows 7", Some(Offset(7)), |_| false);
-        fetches.add_follower("old version", None, |_| false);
-        fetches.add_consumer("consumer", |_| false);
-        assert_eq!(fetches.followers_behind(Offset(7)).collect::<Vec<_>>(), [&"knows 5"]);
-        assert_eq!(fetches.followers_behind(Offset(8)).collect::<Vec<_>>(), [&"knows 7"]);
-        assert_eq!(fetches.take_followers().collect::<Vec<_>>(), ["knows 5", "knows 7", "old version"]);
-        assert_eq!(fetches.take_consumers().collect::<Vec<_>>(), ["consumer"]);
-        assert!(fetches.is_empty());
+        let (mut purgatory, fetches) = (purgatory(), [(); 4].map(|()| DelayedFetch::new()));
+        let take_flags = || fetches.each_ref().map(|fetch| fetch.flags.swap(0, Ordering::AcqRel));
+        purgatory.add_follower(&fetches[0], Some(Offset(5)));
+        purgatory.add_follower(&fetches[1], Some(Offset(7)));
+        purgatory.add_follower(&fetches[2], None);
+        purgatory.add_consumer(&fetches[3]);
+        purgatory.notify_followers_behind(Offset(7));
+        assert_eq!(take_flags(), [STALE, 0, 0, 0]);
+        purgatory.notify_followers_behind(Offset(8));
+        assert_eq!(take_flags(), [0, STALE, 0, 0]);
+        purgatory.wake_followers();
+        assert_eq!(take_flags(), [READY, READY, READY, 0]);
+        purgatory.wake_consumers();
+        assert_eq!(take_flags(), [0, 0, 0, READY]);
+        assert!(purgatory.followers.is_empty() && purgatory.consumers.is_empty());
     }
 
     #[test]
     fn delayed_fetches_are_purged_after_cancellation() {
-        let mut fetches = DelayedFetches::default();
+        let (mut purgatory, mut waiting) = (purgatory(), [(); 4].map(|()| DelayedFetch::new()));
         for at in 0..10_000 {
-            fetches.add_follower(at, None, |earlier| *earlier < at - 3);
-            assert!(fetches.len() <= PURGE_THRESHOLD + 4, "{} fetches are delayed", fetches.len());
+            waiting[at % 4] = DelayedFetch::new();
+            purgatory.add_follower(&waiting[at % 4], None);
+            purgatory.add_consumer(&waiting[at % 4]);
+            let count = purgatory.followers.len() + purgatory.consumers.len();
+            assert!(count <= PURGE_THRESHOLD + 4, "{count} fetches are delayed");
         }
+        purgatory.wake_followers();
+        assert!(waiting.iter().all(|fetch| fetch.is_notified()), "a waiting fetch is never purged");
     }
 
     proptest! {
         #[test]
-        fn produce_queue_releases_each_waiter_once_and_never_early(
+        fn purgatory_completes_each_produce_once_and_never_early(
             required in prop::collection::vec(0i64..50, 0..40),
             high_watermarks in prop::collection::vec(0i64..60, 0..10),
         ) {
-            let mut produces = ProduceQueue::default();
+            let mut fixture = Fixture::new();
             for (at, offset) in required.iter().enumerate() {
-                produces.insert(EPOCH, Offset(*offset), at);
+                fixture.add(EPOCH, *offset, at);
             }
             let mut seen = Vec::new();
             for high_watermark in high_watermarks {
-                for (offset, at) in released(&mut produces, high_watermark) {
-                    prop_assert!(offset <= high_watermark);
-                    prop_assert_eq!(offset, required[at]);
+                for at in fixture.released(high_watermark) {
+                    prop_assert!(required[at] <= high_watermark);
                     seen.push(at);
                 }
             }
-            while let Some((_, at)) = produces.pop_first() {
-                seen.push(at);
-            }
+            seen.extend(fixture.failed());
             seen.sort_unstable();
             prop_assert_eq!(seen, (0..required.len()).collect::<Vec<_>>());
         }

@@ -6,12 +6,13 @@ mod quarantine;
 
 use super::appending::{Acks, LogAppendResult};
 use super::context::{CurrentImage, QueuedIsrProposal, SharedExpiryClock};
-use super::delayed_fetch::DelayedFetch;
 use super::fetching::{FetchAttempt, FetchLimits, LogReadResult, LookupOrigin, OffsetSpec};
 use super::isr::FollowerFetch;
+use super::purgatory::DelayedFetch;
 use super::state::{FetchOrigin, FetchPosition, FollowerPosition, IsolationLevel};
 use super::*;
 use crate::throttle::Throttles;
+use futures_util::FutureExt;
 use metadata::config::Properties;
 use metadata::delta::Delta;
 use metadata::image::Image;
@@ -29,7 +30,6 @@ use runtime::sync::{Semaphore, mpsc};
 use runtime::time::{self, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::task::Poll;
 use std::time::Duration;
 use storage::{LogConfig, RecoveryMode};
 
@@ -202,9 +202,9 @@ fn produce_waits_for_all_isr_members_with_acks_all() {
         let fixture = Fixture::leading(&[1, 2, 3]).await;
         let mut delayed = fixture.append(Acks::All).unwrap().delayed.expect("no follower has the batch yet");
         fixture.fetch(2, 1);
-        assert!(futures_util::poll!(&mut delayed).is_pending());
+        assert_eq!(delayed.wait().now_or_never(), None);
         fixture.fetch(3, 1);
-        assert_eq!(futures_util::poll!(&mut delayed), Poll::Ready(Ok(())));
+        assert_eq!(delayed.wait().now_or_never(), Some(Ok(())));
         assert!(fixture.append(Acks::Leader).unwrap().delayed.is_none());
     });
 }
@@ -243,7 +243,7 @@ fn delayed_produce_leaves_purgatory_when_dropped_or_timed_out() {
             (fixture.append(Acks::All).unwrap().delayed.unwrap(), fixture.append(Acks::All).unwrap().delayed);
         drop(cancelled);
         assert_eq!(late.wait_until(soon()).await, Err(AckError::TimedOut));
-        assert!(fixture.partition.replica.lock().delayed_produces.is_empty());
+        assert!(!fixture.partition.replica.lock().purgatory.has_produces());
         fixture.fetch(2, 2);
         assert_eq!(fixture.partition.status().high_watermark, Offset(2));
     });

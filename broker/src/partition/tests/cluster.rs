@@ -45,7 +45,7 @@ struct TestCluster {
     /// In-flight proposals and responses, each with the leader's id and incarnation.
     proposed: Vec<(BrokerId, u64, IsrProposal)>,
     responses: Vec<(BrokerId, u64, IsrProposal, IsrResponse)>,
-    waiting: Vec<(Offset, u64, appending::DelayedProduce)>,
+    waiting: Vec<(Offset, u64, purgatory::DelayedProduce)>,
     /// The acknowledged values, by offset.
     acknowledged: BTreeMap<Offset, u64>,
     produced: u64,
@@ -261,10 +261,10 @@ impl TestCluster {
 
     fn collect_acknowledgements(&mut self) -> Result<(), Violation> {
         for (offset, value, mut delayed) in std::mem::take(&mut self.waiting) {
-            match poll_once(&mut delayed) {
-                Poll::Pending => self.waiting.push((offset, value, delayed)),
-                Poll::Ready(Err(_)) => {}
-                Poll::Ready(Ok(())) => {
+            match delayed.wait().now_or_never() {
+                None => self.waiting.push((offset, value, delayed)),
+                Some(Err(_)) => {}
+                Some(Ok(())) => {
                     if let Some(before) = self.acknowledged.insert(offset, value) {
                         return Err(format!("both {before} and {value} were acknowledged at {offset}"));
                     }
@@ -487,11 +487,6 @@ impl BrokerEpochs for Image {
     fn broker_epoch(&self, id: BrokerId) -> BrokerEpoch {
         self.broker(id).map_or(BrokerEpoch::UNKNOWN, |broker| broker.epoch)
     }
-}
-
-fn poll_once<F: Future + Unpin>(future: &mut F) -> Poll<F::Output> {
-    let waker = std::task::Waker::noop();
-    std::pin::Pin::new(future).poll(&mut std::task::Context::from_waker(waker))
 }
 
 async fn scenario() -> Result<(usize, u64), Violation> {
