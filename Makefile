@@ -5,9 +5,11 @@ ONLY ?=
 CARGO ?= cargo
 GREGOR = target/debug/gregor
 STATIC = $(shell uname -m)-unknown-linux-gnu
+# The table of APIs declares these modules through a macro, so `cargo fmt` does not find them.
+API_MODULES = broker/src/handlers/*.rs controller/src/control/operations/*.rs controller/src/server/handlers/envelope/*.rs
 
 .DEFAULT_GOAL := help
-.PHONY: help build simulator simulator-pgo release static image cluster test check scenarios sweep selftest interop upgrade-test deb sim-bench fix bless verify clean
+.PHONY: help build simulator simulator-pgo release static image cluster test check scenarios sweep selftest interop upgrade-test deb sim-bench fmt fix bless verify clean
 
 help: ## List these targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
@@ -51,6 +53,7 @@ test: ## Run all tests that need only Rust: unit, property, golden, tidy, real c
 
 check: ## Check formatting, lints and docs
 	$(CARGO) fmt --all --check
+	rustfmt --edition 2024 --check $(API_MODULES)
 	$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
 	RUSTDOCFLAGS="-D warnings --cfg madsim" $(CARGO) doc --workspace --no-deps --quiet
 
@@ -75,9 +78,13 @@ deb: release simulator ## Build a Debian package with gregor and gregor-sim, in 
 sim-bench: simulator ## Measure the simulator's speed and the cost of its checks
 	target/gregor-sim sim bench
 
+fmt: ## Format the code, including the API modules that cargo fmt misses
+	$(CARGO) fmt --all
+	rustfmt --edition 2024 $(API_MODULES)
+
 fix: ## Format the code and apply lint fixes
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged --quiet
-	$(CARGO) fmt --all
+	$(MAKE) --no-print-directory fmt
 
 bless: build ## Accept changed snapshots; review them first
 	INSTA_UPDATE=always GREGOR_BLESS=1 $(CARGO) test --workspace --quiet

@@ -1,4 +1,5 @@
-//! Generates the schemas of `guard::schema` from Kafka's message definitions in `messages/`.
+//! Generates the schemas of `guard::schema` and the re-exports of `messages` from Kafka's message definitions in
+//! `messages/`.
 //!
 //! `FetchRequest.json` and `FetchResponse.json` become the constants `FETCH_REQUEST` and `FETCH_RESPONSE`, and `FETCH`,
 //! which pairs them. A definition that a `Schema` cannot express fails the build.
@@ -18,17 +19,43 @@ fn main() {
         .filter_map(|entry| Some(entry.ok()?.file_name().to_str()?.strip_suffix("Request.json")?.to_owned()))
         .collect();
     apis.sort();
-    let code: String = apis.iter().filter_map(|name| api(name)).collect();
-    let target = Path::new(&env::var("OUT_DIR").expect("cargo sets this variable")).join("schemas.rs");
-    fs::write(target, code).expect("OUT_DIR is writable");
+    apis.retain(|name| has_stable_version(&definition(&format!("{name}Request"))));
+    let out = env::var("OUT_DIR").expect("cargo sets this variable");
+    let write = |file: &str, code: String| fs::write(Path::new(&out).join(file), code).expect("OUT_DIR is writable");
+    write("schemas.rs", apis.iter().map(|name| schemas(name)).collect());
+    write("messages.rs", apis.iter().map(|name| reexports(name)).collect());
 }
 
-/// Returns the constants of one API, or `None` if Kafka has removed all its versions.
-fn api(name: &str) -> Option<String> {
-    let request = schema(&format!("{name}Request"))?;
-    let response = schema(&format!("{name}Response"))?;
+/// Returns the definition of the message `name`.
+fn definition(name: &str) -> Value {
+    let text = fs::read_to_string(format!("messages/{name}.json")).unwrap_or_else(|error| panic!("{name}: {error}"));
+    // Comments are blanked instead of removed, so that a syntax error has the right line number.
+    let lines: Vec<&str> =
+        text.lines().map(|line| if line.trim_start().starts_with("//") { "" } else { line }).collect();
+    serde_json::from_str(&lines.join("\n")).unwrap_or_else(|error| panic!("{name}: {error}"))
+}
+
+/// Returns false if Kafka has removed all versions of a request or not yet released one. The `kafka-protocol` crate has
+/// no types for such an API.
+fn has_stable_version(request: &Value) -> bool {
+    let unstable = usize::from(request["latestVersionUnstable"] == true);
+    versions(&request["validVersions"]).is_some_and(|valid| valid.count() > unstable)
+}
+
+/// Returns the re-export of one API's message types and of the modules with their nested structs.
+fn reexports(name: &str) -> String {
+    let module = snake_case(name);
+    format!(
+        "pub use kafka_protocol::messages::{{{name}Request, {name}Response, {module}_request, {module}_response}};\n"
+    )
+}
+
+/// Returns the schema constants of one API.
+fn schemas(name: &str) -> String {
+    let request = schema(&definition(&format!("{name}Request")));
+    let response = schema(&definition(&format!("{name}Response")));
     let constant = snake_case(name).to_uppercase();
-    Some(format!(
+    format!(
         "/// The schema of {name}Request.
 pub const {constant}_REQUEST: Schema = {request};
 /// The schema of {name}Response.
@@ -36,19 +63,13 @@ pub const {constant}_RESPONSE: Schema = {response};
 /// The schemas of {name}.
 pub const {constant}: ApiSchemas = ApiSchemas::new(&{constant}_REQUEST, &{constant}_RESPONSE);
 "
-    ))
+    )
 }
 
-/// Returns the `Schema` expression of the message `name`, or `None` if it has no valid version.
-fn schema(name: &str) -> Option<String> {
-    let text = fs::read_to_string(format!("messages/{name}.json")).unwrap_or_else(|error| panic!("{name}: {error}"));
-    // Comments are blanked instead of removed, so that a syntax error has the right line number.
-    let lines: Vec<&str> =
-        text.lines().map(|line| if line.trim_start().starts_with("//") { "" } else { line }).collect();
-    let message: Value = serde_json::from_str(&lines.join("\n")).unwrap_or_else(|error| panic!("{name}: {error}"));
-    versions(&message["validVersions"])?;
+/// Returns the `Schema` expression of `message`.
+fn schema(message: &Value) -> String {
     let flexible_since = versions(&message["flexibleVersions"]).map_or(NEVER, |flexible| *flexible.start());
-    Some(format!("Schema {{ flexible_since: {flexible_since}, fields: {} }}", fields(&message, &message)))
+    format!("Schema {{ flexible_since: {flexible_since}, fields: {} }}", fields(message, message))
 }
 
 /// Returns the `&[Field]` expression of `parent`, which is `message` or a struct in it.

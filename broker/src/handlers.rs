@@ -6,63 +6,16 @@
 pub(crate) mod context;
 
 mod acls;
-mod alter_configs;
-mod alter_partition_reassignments;
-mod alter_replica_log_dirs;
-mod api_versions;
 mod auto_creation;
-mod broker_probe;
 mod config_validation;
-mod consumer_group_describe;
-mod consumer_group_heartbeat;
 mod coordination;
-mod create_acls;
-mod create_partitions;
-mod create_topics;
-mod delete_acls;
-mod delete_groups;
-mod delete_records;
-mod delete_topics;
-mod describe_acls;
-mod describe_client_quotas;
-mod describe_cluster;
-mod describe_configs;
-mod describe_groups;
-mod describe_log_dirs;
-mod describe_producers;
-mod describe_quorum;
-mod describe_topic_partitions;
-mod describe_user_scram_credentials;
-mod elect_leaders;
-mod fetch;
-mod find_coordinator;
 #[cfg(test)]
 mod fixture;
 mod forward;
-mod heartbeat;
-mod incremental_alter_configs;
-mod init_producer_id;
-mod join_group;
-mod leave_group;
-mod list_config_resources;
-mod list_groups;
-mod list_offsets;
-mod list_partition_reassignments;
-mod list_transactions;
 mod locate;
-mod metadata;
 mod new_partitions;
-mod offset_commit;
-mod offset_delete;
-mod offset_fetch;
-mod offset_for_leader_epoch;
-mod produce;
 mod producer_ids;
-mod producer_snapshot;
-mod sync_group;
 mod topic_configs;
-mod unregister_broker;
-mod update_features;
 mod view;
 
 use crate::{
@@ -165,20 +118,23 @@ impl Services {
 
 type Handler = fn(&Arc<Services>, &RequestContext, RequestHead) -> Result<HandlerResult, FrameError>;
 
-/// Declares which module's `handle` serves which request. An API that the controller serves names `forward`, and its
-/// own module implements [`forward::ForwardedRequest`].
+/// Declares the module of each API in the table of `protocol::api`, and the function that finds an API's handler. That
+/// is the module's `handle`, or [`forward::handle`] if the module implements [`forward::ForwardedRequest`].
 ///
-/// The `mod` lines stay outside this macro, because rustfmt does not format a module that a macro declares.
-macro_rules! table {
-    ($($request:ty => $module:ident,)*) => {
+/// `cargo fmt` does not see a module that a macro declares; `make fmt` does.
+macro_rules! dispatch {
+    ([$($module:ident: $request:ty,)*] [$($forwarded_module:ident: $forwarded:ty,)*]) => {
+        $(mod $module;)*
+        $(mod $forwarded_module;)*
+
         fn handler(key: i16) -> Option<Handler> {
             use protocol::{internal::*, messages::*};
             match key {
                 $(<$request as Request>::KEY => Some(|services, context, head| {
-                    let request = decode_body::<$request>(&head)?;
-                    // After this drop, only the request references the frame's buffer.
-                    drop(head);
-                    Ok(self::$module::handle(services, context, request))
+                    Ok(self::$module::handle(services, context, decode::<$request>(head)?))
+                }),)*
+                $(<$forwarded as Request>::KEY => Some(|services, context, head| {
+                    Ok(forward::handle(services, context, decode::<$forwarded>(head)?))
                 }),)*
                 _ => None,
             }
@@ -186,54 +142,11 @@ macro_rules! table {
     };
 }
 
-table! {
-    ProduceRequest => produce,
-    FetchRequest => fetch,
-    ListOffsetsRequest => list_offsets,
-    MetadataRequest => metadata,
-    ApiVersionsRequest => api_versions,
-    CreateTopicsRequest => forward,
-    DeleteTopicsRequest => forward,
-    DeleteRecordsRequest => delete_records,
-    InitProducerIdRequest => init_producer_id,
-    OffsetForLeaderEpochRequest => offset_for_leader_epoch,
-    DescribeConfigsRequest => describe_configs,
-    AlterConfigsRequest => forward,
-    AlterReplicaLogDirsRequest => alter_replica_log_dirs,
-    DescribeLogDirsRequest => describe_log_dirs,
-    CreatePartitionsRequest => forward,
-    ElectLeadersRequest => forward,
-    IncrementalAlterConfigsRequest => forward,
-    AlterPartitionReassignmentsRequest => forward,
-    ListPartitionReassignmentsRequest => forward,
-    DescribeQuorumRequest => forward,
-    UpdateFeaturesRequest => forward,
-    DescribeClusterRequest => describe_cluster,
-    DescribeProducersRequest => describe_producers,
-    UnregisterBrokerRequest => forward,
-    ListConfigResourcesRequest => list_config_resources,
-    DescribeTopicPartitionsRequest => describe_topic_partitions,
-    OffsetCommitRequest => offset_commit,
-    OffsetFetchRequest => offset_fetch,
-    FindCoordinatorRequest => find_coordinator,
-    JoinGroupRequest => join_group,
-    HeartbeatRequest => heartbeat,
-    LeaveGroupRequest => leave_group,
-    SyncGroupRequest => sync_group,
-    DescribeGroupsRequest => describe_groups,
-    ListGroupsRequest => list_groups,
-    DeleteGroupsRequest => delete_groups,
-    OffsetDeleteRequest => offset_delete,
-    ConsumerGroupHeartbeatRequest => consumer_group_heartbeat,
-    ConsumerGroupDescribeRequest => consumer_group_describe,
-    DescribeAclsRequest => describe_acls,
-    CreateAclsRequest => create_acls,
-    DeleteAclsRequest => delete_acls,
-    DescribeClientQuotasRequest => describe_client_quotas,
-    DescribeUserScramCredentialsRequest => describe_user_scram_credentials,
-    ListTransactionsRequest => list_transactions,
-    BrokerProbeRequest => broker_probe,
-    ProducerSnapshotRequest => producer_snapshot,
+protocol::with_apis!(broker, dispatch);
+
+/// Decodes a request and drops `head`, so that only the request references the frame's buffer.
+fn decode<R: protocol::messages::Request>(head: RequestHead) -> Result<R, FrameError> {
+    decode_body(&head)
 }
 
 /// Handles one request until it completes or has to wait.

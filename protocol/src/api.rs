@@ -1,5 +1,5 @@
-//! Pure. The supported APIs: the keys and versions that each listener serves. The ApiVersions response and
-//! `docs/wire.md` are generated from this table.
+//! Pure. The supported APIs: the keys and versions that each listener serves. The ApiVersions response, the
+//! dispatch of brokers and controllers, and `docs/wire.md` are generated from this table.
 //!
 //! A request with an unlisted key or version closes the connection, as in Kafka. Controller and inter-broker APIs are
 //! not exposed to clients. A minimum version is never raised, because old clients depend on it.
@@ -82,20 +82,34 @@ impl Api {
     }
 }
 
-/// Declares a constant for each API key, and [`API_TABLE`]. The rows must be sorted by key. The name of the
-/// constant also selects the API's [`schema::ApiSchemas`].
+/// Returns the name of an API, given the name of its request type.
+const fn api_name(request: &'static str) -> &'static str {
+    request.split_at(request.len() - "Request".len()).0
+}
+
+/// Declares a constant for each API key, [`API_TABLE`] and the macro `with_apis!`. The rows must be sorted by key. The
+/// name of the constant also selects the API's [`schema::ApiSchemas`].
+///
+/// A row ends with the code that serves the API:
+/// - `broker NAME`: the function `handle` of `broker/src/handlers/NAME.rs`.
+/// - `forwarded NAME`: that file implements `ForwardedRequest`, and `controller/src/control/operations/NAME.rs` has the
+///   controller's `Operation`.
+/// - `quorum NAME`: forwarded too, but `controller/src/server/handlers/envelope/NAME.rs` serves it from Raft's state.
+/// - `operation NAME`: a broker's own request, whose `Operation` is in `controller/src/control/operations/NAME.rs`.
+/// - `controller NAME`: the method `NAME` of `ControllerApis`, for a request that is not an operation.
 macro_rules! api_table {
-    ($($constant:ident = $key:literal $name:literal $min:literal..=$max:literal $((advertised $advertised:literal))?
-        $planes:ident;)*) => {
+    ($($constant:ident = $key:literal $request:ident $min:literal..=$max:literal $((advertised $advertised:literal))?
+        $planes:ident $(, broker $broker:ident)? $(, forwarded $forwarded:ident)? $(, quorum $quorum:ident)?
+        $(, operation $operation:ident)? $(, controller $controller:ident)?;)*) => {
         $(
-            #[doc = concat!("The key of ", $name, ".")]
+            #[doc = concat!("The API key of `", stringify!($request), "`.")]
             pub const $constant: ApiKey = ApiKey($key);
         )*
 
         /// All supported APIs, sorted by key.
         pub static API_TABLE: &[Api] = &[$(Api {
             key: $constant,
-            name: $name,
+            name: api_name(stringify!($request)),
             min: $min,
             max: $max,
             advertised_min: api_table!(@first $($advertised)? $min),
@@ -104,6 +118,29 @@ macro_rules! api_table {
             response: schema::$constant.response,
             limits: MessageLimits::REQUEST,
         }),*];
+
+        /// Calls the macro `$callback` with rows of the API table. The caller imports the request types from
+        /// `messages` and `internal`.
+        ///
+        /// `all` passes every request type. The others pass two lists of the form `[NAME: RequestType, ...]`:
+        /// - `broker`: the APIs that a broker handles, and those that it forwards.
+        /// - `envelope`: the forwarded APIs that are controller operations, and those that concern the quorum.
+        /// - `controller`: the APIs of the controller's listener that are operations, and its other APIs.
+        #[macro_export]
+        macro_rules! with_apis {
+            (all, $callback:ident) => { $callback! { $($request,)* } };
+            (broker, $callback:ident) => {
+                $callback! {
+                    [$($($broker: $request,)?)*] [$($($forwarded: $request,)? $($quorum: $request,)?)*]
+                }
+            };
+            (envelope, $callback:ident) => {
+                $callback! { [$($($forwarded: $request,)?)*] [$($($quorum: $request,)?)*] }
+            };
+            (controller, $callback:ident) => {
+                $callback! { [$($($operation: $request,)?)*] [$($($controller: $request,)?)*] }
+            };
+        }
     };
     (@first $advertised:literal $min:literal) => { $advertised };
     (@first $min:literal) => { $min };
@@ -117,62 +154,65 @@ const ADMIN: &[Plane] = &[Plane::Client, Plane::Controller];
 const EVERYWHERE: &[Plane] = &[Plane::Client, Plane::InterBroker, Plane::Controller];
 
 api_table! {
-    PRODUCE = 0 "Produce" 3..=13 (advertised 0) CLIENT;
-    FETCH = 1 "Fetch" 4..=18 BROKERS;
-    LIST_OFFSETS = 2 "ListOffsets" 1..=10 BROKERS;
-    METADATA = 3 "Metadata" 0..=13 CLIENT;
-    OFFSET_COMMIT = 8 "OffsetCommit" 2..=9 CLIENT;
-    OFFSET_FETCH = 9 "OffsetFetch" 1..=9 CLIENT;
-    FIND_COORDINATOR = 10 "FindCoordinator" 0..=6 CLIENT;
-    JOIN_GROUP = 11 "JoinGroup" 0..=9 CLIENT;
-    HEARTBEAT = 12 "Heartbeat" 0..=4 CLIENT;
-    LEAVE_GROUP = 13 "LeaveGroup" 0..=5 CLIENT;
-    SYNC_GROUP = 14 "SyncGroup" 0..=5 CLIENT;
-    DESCRIBE_GROUPS = 15 "DescribeGroups" 0..=6 CLIENT;
-    LIST_GROUPS = 16 "ListGroups" 0..=5 CLIENT;
-    API_VERSIONS = 18 "ApiVersions" 0..=4 EVERYWHERE;
-    CREATE_TOPICS = 19 "CreateTopics" 2..=7 CLIENT;
-    DELETE_TOPICS = 20 "DeleteTopics" 1..=6 CLIENT;
-    DELETE_RECORDS = 21 "DeleteRecords" 0..=2 CLIENT;
-    INIT_PRODUCER_ID = 22 "InitProducerId" 0..=5 CLIENT;
-    OFFSET_FOR_LEADER_EPOCH = 23 "OffsetForLeaderEpoch" 2..=4 BROKERS;
-    DESCRIBE_ACLS = 29 "DescribeAcls" 1..=3 CLIENT;
-    CREATE_ACLS = 30 "CreateAcls" 1..=3 CLIENT;
-    DELETE_ACLS = 31 "DeleteAcls" 1..=3 CLIENT;
-    DESCRIBE_CONFIGS = 32 "DescribeConfigs" 1..=4 CLIENT;
-    ALTER_CONFIGS = 33 "AlterConfigs" 0..=2 CLIENT;
-    ALTER_REPLICA_LOG_DIRS = 34 "AlterReplicaLogDirs" 1..=2 CLIENT;
-    DESCRIBE_LOG_DIRS = 35 "DescribeLogDirs" 1..=4 CLIENT;
-    CREATE_PARTITIONS = 37 "CreatePartitions" 0..=3 CLIENT;
-    DELETE_GROUPS = 42 "DeleteGroups" 0..=2 CLIENT;
-    ELECT_LEADERS = 43 "ElectLeaders" 0..=2 CLIENT;
-    INCREMENTAL_ALTER_CONFIGS = 44 "IncrementalAlterConfigs" 0..=1 CLIENT;
-    ALTER_PARTITION_REASSIGNMENTS = 45 "AlterPartitionReassignments" 0..=1 CLIENT;
-    LIST_PARTITION_REASSIGNMENTS = 46 "ListPartitionReassignments" 0..=0 CLIENT;
-    OFFSET_DELETE = 47 "OffsetDelete" 0..=0 CLIENT;
-    DESCRIBE_CLIENT_QUOTAS = 48 "DescribeClientQuotas" 0..=1 CLIENT;
-    DESCRIBE_USER_SCRAM_CREDENTIALS = 50 "DescribeUserScramCredentials" 0..=0 CLIENT;
-    DESCRIBE_QUORUM = 55 "DescribeQuorum" 0..=2 CLIENT;
-    ALTER_PARTITION = 56 "AlterPartition" 2..=3 CONTROLLER;
-    UPDATE_FEATURES = 57 "UpdateFeatures" 0..=2 CLIENT;
-    ENVELOPE = 58 "Envelope" 0..=0 CONTROLLER;
-    DESCRIBE_CLUSTER = 60 "DescribeCluster" 0..=2 ADMIN;
-    DESCRIBE_PRODUCERS = 61 "DescribeProducers" 0..=0 CLIENT;
-    BROKER_REGISTRATION = 62 "BrokerRegistration" 0..=4 CONTROLLER;
-    BROKER_HEARTBEAT = 63 "BrokerHeartbeat" 0..=1 CONTROLLER;
-    UNREGISTER_BROKER = 64 "UnregisterBroker" 0..=0 CLIENT;
-    LIST_TRANSACTIONS = 66 "ListTransactions" 0..=2 CLIENT;
-    ALLOCATE_PRODUCER_IDS = 67 "AllocateProducerIds" 0..=0 CONTROLLER;
-    CONSUMER_GROUP_HEARTBEAT = 68 "ConsumerGroupHeartbeat" 0..=1 CLIENT;
-    CONSUMER_GROUP_DESCRIBE = 69 "ConsumerGroupDescribe" 0..=1 CLIENT;
-    ASSIGN_REPLICAS_TO_DIRS = 73 "AssignReplicasToDirs" 0..=0 CONTROLLER;
-    LIST_CONFIG_RESOURCES = 74 "ListConfigResources" 0..=1 CLIENT;
-    DESCRIBE_TOPIC_PARTITIONS = 75 "DescribeTopicPartitions" 0..=0 CLIENT;
-    RAFT = 20000 "Raft" 0..=1 CONTROLLER;
-    METADATA_FETCH = 20001 "MetadataFetch" 0..=0 CONTROLLER;
-    BROKER_PROBE = 20002 "BrokerProbe" 0..=0 INTER_BROKER;
-    REPLICA_LOG_INFO = 20003 "ReplicaLogInfo" 0..=0 CONTROLLER;
-    PRODUCER_SNAPSHOT = 20004 "ProducerSnapshot" 0..=0 INTER_BROKER;
+    PRODUCE = 0 ProduceRequest 3..=13 (advertised 0) CLIENT, broker produce;
+    FETCH = 1 FetchRequest 4..=18 BROKERS, broker fetch;
+    LIST_OFFSETS = 2 ListOffsetsRequest 1..=10 BROKERS, broker list_offsets;
+    METADATA = 3 MetadataRequest 0..=13 CLIENT, broker metadata;
+    OFFSET_COMMIT = 8 OffsetCommitRequest 2..=9 CLIENT, broker offset_commit;
+    OFFSET_FETCH = 9 OffsetFetchRequest 1..=9 CLIENT, broker offset_fetch;
+    FIND_COORDINATOR = 10 FindCoordinatorRequest 0..=6 CLIENT, broker find_coordinator;
+    JOIN_GROUP = 11 JoinGroupRequest 0..=9 CLIENT, broker join_group;
+    HEARTBEAT = 12 HeartbeatRequest 0..=4 CLIENT, broker heartbeat;
+    LEAVE_GROUP = 13 LeaveGroupRequest 0..=5 CLIENT, broker leave_group;
+    SYNC_GROUP = 14 SyncGroupRequest 0..=5 CLIENT, broker sync_group;
+    DESCRIBE_GROUPS = 15 DescribeGroupsRequest 0..=6 CLIENT, broker describe_groups;
+    LIST_GROUPS = 16 ListGroupsRequest 0..=5 CLIENT, broker list_groups;
+    API_VERSIONS = 18 ApiVersionsRequest 0..=4 EVERYWHERE, broker api_versions, controller api_versions;
+    CREATE_TOPICS = 19 CreateTopicsRequest 2..=7 CLIENT, forwarded create_topics;
+    DELETE_TOPICS = 20 DeleteTopicsRequest 1..=6 CLIENT, forwarded delete_topics;
+    DELETE_RECORDS = 21 DeleteRecordsRequest 0..=2 CLIENT, broker delete_records;
+    INIT_PRODUCER_ID = 22 InitProducerIdRequest 0..=5 CLIENT, broker init_producer_id;
+    OFFSET_FOR_LEADER_EPOCH = 23 OffsetForLeaderEpochRequest 2..=4 BROKERS, broker offset_for_leader_epoch;
+    DESCRIBE_ACLS = 29 DescribeAclsRequest 1..=3 CLIENT, broker describe_acls;
+    CREATE_ACLS = 30 CreateAclsRequest 1..=3 CLIENT, broker create_acls;
+    DELETE_ACLS = 31 DeleteAclsRequest 1..=3 CLIENT, broker delete_acls;
+    DESCRIBE_CONFIGS = 32 DescribeConfigsRequest 1..=4 CLIENT, broker describe_configs;
+    ALTER_CONFIGS = 33 AlterConfigsRequest 0..=2 CLIENT, forwarded alter_configs;
+    ALTER_REPLICA_LOG_DIRS = 34 AlterReplicaLogDirsRequest 1..=2 CLIENT, broker alter_replica_log_dirs;
+    DESCRIBE_LOG_DIRS = 35 DescribeLogDirsRequest 1..=4 CLIENT, broker describe_log_dirs;
+    CREATE_PARTITIONS = 37 CreatePartitionsRequest 0..=3 CLIENT, forwarded create_partitions;
+    DELETE_GROUPS = 42 DeleteGroupsRequest 0..=2 CLIENT, broker delete_groups;
+    ELECT_LEADERS = 43 ElectLeadersRequest 0..=2 CLIENT, forwarded elect_leaders;
+    INCREMENTAL_ALTER_CONFIGS = 44 IncrementalAlterConfigsRequest 0..=1 CLIENT, forwarded incremental_alter_configs;
+    ALTER_PARTITION_REASSIGNMENTS = 45 AlterPartitionReassignmentsRequest 0..=1 CLIENT,
+        forwarded alter_partition_reassignments;
+    LIST_PARTITION_REASSIGNMENTS = 46 ListPartitionReassignmentsRequest 0..=0 CLIENT,
+        forwarded list_partition_reassignments;
+    OFFSET_DELETE = 47 OffsetDeleteRequest 0..=0 CLIENT, broker offset_delete;
+    DESCRIBE_CLIENT_QUOTAS = 48 DescribeClientQuotasRequest 0..=1 CLIENT, broker describe_client_quotas;
+    DESCRIBE_USER_SCRAM_CREDENTIALS = 50 DescribeUserScramCredentialsRequest 0..=0 CLIENT,
+        broker describe_user_scram_credentials;
+    DESCRIBE_QUORUM = 55 DescribeQuorumRequest 0..=2 CLIENT, quorum describe_quorum;
+    ALTER_PARTITION = 56 AlterPartitionRequest 2..=3 CONTROLLER, operation alter_partition;
+    UPDATE_FEATURES = 57 UpdateFeaturesRequest 0..=2 CLIENT, forwarded update_features;
+    ENVELOPE = 58 EnvelopeRequest 0..=0 CONTROLLER, controller envelope;
+    DESCRIBE_CLUSTER = 60 DescribeClusterRequest 0..=2 ADMIN, broker describe_cluster, controller describe_cluster;
+    DESCRIBE_PRODUCERS = 61 DescribeProducersRequest 0..=0 CLIENT, broker describe_producers;
+    BROKER_REGISTRATION = 62 BrokerRegistrationRequest 0..=4 CONTROLLER, operation broker_registration;
+    BROKER_HEARTBEAT = 63 BrokerHeartbeatRequest 0..=1 CONTROLLER, operation broker_heartbeat;
+    UNREGISTER_BROKER = 64 UnregisterBrokerRequest 0..=0 CLIENT, forwarded unregister_broker;
+    LIST_TRANSACTIONS = 66 ListTransactionsRequest 0..=2 CLIENT, broker list_transactions;
+    ALLOCATE_PRODUCER_IDS = 67 AllocateProducerIdsRequest 0..=0 CONTROLLER, operation allocate_producer_ids;
+    CONSUMER_GROUP_HEARTBEAT = 68 ConsumerGroupHeartbeatRequest 0..=1 CLIENT, broker consumer_group_heartbeat;
+    CONSUMER_GROUP_DESCRIBE = 69 ConsumerGroupDescribeRequest 0..=1 CLIENT, broker consumer_group_describe;
+    ASSIGN_REPLICAS_TO_DIRS = 73 AssignReplicasToDirsRequest 0..=0 CONTROLLER, operation assign_replicas_to_dirs;
+    LIST_CONFIG_RESOURCES = 74 ListConfigResourcesRequest 0..=1 CLIENT, broker list_config_resources;
+    DESCRIBE_TOPIC_PARTITIONS = 75 DescribeTopicPartitionsRequest 0..=0 CLIENT, broker describe_topic_partitions;
+    RAFT = 20000 RaftRequest 0..=1 CONTROLLER, controller raft;
+    METADATA_FETCH = 20001 MetadataFetchRequest 0..=0 CONTROLLER, controller metadata_fetch;
+    BROKER_PROBE = 20002 BrokerProbeRequest 0..=0 INTER_BROKER, broker broker_probe;
+    REPLICA_LOG_INFO = 20003 ReplicaLogInfoRequest 0..=0 CONTROLLER, operation replica_log_info;
+    PRODUCER_SNAPSHOT = 20004 ProducerSnapshotRequest 0..=0 INTER_BROKER, broker producer_snapshot;
 }
 
 /// Returns the API with this key, or `None` if no listener serves it.

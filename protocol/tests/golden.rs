@@ -1,7 +1,7 @@
 //! Golden tests for the wire format. Each frame must pass the guard, decode, and re-encode to the same bytes. The
 //! frames were captured from unmodified clients and Apache Kafka 4.3.1, or written by Kafka's Java classes
 //! (`kafka-java`, one per version). Those in `by-hand` follow Kafka's message definitions, for versions that no
-//! captured client sent.
+//! captured client sent. For a version without a file, `golden/generated.rs` writes the frames from those definitions.
 //!
 //! Each file, `golden/SOURCE/KEY-vVERSION-N.req.bin` or `.resp.bin`, holds one frame without its length prefix.
 #![allow(clippy::disallowed_methods, reason = "reads fixture files outside the simulator")]
@@ -86,7 +86,7 @@ fn api_versions_response_matches_kafka_when_version_is_too_new() {
 }
 
 #[test]
-fn golden_files_cover_every_supported_kafka_api_version() {
+fn golden_frames_cover_every_supported_kafka_api_version() {
     let golden = all();
     for api in API_TABLE.iter().filter(|api| api.key.0 < 20_000) {
         for version in api.min..=api.max {

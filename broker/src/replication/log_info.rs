@@ -8,8 +8,8 @@ use crate::controller_link::ControllerLink;
 use crate::partition::isr::BrokerLookup;
 use crate::partitions::ReplicaManager;
 use metadata::image::PartitionImage;
+use protocol::api;
 use protocol::error_code::ErrorCode;
-use protocol::guard::MessageLimits;
 use protocol::ids::{BrokerEpoch, TopicPartition};
 use protocol::internal::{EPOCHS_MAX, ReplicaLogInfo, ReplicaLogInfoRequest};
 use runtime::sync::Shutdown;
@@ -21,8 +21,12 @@ use std::time::Duration;
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout of one ReplicaLogInfo request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum number of replicas in one request. With their leader epochs they fit the controller's element limit.
-const REPLICAS_MAX: usize = MessageLimits::REQUEST.total_elements_max / (EPOCHS_MAX + 1);
+
+/// Returns the maximum number of replicas in one request. With their leader epochs they fit the API's element limit.
+fn replicas_max() -> usize {
+    let api = api::find(api::REPLICA_LOG_INFO).expect("the API is in the table");
+    api.limits.total_elements_max / (EPOCHS_MAX + 1)
+}
 
 /// Sends reports until shutdown is requested. `principal` identifies this broker, as `User:name`.
 pub async fn run(
@@ -36,7 +40,7 @@ pub async fn run(
         let changed = partitions.leader_lost().notified();
         let replicas = leaderless(&partitions);
         let report = async {
-            for replicas in replicas.chunks(REPLICAS_MAX) {
+            for replicas in replicas.chunks(replicas_max()) {
                 let request = ReplicaLogInfoRequest {
                     principal: principal.clone(),
                     cluster_id: cluster_id.clone(),

@@ -3,34 +3,32 @@
 //! An operation is the wire request itself, or a struct that adds what pure code cannot obtain, such as random ids.
 //! `server/handlers.rs` dispatches the requests of brokers, and `server/handlers/envelope.rs` those of clients.
 
-mod allocate_producer_ids;
-mod alter_configs;
-mod alter_partition;
-mod alter_partition_reassignments;
-mod assign_replicas_to_dirs;
-mod broker_heartbeat;
-mod broker_registration;
-mod create_partitions;
-mod create_topics;
-mod delete_topics;
-mod elect_leaders;
-mod incremental_alter_configs;
 mod internal;
-mod list_partition_reassignments;
-mod replica_log_info;
-mod unregister_broker;
-mod update_features;
 
-pub use create_partitions::CreatePartitions;
-pub use create_topics::CreateTopics;
-pub use delete_topics::DeleteTopics;
-pub use elect_leaders::ElectLeaders;
+/// Declares the module of each operation in the table of `protocol::api`. `cargo fmt` does not see a module that a
+/// macro declares; `make fmt` does.
+macro_rules! modules {
+    ([$($module:ident: $request:ty,)*] $other_apis:tt) => { $(mod $module;)* };
+}
+
+protocol::with_apis!(controller, modules);
+protocol::with_apis!(envelope, modules);
+
 pub use internal::{BalanceLeaders, Bootstrap, FenceBroker};
-pub use update_features::UpdateFeatures;
+#[cfg(test)]
+pub use {
+    create_partitions::CreatePartitions, create_topics::CreateTopics, delete_topics::DeleteTopics,
+    elect_leaders::ElectLeaders, update_features::UpdateFeatures,
+};
 
 use super::{ControllerState, Decision, MetadataDraft};
-use metadata::{config::Properties, image::Image};
-use protocol::{error_code::ErrorCode, ids::MonotonicMillis, messages::BrokerHeartbeatRequest};
+use metadata::{config::Properties, image::Image, record::FeatureRange};
+use protocol::{
+    error_code::ErrorCode,
+    ids::{BrokerId, MonotonicMillis, TopicId},
+    messages::{BrokerHeartbeatRequest, Encodable, HeaderVersion, Request},
+};
+use std::collections::BTreeMap;
 
 /// Returns a response with the given throttle time, in milliseconds.
 pub type ThrottleSetter<R> = fn(R, i32) -> R;
@@ -72,8 +70,50 @@ pub trait Operation: Clone + Send + Sync + 'static {
         unreachable!("the request has one slice");
     }
 
+    /// Returns the sender's principal, if a broker's request has such a field. The empty string means anonymous.
+    fn principal(&self) -> &str {
+        ""
+    }
+
+    /// Returns the sender's cluster id, if the dispatch must reject a broker's request from another cluster.
+    fn cluster_id_to_check(&self) -> Option<&str> {
+        None
+    }
+
     /// Returns the request if it is a heartbeat, which renews a session before it is decided.
     fn as_heartbeat(&self) -> Option<&BrokerHeartbeatRequest> {
         None
+    }
+}
+
+/// The inputs of a forwarded request's decision that are neither in the request nor in the metadata.
+pub struct OperationInputs {
+    /// The request version.
+    pub version: i16,
+    /// Draws a random seed.
+    pub random_seed: fn() -> u64,
+    /// Draws a new topic id.
+    pub random_topic_id: fn() -> TopicId,
+    /// The levels of `metadata.version` that the other controllers support; `None` for one that did not respond. Empty
+    /// without [`IntoOperation::NEEDS_CONTROLLERS`].
+    pub controllers: BTreeMap<BrokerId, Option<FeatureRange>>,
+}
+
+/// A request that brokers forward. A request that is itself an [`Operation`] needs no implementation.
+pub trait IntoOperation: Request {
+    /// The operation that decides the request.
+    type Operation: Operation<Response: Encodable + HeaderVersion>;
+    /// Whether the controller must first query the other controllers for [`OperationInputs::controllers`].
+    const NEEDS_CONTROLLERS: bool = false;
+
+    /// Combines the request with the inputs that its decision needs.
+    fn into_operation(self, inputs: OperationInputs) -> Self::Operation;
+}
+
+impl<R: Request + Operation<Response: Encodable + HeaderVersion>> IntoOperation for R {
+    type Operation = Self;
+
+    fn into_operation(self, _: OperationInputs) -> Self {
+        self
     }
 }

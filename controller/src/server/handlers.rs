@@ -18,15 +18,11 @@ use crate::{
 use bytes::Bytes;
 use metadata::config::Properties;
 use protocol::{
-    api,
     error_code::ErrorCode,
     frame::{FrameError, RequestHead, decode_body},
     ids::BrokerId,
-    internal::{MetadataFetchRequest, RaftRequest, RaftResponse, ReplicaLogInfoRequest},
-    messages::{
-        AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest,
-        BrokerRegistrationRequest, Encodable, HeaderVersion,
-    },
+    internal::{MetadataFetchRequest, RaftRequest, RaftResponse},
+    messages::{ApiVersionsRequest, DescribeClusterRequest, Encodable, EnvelopeRequest, HeaderVersion},
 };
 use runtime::time;
 use std::{sync::Arc, time::Duration};
@@ -61,61 +57,56 @@ pub struct InFlightRequest {
     pub heartbeat_of: Option<BrokerId>,
 }
 
+/// Declares the dispatch of the controller plane's APIs in the table of `protocol::api`. An operation goes to the event
+/// loop, and any other request to the method that its row names.
+macro_rules! dispatch {
+    ([$($module:ident: $operation:ty,)*] [$($method:ident: $request:ty,)*]) => {
+        impl ControllerApis {
+            /// Decodes and authorizes a request, and returns the future of its response.
+            ///
+            /// # Errors
+            /// If the request cannot be decoded. The connection is then closed.
+            pub fn handle(self: Arc<Self>, head: &RequestHead) -> Result<InFlightRequest, FrameError> {
+                use protocol::{internal::*, messages::*};
+                Ok(match head.api_key.0 {
+                    $(<$operation as Request>::KEY => self.submit::<$operation>(head, decode_body(head)?),)*
+                    $(<$request as Request>::KEY => {
+                        InFlightRequest { response: self.$method(head, decode_body(head)?), heartbeat_of: None }
+                    })*
+                    _ => return Err(FrameError::UnknownApi(head.api_key)),
+                })
+            }
+        }
+    };
+}
+
+protocol::with_apis!(controller, dispatch);
+
 impl ControllerApis {
-    /// Decodes and authorizes a request, and returns the future of its response.
-    ///
-    /// # Errors
-    /// If the request cannot be decoded. The connection is then closed.
-    pub fn handle(self: Arc<Self>, head: &RequestHead) -> Result<InFlightRequest, FrameError> {
-        let mut heartbeat_of = None;
-        let response: PendingResponse = match head.api_key {
-            api::BROKER_REGISTRATION => self.submit::<BrokerRegistrationRequest>(head, decode_body(head)?),
-            api::ALTER_PARTITION => self.submit::<AlterPartitionRequest>(head, decode_body(head)?),
-            api::ASSIGN_REPLICAS_TO_DIRS => self.submit::<AssignReplicasToDirsRequest>(head, decode_body(head)?),
-            api::ALLOCATE_PRODUCER_IDS => self.submit::<AllocateProducerIdsRequest>(head, decode_body(head)?),
-            api::BROKER_HEARTBEAT => {
-                let request: BrokerHeartbeatRequest = decode_body(head)?;
-                heartbeat_of = Some(request.broker_id.into());
-                self.submit(head, request)
-            }
-            api::REPLICA_LOG_INFO => {
-                let request: ReplicaLogInfoRequest = decode_body(head)?;
-                let (context, authorized) = self.authorize(head, Principal::parse(&request.principal));
-                let authorized = authorized.and_then(|()| self.check_cluster_id(&request.cluster_id));
-                Box::pin(self.decide(context, request, authorized))
-            }
-            api::ENVELOPE => {
-                let request = decode_body(head)?;
-                let (context, authorized) = self.authorize(head, envelope::principal(&request));
-                Box::pin(async move { context.respond(&envelope::handle(&self, &context, request, authorized).await) })
-            }
-            api::API_VERSIONS => {
-                // ApiVersions needs no authorization, because a client sends it before it identifies itself.
-                let (request, context) = (decode_body(head)?, self.context(head, Principal::anonymous()));
-                Box::pin(async move { context.respond(&reads::api_versions(&self, &context, &request)) })
-            }
-            api::DESCRIBE_CLUSTER => {
-                let request = decode_body(head)?;
-                let (context, authorized) = self.authorize(head, Principal::anonymous());
-                Box::pin(
-                    async move { context.respond(&reads::describe_cluster(&self, &context, &request, authorized)) },
-                )
-            }
-            api::METADATA_FETCH => {
-                let request: MetadataFetchRequest = decode_body(head)?;
-                let (context, authorized) = self.authorize(head, Principal::parse(&request.principal));
-                Box::pin(
-                    async move { context.respond(&reads::metadata_fetch(&self, &context, &request, authorized).await) },
-                )
-            }
-            api::RAFT => {
-                let request: RaftRequest = decode_body(head)?;
-                let (context, authorized) = self.authorize(head, Principal::parse(&request.principal));
-                Box::pin(async move { context.respond(&self.raft(request, authorized).await) })
-            }
-            other => return Err(FrameError::UnknownApi(other)),
-        };
-        Ok(InFlightRequest { response, heartbeat_of })
+    fn envelope(self: Arc<Self>, head: &RequestHead, request: EnvelopeRequest) -> PendingResponse {
+        let (context, authorized) = self.authorize(head, envelope::principal(&request));
+        Box::pin(async move { context.respond(&envelope::handle(&self, &context, request, authorized).await) })
+    }
+
+    /// ApiVersions needs no authorization, because a client sends it before it identifies itself.
+    fn api_versions(self: Arc<Self>, head: &RequestHead, request: ApiVersionsRequest) -> PendingResponse {
+        let context = self.context(head, Principal::anonymous());
+        Box::pin(async move { context.respond(&reads::api_versions(&self, &context, &request)) })
+    }
+
+    fn describe_cluster(self: Arc<Self>, head: &RequestHead, request: DescribeClusterRequest) -> PendingResponse {
+        let (context, authorized) = self.authorize(head, Principal::anonymous());
+        Box::pin(async move { context.respond(&reads::describe_cluster(&self, &context, &request, authorized)) })
+    }
+
+    fn metadata_fetch(self: Arc<Self>, head: &RequestHead, request: MetadataFetchRequest) -> PendingResponse {
+        let (context, authorized) = self.authorize(head, Principal::parse(&request.principal));
+        Box::pin(async move { context.respond(&reads::metadata_fetch(&self, &context, &request, authorized).await) })
+    }
+
+    fn raft(self: Arc<Self>, head: &RequestHead, request: RaftRequest) -> PendingResponse {
+        let (context, authorized) = self.authorize(head, Principal::parse(&request.principal));
+        Box::pin(async move { context.respond(&self.raft_response(request, authorized).await) })
     }
 
     fn context(&self, head: &RequestHead, principal: Principal) -> RequestContext {
@@ -131,13 +122,17 @@ impl ControllerApis {
         (context, authorized)
     }
 
-    /// Starts a broker's request whose body has no principal.
-    fn submit<O>(self: Arc<Self>, head: &RequestHead, operation: O) -> PendingResponse
+    /// Authorizes and starts a broker's request.
+    fn submit<O>(self: Arc<Self>, head: &RequestHead, operation: O) -> InFlightRequest
     where
         O: Operation<Response: Encodable + HeaderVersion>,
     {
-        let (context, authorized) = self.authorize(head, Principal::anonymous());
-        Box::pin(self.decide(context, operation, authorized))
+        let heartbeat_of = operation.as_heartbeat().map(|heartbeat| heartbeat.broker_id.into());
+        let (context, mut authorized) = self.authorize(head, Principal::parse(operation.principal()));
+        if let Some(cluster_id) = operation.cluster_id_to_check() {
+            authorized = authorized.and_then(|()| self.check_cluster_id(cluster_id));
+        }
+        InFlightRequest { response: Box::pin(self.decide(context, operation, authorized)), heartbeat_of }
     }
 
     /// Runs a broker's request on the event loop, and encodes its response or error response.
@@ -171,7 +166,7 @@ impl ControllerApis {
         Err(ErrorCode::InconsistentClusterId)
     }
 
-    async fn raft(&self, request: RaftRequest, authorized: Result<(), ErrorCode>) -> RaftResponse {
+    async fn raft_response(&self, request: RaftRequest, authorized: Result<(), ErrorCode>) -> RaftResponse {
         let result = async {
             authorized?;
             self.check_cluster_id(&request.cluster_id)?;

@@ -22,58 +22,23 @@ fn client_listener_excludes_internal_and_controller_apis() {
 
 #[test]
 fn advertised_versions_are_subset_of_kafka_4_3() {
-    // Captured from a Kafka broker: API key, minimum version, maximum version.
+    // All APIs that a Kafka broker advertises: API key, minimum version, maximum version.
+    #[rustfmt::skip]
     let kafka = [
-        (0, 0, 13),
-        (1, 4, 18),
-        (2, 1, 11),
-        (3, 0, 13),
-        (8, 2, 10),
-        (9, 1, 10),
-        (10, 0, 6),
-        (11, 0, 9),
-        (12, 0, 4),
-        (13, 0, 5),
-        (14, 0, 5),
-        (15, 0, 6),
-        (16, 0, 5),
-        (18, 0, 4),
-        (19, 2, 7),
-        (20, 1, 6),
-        (21, 0, 2),
-        (22, 0, 5),
-        (23, 2, 4),
-        (29, 1, 3),
-        (30, 1, 3),
-        (31, 1, 3),
-        (32, 1, 4),
-        (33, 0, 2),
-        (34, 1, 2),
-        (35, 1, 5),
-        (37, 0, 3),
-        (42, 0, 2),
-        (43, 0, 2),
-        (44, 0, 1),
-        (45, 0, 1),
-        (46, 0, 0),
-        (47, 0, 0),
-        (48, 0, 1),
-        (50, 0, 0),
-        (55, 0, 2),
-        (57, 0, 2),
-        (60, 0, 2),
-        (61, 0, 0),
-        (64, 0, 0),
-        (66, 0, 2),
-        (68, 0, 1),
-        (69, 0, 1),
-        (74, 0, 1),
-        (75, 0, 0),
+        (0, 0, 13), (1, 4, 18), (2, 1, 11), (3, 0, 13), (8, 2, 10), (9, 1, 10), (10, 0, 6), (11, 0, 9), (12, 0, 4),
+        (13, 0, 5), (14, 0, 5), (15, 0, 6), (16, 0, 5), (17, 0, 1), (18, 0, 4), (19, 2, 7), (20, 1, 6), (21, 0, 2),
+        (22, 0, 5), (23, 2, 4), (24, 0, 5), (25, 0, 4), (26, 0, 5), (27, 1, 2), (28, 0, 5), (29, 1, 3), (30, 1, 3),
+        (31, 1, 3), (32, 1, 4), (33, 0, 2), (34, 1, 2), (35, 1, 5), (36, 0, 2), (37, 0, 3), (38, 1, 3), (39, 1, 2),
+        (40, 1, 2), (41, 1, 3), (42, 0, 2), (43, 0, 2), (44, 0, 1), (45, 0, 1), (46, 0, 0), (47, 0, 0), (48, 0, 1),
+        (49, 0, 1), (50, 0, 0), (51, 0, 0), (55, 0, 2), (57, 0, 2), (60, 0, 2), (61, 0, 0), (64, 0, 0), (65, 0, 0),
+        (66, 0, 2), (68, 0, 1), (69, 0, 1), (74, 0, 1), (75, 0, 0), (76, 1, 1), (77, 1, 1), (78, 1, 2), (79, 1, 2),
+        (80, 0, 1), (81, 0, 0), (83, 0, 0), (84, 0, 0), (85, 0, 1), (86, 0, 0), (87, 0, 1), (88, 0, 0), (89, 0, 0),
+        (90, 0, 1), (91, 0, 0), (92, 0, 0),
     ];
     let response = api_versions_response(4, Plane::Client, &FinalizedFeatures::default(), &[]);
     let ours: Vec<_> =
         response.api_keys.iter().map(|range| (range.api_key, range.min_version, range.max_version)).collect();
-    assert_eq!(ours.len(), kafka.len());
+    assert_eq!(ours.len(), API_TABLE.iter().filter(|api| api.is_on(Plane::Client)).count());
     for (key, min, max) in ours {
         let expected = kafka.iter().find(|expected| expected.0 == key).unwrap();
         assert_eq!(min, expected.1, "the minimum version of API {key} differs from Kafka's");
@@ -83,8 +48,9 @@ fn advertised_versions_are_subset_of_kafka_4_3() {
 
 #[test]
 fn codec_covers_every_supported_version() {
-    fn covers<T: crate::messages::Request>() {
+    fn covers<T: crate::messages::Request>(request: &str) {
         let api = find(ApiKey(T::KEY)).unwrap();
+        assert_eq!(format!("{}Request", api.name), request, "the row's key is not that of its request type");
         assert!(T::VERSIONS.min <= api.min && api.max <= T::VERSIONS.max, "{}", api.name);
         for version in api.min..=api.max {
             assert_eq!(T::header_version(version), api.request_header_version(version), "{} v{version}", api.name);
@@ -94,63 +60,22 @@ fn codec_covers_every_supported_version() {
     }
     use crate::internal::*;
     use crate::messages::*;
-    covers::<ProduceRequest>();
-    covers::<FetchRequest>();
-    covers::<ListOffsetsRequest>();
-    covers::<MetadataRequest>();
-    covers::<ApiVersionsRequest>();
-    covers::<CreateTopicsRequest>();
-    covers::<DeleteTopicsRequest>();
-    covers::<DeleteRecordsRequest>();
-    covers::<InitProducerIdRequest>();
-    covers::<OffsetForLeaderEpochRequest>();
-    covers::<DescribeConfigsRequest>();
-    covers::<CreatePartitionsRequest>();
-    covers::<ElectLeadersRequest>();
-    covers::<AlterPartitionReassignmentsRequest>();
-    covers::<ListPartitionReassignmentsRequest>();
-    covers::<AlterReplicaLogDirsRequest>();
-    covers::<AssignReplicasToDirsRequest>();
-    covers::<DescribeLogDirsRequest>();
-    covers::<DescribeQuorumRequest>();
-    covers::<UpdateFeaturesRequest>();
-    covers::<UnregisterBrokerRequest>();
-    covers::<AlterConfigsRequest>();
-    covers::<IncrementalAlterConfigsRequest>();
-    covers::<AlterPartitionRequest>();
-    covers::<EnvelopeRequest>();
-    covers::<DescribeClusterRequest>();
-    covers::<DescribeProducersRequest>();
-    covers::<BrokerRegistrationRequest>();
-    covers::<BrokerHeartbeatRequest>();
-    covers::<AllocateProducerIdsRequest>();
-    covers::<ListConfigResourcesRequest>();
-    covers::<DescribeTopicPartitionsRequest>();
-    covers::<OffsetCommitRequest>();
-    covers::<OffsetFetchRequest>();
-    covers::<FindCoordinatorRequest>();
-    covers::<JoinGroupRequest>();
-    covers::<HeartbeatRequest>();
-    covers::<LeaveGroupRequest>();
-    covers::<SyncGroupRequest>();
-    covers::<DescribeGroupsRequest>();
-    covers::<ListGroupsRequest>();
-    covers::<DeleteGroupsRequest>();
-    covers::<OffsetDeleteRequest>();
-    covers::<ConsumerGroupHeartbeatRequest>();
-    covers::<ConsumerGroupDescribeRequest>();
-    covers::<DescribeAclsRequest>();
-    covers::<CreateAclsRequest>();
-    covers::<DeleteAclsRequest>();
-    covers::<DescribeClientQuotasRequest>();
-    covers::<DescribeUserScramCredentialsRequest>();
-    covers::<ListTransactionsRequest>();
-    covers::<RaftRequest>();
-    covers::<MetadataFetchRequest>();
-    covers::<BrokerProbeRequest>();
-    covers::<ProducerSnapshotRequest>();
-    covers::<ReplicaLogInfoRequest>();
-    assert_eq!(API_TABLE.len(), 56, "an API was added: add its request type to this test");
+    macro_rules! cover {
+        ($($request:ty,)*) => { $(covers::<$request>(stringify!($request));)* };
+    }
+    with_apis!(all, cover);
+}
+
+#[test]
+fn controller_dispatch_covers_exactly_controller_apis() {
+    use crate::{internal::*, messages::*};
+    macro_rules! keys {
+        ($([$($name:ident: $request:ty,)*])*) => { [$($(<$request>::KEY,)*)*] };
+    }
+    let dispatched = with_apis!(controller, keys);
+    for api in API_TABLE {
+        assert_eq!(dispatched.contains(&api.key.0), api.is_on(Plane::Controller), "{}", api.name);
+    }
 }
 
 #[test]

@@ -1,7 +1,11 @@
-//! Loads the golden files from the subdirectories of `protocol/tests/golden`.
+//! Loads the golden files from the subdirectories of `protocol/tests/golden`, and generates the frames that have no
+//! file.
+
+#[path = "generated.rs"]
+mod generated;
 
 use bytes::Bytes;
-use protocol::api::{API_VERSIONS, ApiKey, Plane, find};
+use protocol::api::{API_TABLE, API_VERSIONS, ApiKey, Plane, find};
 use std::fs;
 use std::path::Path;
 
@@ -33,7 +37,7 @@ impl GoldenFrame {
     }
 }
 
-/// Returns all golden frames, sorted by path.
+/// Returns all golden frames, sorted by path. Each supported version of Kafka's APIs has a request and a response.
 pub fn all() -> Vec<GoldenFrame> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/tests/golden");
     let mut found = Vec::new();
@@ -47,6 +51,16 @@ pub fn all() -> Vec<GoldenFrame> {
             let file = file.expect("the directory entry is readable").path();
             let name = file.file_name().expect("the file has a name").to_string_lossy().into_owned();
             found.push(golden(&source, &name, fs::read(&file).expect("the file is readable")));
+        }
+    }
+    for api in API_TABLE.iter().filter(|api| api.key.0 < 20_000) {
+        for version in api.min..=api.max {
+            for direction in [Direction::Request, Direction::Response] {
+                if !found.iter().any(|file| (file.key, file.version, file.direction) == (api.key.0, version, direction))
+                {
+                    found.push(generated::frame(api, version, direction));
+                }
+            }
         }
     }
     found.sort_by(|one, other| one.path.cmp(&other.path));

@@ -1,6 +1,6 @@
 //! Pure. CreatePartitions (37): a client adds partitions to topics.
 
-use super::{Operation, ThrottleSetter};
+use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter};
 use crate::control::{ControllerState, MetadataDraft, topics};
 use protocol::{
     error_code::ErrorCode,
@@ -17,6 +17,14 @@ pub struct CreatePartitions {
     pub request: CreatePartitionsRequest,
     /// The random seed for replica placement.
     pub placement_seed: u64,
+}
+
+impl IntoOperation for CreatePartitionsRequest {
+    type Operation = CreatePartitions;
+
+    fn into_operation(self, inputs: OperationInputs) -> CreatePartitions {
+        CreatePartitions { request: self, placement_seed: (inputs.random_seed)() }
+    }
 }
 
 impl Operation for CreatePartitions {

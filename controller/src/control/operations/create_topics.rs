@@ -1,6 +1,6 @@
 //! Pure. CreateTopics (19): a client creates topics.
 
-use super::{Operation, ThrottleSetter};
+use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter};
 use crate::control::{
     ControllerState, MetadataDraft,
     slices::{size, slice},
@@ -19,10 +19,19 @@ use protocol::{
 pub struct CreateTopics {
     /// The client's request.
     pub request: CreateTopicsRequest,
-    /// A new topic id for each topic of the request, in order. The caller generates them: pure code has no randomness.
+    /// A new topic id for each topic of the request, in order.
     pub topic_ids: Vec<TopicId>,
     /// The random seed for replica placement.
     pub placement_seed: u64,
+}
+
+impl IntoOperation for CreateTopicsRequest {
+    type Operation = CreateTopics;
+
+    fn into_operation(self, inputs: OperationInputs) -> CreateTopics {
+        let topic_ids = self.topics.iter().map(|_| (inputs.random_topic_id)()).collect();
+        CreateTopics { request: self, topic_ids, placement_seed: (inputs.random_seed)() }
+    }
 }
 
 impl Operation for CreateTopics {

@@ -1,6 +1,6 @@
 //! Pure. DeleteTopics (20): a client deletes topics.
 
-use super::{Operation, ThrottleSetter};
+use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter};
 use crate::control::{ControllerState, MetadataDraft, topics};
 use protocol::{
     error_code::ErrorCode,
@@ -15,6 +15,14 @@ pub struct DeleteTopics {
     pub request: DeleteTopicsRequest,
     /// The request version, on which the response depends.
     pub version: i16,
+}
+
+impl IntoOperation for DeleteTopicsRequest {
+    type Operation = DeleteTopics;
+
+    fn into_operation(self, inputs: OperationInputs) -> DeleteTopics {
+        DeleteTopics { request: self, version: inputs.version }
+    }
 }
 
 impl Operation for DeleteTopics {

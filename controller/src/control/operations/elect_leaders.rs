@@ -1,6 +1,6 @@
 //! Pure. ElectLeaders (43): a client triggers preferred or unclean leader elections.
 
-use super::{Operation, ThrottleSetter};
+use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter};
 use crate::control::{ControllerState, MetadataDraft, partitions};
 use protocol::{
     error_code::ErrorCode,
@@ -18,6 +18,14 @@ pub struct ElectLeaders {
     pub request: ElectLeadersRequest,
     /// The request version. A version 0 response has no top-level error code.
     pub version: i16,
+}
+
+impl IntoOperation for ElectLeadersRequest {
+    type Operation = ElectLeaders;
+
+    fn into_operation(self, inputs: OperationInputs) -> ElectLeaders {
+        ElectLeaders { request: self, version: inputs.version }
+    }
 }
 
 impl Operation for ElectLeaders {

@@ -25,4 +25,12 @@ impl Operation for ReplicaLogInfoRequest {
         control.recoveries.record_reports(image, self, now);
         control.decide(image, self, now)
     }
+
+    fn principal(&self) -> &str {
+        &self.principal
+    }
+
+    fn cluster_id_to_check(&self) -> Option<&str> {
+        Some(&self.cluster_id)
+    }
 }

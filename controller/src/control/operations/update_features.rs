@@ -1,6 +1,6 @@
 //! Pure. UpdateFeatures (57): a client finalizes feature levels.
 
-use super::{Operation, ThrottleSetter};
+use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter};
 use crate::control::{ControllerState, MetadataDraft, features};
 use metadata::record::FeatureRange;
 use protocol::{
@@ -19,6 +19,15 @@ pub struct UpdateFeatures {
     pub version: i16,
     /// The levels of `metadata.version` that the other controllers support; `None` for one that did not respond.
     pub controllers: BTreeMap<BrokerId, Option<FeatureRange>>,
+}
+
+impl IntoOperation for UpdateFeaturesRequest {
+    type Operation = UpdateFeatures;
+    const NEEDS_CONTROLLERS: bool = true;
+
+    fn into_operation(self, inputs: OperationInputs) -> UpdateFeatures {
+        UpdateFeatures { request: self, version: inputs.version, controllers: inputs.controllers }
+    }
 }
 
 impl Operation for UpdateFeatures {

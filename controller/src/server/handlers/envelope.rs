@@ -4,27 +4,21 @@
 //! `request_data` is the client's unmodified request, including its header. `response_data` is the response, including
 //! its header, in the client's API version and with the client's correlation id. Neither has a length prefix.
 
-mod describe_quorum;
-
 use super::ControllerApis;
 use crate::{
-    control::operations::{CreatePartitions, CreateTopics, DeleteTopics, ElectLeaders, Operation, UpdateFeatures},
+    control::operations::{IntoOperation, Operation, OperationInputs},
     server::context::{Principal, RequestContext},
 };
 use bytes::Bytes;
 use protocol::{
-    api::{self, Plane},
+    api::Plane,
     error_code::ErrorCode,
     frame::{LENGTH_BYTES, RequestHead, decode_body, encode_response, parse_request_head},
     ids::TopicId,
-    messages::{
-        AlterConfigsRequest, AlterPartitionReassignmentsRequest, CreateTopicsRequest, Encodable, EnvelopeRequest,
-        EnvelopeResponse, HeaderVersion, IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest, Request,
-        UnregisterBrokerRequest,
-    },
+    messages::{Encodable, EnvelopeRequest, EnvelopeResponse, HeaderVersion},
 };
 use runtime::{rand, time};
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 /// Returns the principal of the client whose request is forwarded.
 pub(super) fn principal(request: &EnvelopeRequest) -> Principal {
@@ -71,54 +65,44 @@ struct ForwardedRequest<'a> {
     authorized: Result<(), ErrorCode>,
 }
 
-impl ForwardedRequest<'_> {
-    async fn dispatch(&self) -> Result<Bytes, ErrorCode> {
-        let version = self.head.api_version;
-        match self.head.api_key {
-            api::ALTER_CONFIGS => self.submit::<AlterConfigsRequest>(self.decode()?).await,
-            api::INCREMENTAL_ALTER_CONFIGS => self.submit::<IncrementalAlterConfigsRequest>(self.decode()?).await,
-            api::ALTER_PARTITION_REASSIGNMENTS => {
-                self.submit::<AlterPartitionReassignmentsRequest>(self.decode()?).await
-            }
-            api::LIST_PARTITION_REASSIGNMENTS => self.submit::<ListPartitionReassignmentsRequest>(self.decode()?).await,
-            api::UNREGISTER_BROKER => self.submit::<UnregisterBrokerRequest>(self.decode()?).await,
-            api::DELETE_TOPICS => self.submit(DeleteTopics { request: self.decode()?, version }).await,
-            api::ELECT_LEADERS => self.submit(ElectLeaders { request: self.decode()?, version }).await,
-            api::CREATE_PARTITIONS => {
-                self.submit(CreatePartitions { request: self.decode()?, placement_seed: rand::next() }).await
-            }
-            api::CREATE_TOPICS => {
-                let request: CreateTopicsRequest = self.decode()?;
-                let topic_ids = request.topics.iter().map(|_| random_topic_id()).collect();
-                self.submit(CreateTopics { request, topic_ids, placement_seed: rand::next() }).await
-            }
-            api::UPDATE_FEATURES => {
-                let request = self.decode()?;
-                let controllers = self.handlers.raft.metadata_versions_of_peers().await;
-                self.submit(UpdateFeatures { request, version, controllers }).await
-            }
-            api::DESCRIBE_QUORUM => describe_quorum::handle(self.handlers, &self.head, self.authorized),
-            other => {
-                tracing::warn!(api = other.0, "forwarded request rejected: not a controller API");
-                Err(ErrorCode::InvalidRequest)
+/// Declares the dispatch of the forwarded APIs in the table of `protocol::api`, and the module of each one that is not
+/// an operation. `cargo fmt` does not see a module that a macro declares; `make fmt` does.
+macro_rules! dispatch {
+    ([$($operation:ident: $request:ty,)*] [$($module:ident: $quorum:ty,)*]) => {
+        $(mod $module;)*
+
+        impl ForwardedRequest<'_> {
+            async fn dispatch(&self) -> Result<Bytes, ErrorCode> {
+                use protocol::messages::*;
+                match self.head.api_key.0 {
+                    $(<$request as Request>::KEY => self.submit::<$request>().await,)*
+                    $(<$quorum as Request>::KEY => $module::handle(self.handlers, &self.head, self.authorized),)*
+                    other => {
+                        tracing::warn!(api = other, "forwarded request rejected: not a controller API");
+                        Err(ErrorCode::InvalidRequest)
+                    }
+                }
             }
         }
-    }
+    };
+}
 
-    fn decode<T: Request>(&self) -> Result<T, ErrorCode> {
-        decode_body(&self.head).map_err(invalid)
-    }
+protocol::with_apis!(envelope, dispatch);
 
-    async fn submit<O: Operation<Response: Encodable + HeaderVersion>>(
-        &self,
-        operation: O,
-    ) -> Result<Bytes, ErrorCode> {
+impl ForwardedRequest<'_> {
+    async fn submit<R: IntoOperation>(&self) -> Result<Bytes, ErrorCode> {
+        let request: R = decode_body(&self.head).map_err(invalid)?;
+        let controllers =
+            if R::NEEDS_CONTROLLERS { self.handlers.raft.metadata_versions_of_peers().await } else { BTreeMap::new() };
+        let version = self.head.api_version;
+        let inputs = OperationInputs { version, random_seed: rand::next, random_topic_id, controllers };
+        let operation = request.into_operation(inputs);
         let response = match self.decide(&operation).await {
             Ok(response) => response,
             Err(ErrorCode::NotController) => return Err(ErrorCode::NotController),
             Err(code) => operation.error_response(code),
         };
-        wrap(&self.head, &(O::WITH_THROTTLE_TIME)(response, self.context.throttle_time_ms()))
+        wrap(&self.head, &(R::Operation::WITH_THROTTLE_TIME)(response, self.context.throttle_time_ms()))
     }
 
     /// Runs an operation on the event loop, and fails it with `REQUEST_TIMED_OUT` after the client's timeout.
