@@ -4,6 +4,8 @@ use super::*;
 use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
+use proptest::{strategy::ValueTree, test_runner::TestRunner};
+use std::collections::BTreeSet;
 use uuid::Uuid;
 
 fn broker_id() -> impl Strategy<Value = BrokerId> {
@@ -145,7 +147,35 @@ fn record() -> impl Strategy<Value = Record> {
         }),
         (".{0,9}", any::<i16>()).prop_map(|(name, level)| Record::FeatureLevel { name, level }),
         Just(Record::NoOp),
+        any::<u64>().prop_map(|term| Record::LeaderChange { term_id: TermId(term) }),
+        (topic_id(), any::<i32>(), any::<i32>()).prop_map(|(topic_id, partition, epoch)| Record::LeaderEpochBump {
+            topic_id,
+            partition: PartitionIndex(partition),
+            leader_epoch: LeaderEpoch(epoch)
+        }),
     ]
+}
+
+/// Returns the name of each record type that the decoder knows. It names a type when it rejects the version.
+fn known_types() -> BTreeMap<u16, &'static str> {
+    let known = |record_type: u16| {
+        let [high, low] = record_type.to_be_bytes();
+        match Record::decode(&[high, low, 0xff, 0xff]) {
+            Err(RecordError::UnknownVersion { name, .. }) => Some((record_type, name)),
+            Err(RecordError::UnknownType { .. }) => None,
+            other => panic!("type {record_type} decodes as {other:?}"),
+        }
+    };
+    (0..=u16::MAX).filter_map(known).collect()
+}
+
+#[test]
+fn record_strategy_generates_every_record_type() {
+    let (strategy, mut runner) = (record(), TestRunner::deterministic());
+    let generate = |_| strategy.new_tree(&mut runner).expect("the strategy has no filter").current().name();
+    let generated: BTreeSet<&str> = (0..500).map(generate).collect();
+    let known: BTreeSet<&str> = known_types().into_values().collect();
+    assert_eq!(generated, known, "add each new record type to `record`");
 }
 
 proptest! {
@@ -168,7 +198,10 @@ proptest! {
     }
 
     #[test]
-    fn decode_never_panics_on_known_type_with_arbitrary_body(record_type in 0..14_u16, body in vec(any::<u8>(), 0..64)) {
+    fn decode_never_panics_on_known_type_with_arbitrary_body(
+        record_type in prop::sample::select(known_types().into_keys().collect::<Vec<_>>()),
+        body in vec(any::<u8>(), 0..64),
+    ) {
         let bytes = [&record_type.to_be_bytes()[..], &[0, 0], &body].concat();
         let _ = Record::decode(&bytes);
     }

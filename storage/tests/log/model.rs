@@ -160,10 +160,15 @@ fn log_reads_closed_segments_through_index_files() {
         for step in (0..model.end().0).step_by(37) {
             let read = log.read(Offset(step), model.end(), 5000, true).expect("in range");
             assert!(read.base_offset <= Offset(step) && Offset(step) < read.next_offset);
+            let first = model.batches.partition_point(|(header, _)| header.last_offset() < Offset(step));
+            let next = model.batches.partition_point(|(header, _)| header.last_offset() < read.next_offset);
+            let wanted: Vec<u8> = model.batches[first..next].iter().flat_map(|(_, bytes)| bytes.clone()).collect();
+            assert_eq!(read.slice.read().expect("disk is healthy"), wanted, "read from {step}");
+            assert!(wanted.len() <= 5000, "read from {step} returned {} bytes", wanted.len());
             assert!(
-                read.slice.length <= 5000 && read.slice.length > 1000
-                    || read.next_offset == model.end()
-                    || read.slice.length > 0
+                read.ends_segment || wanted.len() + model.batches[next].1.len() > 5000,
+                "read from {step} stopped after {} bytes, although the next batch fits",
+                wanted.len()
             );
         }
         assert_matches_model(&log, &model);
