@@ -321,6 +321,41 @@ fn sources_contain_no_unfinished_work_markers() {
     }
 }
 
+/// Returns whether a doc comment has a code block that rustdoc would test: an indented one, or a fenced one that is not
+/// marked as `text`.
+fn has_doctest(text: &str) -> bool {
+    let (mut is_fenced, mut starts_paragraph) = (false, true);
+    for line in text.lines().map(str::trim_start) {
+        let doc = line.strip_prefix("///").or_else(|| line.strip_prefix("//!")).unwrap_or_default();
+        if let Some(language) = doc.trim().strip_prefix("```") {
+            if !is_fenced && language != "text" {
+                return true;
+            }
+            is_fenced = !is_fenced;
+        } else if !is_fenced && starts_paragraph && doc.starts_with("     ") {
+            return true;
+        }
+        starts_paragraph = doc.is_empty();
+    }
+    false
+}
+
+/// Crates without doctests set `doctest = false`, which saves a run of rustdoc for each.
+#[test]
+fn crates_that_disable_doctests_have_none() {
+    for (name, _) in sources().iter().filter(|(_, text)| has_doctest(text)) {
+        let owner = name.split('/').next().expect("a path has a first component");
+        let manifest = fs::read_to_string(root().join(owner).join("Cargo.toml")).expect("a crate has a manifest");
+        assert!(!manifest.contains("doctest = false"), "{name} has a doctest: enable doctests in {owner}/Cargo.toml");
+    }
+}
+
+#[test]
+fn doctest_check_finds_code_blocks_but_not_text() {
+    assert!(["/// ```\n/// ```", "//! ```no_run\n//! ```", "/// A:\n///\n///     a();"].into_iter().all(has_doctest));
+    assert!(!has_doctest("/// ```text\n///\n///     a\n/// ```\n/// - A\n///     b"));
+}
+
 /// Returns the banned words in `text`. Each part of an identifier counts as a word, and a phrase may span lines.
 fn banned_words(text: &str) -> Vec<&'static str> {
     let mut words = String::from(" ");

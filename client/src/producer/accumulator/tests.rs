@@ -541,28 +541,49 @@ impl Model {
     }
 }
 
+/// Checks that the producer appends each record once and in order, and reports the correct outcomes.
+fn check_idempotence(events: Vec<ModelEvent>) {
+    let mut model = Model::new();
+    for event in events {
+        model.apply(event);
+        model.check();
+    }
+    // Once the network heals, every record must complete.
+    for _ in 0..400 {
+        model.apply(ModelEvent::Plan);
+        (0..model.connections.len()).for_each(|at| model.apply(ModelEvent::Respond(at)));
+        model.apply(ModelEvent::Advance(100));
+    }
+    while !model.late.is_empty() {
+        model.apply(ModelEvent::DeliverLate);
+    }
+    model.check();
+    assert_eq!(model.outcomes.len(), model.next as usize, "every record has an outcome");
+    assert!(model.fixture.batches.is_empty());
+}
+
+// The cases are split over four tests, each with a random seed of its own, so that they run in parallel.
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 500, ..ProptestConfig::default() })]
 
     #[test]
-    fn idempotent_producer_appends_once_in_order_and_reports_correct_outcomes(events in events()) {
-        let mut model = Model::new();
-        for event in events {
-            model.apply(event);
-            model.check();
-        }
-        // Once the network heals, every record must complete.
-        for _ in 0..400 {
-            model.apply(ModelEvent::Plan);
-            (0..model.connections.len()).for_each(|at| model.apply(ModelEvent::Respond(at)));
-            model.apply(ModelEvent::Advance(100));
-        }
-        while !model.late.is_empty() {
-            model.apply(ModelEvent::DeliverLate);
-        }
-        model.check();
-        prop_assert_eq!(model.outcomes.len(), model.next as usize, "every record has an outcome");
-        prop_assert!(model.fixture.batches.is_empty());
+    fn idempotent_producer_appends_once_in_order_under_random_events_1(events in events()) {
+        check_idempotence(events);
+    }
+
+    #[test]
+    fn idempotent_producer_appends_once_in_order_under_random_events_2(events in events()) {
+        check_idempotence(events);
+    }
+
+    #[test]
+    fn idempotent_producer_appends_once_in_order_under_random_events_3(events in events()) {
+        check_idempotence(events);
+    }
+
+    #[test]
+    fn idempotent_producer_appends_once_in_order_under_random_events_4(events in events()) {
+        check_idempotence(events);
     }
 }
 

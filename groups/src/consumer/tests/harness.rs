@@ -82,7 +82,10 @@ pub(super) fn owned_by(state: &ReplicatedGroupState, member: &MemberId) -> BTree
 #[derive(Debug)]
 pub(super) struct ConsumerFixture {
     pub group: ConsumerGroup,
+    /// After any change other than `append`, call `reload`.
     pub log: Vec<Record>,
+    /// A group that has seen only the records of `log`, and no request or timer.
+    replayed: ConsumerGroup,
     pub cluster: TestCluster,
     pub config: ConsumerGroupConfig,
     pub now: u64,
@@ -125,6 +128,7 @@ impl ConsumerFixture {
         Self {
             group: ConsumerGroup::new(GroupId::from("g")),
             log: Vec::new(),
+            replayed: replay(&[]),
             cluster,
             config: ConsumerGroupConfig::default(),
             now: 1_000_000,
@@ -242,6 +246,7 @@ impl ConsumerFixture {
         let before = self.state().clone();
         for record in records {
             self.group.apply(record);
+            self.replayed.apply(record);
         }
         self.log.extend_from_slice(records);
         let removed = records.iter().filter_map(|record| match record {
@@ -280,7 +285,7 @@ impl ConsumerFixture {
             assert!(before.target_epoch() <= state.target_epoch());
         }
         assert!(state.target_epoch() <= state.group_epoch());
-        assert_eq!(replay(&self.log).state(), state, "the replayed log differs from the state");
+        assert_eq!(self.replayed.state(), state, "the replayed log differs from the state");
     }
 
     /// Advances the clock, processes each timeout at its deadline, and returns the removed members.
@@ -306,7 +311,8 @@ impl ConsumerFixture {
 
     /// Simulates a coordinator failover: reloads the group from its log.
     pub fn reload(&mut self) {
-        self.group = replay(&self.log);
+        self.replayed = replay(&self.log);
+        self.group = self.replayed.clone();
         let now = self.now();
         self.group.on_loaded(now, &self.config);
     }

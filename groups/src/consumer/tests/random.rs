@@ -12,7 +12,7 @@ use crate::ids::{MemberEpoch, MemberId, TopicName};
 use crate::record::{Record, TopicPartitions};
 use proptest::prelude::*;
 use protocol::error_code::ErrorCode;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 const TOPICS: [&str; 4] = ["a1", "a2", "b1", "b2"];
 
@@ -186,7 +186,8 @@ impl Run {
     /// Reloads the group from a partly compacted log, in which some overwritten records are missing.
     fn reload(&mut self, kept: u64) {
         let log = &self.fixture.log;
-        let is_last = |i: usize| !log[i + 1..].iter().any(|later| key(later) == key(&log[i]));
+        let last: BTreeMap<String, usize> = log.iter().map(key).zip(0..).collect();
+        let is_last = |i: usize| last[&key(&log[i])] == i;
         let kept: Vec<Record> =
             (0..log.len()).filter(|i| is_last(*i) || kept >> (i % 64) & 1 == 1).map(|i| log[i].clone()).collect();
         assert_eq!(replay(&kept).state(), self.fixture.state(), "the compacted log replays to a different state");

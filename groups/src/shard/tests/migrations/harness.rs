@@ -87,6 +87,8 @@ pub(super) struct MigrationFixture {
     pub shard: GroupShard,
     pub config: GroupCoordinatorConfig,
     pub log: Vec<Record>,
+    /// The shard that `log` replays to; loaded again after each append.
+    replayed: GroupShard,
     pub now: u64,
     /// The number of upcoming appends that fail.
     pub failing_appends: u32,
@@ -104,7 +106,17 @@ impl MigrationFixture {
         config.classic.initial_rebalance_delay_ms = 0;
         let mut shard = GroupShard::new(config.clone());
         shard.loaded(clock(0));
-        Self { shard, config, log: Vec::new(), now: 0, failing_appends: 0, responses: BTreeMap::new(), tickets: 0 }
+        let replayed = GroupShard::new(config.clone());
+        Self {
+            shard,
+            config,
+            log: Vec::new(),
+            replayed,
+            now: 0,
+            failing_appends: 0,
+            responses: BTreeMap::new(),
+            tickets: 0,
+        }
     }
 
     /// Applies effects as the coordinator does, and checks that the state matches a replay of the log.
@@ -115,7 +127,10 @@ impl MigrationFixture {
             return self.check_replay();
         }
         effects.records.iter().for_each(|record| self.shard.apply(record));
-        self.log.extend(effects.records);
+        if !effects.records.is_empty() {
+            self.log.extend(effects.records);
+            self.replayed = self.loaded();
+        }
         self.shard.on_applied(clock(self.now));
         for (ticket, response) in effects.responses {
             assert_eq!(self.responses.insert(ticket, response), None, "{ticket:?} got two responses");
@@ -124,8 +139,7 @@ impl MigrationFixture {
     }
 
     fn check_replay(&self) {
-        let loaded = self.loaded();
-        match (self.shard.groups.get("g"), loaded.groups.get("g")) {
+        match (self.shard.groups.get("g"), self.replayed.groups.get("g")) {
             (Some(Group::Consumer(group)), Some(Group::Consumer(loaded))) => assert_eq!(group.state(), loaded.state()),
             (Some(Group::Classic(group)), Some(Group::Classic(loaded)))
                 if group.state() == ClassicGroupState::Stable =>
