@@ -15,7 +15,6 @@ use groups::{
 use metadata::record::ConfigResource;
 use protocol::{
     coordinator::CoordinatorTime,
-    error_code::ErrorCode,
     ids::{MonotonicMillis, Offset},
     record_batch::{self, BatchHeader},
 };
@@ -127,10 +126,8 @@ impl CoordinatorShard for GroupShard {
         GroupShard::on_append_failed(self, records);
     }
 
-    /// Only an assignment is recorded. One call for the timeouts serves many groups, and the end of one group's join
-    /// phase must not fail with the record of another group.
     fn requires_records(response: &DelayedResponse) -> bool {
-        matches!(response, DelayedResponse::Sync(sync) if sync.error == ErrorCode::None)
+        response.requires_records()
     }
 
     fn next_deadline(&self) -> Option<MonotonicMillis> {

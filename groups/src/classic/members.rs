@@ -23,7 +23,7 @@ pub(super) struct Member {
     /// The supported protocols in order of preference, without duplicate names.
     pub(super) protocols: Vec<(String, Bytes)>,
     pub(super) assignment: Bytes,
-    /// Whether the member has yet to complete its first join phase.
+    /// Whether the member's first JoinGroup is still pending.
     pub(super) is_new: bool,
     /// The member's pending JoinGroup.
     pub(super) join: Option<Ticket>,
@@ -44,6 +44,11 @@ impl Member {
         self.join.is_some()
     }
 
+    /// Whether the member has a pending JoinGroup or SyncGroup.
+    pub(super) fn has_pending_request(&self) -> bool {
+        self.join.is_some() || self.sync.is_some()
+    }
+
     /// Returns an upper bound on the member's size in the group's record, without its assignment.
     fn record_bytes(&self) -> usize {
         record_bytes(&self.client_id, &self.client_host, self.instance.as_deref(), &self.protocols)
@@ -52,7 +57,7 @@ impl Member {
     /// Whether the session is exempt from expiration because the member has a pending request. A new member is never
     /// exempt: its first JoinGroup has a timeout (`ClassicGroupMember.hasSatisfiedHeartbeat`).
     fn is_exempt(&self) -> bool {
-        !self.is_new && (self.join.is_some() || self.sync.is_some())
+        !self.is_new && self.has_pending_request()
     }
 }
 
@@ -251,7 +256,7 @@ impl Members {
         self.member(id).assignment = assignment;
     }
 
-    /// Marks that the member has completed a join phase, and can send heartbeats from now on.
+    /// Marks that the member's first JoinGroup has its response, so that the member can send requests again.
     pub(super) fn clear_new(&mut self, id: &MemberId) {
         self.member(id).is_new = false;
     }

@@ -130,6 +130,17 @@ pub enum DelayedResponse {
     Sync(SyncResponse),
 }
 
+impl DelayedResponse {
+    /// Whether the response is true only if the records of its operation are appended. Any other response is sent even
+    /// after a failed append, so the group must no longer hold its request.
+    ///
+    /// Only an assignment is recorded. One call for the timeouts serves many groups, and the end of one group's join
+    /// phase must not fail with the record of another group.
+    pub fn requires_records(&self) -> bool {
+        matches!(self, Self::Sync(sync) if sync.error == ErrorCode::None)
+    }
+}
+
 /// Identifies a member in a request by member id, instance id, or both.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberIdentity {

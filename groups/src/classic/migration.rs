@@ -1,7 +1,7 @@
 //! Pure. The classic group's side of an online migration to or from the consumer protocol (KIP-848).
 
 use super::members::{Member, Members};
-use super::messages::{DelayedResponse, JoinResponse, SyncResponse};
+use super::messages::{DelayedResponse, JoinResponse};
 use super::{CONSUMER, ClassicGroup, ClassicGroupConfig, ClassicGroupState, Timestamps};
 use crate::effects::{Effects, Ticket};
 use crate::ids::{Generation, GroupId, MemberId};
@@ -23,18 +23,26 @@ impl ClassicGroup {
     /// Returns the group's tombstone because a consumer group replaces it. Pending requests fail with
     /// `REBALANCE_IN_PROGRESS`, so their members rejoin and reach the consumer group
     /// (`GroupMetadataManager.convertToConsumerGroup`).
-    pub(crate) fn delete_for_upgrade(&self) -> Effects<DelayedResponse> {
-        Effects { records: vec![self.tombstone()], responses: self.reject_all_pending(ErrorCode::RebalanceInProgress) }
+    ///
+    /// The responses are sent even if the append fails. This group then remains, and waits for those members to rejoin.
+    pub(crate) fn delete_for_upgrade(&mut self, now: MonotonicMillis) -> Effects<DelayedResponse> {
+        let rejections = self.reject_all_pending(ErrorCode::RebalanceInProgress, now);
+        Effects { records: vec![self.tombstone()], ..rejections }
     }
 
-    /// Returns a response with `error` for each pending JoinGroup and SyncGroup.
-    pub(super) fn reject_all_pending(&self, error: ErrorCode) -> Vec<(Ticket, DelayedResponse)> {
-        let rejections = |(id, member): (&MemberId, &Member)| {
-            let Member { join, sync, .. } = *member;
-            let join = join.map(|ticket| (ticket, DelayedResponse::Join(JoinResponse::rejected(id.clone(), error))));
-            join.into_iter().chain(sync.map(|ticket| (ticket, DelayedResponse::Sync(SyncResponse::rejected(error)))))
-        };
-        self.members.iter().flat_map(rejections).collect()
+    /// Fails each pending JoinGroup and SyncGroup with `error`, and restarts the session of its member.
+    pub(super) fn reject_all_pending(&mut self, error: ErrorCode, now: MonotonicMillis) -> Effects<DelayedResponse> {
+        let mut out = Effects::default();
+        for id in self.members.ids() {
+            if self.members.get(&id).is_some_and(Member::has_pending_request) {
+                self.fail_pending(&id, &id, error, &mut out);
+                // The session timeout replaces the timeout of a first JoinGroup, and must not end the next one.
+                self.members.clear_new(&id);
+                self.members.keep_alive(&id, now);
+            }
+        }
+        self.assert_invariants();
+        out
     }
 
     /// Converts the members for an upgrade; `None` if they have no protocol in common. The common protocol is sorted

@@ -66,8 +66,8 @@ impl GroupShard {
             Ok(result) => result,
             Err(error) => return (Err(error), effects),
         };
-        if let Some(classic) = self.groups.get(group).and_then(Group::classic) {
-            effects = classic.delete_for_upgrade();
+        if let Some(classic) = self.groups.get_mut(group).and_then(Group::classic_mut) {
+            effects = classic.delete_for_upgrade(clock.now);
         }
         self.upgraded = upgrade.is_some();
         effects.records.extend(upgrade.into_iter().flat_map(|upgrade| upgrade.records));

@@ -107,7 +107,8 @@ fn upgrade_fails_pending_requests_and_returns_tombstone() {
     fixture.join(consumer(&ids[0]));
     fixture.join(consumer(&ids[1]));
     let sync = fixture.sync(&ids[1]);
-    let effects = fixture.group.delete_for_upgrade();
+    let now = fixture.at();
+    let effects = fixture.group.delete_for_upgrade(now);
     assert_eq!(effects.records, [Record::ClassicGroup { group: "g".into(), value: None }]);
     let rejected = DelayedResponse::Sync(SyncResponse::rejected(ErrorCode::RebalanceInProgress));
     assert_eq!(effects.responses, [(sync, rejected)]);

@@ -254,9 +254,9 @@ impl Run {
 
     /// Simulates a coordinator failover: pending requests fail, and only the recorded state survives.
     fn reload(&mut self) {
-        let responses = self.fixture.group.reject_all_pending(ErrorCode::NotCoordinator);
-        self.fixture.apply(Effects { records: Vec::new(), responses });
         let (now, wall) = (self.fixture.at(), self.fixture.wall());
+        let rejections = self.fixture.group.reject_all_pending(ErrorCode::NotCoordinator, now);
+        self.fixture.apply(rejections);
         self.fixture.group = match self.fixture.records.last() {
             Some(Record::ClassicGroup { value: Some(value), .. }) => {
                 assert!(value.generation <= self.generation);

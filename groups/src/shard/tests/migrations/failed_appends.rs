@@ -4,6 +4,7 @@
 use super::super::heartbeat;
 use super::harness::{MigrationFixture, Reply, SESSION, as_instance, join_request};
 use crate::{consumer::HeartbeatRequest, ids::Generation, shard::GroupType};
+use protocol::error_code::ErrorCode;
 
 /// Returns a classic group whose only member has joined and has yet to send its assignment.
 fn completing_rebalance() -> (MigrationFixture, String) {
@@ -91,4 +92,83 @@ fn consumer_group_member_expires_when_first_removal_is_not_appended() {
     fixture.failing_appends = 1;
     fixture.join(join_request("", &[]));
     assert_eq!(fixture.status(), (GroupType::Consumer, "Empty"));
+}
+
+/// Sends the heartbeat that would upgrade the group, and fails its append.
+fn fail_upgrade(fixture: &mut MigrationFixture) {
+    fixture.failing_appends = 1;
+    let _ = fixture.send(&heartbeat("m", 0));
+    assert_eq!((fixture.failing_appends, fixture.status().0), (0, GroupType::Classic));
+}
+
+/// Returns a group of two members whose join phase is complete: the leader, the follower and the generation.
+fn waiting_for_assignment() -> (MigrationFixture, [String; 2], i32) {
+    let mut fixture = MigrationFixture::new();
+    let [leader, follower] = fixture.stable([join_request("", &[]), join_request("", &[])]);
+    fixture.join(join_request(&leader, &[0, 1]));
+    fixture.join(join_request(&follower, &[2]));
+    let generation = fixture.classic().generation().0;
+    (fixture, [leader, follower], generation)
+}
+
+#[test]
+fn join_phase_waits_for_member_whose_join_a_failed_upgrade_rejected() {
+    let mut fixture = MigrationFixture::new();
+    let [one, two] = fixture.stable([join_request("", &[]), join_request("", &[])]);
+    let generation = fixture.classic().generation().0;
+    let rejected = fixture.join(join_request(&one, &[0, 1]));
+    fail_upgrade(&mut fixture);
+    assert_eq!(fixture.reply(rejected), Reply::Rejected(ErrorCode::RebalanceInProgress));
+    let pending = fixture.join(join_request(&two, &[2]));
+    assert_eq!(fixture.response(pending), None);
+    assert_eq!(fixture.join_now(join_request(&one, &[0, 1])), Reply::Joined(generation + 1));
+    assert_eq!(fixture.reply(pending), Reply::Joined(generation + 1));
+}
+
+#[test]
+fn new_member_does_not_expire_while_it_rejoins_after_failed_upgrade() {
+    let mut fixture = MigrationFixture::new();
+    let others = fixture.stable([join_request("", &[]), join_request("", &[])]);
+    let generation = fixture.classic().generation().0;
+    let rejected = fixture.join(join_request("", &[]));
+    fail_upgrade(&mut fixture);
+    let member = fixture.member(rejected);
+    let pending = fixture.join(join_request(&member, &[]));
+    for _ in 0..3 {
+        fixture.advance(SESSION / 2);
+        for other in &others {
+            assert_eq!(fixture.heartbeat(other, generation), Err(ErrorCode::RebalanceInProgress));
+        }
+    }
+    assert_eq!(fixture.response(pending), None);
+}
+
+#[test]
+fn session_restarts_for_member_whose_sync_a_failed_upgrade_rejected() {
+    let (mut fixture, [leader, follower], generation) = waiting_for_assignment();
+    let rejected = fixture.sync(&follower, generation, &[]);
+    // The follower's session deadline passes while its request is pending.
+    for _ in 0..2 {
+        fixture.advance(SESSION / 2);
+        assert_eq!(fixture.heartbeat(&leader, generation), Ok(()));
+    }
+    fail_upgrade(&mut fixture);
+    assert_eq!(fixture.reply(rejected), Reply::Rejected(ErrorCode::RebalanceInProgress));
+    assert_eq!(fixture.sync_with(&leader, generation, &[(&leader, &[0])]), Reply::Synced(vec![0]));
+    fixture.advance(SESSION - 1);
+    assert_eq!(fixture.heartbeat(&leader, generation), Ok(()));
+    fixture.advance(1);
+    assert_eq!(fixture.heartbeat(&follower, generation), Err(ErrorCode::UnknownMemberId));
+}
+
+#[test]
+fn follower_syncs_again_when_assignment_is_not_appended() {
+    let (mut fixture, [leader, follower], generation) = waiting_for_assignment();
+    let failed = fixture.sync(&follower, generation, &[]);
+    fixture.failing_appends = 1;
+    fixture.sync(&leader, generation, &[(&follower, &[0])]);
+    assert_eq!(fixture.reply(failed), Reply::Rejected(ErrorCode::CoordinatorNotAvailable));
+    let pending = fixture.sync(&follower, generation, &[]);
+    fixture.sync(&leader, generation, &[(&follower, &[1])]);
+    assert_eq!(fixture.reply(pending), Reply::Synced(vec![1]));
 }

@@ -2,7 +2,7 @@
 
 use super::super::{ORDERS, Orders, clock};
 use crate::{
-    classic::{ClassicGroup, ClassicGroupState},
+    classic::{ClassicGroup, ClassicGroupState, JoinResponse, SyncResponse},
     consumer::HeartbeatRequest,
     effects::{Effects, Ticket},
     embedded,
@@ -121,18 +121,35 @@ impl MigrationFixture {
 
     /// Applies effects as the coordinator does, and checks that the state matches a replay of the log.
     pub fn apply(&mut self, effects: Effects<DelayedResponse>) {
-        if !effects.records.is_empty() && self.failing_appends > 0 {
+        self.apply_for(None, effects);
+    }
+
+    /// Like `apply`, for the request with this ticket. If the append fails, that request and those that require the
+    /// records get `COORDINATOR_NOT_AVAILABLE`.
+    fn apply_for(&mut self, requester: Option<Ticket>, effects: Effects<DelayedResponse>) {
+        let Effects { records, responses } = effects;
+        let fails = !records.is_empty() && self.failing_appends > 0;
+        if fails {
             self.failing_appends -= 1;
-            self.shard.on_append_failed(&effects.records);
-            return self.check_replay();
+            self.shard.on_append_failed(&records);
+        } else {
+            records.iter().for_each(|record| self.shard.apply(record));
+            self.shard.on_applied(clock(self.now));
+            if !records.is_empty() {
+                self.log.extend(records);
+                self.replayed = self.loaded();
+            }
         }
-        effects.records.iter().for_each(|record| self.shard.apply(record));
-        if !effects.records.is_empty() {
-            self.log.extend(effects.records);
-            self.replayed = self.loaded();
-        }
-        self.shard.on_applied(clock(self.now));
-        for (ticket, response) in effects.responses {
+        for (ticket, mut response) in responses {
+            if fails && (requester == Some(ticket) || response.requires_records()) {
+                let error = ErrorCode::CoordinatorNotAvailable;
+                response = match response {
+                    DelayedResponse::Join(_) => {
+                        DelayedResponse::Join(JoinResponse::rejected(MemberId::default(), error))
+                    }
+                    DelayedResponse::Sync(_) => DelayedResponse::Sync(SyncResponse::rejected(error)),
+                };
+            }
             assert_eq!(self.responses.insert(ticket, response), None, "{ticket:?} got two responses");
         }
         self.check_replay();
@@ -174,7 +191,7 @@ impl MigrationFixture {
         let ticket = self.ticket();
         let random = Uuid::from_u128(u128::from(ticket.0));
         let effects = self.shard.join(&"g".into(), request, ticket, random, &Orders, clock(self.now));
-        self.apply(effects);
+        self.apply_for(Some(ticket), effects);
         ticket
     }
 
@@ -207,7 +224,7 @@ impl MigrationFixture {
         };
         let ticket = self.ticket();
         let effects = self.shard.sync(&"g".into(), request, ticket, &Orders, clock(self.now));
-        self.apply(effects);
+        self.apply_for(Some(ticket), effects);
         ticket
     }
 
