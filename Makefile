@@ -9,7 +9,7 @@ STATIC = $(shell uname -m)-unknown-linux-gnu
 API_MODULES = broker/src/handlers/*.rs controller/src/control/operations/*.rs controller/src/server/handlers/envelope/*.rs
 
 .DEFAULT_GOAL := help
-.PHONY: help build simulator simulator-pgo release static image cluster test check scenarios sweep selftest interop upgrade-test deb sim-bench fmt fix bless verify clean
+.PHONY: help build simulator simulator-pgo release static image cluster test check scenarios sweep selftest auto-mutants interop upgrade-test deb sim-bench fmt fix bless verify clean
 
 help: ## List these targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
@@ -65,6 +65,9 @@ sweep: build ## Run random scenarios twice and compare their trace hashes; SEEDS
 
 selftest: build ## Run the mutation tests: which invariant catches each mutant, and after how many seeds
 	$(GREGOR) sim selftest
+
+auto-mutants: build ## Test 300 generated mutants against the unit tests and 200 seeds
+	$(GREGOR) sim selftest --auto 300
 
 interop: release ## Run real clients and Kafka's tools against a three-node cluster
 	interop/run

@@ -12,16 +12,20 @@ use std::{
 
 /// The workspace crates that each crate may depend on. `cli` may depend on all of them.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("instrumentation", &[]),
+    ("mutate", &[]),
+    ("instrumentation", &["mutate"]),
     ("protocol", &[]),
     ("runtime", &["instrumentation"]),
     ("metadata", &["protocol"]),
     ("storage", &["protocol", "runtime"]),
     ("client", &["protocol", "runtime"]),
-    ("controller", &["protocol", "metadata", "client", "runtime"]),
+    ("controller", &["protocol", "metadata", "client", "runtime", "instrumentation"]),
     ("groups", &["protocol", "instrumentation"]),
-    ("broker", &["protocol", "metadata", "storage", "groups", "client", "runtime"]),
-    ("sim", &["protocol", "metadata", "storage", "groups", "client", "controller", "broker", "runtime"]),
+    ("broker", &["protocol", "metadata", "storage", "groups", "client", "runtime", "instrumentation"]),
+    (
+        "sim",
+        &["protocol", "metadata", "storage", "groups", "client", "controller", "broker", "runtime", "instrumentation"],
+    ),
 ];
 
 /// External crates, and the workspace crates that may depend on each.
@@ -70,6 +74,9 @@ const IMPURE: &[&str] = &[
     "HashMap",
     "HashSet",
 ];
+
+/// The directories whose pure files have automatic mutants.
+const MUTATED: &[&str] = &["broker/src/partition/", "broker/src/replication/", "controller/src/", "groups/src/"];
 
 /// Words that stand in for a standard term or hide the actor of a sentence. CONTRIBUTING.md has the glossary.
 const BANNED_WORDS: &[&str] = &[
@@ -222,6 +229,23 @@ fn pure_files_use_no_io_clock_async_or_hash_collections() {
             for impure in IMPURE {
                 assert!(!line.contains(impure), "{name}:{} is in a pure file and uses {impure}", number + 1);
             }
+        }
+    }
+}
+
+#[test]
+fn state_machines_have_automatic_mutants() {
+    let item = Regex::new(r"^((pub(\([a-z: ]+\))? )?fn |impl\b)").unwrap();
+    let without_rules = Regex::new(r"(Display|Debug|Default|From<.*>) for|\{\}$").unwrap();
+    for (name, text) in sources() {
+        if !text.starts_with("//! Pure.") || !MUTATED.iter().any(|directory| name.starts_with(directory)) {
+            continue;
+        }
+        let lines: Vec<&str> = without_tests(&text).lines().collect();
+        for (at, line) in lines.iter().enumerate().filter(|(_, line)| item.is_match(line)) {
+            let mut attributes = lines[..at].iter().rev().take_while(|line| line.starts_with("#["));
+            let is_marked = attributes.any(|line| ["#[instrumentation::mutate]", "#[cfg(test)]"].contains(line));
+            assert!(is_marked || without_rules.is_match(line), "{name}:{} needs #[instrumentation::mutate]", at + 1);
         }
     }
 }

@@ -2,8 +2,9 @@
 //! occur.
 //!
 //! The code declares each mutant with `runtime::mutated!`, and release builds contain none of them. `gregor sim
-//! selftest` verifies that the random search catches every mutant.
+//! selftest` verifies that the random search catches every mutant. [`auto`] has the generated mutants.
 
+pub mod auto;
 mod historic;
 mod likely;
 
@@ -32,4 +33,13 @@ pub fn all() -> impl Iterator<Item = &'static Mutant> {
 /// Returns the mutant with this id or name.
 pub fn find(id_or_name: &str) -> Option<&'static Mutant> {
     all().find(|mutant| mutant.id.eq_ignore_ascii_case(id_or_name) || mutant.name == id_or_name)
+}
+
+/// Returns the id of the hand-written or automatic mutant with this id or name.
+///
+/// # Errors
+/// Returns a message if there is no such mutant.
+pub fn resolve(id_or_name: &str) -> Result<String, String> {
+    let id = find(id_or_name).map(|mutant| mutant.id).or_else(|| auto::find(id_or_name).map(|mutant| mutant.id));
+    id.map(str::to_owned).ok_or_else(|| format!("unknown mutant '{id_or_name}': see `gregor sim list`"))
 }

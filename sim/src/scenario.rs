@@ -515,7 +515,7 @@ impl Scenario {
             step.check_api()?;
             step.check_client()?;
         }
-        if let Some(unknown) = self.pins.iter().find(|pin| crate::mutants::find(pin).is_none()) {
+        if let Some(unknown) = self.pins.iter().find(|pin| crate::mutants::resolve(pin).is_err()) {
             return Err(format!("unknown mutant '{unknown}' in 'pins'"));
         }
         let mut properties = metadata::config::Properties::new();

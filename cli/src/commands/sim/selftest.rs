@@ -3,7 +3,7 @@
 //!
 //! The mutants and canaries are compiled into the code for this purpose. Missing any of them fails the command.
 
-use super::{EXIT_COVERAGE_MISSED, parallel};
+use super::{EXIT_COVERAGE_MISSED, auto_mutants::AutoArgs, parallel};
 use crate::output::{self, CliError, OutputFormat};
 use runtime::{
     simulation::canaries::{self, Canary},
@@ -24,7 +24,7 @@ const CANARY_SEED: u64 = 1;
 /// The arguments of `gregor sim selftest`.
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor sim selftest\n  gregor sim selftest Z04 S01\n  gregor sim selftest canaries\n  gregor sim selftest Z04 --rate 200"
+    after_help = "Examples:\n  gregor sim selftest\n  gregor sim selftest Z04 S01\n  gregor sim selftest canaries\n  gregor sim selftest Z04 --rate 200\n  gregor sim selftest --auto 300\n  gregor sim selftest --auto 1000 --seeds 0 groups/src/classic"
 )]
 pub struct SelftestArgs {
     /// Mutant IDs or names, canary names, or `canaries` for all canaries (default: all mutants and canaries)
@@ -32,6 +32,8 @@ pub struct SelftestArgs {
     /// Run exactly this many seeds for each mutant, and report how many of them catch it
     #[arg(long, value_name = "SEEDS")]
     rate: Option<u64>,
+    #[command(flatten)]
+    automatic: AutoArgs,
     /// Number of parallel processes (default: the number of CPU cores)
     #[arg(long)]
     jobs: Option<usize>,
@@ -43,6 +45,9 @@ pub struct SelftestArgs {
 impl SelftestArgs {
     /// Tests the selected mutants and canaries. Exits with code 6 if any result is not the expected one.
     pub fn run(self) -> Result<ExitCode, CliError> {
+        if let Some(count) = self.automatic.auto {
+            return self.automatic.run(count, &self.names, parallel(self.jobs), self.output);
+        }
         let Selection { mutants, canaries } = selection(&self.names)?;
         let mut missed = 0;
         let mut rows = Vec::new();

@@ -9,6 +9,8 @@ use sim::{
 };
 use std::{path::PathBuf, process::ExitCode};
 
+#[path = "auto_mutants.rs"]
+mod auto_mutants;
 #[path = "bench.rs"]
 mod bench;
 #[path = "folder.rs"]

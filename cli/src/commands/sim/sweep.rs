@@ -70,7 +70,7 @@ pub struct SweepArgs {
     #[arg(long, value_name = "K/N", value_parser = Shard::parse)]
     shard: Option<Shard>,
     /// Enable this mutant (an injected bug)
-    #[arg(long)]
+    #[arg(long, value_parser = sim::mutants::resolve)]
     mutant: Option<String>,
     /// Use coverage-guided search: every second run mutates an earlier schedule that reached rare coverage points
     #[arg(long, conflicts_with_all = ["mutant", "shard"])]

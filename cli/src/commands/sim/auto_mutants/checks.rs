@@ -1,0 +1,243 @@
+//! Runs unit tests and seeds with an automatic mutant enabled, each in its own process.
+//!
+//! A mutant may loop or allocate without end, so each process has a time limit and, on Linux, a memory limit.
+
+#![allow(clippy::disallowed_methods, reason = "this code starts processes on the host, outside any simulation")]
+
+use crate::output::CliError;
+use runtime::time;
+use sim::{mutants::auto, run::RunOutcome, token::SWARM};
+use std::{
+    collections::BTreeSet,
+    fmt, fs,
+    io::{self, IsTerminal},
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+    sync::{
+        Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
+    thread,
+    time::Duration,
+};
+
+/// The time limit of a check without a mutant.
+const BASELINE_TIME_MAX: Duration = Duration::from_secs(600);
+/// With a mutant, a check may take this many times as long as without, plus [`EXTRA_TIME`]. Both are generous, because
+/// a timeout counts as a catch.
+const SLOWDOWN_MAX: u32 = 10;
+const EXTRA_TIME: Duration = Duration::from_secs(20);
+
+/// A unit test or a simulated run, which fails if it catches a mutant.
+pub enum Check {
+    /// One test of a crate's library.
+    Test {
+        /// The directory of the crate.
+        directory: PathBuf,
+        /// The test binary.
+        binary: PathBuf,
+        /// The full name of the test.
+        name: String,
+    },
+    /// The random scenario of this seed.
+    Seed(u64),
+}
+
+impl fmt::Display for Check {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Test { name, .. } => f.write_str(name),
+            Self::Seed(seed) => write!(f, "seed {seed:x}"),
+        }
+    }
+}
+
+/// A check that has passed without a mutant.
+pub struct Baseline {
+    /// The test or seed.
+    pub check: Check,
+    /// How long it took.
+    pub duration: Duration,
+    /// The ids of the mutants that would have changed one of its values.
+    pub reached: BTreeSet<String>,
+}
+
+/// Builds the unit tests with the profile of `make test`, and lists those of the named crates.
+///
+/// # Errors
+/// Fails if the working directory is not the source tree, or if the build fails.
+pub fn unit_tests(crates: &BTreeSet<&str>) -> Result<Vec<Check>, CliError> {
+    if let Some(name) = crates.iter().find(|name| !Path::new(name).join("Cargo.toml").exists()) {
+        return Err(CliError::usage(format!("{name}/Cargo.toml not found: run --auto in gregor's source directory")));
+    }
+    // A selection of packages would change the features of the dependencies, and rebuild them.
+    let build = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+        .args(["test", "--profile=ci", "--workspace", "--lib", "--no-run", "--message-format=json-render-diagnostics"])
+        .stderr(Stdio::inherit())
+        .output()
+        .map_err(|error| CliError::new(format!("cannot run cargo, which builds the unit tests: {error}")))?;
+    if !build.status.success() {
+        return Err(CliError::new("the unit tests do not build"));
+    }
+    let mut tests = Vec::new();
+    for message in serde_json::Deserializer::from_slice(&build.stdout).into_iter::<serde_json::Value>() {
+        let message = message?;
+        let (Some(binary), Some(name)) = (message["executable"].as_str(), message["target"]["name"].as_str()) else {
+            continue;
+        };
+        if crates.contains(name) {
+            let list = Command::new(binary).args(["--list", "--format=terse"]).output()?.stdout;
+            let test = |test: &str| Check::Test { directory: name.into(), binary: binary.into(), name: test.into() };
+            tests.extend(
+                String::from_utf8_lossy(&list).lines().filter_map(|line| line.strip_suffix(": test")).map(test),
+            );
+        }
+    }
+    Ok(tests)
+}
+
+/// Runs checks in parallel. It owns a temporary directory for their output.
+pub struct Runner {
+    jobs: usize,
+    directory: PathBuf,
+    runs: AtomicUsize,
+}
+
+impl Runner {
+    /// Creates a runner for `jobs` concurrent processes.
+    pub fn new(jobs: usize) -> io::Result<Self> {
+        let directory = std::env::temp_dir().join(format!("gregor-mutants-{}", std::process::id()));
+        fs::create_dir_all(&directory)?;
+        Ok(Self { jobs: jobs.max(1), directory, runs: AtomicUsize::new(0) })
+    }
+
+    /// Runs each check without a mutant. Returns them in the same order.
+    ///
+    /// # Errors
+    /// Fails if a check fails, because it would then seem to catch every mutant.
+    pub fn baselines(&self, label: &str, checks: Vec<Check>) -> Result<Vec<Baseline>, CliError> {
+        self.for_each(&format!("{label} without a mutant"), checks, |check| {
+            let started_at = time::now();
+            let (failure, stderr) = self.run(&check, auto::REPORT, BASELINE_TIME_MAX)?;
+            if let Some(failure) = failure {
+                return Err(CliError::new(format!("{check} does not pass without a mutant: {failure}")));
+            }
+            let id = |line: &str| Some(line.split_once(auto::REPORT_PREFIX)?.1.to_string());
+            Ok(Baseline { check, duration: started_at.elapsed(), reached: stderr.lines().filter_map(id).collect() })
+        })
+    }
+
+    /// Runs a check with a mutant enabled. Returns how it failed, or `None` if it passed.
+    pub fn failure(&self, baseline: &Baseline, mutant: &str) -> io::Result<Option<String>> {
+        Ok(self.run(&baseline.check, mutant, baseline.duration * SLOWDOWN_MAX + EXTRA_TIME)?.0)
+    }
+
+    /// Calls `work` for each item on several threads, and shows the progress. Returns the results in order.
+    ///
+    /// # Errors
+    /// Returns an error of `work`. No further item is started after it.
+    pub fn for_each<T: Send, R: Send>(
+        &self,
+        label: &str,
+        items: Vec<T>,
+        work: impl Fn(T) -> Result<R, CliError> + Sync,
+    ) -> Result<Vec<R>, CliError> {
+        let total = items.len();
+        let (queue, results) = (Mutex::new(items.into_iter().enumerate()), Mutex::new(Vec::new()));
+        let queue = || queue.lock().expect("no thread panics with the lock");
+        let next = || queue().next();
+        thread::scope(|scope| {
+            for _ in 0..self.jobs {
+                scope.spawn(|| {
+                    while let Some((index, item)) = next() {
+                        let result = work(item).inspect_err(|_| queue().by_ref().for_each(drop));
+                        let mut results = results.lock().expect("no thread panics with the lock");
+                        results.push((index, result));
+                        show_progress(label, results.len(), total);
+                    }
+                });
+            }
+        });
+        let mut results = results.into_inner().expect("no thread panics with the lock");
+        results.sort_by_key(|(index, _)| *index);
+        results.into_iter().map(|(_, result)| result).collect()
+    }
+
+    /// Runs a check with [`auto::VARIABLE`] set to `selected`. Returns its failure, if any, and its standard error.
+    fn run(&self, check: &Check, selected: &str, time_max: Duration) -> io::Result<(Option<String>, String)> {
+        let stderr_path = self.directory.join(self.runs.fetch_add(1, Ordering::Relaxed).to_string());
+        let report_path = stderr_path.with_extension("json");
+        let mut command = command(check, &report_path)?;
+        command.env(auto::VARIABLE, selected).stdin(Stdio::null()).stdout(Stdio::null());
+        let mut child = command.stderr(fs::File::create(&stderr_path)?).spawn()?;
+        limit_memory(&child);
+        let deadline = time::now() + time_max;
+        let failure = loop {
+            match child.try_wait()? {
+                Some(status) if !status.success() => break Some(status.to_string()),
+                Some(_) if matches!(check, Check::Test { .. }) => break None,
+                Some(_) => {
+                    let outcome: RunOutcome = serde_json::from_slice(&fs::read(&report_path)?)?;
+                    fs::remove_file(&report_path)?;
+                    break outcome.failure.map(|failure| failure.invariant);
+                }
+                None if time::now() > deadline => {
+                    child.kill()?;
+                    child.wait()?;
+                    break Some("timed out".into());
+                }
+                None => thread::sleep(Duration::from_millis(2)),
+            }
+        };
+        let stderr = String::from_utf8_lossy(&fs::read(&stderr_path)?).into_owned();
+        fs::remove_file(&stderr_path)?;
+        Ok((failure, stderr))
+    }
+}
+
+impl Drop for Runner {
+    fn drop(&mut self) {
+        fs::remove_dir_all(&self.directory).ok();
+    }
+}
+
+fn command(check: &Check, report: &Path) -> io::Result<Command> {
+    let mut command;
+    match check {
+        Check::Test { directory, binary, name } => {
+            command = Command::new(binary);
+            command.current_dir(directory).args(["--exact", name, "--nocapture"]);
+            // A failing test must not write into the source tree, or spend time on explaining the failure.
+            command.env("INSTA_UPDATE", "no").env("INSTA_WORKSPACE_ROOT", std::env::current_dir()?);
+            command.env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1").env("PROPTEST_MAX_SHRINK_ITERS", "0");
+            // With the same cases in every run, a property test reaches what it reported.
+            command.env("PROPTEST_RNG_SEED", "1").env_remove("GREGOR_BLESS");
+        }
+        Check::Seed(seed) => {
+            command = Command::new(std::env::current_exe()?);
+            command.args(["sim", "one", SWARM, "--seed", &format!("{seed:x}"), "--report"]).arg(report);
+        }
+    }
+    command.env("RUST_BACKTRACE", "0");
+    Ok(command)
+}
+
+#[cfg(target_os = "linux")]
+fn limit_memory(child: &Child) {
+    use rustix::process::{Pid, Resource, Rlimit, prlimit};
+    const BYTES_MAX: Option<u64> = Some(4 << 30);
+    // This fails only if the process has already exited.
+    prlimit(Some(Pid::from_child(child)), Resource::Data, Rlimit { current: BYTES_MAX, maximum: BYTES_MAX }).ok();
+}
+
+#[cfg(not(target_os = "linux"))]
+fn limit_memory(_: &Child) {}
+
+/// Rewrites one line on a terminal. A log gets a line for each tenth of the work.
+fn show_progress(label: &str, done: usize, total: usize) {
+    if io::stderr().is_terminal() {
+        eprint!("\r{label}  {done}/{total}{}", if done == total { "\n" } else { "" });
+    } else if done * 10 / total > (done - 1) * 10 / total {
+        eprintln!("{label}  {done}/{total}");
+    }
+}

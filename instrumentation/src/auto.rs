@@ -1,0 +1,101 @@
+//! Automatic mutants: the small bugs that [`mutate`](crate::mutate) generates, and the switch that enables one.
+//!
+//! A simulated run enables one by its id, like a hand-written mutant. A test binary has no such option, so the
+//! environment variable [`VARIABLE`] enables one for the whole process. With the value [`REPORT`], the process enables
+//! none, and prints the id of each mutant that would have changed a value. A test or a seed that does not print an id
+//! cannot catch that mutant, so `gregor sim selftest --auto` does not run it.
+
+use crate::{hooks, name_hash};
+use std::sync::{
+    LazyLock,
+    atomic::{AtomicBool, Ordering},
+};
+
+/// The environment variable that holds the id of a mutant, or [`REPORT`].
+pub const VARIABLE: &str = "GREGOR_AUTO_MUTANT";
+/// The value of [`VARIABLE`] that makes the process report the mutants that it reaches.
+pub const REPORT: &str = "report";
+/// The text that precedes each reported id on standard error.
+pub const REPORT_PREFIX: &str = "reached automatic mutant ";
+
+/// The name hash of the value of [`VARIABLE`], or zero.
+static SELECTED: LazyLock<u64> = LazyLock::new(|| std::env::var(VARIABLE).map_or(0, |value| name_hash(&value)));
+
+/// One generated change to one expression or statement.
+#[derive(Debug)]
+pub struct AutoMutant {
+    /// `A` and eight hexadecimal digits. It changes only if the code, its function or its file is changed or renamed.
+    pub id: &'static str,
+    /// The source file, relative to the workspace.
+    pub file: &'static str,
+    /// The line at which the code starts.
+    pub line: u32,
+    /// The kind of change, as [`mutate`](crate::mutate) lists them.
+    pub change: &'static str,
+    /// The unchanged code.
+    pub code: &'static str,
+    hash: u64,
+    is_reported: AtomicBool,
+}
+
+/// The mutants of each function that has any.
+#[doc(hidden)]
+#[linkme::distributed_slice]
+pub static FUNCTIONS: [&'static [AutoMutant]];
+
+/// Returns all automatic mutants that are linked into this program, sorted by id.
+pub fn all() -> Vec<&'static AutoMutant> {
+    let mut all: Vec<_> = FUNCTIONS.iter().copied().flatten().collect();
+    all.sort_by_key(|mutant| mutant.id);
+    all
+}
+
+/// Declares the mutants of one function as the static array `$name`.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __auto_mutants {
+    ($name:ident, $count:literal, $($mutant:expr),*) => {
+        static $name: [$crate::auto::AutoMutant; $count] = [$($mutant),*];
+        #[$crate::__linkme::distributed_slice($crate::auto::FUNCTIONS)]
+        #[linkme(crate = $crate::__linkme)]
+        static __FUNCTION: &[$crate::auto::AutoMutant] = &$name;
+    };
+}
+
+// The generated code calls these. They are not inlined, because thousands of copies would slow the build.
+#[doc(hidden)]
+impl AutoMutant {
+    pub const fn new(
+        id: &'static str,
+        file: &'static str,
+        line: u32,
+        change: &'static str,
+        code: &'static str,
+    ) -> Self {
+        Self { id, file, line, change, code, hash: name_hash(id), is_reported: AtomicBool::new(false) }
+    }
+
+    /// Returns whether the mutant is enabled. The caller has found that it makes a difference here.
+    #[inline(never)]
+    pub fn diverges(&'static self) -> bool {
+        if hooks::is_mutant_enabled(self.hash) {
+            hooks::installed().inspect(|hooks| (hooks.count_diverged)(self.id));
+            return true;
+        }
+        let selected = *SELECTED;
+        if selected == const { name_hash(REPORT) } && !self.is_reported.swap(true, Ordering::Relaxed) {
+            eprintln!("{REPORT_PREFIX}{}", self.id);
+        }
+        selected == self.hash
+    }
+
+    #[inline(never)]
+    pub fn choose(&'static self, (correct, mutant): (bool, bool)) -> bool {
+        if correct != mutant && self.diverges() { mutant } else { correct }
+    }
+
+    #[inline(never)]
+    pub fn invert(&'static self, correct: bool) -> bool {
+        correct != self.diverges()
+    }
+}

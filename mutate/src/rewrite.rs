@@ -1,0 +1,261 @@
+//! Rewrites the body of a function so that each mutable expression consults its `instrumentation::auto::AutoMutant`.
+//!
+//! While no mutant is enabled, the rewritten code evaluates the same operands once each, in the same order.
+
+use proc_macro2::TokenStream;
+use quote::{ToTokens, quote};
+use std::collections::BTreeMap;
+use syn::{
+    BinOp, Block, Expr, ExprBinary, ExprIf, ExprMethodCall, Lit, Signature, Stmt,
+    spanned::Spanned,
+    visit_mut::{self, VisitMut},
+};
+
+/// Adds the mutants to one function. `owner` names the `impl` block, and makes the ids of its mutants unique.
+pub fn function(owner: &str, signature: &Signature, body: &mut Block) {
+    if signature.constness.is_some() {
+        return;
+    }
+    let scope = format!("{} {owner} {}", proc_macro::Span::call_site().file(), signature.ident);
+    let mut rewriter = Rewriter { scope, mutants: Vec::new(), occurrences: BTreeMap::new() };
+    rewriter.visit_block_mut(body);
+    let (mutants, count) = (&rewriter.mutants, rewriter.mutants.len());
+    if count > 0 {
+        body.stmts.insert(0, statement(quote!(::instrumentation::__auto_mutants!(__MUTANTS, #count, #(#mutants),*);)));
+    }
+}
+
+struct Rewriter {
+    scope: String,
+    /// The constructor call of each mutant of the function.
+    mutants: Vec<TokenStream>,
+    /// How often each combination of change and code has occurred in the function.
+    occurrences: BTreeMap<String, u32>,
+}
+
+impl Rewriter {
+    /// Declares a mutant of `code`, which must not be rewritten yet. Returns the expression that refers to the mutant.
+    ///
+    /// The id does not depend on the line, so that it survives edits elsewhere in the file.
+    fn declare(&mut self, change: &str, code: &impl ToTokens) -> TokenStream {
+        let (line, code) = (code.span().unwrap().line() as u32, text(code));
+        let key: String = format!("{}{change}{code}", self.scope).split_whitespace().collect();
+        let occurrence = self.occurrences.entry(key.clone()).and_modify(|count| *count += 1).or_default();
+        let hash = (key.bytes().chain(occurrence.to_be_bytes()))
+            .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+        // FNV-1a leaves the high bits of similar keys similar, and a sample takes neighbouring ids.
+        let id = format!("A{:08x}", (hash ^ hash >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32);
+        let index = self.mutants.len();
+        self.mutants.push(quote!(::instrumentation::auto::AutoMutant::new(#id, file!(), #line, #change, #code)));
+        quote!(__MUTANTS[#index])
+    }
+
+    /// Rewrites a condition, and adds the mutant that always yields `forced`.
+    fn force(&mut self, condition: &mut Expr, forced: bool) {
+        if binds(condition) || is_injected(condition) {
+            return self.visit_expr_mut(condition);
+        }
+        let mutant = self.declare(if forced { "always true" } else { "always false" }, condition);
+        self.visit_expr_mut(condition);
+        *condition = Expr::Verbatim(quote!(#mutant.choose((#condition, #forced))));
+    }
+
+    /// Gives each operand of a chain of `&&`, or of `||`, the mutant that drops it.
+    fn drop_operands(&mut self, chain: &mut Expr, is_and: bool) {
+        match chain {
+            Expr::Binary(binary) if conjunction(&binary.op) == Some(is_and) => {
+                self.drop_operands(&mut binary.left, is_and);
+                self.drop_operands(&mut binary.right, is_and);
+            }
+            operand => self.force(operand, is_and),
+        }
+    }
+
+    fn comparison(&mut self, binary: &mut ExprBinary, neighbour: Option<TokenStream>) -> TokenStream {
+        let inverted = self.declare("inverted", binary);
+        let off_by_one = neighbour.map(|neighbour| (self.declare("off by one", binary), neighbour));
+        visit_mut::visit_expr_binary_mut(self, binary);
+        let ExprBinary { left, op, right, .. } = &*binary;
+        match off_by_one {
+            None => quote!(#inverted.invert(#binary)),
+            Some((mutant, neighbour)) => quote! {
+                #inverted.invert(#mutant.choose(match (&(#left), &(#right)) {
+                    (left, right) => (*left #op *right, *left #neighbour *right),
+                }))
+            },
+        }
+    }
+
+    fn bound(&mut self, call: &mut ExprMethodCall) -> TokenStream {
+        let mutant = self.declare("unbounded", call);
+        visit_mut::visit_expr_method_call_mut(self, call);
+        let ExprMethodCall { receiver, method, args, .. } = &*call;
+        let beyond = if method == "min" { quote!(>) } else { quote!(<) };
+        quote! {
+            (match (#receiver, #args) {
+                (value, bound) => if value #beyond bound && #mutant.diverges() { value } else { value.#method(bound) },
+            })
+        }
+    }
+
+    fn branch(&mut self, branch: &mut ExprIf) {
+        let is_instrumentation = branch.else_branch.is_none() && only_calls_macros(&branch.then_branch);
+        if !is_instrumentation {
+            match &mut *branch.cond {
+                Expr::Binary(binary) if conjunction(&binary.op).is_some() => self.visit_expr_mut(&mut branch.cond),
+                condition => self.force(condition, false),
+            }
+        }
+        if let Some((_, otherwise)) = &mut branch.else_branch {
+            self.visit_expr_mut(otherwise);
+        }
+    }
+}
+
+impl VisitMut for Rewriter {
+    fn visit_expr_mut(&mut self, expr: &mut Expr) {
+        let rewritten = match expr {
+            Expr::Binary(binary) => match binary.op {
+                BinOp::And(_) => return self.drop_operands(expr, true),
+                BinOp::Or(_) => return self.drop_operands(expr, false),
+                BinOp::Eq(_) | BinOp::Ne(_) => self.comparison(binary, None),
+                BinOp::Lt(_) => self.comparison(binary, Some(quote!(<=))),
+                BinOp::Le(_) => self.comparison(binary, Some(quote!(<))),
+                BinOp::Gt(_) => self.comparison(binary, Some(quote!(>=))),
+                BinOp::Ge(_) => self.comparison(binary, Some(quote!(>))),
+                BinOp::Add(_) | BinOp::Sub(_) if is_one(&binary.right) => {
+                    let mutant = self.declare("off by one", binary);
+                    self.visit_expr_mut(&mut binary.left);
+                    *binary.right = Expr::Verbatim(quote!((if #mutant.diverges() { 0 } else { 1 })));
+                    return;
+                }
+                _ => return visit_mut::visit_expr_binary_mut(self, binary),
+            },
+            Expr::MethodCall(call) if call.args.len() == 1 => match (&*call.method.to_string(), &mut call.args[0]) {
+                ("min" | "max", _) => self.bound(call),
+                ("filter" | "retain", Expr::Closure(predicate)) if !is_compound(&predicate.body) => {
+                    self.visit_expr_mut(&mut call.receiver);
+                    return self.force(&mut predicate.body, true);
+                }
+                _ => return visit_mut::visit_expr_method_call_mut(self, call),
+            },
+            Expr::If(branch) => {
+                if !is_mutant_only(&branch.cond) {
+                    self.branch(branch);
+                    self.visit_block_mut(&mut branch.then_branch);
+                } else if let Some((_, otherwise)) = &mut branch.else_branch {
+                    self.visit_expr_mut(otherwise);
+                }
+                return;
+            }
+            Expr::Const(_) => return,
+            Expr::Repeat(array) => return self.visit_expr_mut(&mut array.expr),
+            _ => return visit_mut::visit_expr_mut(self, expr),
+        };
+        *expr = Expr::Verbatim(rewritten);
+    }
+
+    fn visit_arm_mut(&mut self, arm: &mut syn::Arm) {
+        match &mut arm.guard {
+            Some((_, guard)) if is_compound(guard) => self.visit_expr_mut(guard),
+            Some((_, guard)) => self.force(guard, true),
+            None => {}
+        }
+        self.visit_expr_mut(&mut arm.body);
+    }
+
+    fn visit_stmt_mut(&mut self, stmt: &mut Stmt) {
+        match stmt {
+            Stmt::Expr(expr, Some(_)) if is_skippable(expr) => {
+                let mutant = self.declare("skipped", expr);
+                self.visit_expr_mut(expr);
+                *stmt = statement(quote!(if !#mutant.diverges() { #expr; };));
+            }
+            _ => visit_mut::visit_stmt_mut(self, stmt),
+        }
+    }
+
+    // Nested items and the expressions in types are compiled outside the function, or are constant.
+    fn visit_item_mut(&mut self, _: &mut syn::Item) {}
+
+    fn visit_type_mut(&mut self, _: &mut syn::Type) {}
+}
+
+fn statement(tokens: TokenStream) -> Stmt {
+    Stmt::Expr(Expr::Verbatim(tokens), None)
+}
+
+/// Returns the code on one line, spaced roughly as rustfmt would.
+fn text(code: &impl ToTokens) -> String {
+    let text = code.to_token_stream().to_string().split_whitespace().collect::<Vec<_>>().join(" ");
+    [(" :: ", "::"), ("(& ", "(&"), (", & ", ", &"), ("&& ", "&&  "), ("& mut", "&mut"), ("! ", "!"), (" ?", "?")]
+        .iter()
+        .fold(text, |text, (spaced, tight)| text.replace(spaced, tight))
+        .replace("  ", " ")
+}
+
+/// Returns `true` for `&&` and `false` for `||`.
+fn conjunction(operator: &BinOp) -> Option<bool> {
+    match operator {
+        BinOp::And(_) => Some(true),
+        BinOp::Or(_) => Some(false),
+        _ => None,
+    }
+}
+
+/// Returns whether the condition consists of parts that get their own mutants.
+fn is_compound(condition: &Expr) -> bool {
+    match condition {
+        Expr::Binary(binary) => conjunction(&binary.op).is_some(),
+        other => matches!(other, Expr::Block(_)),
+    }
+}
+
+fn binds(condition: &Expr) -> bool {
+    matches!(condition, Expr::Let(_))
+}
+
+fn is_one(expr: &Expr) -> bool {
+    matches!(expr, Expr::Lit(literal) if matches!(&literal.lit, Lit::Int(number) if number.base10_digits() == "1"))
+}
+
+fn is_macro(call: &syn::Macro, name: &str) -> bool {
+    call.path.segments.last().is_some_and(|segment| segment.ident == name)
+}
+
+/// Returns whether the simulator chooses the value: `buggify!`, or `mutated!` between two literals.
+fn is_injected(condition: &Expr) -> bool {
+    match condition {
+        Expr::Unary(negation) => is_injected(&negation.expr),
+        Expr::Macro(call) if is_macro(&call.mac, "mutated") => call.mac.tokens.clone().into_iter().count() == 5,
+        Expr::Macro(call) => is_macro(&call.mac, "buggify"),
+        _ => false,
+    }
+}
+
+/// Returns whether the condition is false unless a hand-written mutant is enabled.
+fn is_mutant_only(condition: &Expr) -> bool {
+    match condition {
+        Expr::Binary(binary) if conjunction(&binary.op) == Some(true) => {
+            is_mutant_only(&binary.left) || is_mutant_only(&binary.right)
+        }
+        Expr::Macro(call) if is_macro(&call.mac, "mutated") => {
+            call.mac.tokens.clone().into_iter().nth(2).is_some_and(|correct| correct.to_string() == "false")
+        }
+        _ => false,
+    }
+}
+
+/// Returns whether the block only logs, asserts or counts a coverage point.
+fn only_calls_macros(block: &Block) -> bool {
+    block.stmts.iter().all(|stmt| matches!(stmt, Stmt::Macro(_)))
+}
+
+/// Returns whether the function still compiles without this statement. An assignment to a variable may initialize it.
+fn is_skippable(expr: &Expr) -> bool {
+    match expr {
+        Expr::Assign(assignment) => matches!(*assignment.left, Expr::Field(_) | Expr::Index(_) | Expr::Unary(_)),
+        Expr::Binary(_) | Expr::Call(_) | Expr::MethodCall(_) | Expr::Try(_) => true,
+        _ => false,
+    }
+}
