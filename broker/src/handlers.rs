@@ -1,9 +1,7 @@
 //! Request dispatch: maps each API to its handler, and runs the steps common to all requests.
 //!
-//! A handler validates the request, calls one lower layer, and builds the response. It runs on its connection's task
-//! and must not block; work that has to wait is returned as a future ([`context::HandlerResult`]).
-
-pub(crate) mod context;
+//! A handler authorizes and validates the request, calls one lower layer, and builds the response. It runs on its
+//! connection's task and must not block; work that has to wait is returned as a future ([`HandlerResult`]).
 
 mod acls;
 mod auto_creation;
@@ -30,11 +28,11 @@ use crate::{
 };
 use ::metadata::config::effective::{ConfigLayers, broker_long};
 use auto_creation::AutoTopicCreation;
-use context::{HandlerResult, RequestContext, ResponseAction};
 use producer_ids::ProducerIdManager;
 use protocol::frame::{FrameError, RequestHead, decode_body};
+use requests::context::{self, HandlerResult, RequestContext};
 use runtime::sync::{Lock, Semaphore};
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc};
 use topic_configs::TopicConfigCache;
 use tracing::Instrument;
 
@@ -155,15 +153,11 @@ fn decode<R: protocol::messages::Request>(head: RequestHead) -> Result<R, FrameE
 /// If the body cannot be decoded as the request that the header declares. The connection is then closed.
 pub(crate) fn handle(
     services: &Arc<Services>,
-    mut context: RequestContext,
+    context: RequestContext,
     head: RequestHead,
 ) -> Result<HandlerResult, FrameError> {
     let handler = handler(head.api_key.0).ok_or(FrameError::UnknownApi(head.api_key))?;
-    if !authorize(&context) {
-        return Ok(HandlerResult::Done(ResponseAction::Close("the principal is not authorized on this listener")));
-    }
     services.metrics.request(context.api);
-    context.throttle = throttle(&context);
     let span = tracing::debug_span!("request", api = context.api.name, correlation_id = context.correlation_id);
     let outcome = span.in_scope(|| handler(services, &context, head))?;
     if span.is_disabled() {
@@ -175,17 +169,6 @@ pub(crate) fn handle(
         HandlerResult::Running(work) => HandlerResult::Running(Box::pin(work.instrument(span))),
         HandlerResult::Waiting(response) => HandlerResult::Waiting(Box::pin(response.instrument(span))),
     })
-}
-
-/// Returns whether the principal may send this request. Without an authorizer (`authorizer.class.name` is empty) every
-/// principal may use every API of its listener, as in Kafka.
-fn authorize(context: &RequestContext) -> bool {
-    context.api.is_on(context.connection.plane)
-}
-
-/// Returns the client's throttle time. It is always zero, because there are no quotas.
-fn throttle(_context: &RequestContext) -> Duration {
-    Duration::ZERO
 }
 
 #[cfg(test)]

@@ -8,17 +8,12 @@ mod budget;
 mod connection;
 mod responses;
 
-use crate::{
-    config::ListenerConfig,
-    handlers::{
-        Services,
-        context::{ConnectionInfo, Principal},
-    },
-};
+use crate::{config::ListenerConfig, handlers::Services};
 use budget::RequestBudget;
 use connection::{ConnectionLimits, ServerConnection};
 use metadata::record::{Endpoint, SecurityProtocol};
 use protocol::api::Plane;
+use requests::{authorizer::Authorizer, context::ConnectionInfo};
 use runtime::{
     net::{Listener, Stream},
     sync::{Lock, Notify, OwnedSemaphorePermit, Semaphore, Shutdown, ShutdownTrigger, shutdown},
@@ -159,6 +154,7 @@ async fn accept(shared: Arc<Shared>, bound: BoundListener, stop: Shutdown) {
     let name: Arc<str> = bound.endpoint.name.as_str().into();
     // Each listener has a separate budget, so that clients cannot stall replication.
     let budget = RequestBudget::new(shared.services.server_config.queued_bytes_max);
+    let authorizer = Arc::new(Authorizer::new(&shared.services.config.properties));
     let mut is_refusing = false;
     loop {
         let accepted = runtime::select! {
@@ -180,13 +176,7 @@ async fn accept(shared: Arc<Shared>, bound: BoundListener, stop: Shutdown) {
                     tracing::debug!(%peer, listener = &*name, "connection rejected: max.connections.per.ip reached");
                     continue;
                 };
-                let info = ConnectionInfo {
-                    listener: name.clone(),
-                    plane: bound.plane,
-                    principal: Principal::anonymous(),
-                    peer,
-                    no_wait_before_ms: 0.into(),
-                };
+                let info = ConnectionInfo::new(name.clone(), bound.plane, peer, authorizer.clone());
                 task::spawn(serve(entry, stream, info, budget.clone()));
             }
             Err(error) => {

@@ -11,7 +11,7 @@ use std::{
 
 /// The crates that read configs. [`EXCLUDED_PATHS`] has the paths in them that are not searched, mostly because they
 /// only list keys.
-const READERS: &[&str] = &["broker", "controller", "storage", "cli", "metadata"];
+const READERS: &[&str] = &["broker", "controller", "storage", "cli", "metadata", "requests"];
 const EXCLUDED_PATHS: &[&str] = &[
     "metadata/src/config/keys",
     "metadata/src/config/dynamic.rs",

@@ -19,9 +19,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("metadata", &["protocol"]),
     ("storage", &["protocol", "runtime"]),
     ("client", &["protocol", "runtime"]),
-    ("controller", &["protocol", "metadata", "client", "runtime", "instrumentation"]),
+    ("requests", &["protocol", "metadata", "runtime"]),
+    ("controller", &["protocol", "metadata", "client", "requests", "runtime", "instrumentation"]),
     ("groups", &["protocol", "instrumentation"]),
-    ("broker", &["protocol", "metadata", "storage", "groups", "client", "runtime", "instrumentation"]),
+    ("broker", &["protocol", "metadata", "storage", "groups", "client", "requests", "runtime", "instrumentation"]),
     (
         "sim",
         &["protocol", "metadata", "storage", "groups", "client", "controller", "broker", "runtime", "instrumentation"],

@@ -24,13 +24,14 @@ use futures_util::future::BoxFuture;
 use metadata::image::{Image, supported_metadata_versions};
 use protocol::ids::BrokerId;
 use raft::{QuorumConfig, Raft};
+use requests::authorizer::Authorizer;
 use runtime::{
     disk::{DirectoryLock, Disk},
     net::Listener,
     sync::{Shutdown, ShutdownTrigger, shutdown},
     task::{self, JoinHandle},
 };
-use server::{ActiveController, Authorizer, BrokerProber, ConnectionLimits, ControllerApis, ControllerHandle};
+use server::{ActiveController, BrokerProber, ConnectionLimits, ControllerApis, ControllerHandle};
 use std::{io, net::SocketAddr, sync::Arc};
 use thiserror::Error;
 
@@ -139,7 +140,7 @@ impl Controller {
             quorum,
             raft: raft.clone(),
             controller: decisions.clone(),
-            authorizer: Authorizer::new(&config.properties),
+            authorizer: Arc::new(Authorizer::new(&config.properties)),
             request_timeout: config.request_timeout,
             properties: config.properties.clone(),
         });

@@ -5,13 +5,11 @@
 
 mod batch;
 mod connection;
-mod context;
 mod decisions;
 mod handlers;
 mod probe;
 
 pub(crate) use connection::ConnectionLimits;
-pub(crate) use context::Authorizer;
 pub(crate) use decisions::{ActiveController, ControllerHandle};
 pub(crate) use handlers::ControllerApis;
 pub(crate) use probe::BrokerProber;
@@ -41,10 +39,10 @@ pub(crate) async fn serve(
             accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok((stream, _)) => {
+            Ok((stream, peer)) => {
                 let (handlers, decisions, shutdown) = (handlers.clone(), decisions.clone(), shutdown.clone());
                 task::spawn(async move {
-                    let heartbeat_senders = connection::serve(stream, handlers, limits, shutdown).await;
+                    let heartbeat_senders = connection::serve(stream, peer, handlers, limits, shutdown).await;
                     for broker_id in heartbeat_senders {
                         decisions.report_disconnect(broker_id).await;
                     }

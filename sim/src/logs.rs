@@ -14,7 +14,7 @@ use tracing::{
 
 /// The number of characters after which a line is truncated.
 const LINE_LENGTH_MAX: usize = 400;
-const OWN_CRATES: [&str; 6] = ["broker", "client", "controller", "metadata", "sim", "storage"];
+const OWN_CRATES: [&str; 7] = ["broker", "client", "controller", "metadata", "requests", "sim", "storage"];
 
 /// Adds this thread's log lines to a recording until the guard is dropped.
 pub fn capture(into: Recorder) -> tracing::subscriber::DefaultGuard {

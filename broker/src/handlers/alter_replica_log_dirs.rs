@@ -14,6 +14,7 @@ use protocol::{
         topic_name,
     },
 };
+use requests::authorizer::{AclOperation, Resource};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// Starts the moves and responds immediately. DescribeLogDirs reports their progress.
@@ -22,12 +23,14 @@ pub(super) fn handle(
     context: &RequestContext,
     request: AlterReplicaLogDirsRequest,
 ) -> HandlerResult {
+    let authorized = context.authorize(AclOperation::Alter, Resource::Cluster);
     let mut results: BTreeMap<String, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
     for directory in &request.dirs {
         for topic in &directory.topics {
             let topic_results = results.entry(topic.name.to_string()).or_default();
             for partition in &topic.partitions {
-                let started = start_move(services, &directory.path, &topic.name, PartitionIndex(*partition));
+                let started = authorized
+                    .and_then(|()| start_move(services, &directory.path, &topic.name, PartitionIndex(*partition)));
                 let code = started.err().unwrap_or(ErrorCode::None);
                 let result = AlterReplicaLogDirPartitionResult::default().with_partition_index(*partition);
                 topic_results.push(result.with_error_code(code.code()));

@@ -3,8 +3,8 @@
 use super::{
     Services,
     context::{HandlerResult, RequestContext},
-    coordination::{GROUP_OPERATIONS, committed, shard_for_nonempty},
-    view::{OPERATIONS_UNKNOWN, text},
+    coordination::{committed, shard_for_nonempty},
+    view::text,
 };
 use groups::consumer::{ConsumerGroupDescription, ConsumerMemberDescription, DescribedPartitions};
 use protocol::{
@@ -16,10 +16,12 @@ use protocol::{
         topic_name,
     },
 };
+use requests::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// Describes each group independently. A group that does not exist, or is not a consumer group, gets
-/// `GROUP_ID_NOT_FOUND`.
+/// `GROUP_ID_NOT_FOUND`, and one with an assigned topic that the principal may not describe
+/// `TOPIC_AUTHORIZATION_FAILED`.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -29,8 +31,10 @@ pub(super) fn handle(
     HandlerResult::Waiting(Box::pin(async move {
         let mut groups = Vec::with_capacity(request.group_ids.len());
         for group in super::distinct(request.group_ids, Clone::clone) {
-            let described = describe(&services, &group).await;
-            let operations = if request.include_authorized_operations { GROUP_OPERATIONS } else { OPERATIONS_UNKNOWN };
+            let described = describe(&services, &context, &group).await;
+            let is_denied = matches!(described, Err(ErrorCode::GroupAuthorizationFailed));
+            let is_requested = request.include_authorized_operations && !is_denied;
+            let operations = context.authorized_operations(is_requested, Resource::Group(group.as_str()));
             groups.push(group_result(group, described).with_authorized_operations(operations));
         }
         let response = ConsumerGroupDescribeResponse::default().with_throttle_time_ms(context.throttle_time_ms());
@@ -38,11 +42,21 @@ pub(super) fn handle(
     }))
 }
 
-async fn describe(services: &Services, group: &GroupId) -> Result<Option<ConsumerGroupDescription>, ErrorCode> {
-    let shard = shard_for_nonempty(services, group.as_str())?;
+async fn describe(
+    services: &Services,
+    context: &RequestContext,
+    group: &GroupId,
+) -> Result<Option<ConsumerGroupDescription>, ErrorCode> {
+    let shard = shard_for_nonempty(services, context, AclOperation::Describe, group.as_str())?;
     let topics = shard.topics();
     let pending = shard.execute(|groups, _| (groups.describe_consumer(group.as_str(), &topics), Default::default()));
-    committed(services, pending).await
+    let described = committed(services, pending).await?;
+    for member in described.iter().flat_map(|group| &group.members) {
+        for assigned in member.assignment.iter().chain(&member.target) {
+            context.authorize(AclOperation::Describe, Resource::Topic(&assigned.topic))?;
+        }
+    }
+    Ok(described)
 }
 
 fn group_result(group: GroupId, described: Result<Option<ConsumerGroupDescription>, ErrorCode>) -> DescribedGroup {

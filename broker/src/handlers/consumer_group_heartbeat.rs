@@ -20,6 +20,7 @@ use protocol::{
         consumer_group_heartbeat_response::{self as wire, Assignment},
     },
 };
+use requests::authorizer::{AclOperation, Resource};
 use runtime::rand;
 use std::sync::Arc;
 
@@ -36,10 +37,14 @@ pub(super) fn handle(
     if !services.coordinator.config().consumer_groups {
         return HandlerResult::Done(error_response(context, ErrorCode::UnsupportedVersion, None));
     }
-    let shard = match shard_for_nonempty(services, request.group_id.as_str()) {
+    let shard = match shard_for_nonempty(services, context, AclOperation::Read, request.group_id.as_str()) {
         Ok(shard) => shard,
         Err(error) => return HandlerResult::Done(error_response(context, error, None)),
     };
+    let mut subscribed = request.subscribed_topic_names.iter().flatten().map(|topic| Resource::Topic(topic.as_str()));
+    if let Err(error) = subscribed.try_for_each(|topic| context.authorize(AclOperation::Describe, topic)) {
+        return HandlerResult::Done(error_response(context, error, None));
+    }
     let (group, heartbeat) = (GroupId::from(request.group_id.as_str()), to_heartbeat(context, &request));
     if let Err(error) = heartbeat.validate(&group, &services.coordinator.config().groups.consumer) {
         return HandlerResult::Done(error_response(context, error.code(), Some(error.to_string())));

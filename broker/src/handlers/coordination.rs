@@ -4,30 +4,38 @@ use super::{Services, context::RequestContext};
 use crate::coordinator::{Shard, UncommittedResult};
 use groups::shard::GroupShard;
 use protocol::{error_code::ErrorCode, messages::StrBytes};
+use requests::authorizer::{AclOperation, Resource};
 use runtime::time;
 use std::sync::Arc;
 
-/// The authorized operations on a group when there is no authorizer: read, delete, describe, describe configs and alter
-/// configs (`AclEntry.supportedOperations(GROUP)`).
-pub(super) const GROUP_OPERATIONS: i32 = 0b1101_0100_1000;
-
-/// Returns the shard of a group whose id must not be empty.
+/// Like [`shard_for`], for a group whose id must not be empty.
 ///
 /// # Errors
-/// `INVALID_GROUP_ID` if the id is empty, and the errors of [`crate::group_coordinator::GroupCoordinator::shard_for`].
-pub(super) fn shard_for_nonempty(services: &Services, group: &str) -> Result<Arc<Shard<GroupShard>>, ErrorCode> {
+/// `INVALID_GROUP_ID` if the id is empty, and the errors of [`shard_for`].
+pub(super) fn shard_for_nonempty(
+    services: &Services,
+    context: &RequestContext,
+    operation: AclOperation,
+    group: &str,
+) -> Result<Arc<Shard<GroupShard>>, ErrorCode> {
     if group.is_empty() {
-        return Err(ErrorCode::InvalidGroupId);
+        return context.authorize(operation, Resource::Group(group)).and(Err(ErrorCode::InvalidGroupId));
     }
-    shard_for(services, group)
+    shard_for(services, context, operation, group)
 }
 
-/// Returns the shard of a group. The id may be empty, because old clients commit offsets with an empty group id
-/// (KIP-289).
+/// Authorizes `operation` on a group, and returns the group's shard. The id may be empty, because old clients commit
+/// offsets with an empty group id (KIP-289).
 ///
 /// # Errors
-/// Those of [`crate::group_coordinator::GroupCoordinator::shard_for`].
-pub(super) fn shard_for(services: &Services, group: &str) -> Result<Arc<Shard<GroupShard>>, ErrorCode> {
+/// `GROUP_AUTHORIZATION_FAILED`, and those of [`crate::group_coordinator::GroupCoordinator::shard_for`].
+pub(super) fn shard_for(
+    services: &Services,
+    context: &RequestContext,
+    operation: AclOperation,
+    group: &str,
+) -> Result<Arc<Shard<GroupShard>>, ErrorCode> {
+    context.authorize(operation, Resource::Group(group))?;
     services.coordinator.shard_for(&services.metadata.image(), group)
 }
 

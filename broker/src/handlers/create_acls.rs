@@ -1,14 +1,11 @@
-//! CreateAcls (30): always fails, because the broker has no authorizer.
+//! CreateAcls (30): always fails, because the cluster holds no ACLs.
 
 use super::{
     Services, acls,
     context::{HandlerResult, RequestContext, ResponseAction},
-    view::text,
 };
-use protocol::{
-    error_code::ErrorCode,
-    messages::{CreateAclsRequest, CreateAclsResponse, create_acls_response::AclCreationResult},
-};
+use protocol::messages::{CreateAclsRequest, CreateAclsResponse, create_acls_response::AclCreationResult};
+use requests::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// Returns `SECURITY_DISABLED` for each creation (`AclApis.handleCreateAcls`).
@@ -20,9 +17,8 @@ pub(super) fn handle(_services: &Arc<Services>, context: &RequestContext, reques
     if codes.any(acls::has_unknown_element) {
         return HandlerResult::Done(ResponseAction::Close(acls::UNKNOWN_ELEMENT));
     }
-    let result = AclCreationResult::default()
-        .with_error_code(ErrorCode::SecurityDisabled.code())
-        .with_error_message(Some(text(acls::NO_AUTHORIZER)));
+    let (code, message) = acls::error(context, AclOperation::Alter, acls::NO_AUTHORIZER);
+    let result = AclCreationResult::default().with_error_code(code).with_error_message(message);
     let response = CreateAclsResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())
         .with_results(vec![result; request.creations.len()]);

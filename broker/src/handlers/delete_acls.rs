@@ -1,14 +1,11 @@
-//! DeleteAcls (31): always fails, because the broker has no authorizer.
+//! DeleteAcls (31): always fails, because the cluster holds no ACLs.
 
 use super::{
     Services, acls,
     context::{HandlerResult, RequestContext, ResponseAction},
-    view::text,
 };
-use protocol::{
-    error_code::ErrorCode,
-    messages::{DeleteAclsRequest, DeleteAclsResponse, delete_acls_response::DeleteAclsFilterResult},
-};
+use protocol::messages::{DeleteAclsRequest, DeleteAclsResponse, delete_acls_response::DeleteAclsFilterResult};
+use requests::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// Returns `SECURITY_DISABLED` for each filter (`AclApis.handleDeleteAcls`).
@@ -20,9 +17,8 @@ pub(super) fn handle(_services: &Arc<Services>, context: &RequestContext, reques
     if codes.any(acls::has_unknown_element) {
         return HandlerResult::Done(ResponseAction::Close(acls::UNKNOWN_ELEMENT));
     }
-    let result = DeleteAclsFilterResult::default()
-        .with_error_code(ErrorCode::SecurityDisabled.code())
-        .with_error_message(Some(text(acls::NO_AUTHORIZER)));
+    let (code, message) = acls::error(context, AclOperation::Alter, acls::NO_AUTHORIZER);
+    let result = DeleteAclsFilterResult::default().with_error_code(code).with_error_message(message);
     let response = DeleteAclsResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())
         .with_filter_results(vec![result; request.filters.len()]);

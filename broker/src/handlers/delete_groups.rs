@@ -9,6 +9,7 @@ use protocol::{
     error_code::ErrorCode,
     messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId, delete_groups_response::DeletableGroupResult},
 };
+use requests::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// Deletes each group independently. A group with members gets `NON_EMPTY_GROUP`, and an unknown group
@@ -22,7 +23,7 @@ pub(super) fn handle(
     HandlerResult::Waiting(Box::pin(async move {
         let mut results = Vec::with_capacity(request.groups_names.len());
         for group in request.groups_names {
-            let code = delete(&services, &group).await.err().unwrap_or(ErrorCode::None);
+            let code = delete(&services, &context, &group).await.err().unwrap_or(ErrorCode::None);
             results.push(DeletableGroupResult::default().with_group_id(group).with_error_code(code.code()));
         }
         let response = DeleteGroupsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
@@ -30,7 +31,7 @@ pub(super) fn handle(
     }))
 }
 
-async fn delete(services: &Services, group: &GroupId) -> Result<(), ErrorCode> {
-    let shard = shard_for_nonempty(services, group.as_str())?;
+async fn delete(services: &Services, context: &RequestContext, group: &GroupId) -> Result<(), ErrorCode> {
+    let shard = shard_for_nonempty(services, context, AclOperation::Delete, group.as_str())?;
     committed(services, shard.execute_write(|groups, _| groups.delete(group.as_str()))).await?
 }

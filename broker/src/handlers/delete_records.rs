@@ -8,7 +8,7 @@ use super::{
 };
 use crate::partition::deletion::DelayedDeleteRecords;
 use futures_util::future::join_all;
-use metadata::image::Image;
+use metadata::image::TopicImage;
 use protocol::{
     error_code::ErrorCode,
     ids::{Offset, PartitionIndex},
@@ -18,6 +18,7 @@ use protocol::{
         delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
     },
 };
+use requests::authorizer::AclOperation;
 use runtime::time::Instant;
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -40,11 +41,12 @@ pub(super) fn handle(
 ) -> HandlerResult {
     let image = services.metadata.image();
     let mut pending = Vec::new();
-    let mut response = DeleteRecordsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
+    let mut response = DeleteRecordsResponse::default();
     for (topic_index, topic) in request.topics.iter().enumerate() {
+        let found = TopicRef::Name(topic.name.as_str()).find_authorized(context, AclOperation::Delete, &image);
         let mut results = Vec::with_capacity(topic.partitions.len());
         for (index, partition) in topic.partitions.iter().enumerate() {
-            let code = match start_deletion(services, &image, topic.name.as_str(), partition) {
+            let code = match found.and_then(|topic| start_deletion(services, topic, partition)) {
                 Ok(deletion) => {
                     pending.push(PendingDeletion { position: (topic_index, index), deletion });
                     ErrorCode::None
@@ -59,7 +61,7 @@ pub(super) fn handle(
             .push(DeleteRecordsTopicResult::default().with_name(topic.name.clone()).with_partitions(results));
     }
     if pending.is_empty() {
-        return context.done(&response);
+        return context.done(&response.with_throttle_time_ms(context.throttle_time_ms()));
     }
     let (services, context) = (services.clone(), context.clone());
     let deadline = context.deadline_within(request.timeout_ms);
@@ -71,17 +73,15 @@ pub(super) fn handle(
                 Err(code) => result.error_code = code.code(),
             }
         }
-        context.respond(&response)
+        context.respond(&response.with_throttle_time_ms(context.throttle_time_ms()))
     }))
 }
 
 fn start_deletion(
     services: &Services,
-    image: &Image,
-    topic: &str,
+    topic: &TopicImage,
     requested: &DeleteRecordsPartition,
 ) -> Result<DelayedDeleteRecords, ErrorCode> {
-    let topic = TopicRef::Name(topic).find(image)?;
     if is_internal(&topic.name) {
         return Err(ErrorCode::InvalidTopicException);
     }

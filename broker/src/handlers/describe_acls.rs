@@ -1,14 +1,11 @@
-//! DescribeAcls (29): always fails, because the broker has no authorizer.
+//! DescribeAcls (29): always fails, because the cluster holds no ACLs.
 
 use super::{
     Services, acls,
     context::{HandlerResult, RequestContext, ResponseAction},
-    view::text,
 };
-use protocol::{
-    error_code::ErrorCode,
-    messages::{DescribeAclsRequest, DescribeAclsResponse},
-};
+use protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
+use requests::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// Returns `SECURITY_DISABLED` (`AclApis.handleDescribeAcls`), on which MirrorMaker 2 skips its ACL sync.
@@ -21,9 +18,10 @@ pub(super) fn handle(
     if acls::has_unknown_element(codes) {
         return HandlerResult::Done(ResponseAction::Close(acls::UNKNOWN_ELEMENT));
     }
+    let (code, message) = acls::error(context, AclOperation::Describe, "No Authorizer is configured on the broker");
     let response = DescribeAclsResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())
-        .with_error_code(ErrorCode::SecurityDisabled.code())
-        .with_error_message(Some(text("No Authorizer is configured on the broker")));
+        .with_error_code(code)
+        .with_error_message(message);
     context.done(&response)
 }

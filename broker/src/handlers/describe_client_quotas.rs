@@ -11,6 +11,7 @@ use protocol::{
         DescribeClientQuotasRequest, DescribeClientQuotasResponse, describe_client_quotas_request::ComponentData,
     },
 };
+use requests::authorizer::{AclOperation, Resource};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// `DescribeClientQuotasRequest.MATCH_TYPE_*`
@@ -29,7 +30,9 @@ pub(super) fn handle(
     request: DescribeClientQuotasRequest,
 ) -> HandlerResult {
     let response = DescribeClientQuotasResponse::default().with_throttle_time_ms(context.throttle_time_ms());
-    context.done(&match validate(&request.components) {
+    let authorized = context.authorize(AclOperation::DescribeConfigs, Resource::Cluster);
+    let authorized = authorized.map_err(|error| (error, error.message().to_owned()));
+    context.done(&match authorized.and_then(|()| validate(&request.components)) {
         Ok(()) => response.with_entries(Some(Vec::new())),
         Err((error, message)) => response
             .with_error_code(error.code())

@@ -3,12 +3,13 @@
 use super::{
     Services,
     context::{HandlerResult, RequestContext},
-    view::{CLUSTER_OPERATIONS, ClusterView, OPERATIONS_UNKNOWN, text},
+    view::{ClusterView, text},
 };
 use protocol::{
     error_code::ErrorCode,
     messages::{DescribeClusterRequest, DescribeClusterResponse, describe_cluster_response::DescribeClusterBroker},
 };
+use requests::authorizer::{OPERATIONS_UNKNOWN, Resource};
 use std::sync::Arc;
 
 /// The endpoint type of brokers; a broker does not describe controllers.
@@ -39,9 +40,8 @@ pub(super) fn handle(
     }
     let image = services.metadata.image();
     let view = ClusterView { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
-    if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = CLUSTER_OPERATIONS;
-    }
+    response.cluster_authorized_operations =
+        context.authorized_operations(request.include_cluster_authorized_operations, Resource::Cluster);
     let listed = view.brokers().filter(|(_, broker, _)| !broker.fenced || request.include_fenced_brokers);
     response.brokers = listed
         .map(|(id, broker, endpoint)| {

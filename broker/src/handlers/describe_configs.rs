@@ -21,6 +21,7 @@ use protocol::{
     },
     topic_name,
 };
+use requests::authorizer::{AclOperation, Resource};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// `ConfigResource.Type`
@@ -78,7 +79,10 @@ pub(super) fn handle(
         let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
-        match budget.spend(resource, || entries(services, &image, resource)) {
+        let protected = Resource::for_config(resource.resource_type, resource.resource_name.as_str());
+        let authorized = context.authorize(AclOperation::DescribeConfigs, protected);
+        let authorized = authorized.map_err(|error| (error, error.message().to_owned()));
+        match authorized.and_then(|()| budget.spend(resource, || entries(services, &image, resource))) {
             Ok(entries) => result.with_configs(select_entries(entries, resource, &request)),
             Err((error, message)) => {
                 result.with_error_code(error.code()).with_error_message(Some(error_message::truncated(&message)))

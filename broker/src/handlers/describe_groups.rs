@@ -3,8 +3,8 @@
 use super::{
     Services,
     context::{HandlerResult, RequestContext},
-    coordination::{GROUP_OPERATIONS, committed, shard_for_nonempty},
-    view::{OPERATIONS_UNKNOWN, text},
+    coordination::{committed, shard_for_nonempty},
+    view::text,
 };
 use groups::shard::ClassicGroupDescription;
 use protocol::{
@@ -15,6 +15,7 @@ use protocol::{
         describe_groups_response::{DescribedGroup, DescribedGroupMember},
     },
 };
+use requests::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// The first version that returns an error for an unknown group (KIP-1043). Older versions report only the state
@@ -32,8 +33,10 @@ pub(super) fn handle(
     HandlerResult::Waiting(Box::pin(async move {
         let mut groups = Vec::with_capacity(request.groups.len());
         for group in super::distinct(request.groups, Clone::clone) {
-            let described = describe(&services, &group).await;
-            let operations = if request.include_authorized_operations { GROUP_OPERATIONS } else { OPERATIONS_UNKNOWN };
+            let described = describe(&services, &context, &group).await;
+            let is_denied = matches!(described, Err(ErrorCode::GroupAuthorizationFailed));
+            let is_requested = request.include_authorized_operations && !is_denied;
+            let operations = context.authorized_operations(is_requested, Resource::Group(group.as_str()));
             groups.push(group_result(group, described, context.api_version).with_authorized_operations(operations));
         }
         let response = DescribeGroupsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
@@ -41,8 +44,12 @@ pub(super) fn handle(
     }))
 }
 
-async fn describe(services: &Services, group: &GroupId) -> Result<Option<ClassicGroupDescription>, ErrorCode> {
-    let shard = shard_for_nonempty(services, group.as_str())?;
+async fn describe(
+    services: &Services,
+    context: &RequestContext,
+    group: &GroupId,
+) -> Result<Option<ClassicGroupDescription>, ErrorCode> {
+    let shard = shard_for_nonempty(services, context, AclOperation::Describe, group.as_str())?;
     committed(services, shard.execute(|groups, _| (groups.describe(group.as_str()), Default::default()))).await
 }
 

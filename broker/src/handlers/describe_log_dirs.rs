@@ -16,6 +16,7 @@ use protocol::{
         topic_name,
     },
 };
+use requests::authorizer::{AclOperation, Resource};
 use runtime::disk::DiskSpace;
 use runtime::disk::DiskWork;
 use std::{
@@ -35,6 +36,10 @@ pub(super) fn handle(
     context: &RequestContext,
     request: DescribeLogDirsRequest,
 ) -> HandlerResult {
+    if let Err(error) = context.authorize(AclOperation::Describe, Resource::Cluster) {
+        let response = DescribeLogDirsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
+        return context.done(&response.with_error_code(error.code()));
+    }
     let requested: PartitionFilter = request.topics.map(|topics| {
         let partitions = topics.into_iter().flat_map(|topic| {
             let name = topic.topic.to_string();

@@ -6,7 +6,7 @@ use super::{
     locate::{self, TopicRef},
     view::text,
 };
-use metadata::image::Image;
+use metadata::image::TopicImage;
 use protocol::{
     error_code::ErrorCode,
     ids::{Offset, PartitionIndex, ProducerId, Sequence},
@@ -16,6 +16,7 @@ use protocol::{
         describe_producers_response::{PartitionResponse, ProducerState, TopicResponse},
     },
 };
+use requests::authorizer::AclOperation;
 use std::sync::Arc;
 use storage::producer_state::ProducerEntry;
 
@@ -29,11 +30,12 @@ pub(super) fn handle(
     let image = services.metadata.image();
     let mut seen = std::collections::BTreeSet::new();
     let topic = |topic: &TopicRequest| {
+        let found = TopicRef::Name(topic.name.as_str()).find_authorized(context, AclOperation::Read, &image);
         // Skip duplicates: each would list all producers of the partition again.
-        let id = image.topic_by_name(topic.name.as_str()).map(|found| found.id);
+        let id = found.ok().map(|found| found.id);
         let is_new = |index: &&i32| id.is_none_or(|id| seen.insert((id, **index)));
         let partition =
-            |partition: &i32| partition_result(*partition, find(services, &image, topic.name.as_str(), *partition));
+            |partition: &i32| partition_result(*partition, found.and_then(|topic| find(services, topic, *partition)));
         TopicResponse::default()
             .with_name(topic.name.clone())
             .with_partitions(topic.partition_indexes.iter().filter(is_new).map(partition).collect())
@@ -46,11 +48,9 @@ pub(super) fn handle(
 
 fn find(
     services: &Services,
-    image: &Image,
-    topic: &str,
+    topic: &TopicImage,
     partition: i32,
 ) -> Result<Vec<(ProducerId, ProducerEntry)>, ErrorCode> {
-    let topic = TopicRef::Name(topic).find(image)?;
     let replica = locate::replica(services, topic, PartitionIndex(partition))?;
     replica.producers().map_err(|error| error.error_code())
 }

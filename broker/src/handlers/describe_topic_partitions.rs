@@ -7,7 +7,8 @@
 use super::{
     Services,
     context::{HandlerResult, RequestContext},
-    view::{ClusterView, TOPIC_OPERATIONS, is_internal, wire_ids},
+    locate::TopicRef,
+    view::{ClusterView, is_internal, wire_ids},
 };
 use metadata::image::{PartitionImage, TopicImage};
 use protocol::{
@@ -22,6 +23,7 @@ use protocol::{
     },
     topic_name,
 };
+use requests::authorizer::{AclOperation, Resource};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// Responds from the cached metadata. If the cursor has a negative partition, each requested topic gets
@@ -34,12 +36,13 @@ pub(super) fn handle(
     let image = services.metadata.image();
     let view = ClusterView { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
     let page_max = services.server_config.described_partitions_max;
-    let response = describe(view, &request, page_max).with_throttle_time_ms(context.throttle_time_ms());
+    let response = describe(context, view, &request, page_max).with_throttle_time_ms(context.throttle_time_ms());
     context.done(&response)
 }
 
 /// Builds one page. Its partition limit is at most `page_max` and at least one.
 fn describe(
+    context: &RequestContext,
     view: ClusterView<'_>,
     request: &DescribeTopicPartitionsRequest,
     page_max: i32,
@@ -48,8 +51,9 @@ fn describe(
         Some(cursor) => (cursor.topic_name.as_str(), PartitionIndex(cursor.partition_index)),
         None => ("", PartitionIndex(0)),
     };
+    let is_visible = |name: &&str| context.is_authorized(AclOperation::Describe, Resource::Topic(name));
     let names: BTreeSet<&str> = match request.topics.is_empty() {
-        true => view.image.topic_names_from(from_topic).collect(),
+        true => view.image.topic_names_from(from_topic).filter(is_visible).collect(),
         false => request.topics.iter().map(|topic| topic.name.as_str()).filter(|name| *name >= from_topic).collect(),
     };
     let mut response = DescribeTopicPartitionsResponse::default();
@@ -64,19 +68,21 @@ fn describe(
             response.next_cursor = Some(cursor(name, PartitionIndex(0)));
             break;
         }
-        let Some(topic) = view.image.topic_by_name(name) else {
-            let error = match topic_name::validate(name) {
-                Ok(()) => ErrorCode::UnknownTopicOrPartition,
-                Err(_) => ErrorCode::InvalidTopicException,
-            };
-            response.topics.push(topic_error(name, error));
-            continue;
+        let topic = match TopicRef::Name(name).find_authorized(context, AclOperation::Describe, view.image) {
+            Ok(topic) => topic,
+            Err(error) => {
+                let is_invalid = error == ErrorCode::UnknownTopicOrPartition && topic_name::validate(name).is_err();
+                response
+                    .topics
+                    .push(topic_error(name, if is_invalid { ErrorCode::InvalidTopicException } else { error }));
+                continue;
+            }
         };
         let mut rest = topic.partitions().skip_while(|(index, _)| *index < first);
         let partitions: Vec<_> =
             rest.by_ref().take(remaining).map(|(index, state)| partition(view, index, state)).collect();
         remaining -= partitions.len();
-        response.topics.push(topic_result(topic, partitions));
+        response.topics.push(topic_result(context, topic, partitions));
         if let Some((next, _)) = rest.next() {
             response.next_cursor = Some(cursor(name, next));
             break;
@@ -97,6 +103,7 @@ fn topic_error(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseT
 }
 
 fn topic_result(
+    context: &RequestContext,
     topic: &TopicImage,
     partitions: Vec<DescribeTopicPartitionsResponsePartition>,
 ) -> DescribeTopicPartitionsResponseTopic {
@@ -104,7 +111,7 @@ fn topic_result(
         .with_name(Some(topic_name(&topic.name)))
         .with_topic_id(topic.id.0)
         .with_is_internal(is_internal(&topic.name))
-        .with_topic_authorized_operations(TOPIC_OPERATIONS)
+        .with_topic_authorized_operations(context.authorized_operations(true, Resource::Topic(&topic.name)))
         .with_partitions(partitions)
 }
 

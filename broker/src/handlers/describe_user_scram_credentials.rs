@@ -12,6 +12,7 @@ use protocol::{
         describe_user_scram_credentials_response::DescribeUserScramCredentialsResult,
     },
 };
+use requests::authorizer::{AclOperation, Resource};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The maximum number of characters of a user name that an error message quotes: it must fit a protocol string.
@@ -24,14 +25,15 @@ pub(super) fn handle(
     context: &RequestContext,
     request: DescribeUserScramCredentialsRequest,
 ) -> HandlerResult {
+    let response = DescribeUserScramCredentialsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
+    if let Err(error) = context.authorize(AclOperation::Describe, Resource::Cluster) {
+        return context.done(&response.with_error_code(error.code()).with_error_message(Some(text(error.message()))));
+    }
     let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
     for user in request.users.iter().flatten() {
         *occurrences.entry(user.name.as_str()).or_default() += 1;
     }
-    let response = DescribeUserScramCredentialsResponse::default()
-        .with_throttle_time_ms(context.throttle_time_ms())
-        .with_results(occurrences.into_iter().map(|(user, occurrences)| result(user, occurrences)).collect());
-    context.done(&response)
+    context.done(&response.with_results(occurrences.into_iter().map(|(user, count)| result(user, count)).collect()))
 }
 
 fn result(user: &str, occurrences: usize) -> DescribeUserScramCredentialsResult {

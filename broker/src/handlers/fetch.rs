@@ -24,7 +24,6 @@ use crate::{
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use metadata::image::TopicImage;
 use protocol::{
-    api::Plane,
     error_code::ErrorCode,
     fetch_response::{
         EpochEndOffset, FetchResponseData, FetchResponseEncoder, FetchedPartition, FetchedTopic, NodeEndpoint,
@@ -33,6 +32,7 @@ use protocol::{
     ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition},
     messages::{FetchRequest, fetch_request::FetchPartition},
 };
+use requests::authorizer::AclOperation;
 use runtime::{
     buggify,
     disk::{DiskWork, FileSlice},
@@ -109,6 +109,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
 impl new_partitions::LeaderRequest for FetchRequest {
     // A consumer may include a deleted topic in every fetch.
     const WAITS_FOR_METADATA: bool = false;
+    const OPERATION: AclOperation = AclOperation::Read;
 
     fn partitions(&self, version: i16) -> impl Iterator<Item = (TopicRef<'_>, PartitionIndex)> {
         self.topics.iter().flat_map(move |topic| {
@@ -128,7 +129,7 @@ fn fetch(services: &Arc<Services>, context: &RequestContext, request: FetchReque
         Ok(resolved) => resolved,
         Err(error) => {
             sometimes!(error == ErrorCode::InvalidFetchSessionEpoch, "fetch request has an invalid session epoch");
-            return HandlerResult::Done(encode(context, empty(context, error)));
+            return HandlerResult::Done(encode(context, empty(context, error, 0)));
         }
     };
     let fetch = Fetch::new(services, context, &request, session, requested);
@@ -242,11 +243,12 @@ impl Fetch {
                 SessionTopic::Id(id) => TopicRef::Id(*id),
                 SessionTopic::Name(name) => TopicRef::Name(name),
             };
-            let found = found.find(&image);
-            let allowed = match found {
-                Ok(_) if fetch.is_unauthorized() => Err(ErrorCode::TopicAuthorizationFailed),
-                found => found,
+            let found = match fetch.is_from_follower() {
+                true => found.find(&image),
+                false => found.find_authorized(context, AclOperation::Read, &image),
             };
+            let is_denied = fetch.follower.is_some() && !fetch.is_from_follower();
+            let allowed = if is_denied { found.and(Err(ErrorCode::TopicAuthorizationFailed)) } else { found };
             let mut partitions = Vec::new();
             while let Some(((_, partition), params)) = requested.next_if(|((topic, _), _)| *topic == key) {
                 partitions.push(fetch.partition(partition, params, allowed));
@@ -291,8 +293,8 @@ impl Fetch {
         PartitionFetch { partition, params, position, reader, bytes_max: bytes(params.partition_max_bytes), replica }
     }
 
-    fn is_unauthorized(&self) -> bool {
-        self.follower.is_some() && self.context.connection.plane != Plane::InterBroker
+    fn is_from_follower(&self) -> bool {
+        self.follower.is_some() && self.context.is_from_broker()
     }
 
     fn requested(&self) -> impl Iterator<Item = &PartitionFetch> {
@@ -433,13 +435,13 @@ impl Fetch {
 
     fn response(self, results: ReadResults) -> ResponseAction {
         let Some((session_id, sent)) = self.update_session(&results) else {
-            return encode(&self.context, empty(&self.context, ErrorCode::InvalidFetchSessionEpoch));
+            return encode(&self.context, empty(&self.context, ErrorCode::InvalidFetchSessionEpoch, 0));
         };
         let image = self.services.metadata.image();
         let node_id = self.services.config.node_id;
         let view = ClusterView { image: &image, listener: &self.context.connection.listener, node_id };
         let mut leaders = CurrentLeaders::new(view);
-        let mut response = empty(&self.context, ErrorCode::None);
+        let mut response = empty(&self.context, ErrorCode::None, results.bytes);
         response.session_id = session_id;
         let mut read = results.partitions.into_iter().zip(sent);
         for topic in self.topics {
@@ -502,7 +504,7 @@ impl Fetch {
         match self.session {
             FetchContext::Sessionless => Some((0, vec![true; results.partitions.len()])),
             FetchContext::Full => {
-                let owner = self.follower.filter(|_| !self.is_unauthorized()).map(|(id, _)| id);
+                let owner = self.follower.filter(|_| self.is_from_follower()).map(|(id, _)| id);
                 let mut sessions = self.services.fetch_sessions.lock();
                 let ids = || i32::try_from(rand::range(1..1 << 31)).expect("the range fits in 31 bits");
                 let id = sessions.open(owner, self.context.api_version >= TOPIC_IDS_SINCE, state, monotonic_now(), ids);
@@ -571,9 +573,9 @@ fn partition(
     }
 }
 
-fn empty(context: &RequestContext, error_code: ErrorCode) -> FetchResponseData<FileSlice> {
+fn empty(context: &RequestContext, error_code: ErrorCode, fetched_bytes: usize) -> FetchResponseData<FileSlice> {
     FetchResponseData {
-        throttle_time_ms: context.throttle_time_ms(),
+        throttle_time_ms: context.throttle(fetched_bytes),
         error_code,
         session_id: 0,
         topics: Vec::new(),

@@ -12,8 +12,9 @@ use protocol::{
     ids::BrokerId,
     messages::{FindCoordinatorRequest, FindCoordinatorResponse, StrBytes, find_coordinator_response::Coordinator},
 };
+use requests::authorizer::{AclOperation, Resource};
 use runtime::time;
-use std::{sync::Arc, time::Duration};
+use std::{slice::from_ref, sync::Arc, time::Duration};
 
 /// The first version with batched lookups.
 const BATCHING_SINCE: i16 = 4;
@@ -21,8 +22,12 @@ const BATCHING_SINCE: i16 = 4;
 const CREATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The key type of groups.
 const GROUP: i8 = 0;
+/// The key type of transactional ids.
+const TRANSACTION: i8 = 1;
+/// The key type of share partitions.
+const SHARE: i8 = 2;
 
-/// Responds from the cached metadata. The first group lookup creates `__consumer_offsets` and waits for it
+/// Responds from the cached metadata. The first authorized group lookup creates `__consumer_offsets` and waits for it
 /// (`KafkaApis.getCoordinator`). Returns `COORDINATOR_NOT_AVAILABLE` while the group's partition has no leader that is
 /// reachable on this listener. Transactions and share groups get `UNSUPPORTED_VERSION`, because those coordinators are
 /// not implemented (see `init_producer_id`).
@@ -32,7 +37,10 @@ pub(super) fn handle(
     request: FindCoordinatorRequest,
 ) -> HandlerResult {
     let topic_exists = services.metadata.image().topic_by_name(OFFSETS_TOPIC).is_some();
-    if topic_exists || request.key_type != GROUP {
+    let may_describe = |key: &StrBytes| context.is_authorized(AclOperation::Describe, Resource::Group(key.as_str()));
+    let keys =
+        if context.api_version >= BATCHING_SINCE { &request.coordinator_keys[..] } else { from_ref(&request.key) };
+    if topic_exists || request.key_type != GROUP || !keys.iter().any(may_describe) {
         return HandlerResult::Done(respond(services, context, &request));
     }
     let (services, context) = (services.clone(), context.clone());
@@ -46,7 +54,9 @@ pub(super) fn handle(
 fn respond(services: &Services, context: &RequestContext, request: &FindCoordinatorRequest) -> ResponseAction {
     let image = services.metadata.image();
     let view = ClusterView { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
-    let find = |key: &StrBytes| find(view, request.key_type, key.as_str());
+    let find = |key: &StrBytes| {
+        authorize(context, request.key_type, key.as_str()).and_then(|()| find(view, request.key_type, key.as_str()))
+    };
     let response = FindCoordinatorResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     if context.api_version >= BATCHING_SINCE {
         let found = request.coordinator_keys.iter().map(|key| describe(key, find(key))).collect();
@@ -62,10 +72,18 @@ fn respond(services: &Services, context: &RequestContext, request: &FindCoordina
     context.respond(&response)
 }
 
+fn authorize(context: &RequestContext, key_type: i8, key: &str) -> Result<(), ErrorCode> {
+    match key_type {
+        GROUP => context.authorize(AclOperation::Describe, Resource::Group(key)),
+        TRANSACTION => context.authorize(AclOperation::Describe, Resource::TransactionalId(key)),
+        _ => context.authorize(AclOperation::ClusterAction, Resource::Cluster),
+    }
+}
+
 fn find<'a>(view: ClusterView<'a>, key_type: i8, key: &str) -> Result<(BrokerId, &'a Endpoint), ErrorCode> {
     match key_type {
         GROUP => {}
-        1 | 2 => return Err(ErrorCode::UnsupportedVersion),
+        TRANSACTION | SHARE => return Err(ErrorCode::UnsupportedVersion),
         _ => return Err(ErrorCode::InvalidRequest),
     }
     let topic = view.image.topic_by_name(OFFSETS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;

@@ -1,12 +1,21 @@
 //! A builder of cluster metadata for handler unit tests.
 
 use metadata::{
+    config::Properties,
     delta,
     image::Image,
     record::{Endpoint, LeaderRecoveryState, Record, SecurityProtocol},
 };
-use protocol::ids::{BrokerEpoch, BrokerId, IncarnationId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId};
-use std::collections::BTreeMap;
+use protocol::{
+    api::{self, ApiKey, Plane},
+    ids::{BrokerEpoch, BrokerId, IncarnationId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId},
+};
+use requests::{
+    authorizer::Authorizer,
+    context::{ConnectionInfo, RequestContext},
+};
+use runtime::time::Instant;
+use std::{collections::BTreeMap, sync::Arc};
 use uuid::Uuid;
 
 /// The listener that every broker of the fixture has.
@@ -20,6 +29,20 @@ pub(super) struct MetadataFixture {
 /// Returns the topic id with this number.
 pub(super) fn topic_id(number: u128) -> TopicId {
     TopicId(Uuid::from_u128(number))
+}
+
+/// Returns the context of a client's request to a broker without an authorizer.
+pub(super) fn context(key: ApiKey, api_version: i16) -> RequestContext {
+    let (peer, authorizer) = (([10, 0, 0, 9], 1).into(), Arc::new(Authorizer::new(&Properties::new())));
+    RequestContext {
+        connection: Arc::new(ConnectionInfo::new(LISTENER.into(), Plane::Client, peer, authorizer)),
+        api: api::find(key).expect("the API is supported"),
+        api_version,
+        correlation_id: 1,
+        client_id: None,
+        deadline: Instant::from_nanos(0),
+        request_bytes: 0,
+    }
 }
 
 impl MetadataFixture {

@@ -1,12 +1,13 @@
 //! Request forwarding: sends a client's request to the active controller in an Envelope with the client's principal
-//! (KIP-590). [`handle`] serves every forwarded API; the API's own file implements [`ForwardedRequest`].
+//! (KIP-590), and the controller authorizes it. [`handle`] serves every forwarded API; the API's own file implements
+//! [`ForwardedRequest`].
 //!
 //! A request that the controller may have processed is never retried: a repeated CreateTopics, for example, would
 //! return `TOPIC_ALREADY_EXISTS`.
 
 use super::{
     Services,
-    context::{HandlerResult, Principal, RequestContext},
+    context::{HandlerResult, RequestContext},
 };
 use crate::controller_link::ControllerLink;
 use bytes::Bytes;
@@ -98,7 +99,7 @@ pub(super) async fn to_controller<R: Request>(
     })?;
     let envelope = EnvelopeRequest::default()
         .with_request_data(inner.freeze().slice(LENGTH_BYTES..))
-        .with_request_principal(Some(serialize(&context.connection.principal)))
+        .with_request_principal(Some(context.connection.principal.to_string().into()))
         .with_client_host_address(match context.connection.peer.ip() {
             IpAddr::V4(ip) => Bytes::copy_from_slice(&ip.octets()),
             IpAddr::V6(ip) => Bytes::copy_from_slice(&ip.octets()),
@@ -115,9 +116,4 @@ pub(super) async fn to_controller<R: Request>(
         (ErrorCode::None, None) => Err(ErrorCode::UnknownServerError),
         (error, _) => Err(error),
     }
-}
-
-/// Serializes a principal in the format that brokers and controllers exchange: `User:alice`.
-fn serialize(principal: &Principal) -> Bytes {
-    Bytes::from(principal.to_string())
 }

@@ -10,12 +10,13 @@ use protocol::{
     error_code::ErrorCode,
     messages::{HeartbeatRequest, HeartbeatResponse},
 };
+use requests::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// Responds as soon as the group state that it read is committed. While the coordinator is loading, no session expires,
 /// so the heartbeat succeeds (`GroupCoordinatorService.heartbeat`).
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: HeartbeatRequest) -> HandlerResult {
-    let shard = match shard_for_nonempty(services, request.group_id.as_str()) {
+    let shard = match shard_for_nonempty(services, context, AclOperation::Read, request.group_id.as_str()) {
         Ok(shard) => shard,
         Err(error) => return HandlerResult::Done(respond(context, error)),
     };

@@ -10,6 +10,7 @@ use protocol::{
     ids::{ProducerEpoch, ProducerId},
     messages::{InitProducerIdRequest, InitProducerIdResponse},
 };
+use requests::authorizer::{AclOperation, Resource};
 use runtime::time;
 use std::{sync::Arc, time::Duration};
 
@@ -29,7 +30,7 @@ pub(super) fn handle(
     context: &RequestContext,
     request: InitProducerIdRequest,
 ) -> HandlerResult {
-    if let Some(error) = validation_error(&request) {
+    if let Some(error) = authorize(context, &request).err().or_else(|| validation_error(&request)) {
         return HandlerResult::Done(respond(context, Err(error)));
     }
     if let Some(id) = services.producer_ids.take() {
@@ -55,6 +56,15 @@ pub(super) fn handle(
             }),
         )
     }))
+}
+
+/// An idempotent producer needs `IdempotentWrite` on the cluster, or `Write` on any topic (KIP-679).
+fn authorize(context: &RequestContext, request: &InitProducerIdRequest) -> Result<(), ErrorCode> {
+    match &request.transactional_id {
+        Some(id) => context.authorize(AclOperation::Write, Resource::TransactionalId(id.as_str())),
+        None if context.is_authorized(AclOperation::Write, Resource::AnyTopic) => Ok(()),
+        None => context.authorize(AclOperation::IdempotentWrite, Resource::Cluster),
+    }
 }
 
 fn validation_error(request: &InitProducerIdRequest) -> Option<ErrorCode> {

@@ -16,6 +16,7 @@ use protocol::{
     error_code::ErrorCode,
     messages::{JoinGroupRequest, JoinGroupResponse, StrBytes, join_group_response::JoinGroupResponseMember},
 };
+use requests::authorizer::AclOperation;
 use runtime::rand;
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ const NULLABLE_PROTOCOL_SINCE: i16 = 7;
 /// Responds when all members have joined, or at the latest when the rebalance timeout expires.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: JoinGroupRequest) -> HandlerResult {
     let member = MemberId::from(request.member_id.as_str());
-    let shard = match shard_for_nonempty(services, request.group_id.as_str()) {
+    let shard = match shard_for_nonempty(services, context, AclOperation::Read, request.group_id.as_str()) {
         Ok(shard) => shard,
         Err(error) => return HandlerResult::Done(respond(context, JoinResponse::rejected(member, error))),
     };

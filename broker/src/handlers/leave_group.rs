@@ -14,6 +14,7 @@ use protocol::{
     error_code::ErrorCode,
     messages::{LeaveGroupRequest, LeaveGroupResponse, leave_group_response::MemberResponse},
 };
+use requests::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// The first version with a list of members.
@@ -21,7 +22,7 @@ const BATCHING_SINCE: i16 = 3;
 
 /// Removes the members from the group, and returns an error code for each.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: LeaveGroupRequest) -> HandlerResult {
-    let shard = match shard_for_nonempty(services, request.group_id.as_str()) {
+    let shard = match shard_for_nonempty(services, context, AclOperation::Read, request.group_id.as_str()) {
         Ok(shard) => shard,
         Err(error) => return HandlerResult::Done(respond(context, Err(error))),
     };

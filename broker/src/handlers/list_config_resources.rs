@@ -12,6 +12,7 @@ use protocol::{
         ListConfigResourcesRequest, ListConfigResourcesResponse, list_config_resources_response::ConfigResource,
     },
 };
+use requests::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// `ConfigResource.Type`
@@ -37,7 +38,10 @@ pub(super) fn handle(
     let image = services.metadata.image();
     let listener = &context.connection.listener;
     let view = ClusterView { image: &image, listener, node_id: services.config.node_id };
-    let response = build_response(view, context.api_version, &request.resource_types);
+    let response = match context.authorize(AclOperation::DescribeConfigs, Resource::Cluster) {
+        Ok(()) => build_response(view, context.api_version, &request.resource_types),
+        Err(error) => ListConfigResourcesResponse::default().with_error_code(error.code()),
+    };
     context.done(&response.with_throttle_time_ms(context.throttle_time_ms()))
 }
 

@@ -11,11 +11,13 @@ use protocol::{
     error_code::ErrorCode,
     messages::{GroupId, ListGroupsRequest, ListGroupsResponse, list_groups_response::ListedGroup},
 };
+use requests::authorizer::{AclOperation, Resource};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// Lists the groups of all loaded shards. If one is still loading, the whole request gets
 /// `COORDINATOR_LOAD_IN_PROGRESS`; a shard that has moved to another broker meanwhile is skipped
-/// (`GroupCoordinatorService.listGroups`).
+/// (`GroupCoordinatorService.listGroups`). Without `Describe` on the cluster, the response omits the groups that the
+/// principal may not describe.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ListGroupsRequest) -> HandlerResult {
     let (services, context) = (services.clone(), context.clone());
     HandlerResult::Waiting(Box::pin(async move {
@@ -27,6 +29,9 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
                 Err(ErrorCode::NotCoordinator) => {}
                 Err(error) => return respond(&context, error, Vec::new()),
             }
+        }
+        if !context.is_authorized(AclOperation::Describe, Resource::Cluster) {
+            listed.retain(|listing| context.is_authorized(AclOperation::Describe, Resource::Group(&listing.group)));
         }
         respond(&context, ErrorCode::None, listed)
     }))

@@ -11,9 +11,8 @@ use crate::partition::{
     fetching::{ListedOffset, LookupOrigin, OffsetSpec},
     state::IsolationLevel,
 };
-use metadata::image::Image;
+use metadata::image::TopicImage;
 use protocol::{
-    api::Plane,
     error_code::ErrorCode,
     ids::{LeaderEpoch, Offset, PartitionIndex, WallMillis},
     messages::{
@@ -22,6 +21,7 @@ use protocol::{
         list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
     },
 };
+use requests::authorizer::AclOperation;
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The first version that returns the leader epoch of the offset.
@@ -51,6 +51,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
 
 impl LeaderRequest for ListOffsetsRequest {
     const WAITS_FOR_METADATA: bool = true;
+    const OPERATION: AclOperation = AclOperation::Describe;
 
     fn partitions(&self, _version: i16) -> impl Iterator<Item = (TopicRef<'_>, PartitionIndex)> {
         self.topics.iter().flat_map(|topic| {
@@ -67,21 +68,22 @@ impl LeaderRequest for ListOffsetsRequest {
 
 async fn respond(services: Arc<Services>, context: RequestContext, request: ListOffsetsRequest) -> ResponseAction {
     let image = services.metadata.image();
-    let follower = context.connection.plane == Plane::InterBroker && request.replica_id.0 >= 0;
+    let follower = context.is_from_broker() && request.replica_id.0 >= 0;
     let requester = match request.isolation_level {
         _ if follower => LookupOrigin::Replica,
         1 => LookupOrigin::Client(IsolationLevel::ReadCommitted),
         _ => LookupOrigin::Client(IsolationLevel::ReadUncommitted),
     };
     let counts = count_occurrences(&request);
-    let mut response = ListOffsetsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
+    let mut response = ListOffsetsResponse::default();
     for topic in &request.topics {
+        let authorized = TopicRef::Name(topic.name.as_str()).find_authorized(&context, AclOperation::Describe, &image);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
             let found = if counts[&(topic.name.as_str(), partition.partition_index)] > 1 {
                 Err(ErrorCode::InvalidRequest)
             } else {
-                lookup(&services, &image, topic.name.as_str(), partition, requester, context.api_version).await
+                lookup(&services, authorized, partition, requester, context.api_version).await
             };
             partitions.push(partition_result(partition, found, context.api_version));
         }
@@ -89,7 +91,7 @@ async fn respond(services: Arc<Services>, context: RequestContext, request: List
             .topics
             .push(ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions));
     }
-    context.respond(&response)
+    context.respond(&response.with_throttle_time_ms(context.throttle_time_ms()))
 }
 
 fn count_occurrences(request: &ListOffsetsRequest) -> BTreeMap<(&str, i32), usize> {
@@ -117,14 +119,12 @@ fn parse_query(timestamp: i64, version: i16) -> OffsetQuery {
 
 async fn lookup(
     services: &Services,
-    image: &Image,
-    topic: &str,
+    topic: Result<&TopicImage, ErrorCode>,
     requested: &ListOffsetsPartition,
     requester: LookupOrigin,
     version: i16,
 ) -> Result<Option<ListedOffset>, ErrorCode> {
-    let topic = TopicRef::Name(topic).find(image)?;
-    let replica = locate::replica(services, topic, PartitionIndex(requested.partition_index))?;
+    let replica = locate::replica(services, topic?, PartitionIndex(requested.partition_index))?;
     let current_leader_epoch =
         (requested.current_leader_epoch >= 0).then_some(LeaderEpoch(requested.current_leader_epoch));
     match parse_query(requested.timestamp, version) {

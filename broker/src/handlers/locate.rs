@@ -1,12 +1,13 @@
 //! Resolves a topic and partition of a request to the local replica, or to the error code for a missing one.
 
-use super::{Services, view::ClusterView};
+use super::{Services, context::RequestContext, view::ClusterView};
 use crate::partition::Partition;
 use metadata::image::{Image, TopicImage};
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition},
 };
+use requests::authorizer::{AclOperation, Resource};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// A topic name or topic id from a request.
@@ -29,6 +30,32 @@ impl TopicRef<'_> {
             Self::Id(id) => image.topic(id).ok_or(ErrorCode::UnknownTopicId),
         }
     }
+
+    /// Like [`Self::find`], for a principal that needs `operation` on the topic. A name is authorized before the
+    /// lookup. An id is resolved first, as in Kafka, because permissions refer to names.
+    ///
+    /// # Errors
+    /// `TOPIC_AUTHORIZATION_FAILED`, and those of [`Self::find`].
+    pub(super) fn find_authorized<'i>(
+        self,
+        context: &RequestContext,
+        operation: AclOperation,
+        image: &'i Image,
+    ) -> Result<&'i TopicImage, ErrorCode> {
+        let authorize = |name: &str| context.authorize(operation, Resource::Topic(name));
+        match self {
+            Self::Name(name) => authorize(name).and_then(|()| self.find(image)),
+            Self::Id(_) => self.find(image).and_then(|topic| authorize(&topic.name).map(|()| topic)),
+        }
+    }
+}
+
+/// Returns the id of a topic that has this partition.
+///
+/// # Errors
+/// `UNKNOWN_TOPIC_OR_PARTITION` if it does not.
+pub(super) fn topic_id(topic: &TopicImage, partition: PartitionIndex) -> Result<TopicId, ErrorCode> {
+    topic.partition(partition).map(|_| topic.id).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
 /// Returns this broker's replica of a partition.

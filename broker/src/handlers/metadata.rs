@@ -19,8 +19,7 @@ const CREATION_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// exist, or with `UNKNOWN_TOPIC_OR_PARTITION` after [`CREATION_TIMEOUT`].
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: MetadataRequest) -> HandlerResult {
     let current = lookup(services, context, &request);
-    let create = services.server_config.auto_create_topics && request.allow_auto_topic_creation;
-    if current.missing.is_empty() || !create {
+    if current.missing.is_empty() {
         return HandlerResult::Done(respond(context, current));
     }
     let (services, context, missing) = (services.clone(), context.clone(), current.missing);
@@ -34,7 +33,8 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
 fn lookup(services: &Services, context: &RequestContext, request: &MetadataRequest) -> MetadataResult {
     let image = services.metadata.image();
     let view = ClusterView { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
-    response::build(view, &services.config.cluster_id, request, context.api_version)
+    let auto_create = services.server_config.auto_create_topics && request.allow_auto_topic_creation;
+    response::build(context, view, &services.config.cluster_id, request, auto_create)
 }
 
 fn respond(context: &RequestContext, result: MetadataResult) -> ResponseAction {

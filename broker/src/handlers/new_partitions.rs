@@ -10,6 +10,7 @@ use super::{
 };
 use metadata::image::Image;
 use protocol::ids::{LeaderEpoch, PartitionIndex, TopicPartition};
+use requests::authorizer::{AclOperation, Resource};
 use runtime::time;
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -29,6 +30,8 @@ const BACKOFF: Duration = Duration::from_secs(5);
 pub(super) trait LeaderRequest: Send + Sync + 'static {
     /// Whether the request also waits for partitions that are missing from the metadata.
     const WAITS_FOR_METADATA: bool;
+    /// The permission that the request needs on its topics.
+    const OPERATION: AclOperation;
 
     /// Returns the partitions of the request in this API version.
     fn partitions(&self, version: i16) -> impl Iterator<Item = (TopicRef<'_>, PartitionIndex)>;
@@ -53,7 +56,12 @@ pub(super) fn when_ready<R: LeaderRequest>(
         return handle(services, context, request);
     }
     let now = time::now();
-    if now.as_millis() < context.connection.no_wait_before_ms.load(Ordering::Relaxed) {
+    // The length of a wait would reveal whether a topic exists.
+    let is_denied = request.partitions(version).any(|(topic, _)| match topic {
+        TopicRef::Name(name) => !context.is_authorized(R::OPERATION, Resource::Topic(name)),
+        TopicRef::Id(_) => false,
+    });
+    if is_denied || now.as_millis() < context.connection.no_wait_before_ms.load(Ordering::Relaxed) {
         return handle(services, context, request);
     }
     let deadline = context.deadline_within(request.timeout_ms()).min(now + WAIT_MAX);

@@ -4,21 +4,22 @@ use super::{
     Services,
     context::{HandlerResult, RequestContext, ResponseAction},
     coordination::{committed, owned, shard_for},
+    locate::{self, TopicRef},
 };
 use groups::{
     ids::GroupId,
     shard::{Committer, PartitionCommit},
 };
-use metadata::image::Image;
 use protocol::{
     error_code::ErrorCode,
-    ids::{LeaderEpoch, Offset, PartitionIndex},
+    ids::{LeaderEpoch, Offset, PartitionIndex, TopicId},
     messages::{
         OffsetCommitRequest, OffsetCommitResponse,
-        offset_commit_request::OffsetCommitRequestTopic,
+        offset_commit_request::OffsetCommitRequestPartition,
         offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic},
     },
 };
+use requests::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// The versions in which a client can set the retention time of its offsets.
@@ -34,9 +35,24 @@ pub(super) fn handle(
     request: OffsetCommitRequest,
 ) -> HandlerResult {
     let image = services.metadata.image();
-    let shard = match shard_for(services, request.group_id.as_str()) {
+    let shard = shard_for(services, context, AclOperation::Read, request.group_id.as_str());
+    let (mut commits, mut rejections) = (Vec::new(), Vec::new());
+    for topic in &request.topics {
+        let found = match &shard {
+            Err(ErrorCode::GroupAuthorizationFailed) => Err(ErrorCode::GroupAuthorizationFailed),
+            _ => TopicRef::Name(topic.name.as_str()).find_authorized(context, AclOperation::Read, &image),
+        };
+        for partition in &topic.partitions {
+            let topic_id = found.and_then(|found| locate::topic_id(found, PartitionIndex(partition.partition_index)));
+            commits.extend(topic_id.ok().map(|topic_id| to_commit(topic.name.as_str(), topic_id, partition)));
+            rejections.push(topic_id.err());
+        }
+    }
+    let shard = match shard {
         Ok(shard) => shard,
-        Err(error) => return HandlerResult::Done(respond(context, &request, &image, &mut std::iter::repeat(error))),
+        Err(error) => {
+            return HandlerResult::Done(respond(context, &request, rejections, &mut std::iter::repeat(error)));
+        }
     };
     let group = GroupId::from(request.group_id.as_str());
     let committer = Committer {
@@ -48,7 +64,6 @@ pub(super) fn handle(
     let has_retention =
         RETENTION_VERSIONS.contains(&context.api_version) && request.retention_time_ms != RETENTION_DEFAULT;
     let retention_ms = has_retention.then_some(request.retention_time_ms);
-    let commits = request.topics.iter().flat_map(|topic| commits(&image, topic)).collect();
     // The topics are read under the lock: a concurrent topic deletion either rejects the commit or removes it
     // afterwards.
     let pending = shard.execute_write(|groups, clock| {
@@ -57,33 +72,22 @@ pub(super) fn handle(
     let (services, context) = (services.clone(), context.clone());
     HandlerResult::Waiting(Box::pin(async move {
         match committed(&services, pending).await {
-            Ok(Ok(codes)) => respond(&context, &request, &image, &mut codes.into_iter()),
-            Ok(Err(rejection)) => respond(&context, &request, &image, &mut std::iter::repeat(rejection)),
-            Err(error) => respond(&context, &request, &image, &mut std::iter::repeat(commit_error(error))),
+            Ok(Ok(codes)) => respond(&context, &request, rejections, &mut codes.into_iter()),
+            Ok(Err(rejection)) => respond(&context, &request, rejections, &mut std::iter::repeat(rejection)),
+            Err(error) => respond(&context, &request, rejections, &mut std::iter::repeat(commit_error(error))),
         }
     }))
 }
 
-/// Returns the commits for those partitions of a topic that exist.
-fn commits(image: &Image, topic: &OffsetCommitRequestTopic) -> Vec<PartitionCommit> {
-    let Some(topic_id) = image.topic_by_name(topic.name.as_str()).map(|found| found.id) else { return Vec::new() };
-    let existing = topic.partitions.iter().filter(|partition| exists(image, topic, partition.partition_index));
-    let commit =
-        |partition: &protocol::messages::offset_commit_request::OffsetCommitRequestPartition| PartitionCommit {
-            topic: topic.name.as_str().into(),
-            topic_id,
-            partition: PartitionIndex(partition.partition_index),
-            offset: Offset(partition.committed_offset),
-            leader_epoch: (partition.committed_leader_epoch >= 0)
-                .then_some(LeaderEpoch(partition.committed_leader_epoch)),
-            metadata: owned(partition.committed_metadata.as_ref()).unwrap_or_default(),
-        };
-    existing.map(commit).collect()
-}
-
-fn exists(image: &Image, topic: &OffsetCommitRequestTopic, partition: i32) -> bool {
-    let found = image.topic_by_name(topic.name.as_str());
-    found.is_some_and(|found| found.partition(PartitionIndex(partition)).is_some())
+fn to_commit(topic: &str, topic_id: TopicId, partition: &OffsetCommitRequestPartition) -> PartitionCommit {
+    PartitionCommit {
+        topic: topic.into(),
+        topic_id,
+        partition: PartitionIndex(partition.partition_index),
+        offset: Offset(partition.committed_offset),
+        leader_epoch: (partition.committed_leader_epoch >= 0).then_some(LeaderEpoch(partition.committed_leader_epoch)),
+        metadata: owned(partition.committed_metadata.as_ref()).unwrap_or_default(),
+    }
 }
 
 /// Maps a timeout to `COORDINATOR_NOT_AVAILABLE`, which old clients also recognize as retriable.
@@ -94,21 +98,20 @@ fn commit_error(error: ErrorCode) -> ErrorCode {
     }
 }
 
-/// Builds the response. `codes` yields the error codes of the existing partitions, in request order.
+/// Builds the response. `rejections` has an entry for each partition in request order, and `codes` yields the error
+/// codes of those that were not rejected.
 fn respond(
     context: &RequestContext,
     request: &OffsetCommitRequest,
-    image: &Image,
+    rejections: Vec<Option<ErrorCode>>,
     codes: &mut dyn Iterator<Item = ErrorCode>,
 ) -> ResponseAction {
+    let mut codes = rejections.into_iter().map(|rejection| rejection.or_else(|| codes.next()));
     let mut response = OffsetCommitResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
-            let code = match exists(image, topic, partition.partition_index) {
-                true => codes.next().expect("there is one code for each existing partition"),
-                false => ErrorCode::UnknownTopicOrPartition,
-            };
+            let code = codes.next().flatten().expect("there is one code for each partition");
             let partition = partition.partition_index;
             partitions.push(
                 OffsetCommitResponsePartition::default().with_partition_index(partition).with_error_code(code.code()),

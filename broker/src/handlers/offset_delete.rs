@@ -4,6 +4,7 @@ use super::{
     Services,
     context::{HandlerResult, RequestContext},
     coordination::{committed, shard_for_nonempty},
+    locate::{self, TopicRef},
 };
 use groups::ids::{GroupId, TopicName};
 use protocol::{
@@ -14,6 +15,7 @@ use protocol::{
         offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic},
     },
 };
+use requests::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// Returns an error code for each partition: `GROUP_SUBSCRIBED_TO_TOPIC` if a member subscribes to its topic, and
@@ -25,38 +27,39 @@ pub(super) fn handle(
 ) -> HandlerResult {
     let (services, context) = (services.clone(), context.clone());
     HandlerResult::Waiting(Box::pin(async move {
-        let mut response = OffsetDeleteResponse::default().with_throttle_time_ms(context.throttle_time_ms());
-        match delete(&services, &request).await {
+        let mut response = OffsetDeleteResponse::default();
+        match delete(&services, &context, &request).await {
             Ok(topics) => response.topics = topics,
             Err(error) => response.error_code = error.code(),
         }
-        context.respond(&response)
+        context.respond(&response.with_throttle_time_ms(context.throttle_time_ms()))
     }))
 }
 
 async fn delete(
     services: &Services,
+    context: &RequestContext,
     request: &OffsetDeleteRequest,
 ) -> Result<Vec<OffsetDeleteResponseTopic>, ErrorCode> {
-    let shard = shard_for_nonempty(services, request.group_id.as_str())?;
+    let shard = shard_for_nonempty(services, context, AclOperation::Delete, request.group_id.as_str())?;
     let image = services.metadata.image();
-    let exists = |topic: &str, partition: i32| {
-        image.topic_by_name(topic).is_some_and(|topic| topic.partition(PartitionIndex(partition)).is_some())
-    };
     let group = GroupId::from(request.group_id.as_str());
     let mut to_delete: Vec<(TopicName, PartitionIndex)> = Vec::new();
+    let mut rejections = Vec::new();
     for topic in &request.topics {
-        let existing = topic.partitions.iter().filter(|entry| exists(topic.name.as_str(), entry.partition_index));
-        to_delete.extend(existing.map(|entry| (topic.name.as_str().into(), PartitionIndex(entry.partition_index))));
+        let found = TopicRef::Name(topic.name.as_str()).find_authorized(context, AclOperation::Read, &image);
+        for partition in topic.partitions.iter().map(|entry| PartitionIndex(entry.partition_index)) {
+            let rejection = found.and_then(|found| locate::topic_id(found, partition)).err();
+            to_delete.extend(rejection.is_none().then(|| (topic.name.as_str().into(), partition)));
+            rejections.push(rejection);
+        }
     }
     let pending = shard.execute_write(|groups, _| groups.delete_offsets(&group, &to_delete));
-    let mut codes = committed(services, pending).await??.into_iter();
+    let mut deleted = committed(services, pending).await??.into_iter();
+    let mut codes = rejections.into_iter().map(|rejection| rejection.or_else(|| deleted.next()));
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|entry| {
-            let code = match exists(topic.name.as_str(), entry.partition_index) {
-                true => codes.next().expect("there is one code for each existing partition"),
-                false => ErrorCode::UnknownTopicOrPartition,
-            };
+            let code = codes.next().flatten().expect("there is one code for each partition");
             OffsetDeleteResponsePartition::default()
                 .with_partition_index(entry.partition_index)
                 .with_error_code(code.code())

@@ -23,6 +23,7 @@ use protocol::{
         topic_name,
     },
 };
+use requests::authorizer::{AclOperation, Resource};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The first version with several groups per request.
@@ -41,7 +42,7 @@ type FetchedOffsets = Vec<(TopicName, Vec<(i32, Result<Option<CommittedOffset>, 
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: OffsetFetchRequest) -> HandlerResult {
     let (services, context) = (services.clone(), context.clone());
     HandlerResult::Waiting(Box::pin(async move {
-        let response = OffsetFetchResponse::default().with_throttle_time_ms(context.throttle_time_ms());
+        let response = || OffsetFetchResponse::default().with_throttle_time_ms(context.throttle_time_ms());
         if context.api_version >= GROUPS_SINCE {
             let mut groups = Vec::with_capacity(request.groups.len());
             for group in super::distinct(request.groups, |group| group.group_id.clone()) {
@@ -50,40 +51,52 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
                 });
                 let member = group.member_id.as_ref().map(|member| MemberId::from(member.as_str()));
                 let member_and_epoch = (member, MemberEpoch(group.member_epoch));
-                let fetched = fetch(&services, &group.group_id, &topics, member_and_epoch).await;
+                let fetched = fetch(&services, &context, &group.group_id, &topics, member_and_epoch).await;
                 groups.push(group_result(group.group_id, fetched));
             }
-            return context.respond(&response.with_groups(groups));
+            return context.respond(&response().with_groups(groups));
         }
         let topics = request
             .topics
             .map(|topics| topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>());
-        let (fetched, error) = match fetch(&services, &request.group_id, &topics, (None, MemberEpoch(-1))).await {
-            Ok(fetched) => (fetched, ErrorCode::None),
-            // Versions without a group-level error code return the error for each partition.
-            Err(error) if context.api_version < GROUP_ERROR_SINCE => (with_error(&topics, error), ErrorCode::None),
-            Err(error) => (with_error(&topics, error), error),
-        };
+        let (fetched, error) =
+            match fetch(&services, &context, &request.group_id, &topics, (None, MemberEpoch(-1))).await {
+                Ok(fetched) => (fetched, ErrorCode::None),
+                // Versions without a group-level error code return the error for each partition.
+                Err(error) if context.api_version < GROUP_ERROR_SINCE => (with_error(&topics, error), ErrorCode::None),
+                Err(error) => (with_error(&topics, error), error),
+            };
         let topics = fetched.into_iter().map(|(name, partitions)| {
             let partitions = partitions.into_iter().map(|(index, fetched)| partition_result(index, fetched)).collect();
             OffsetFetchResponseTopic::default().with_name(name).with_partitions(partitions)
         });
-        context.respond(&response.with_error_code(error.code()).with_topics(topics.collect()))
+        context.respond(&response().with_error_code(error.code()).with_topics(topics.collect()))
     }))
 }
 
 async fn fetch(
     services: &Services,
+    context: &RequestContext,
     group: &GroupId,
     requested: &PartitionFilter,
     (member, epoch): (Option<MemberId>, MemberEpoch),
 ) -> Result<FetchedOffsets, ErrorCode> {
-    let shard = shard_for(services, group.as_str())?;
+    let shard = shard_for(services, context, AclOperation::Describe, group.as_str())?;
     let pending = shard.execute(|groups, _| {
         let checked = groups.check_fetch(group.as_str(), member.as_ref(), epoch);
         (checked.map(|()| collect_offsets(groups.offsets_of(group.as_str()), requested)), Default::default())
     });
-    committed(services, pending).await?
+    let mut fetched = committed(services, pending).await??;
+    let Some(requested) = requested else {
+        fetched.retain(|(name, _)| context.is_authorized(AclOperation::Describe, Resource::Topic(name.as_str())));
+        return Ok(fetched);
+    };
+    for ((name, indexes), (_, partitions)) in requested.iter().zip(&mut fetched) {
+        if let Err(error) = context.authorize(AclOperation::Describe, Resource::Topic(name.as_str())) {
+            *partitions = indexes.iter().map(|index| (*index, Err(error))).collect();
+        }
+    }
+    Ok(fetched)
 }
 
 fn collect_offsets(offsets: Option<&GroupOffsets>, requested: &PartitionFilter) -> FetchedOffsets {

@@ -6,7 +6,7 @@ use super::{
     locate::{self, TopicRef},
 };
 use crate::partition::state::EpochEnd;
-use metadata::image::Image;
+use metadata::image::TopicImage;
 use protocol::{
     error_code::ErrorCode,
     ids::{LeaderEpoch, Offset, PartitionIndex},
@@ -16,6 +16,7 @@ use protocol::{
         offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult},
     },
 };
+use requests::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// Responds immediately. An epoch that is unknown to the log gets end offset -1 and no error.
@@ -25,10 +26,13 @@ pub(super) fn handle(
     request: OffsetForLeaderEpochRequest,
 ) -> HandlerResult {
     let image = services.metadata.image();
+    let is_broker = context.is_authorized(AclOperation::ClusterAction, Resource::Cluster);
     let topic = |topic: &OffsetForLeaderTopic| {
-        let partition = |requested: &OffsetForLeaderPartition| {
-            partition_result(requested, lookup(services, &image, topic.topic.as_str(), requested))
-        };
+        let name = TopicRef::Name(topic.topic.as_str());
+        let found =
+            if is_broker { name.find(&image) } else { name.find_authorized(context, AclOperation::Describe, &image) };
+        let partition =
+            |requested: &OffsetForLeaderPartition| partition_result(requested, lookup(services, found, requested));
         OffsetForLeaderTopicResult::default()
             .with_topic(topic.topic.clone())
             .with_partitions(topic.partitions.iter().map(partition).collect())
@@ -41,12 +45,10 @@ pub(super) fn handle(
 
 fn lookup(
     services: &Services,
-    image: &Image,
-    topic: &str,
+    topic: Result<&TopicImage, ErrorCode>,
     requested: &OffsetForLeaderPartition,
 ) -> Result<Option<EpochEnd>, ErrorCode> {
-    let topic = TopicRef::Name(topic).find(image)?;
-    let replica = locate::replica(services, topic, PartitionIndex(requested.partition))?;
+    let replica = locate::replica(services, topic?, PartitionIndex(requested.partition))?;
     let current_leader_epoch =
         (requested.current_leader_epoch >= 0).then_some(LeaderEpoch(requested.current_leader_epoch));
     let end = replica.end_offset_for_epoch(current_leader_epoch, LeaderEpoch(requested.leader_epoch));

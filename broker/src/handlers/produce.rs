@@ -34,6 +34,7 @@ use protocol::{
     },
     record_batch::BatchError,
 };
+use requests::authorizer::{AclOperation, Resource};
 use runtime::{
     buggify, rand,
     time::{self, Instant},
@@ -93,6 +94,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
 
 impl LeaderRequest for ProduceRequest {
     const WAITS_FOR_METADATA: bool = true;
+    const OPERATION: AclOperation = AclOperation::Write;
 
     fn partitions(&self, version: i16) -> impl Iterator<Item = (TopicRef<'_>, PartitionIndex)> {
         self.topic_data.iter().flat_map(move |topic| {
@@ -114,17 +116,20 @@ fn topic_ref(topic: &TopicProduceData, version: i16) -> TopicRef<'_> {
 fn produce(services: &Arc<Services>, context: &RequestContext, request: ProduceRequest) -> HandlerResult {
     let image = services.metadata.image();
     let (acks, timeout_ms) = (request.acks, request.timeout_ms);
-    let topics = extract_batches(&image, request, context.api_version);
+    let topics = extract_batches(context, &image, request);
     let (services, context) = (services.clone(), context.clone());
     let mut appending = Box::pin(async move { append(services, context, &image, acks, timeout_ms, topics).await });
     // Nearly every request is appended without a wait, and needs no task.
     appending.as_mut().now_or_never().unwrap_or_else(|| HandlerResult::Running(appending))
 }
 
-/// Extracts the batches by topic, and drops every reference to the request buffer except the records.
-fn extract_batches(image: &Image, request: ProduceRequest, version: i16) -> Vec<TopicBatches> {
+/// Authorizes each topic, extracts its batches, and drops every reference to the request buffer except the records.
+fn extract_batches(context: &RequestContext, image: &Image, request: ProduceRequest) -> Vec<TopicBatches> {
+    let transactional_id = request.transactional_id.as_ref().map(|id| Resource::TransactionalId(id.as_str()));
+    let authorized = transactional_id.map_or(Ok(()), |id| context.authorize(AclOperation::Write, id));
     let topics = request.topic_data.into_iter().map(|topic| {
-        let found = topic_ref(&topic, version).find(image);
+        let requested = topic_ref(&topic, context.api_version);
+        let found = authorized.and_then(|()| requested.find_authorized(context, AclOperation::Write, image));
         let (name, topic_id, topic_error) = match found {
             // Kafka makes an exception for the client id `__admin_client`, which any client can claim.
             Ok(topic) if is_internal(&topic.name) => {
@@ -151,7 +156,7 @@ async fn append(
 ) -> HandlerResult {
     let mut pending = Vec::new();
     let mut validator = BatchValidator::new(&services.validation_slots, context.api_version);
-    let mut response = ProduceResponse::default().with_throttle_time_ms(context.throttle_time_ms());
+    let mut response = ProduceResponse::default();
     for topic in topics {
         let position = response.responses.len();
         let mut partitions = Vec::with_capacity(topic.batches.len());
@@ -276,6 +281,7 @@ fn error_result(partition: PartitionIndex, rejection: Rejection, version: i16) -
 }
 
 fn finish(services: &Services, context: &RequestContext, mut response: ProduceResponse, acks: i16) -> ResponseAction {
+    response.throttle_time_ms = context.throttle(context.request_bytes);
     let topics = response.responses.iter_mut();
     let failed = topics.flat_map(|topic| {
         let topic_id = TopicId(topic.topic_id);

@@ -10,6 +10,7 @@ use protocol::{
     error_code::ErrorCode,
     internal::{ProducerSnapshotRequest, ProducerSnapshotResponse},
 };
+use requests::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 use storage::ProducerState;
 
@@ -19,7 +20,8 @@ pub(super) fn handle(
     context: &RequestContext,
     request: ProducerSnapshotRequest,
 ) -> HandlerResult {
-    context.done(&match producers(services, &request) {
+    let authorized = context.authorize(AclOperation::ClusterAction, Resource::Cluster);
+    context.done(&match authorized.and_then(|()| producers(services, &request)) {
         Ok(producers) => ProducerSnapshotResponse {
             error_code: ErrorCode::None.code(),
             snapshot: producers.encode_snapshot().into(),

@@ -15,6 +15,7 @@ use protocol::{
     error_code::ErrorCode,
     messages::{StrBytes, SyncGroupRequest, SyncGroupResponse},
 };
+use requests::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// The first version in which a client sends the expected protocol type and name (KIP-559).
@@ -25,7 +26,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     if context.api_version >= PROTOCOL_SINCE && (request.protocol_type.is_none() || request.protocol_name.is_none()) {
         return HandlerResult::Done(respond(context, SyncResponse::rejected(ErrorCode::InconsistentGroupProtocol)));
     }
-    let shard = match shard_for_nonempty(services, request.group_id.as_str()) {
+    let shard = match shard_for_nonempty(services, context, AclOperation::Read, request.group_id.as_str()) {
         Ok(shard) => shard,
         Err(error) => return HandlerResult::Done(respond(context, SyncResponse::rejected(sync_error(error)))),
     };

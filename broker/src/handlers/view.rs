@@ -12,16 +12,6 @@ use protocol::{
     messages::{StrBytes, WireBrokerId},
 };
 
-/// The authorized operations on a topic when there is no authorizer: read, write, create, delete, alter, describe,
-/// describe configs and alter configs. One bit per code of `AclOperation.java`, as in
-/// `AclEntry.supportedOperations(TOPIC)`.
-pub(super) const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
-/// The authorized operations on the cluster when there is no authorizer: create, alter, describe, cluster action,
-/// describe configs, alter configs and idempotent write (`AclEntry.supportedOperations(CLUSTER)`).
-pub(super) const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
-/// The wire value for authorized operations that were not requested.
-pub(super) const OPERATIONS_UNKNOWN: i32 = i32::MIN;
-
 /// The cluster at one metadata offset, seen through one listener.
 #[derive(Clone, Copy)]
 pub(super) struct ClusterView<'a> {

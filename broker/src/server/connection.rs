@@ -8,16 +8,14 @@ use super::{
     budget::{BudgetShare, OverdraftPermit, RequestBudget},
     responses::{Pipelining, ResponseQueue},
 };
-use crate::handlers::{
-    self, Services,
-    context::{ConnectionInfo, HandlerResult, RequestContext, ResponseAction},
-};
+use crate::handlers::{self, Services};
 use bytes::BytesMut;
 use protocol::{
     api::{ApiKey, JOIN_GROUP, PRODUCE, SYNC_GROUP},
     frame::{FrameError, FrameReader, encode_unsupported_api_versions, parse_request_head},
     ids::MonotonicMillis,
 };
+use requests::context::{ConnectionInfo, HandlerResult, RequestContext, ResponseAction};
 use runtime::{
     net::{BodySlice, ReadHalf, Stream, WriteHalf},
     sync::Notify,

@@ -110,7 +110,17 @@ impl Cluster {
 
     /// Starts a node that is down.
     pub fn boot(&mut self, id: i32) {
-        let (broker, controller) = (self.broker_config(id), self.controller_config(id));
+        self.boot_with(id, &[], &[]);
+    }
+
+    /// Like [`Cluster::boot`], with additional configs for the node's broker and for its controller.
+    pub fn boot_with(&mut self, id: i32, broker: &[(&str, &str)], controller: &[(&str, &str)]) {
+        let with = |configs: &[(&str, &str)]| {
+            let common = Properties::clone(&self.properties);
+            Arc::new(configs.iter().fold(common, |all, (name, value)| all.with(name, value).unwrap()))
+        };
+        let broker = BrokerConfig { properties: with(broker), ..self.broker_config(id) };
+        let controller = ControllerConfig { properties: with(controller), ..self.controller_config(id) };
         let host = self.hosts.get_mut(&id).unwrap();
         let (trigger, stop) = sync::shutdown();
         host.stop = Some(trigger);
@@ -183,12 +193,17 @@ impl Cluster {
         format!("10.0.0.{id}:{INTER_BROKER_PORT}")
     }
 
+    /// Returns the address of a node's controller listener.
+    pub fn controller_address(id: i32) -> String {
+        format!("10.0.0.{id}:{CONTROLLER_PORT}")
+    }
+
     fn controllers(&self) -> BTreeMap<BrokerId, String> {
-        self.hosts.keys().map(|id| (BrokerId(*id), format!("10.0.0.{id}:{CONTROLLER_PORT}"))).collect()
+        self.hosts.keys().map(|id| (BrokerId(*id), Self::controller_address(*id))).collect()
     }
 
     fn controller_config(&self, id: i32) -> ControllerConfig {
-        let bind = format!("10.0.0.{id}:{CONTROLLER_PORT}");
+        let bind = Self::controller_address(id);
         ControllerConfig {
             inter_broker_listener: self.broker_config(id).inter_broker_listener.name,
             ..ControllerConfig::new(BrokerId(id), CLUSTER, bind, self.controllers(), self.properties.clone())

@@ -28,6 +28,10 @@ use protocol::{
     ids::{BrokerId, MonotonicMillis, TopicId},
     messages::{BrokerHeartbeatRequest, Encodable, HeaderVersion, Request},
 };
+use requests::{
+    authorizer::{AclOperation, Resource},
+    context::RequestContext,
+};
 use std::collections::BTreeMap;
 
 /// Returns a response with the given throttle time, in milliseconds.
@@ -39,8 +43,8 @@ pub trait Operation: Clone + Send + Sync + 'static {
     type Response: Send + 'static;
     /// Whether the request originates from a broker, as opposed to being forwarded for a client.
     const IS_FROM_BROKER: bool = false;
-    /// The error for a forwarded request whose client is not authorized.
-    const AUTHORIZATION_ERROR: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
+    /// The permission on the cluster that the client of a forwarded request needs.
+    const CLUSTER_OPERATION: AclOperation = AclOperation::Alter;
     /// Sets the response's throttle time. The default is for a response without that field.
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> = |response, _| response;
 
@@ -49,6 +53,15 @@ pub trait Operation: Clone + Send + Sync + 'static {
 
     /// Returns the response when the whole request fails: it is unauthorized, times out, or the controller is inactive.
     fn error_response(&self, code: ErrorCode) -> Self::Response;
+
+    /// Authorizes a forwarded request. An operation on several resources overrides this: it removes the denied ones
+    /// from the request, and returns the response for them.
+    ///
+    /// # Errors
+    /// If the whole request is denied.
+    fn authorize(&mut self, context: &RequestContext, _image: &Image) -> Result<Option<Self::Response>, ErrorCode> {
+        context.authorize(Self::CLUSTER_OPERATION, Resource::Cluster).map(|()| None)
+    }
 
     /// Decides the operation and updates the in-memory state, such as the sender's session or the log reports.
     fn handle(&self, control: &mut ControllerState, image: &Image, now: MonotonicMillis) -> Decision<Self::Response> {
@@ -65,9 +78,10 @@ pub trait Operation: Clone + Send + Sync + 'static {
         vec![self]
     }
 
-    /// Appends the response to the next slice of the same request. Required if [`Self::into_slices`] splits.
+    /// Appends the response to another part of the same request. Required if [`Self::into_slices`] or
+    /// [`Self::authorize`] splits.
     fn append(_response: &mut Self::Response, _next: Self::Response) {
-        unreachable!("the request has one slice");
+        unreachable!("the request has one part");
     }
 
     /// Returns the sender's principal, if a broker's request has such a field. The empty string means anonymous.
@@ -84,6 +98,13 @@ pub trait Operation: Clone + Send + Sync + 'static {
     fn as_heartbeat(&self) -> Option<&BrokerHeartbeatRequest> {
         None
     }
+}
+
+/// Removes the elements of a request for which `deny` returns a result, and returns those results.
+fn remove_denied<T, R>(elements: &mut Vec<T>, deny: impl Fn(&T) -> Option<R>) -> Vec<R> {
+    let mut results = Vec::new();
+    elements.retain(|element| deny(element).map(|result| results.push(result)).is_none());
+    results
 }
 
 /// The inputs of a forwarded request's decision that are neither in the request nor in the metadata.

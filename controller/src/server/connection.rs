@@ -12,21 +12,19 @@ use protocol::{
     frame::{FrameReader, encode_unsupported_api_versions, parse_request_head},
     ids::BrokerId,
 };
+use requests::context::{ConnectionInfo, RequestContext, ResponseAction, ResponseFuture};
 use runtime::{
     net::{Stream, WriteHalf},
     sync::Shutdown,
     time,
 };
-use std::{collections::BTreeSet, future::Future, pin::Pin, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, future::Future, net::SocketAddr, pin::Pin, sync::Arc, time::Duration};
 
 /// The maximum number of in-flight requests per connection.
 const IN_FLIGHT_MAX: usize = 64;
 
 /// The minimum interval between idle checks, which repeat while a response is pending.
 const IDLE_CHECK_MIN: Duration = Duration::from_secs(1);
-
-/// The future of an encoded response. `None` closes the connection.
-pub type PendingResponse = Pin<Box<dyn Future<Output = Option<Bytes>> + Send>>;
 
 /// The brokers that sent heartbeats over a connection. A disconnect is the first sign that they have failed.
 pub type HeartbeatSenders = BTreeSet<BrokerId>;
@@ -53,10 +51,13 @@ pub struct ConnectionLimits {
 /// [`CloseReason::Stopping`].
 pub async fn serve(
     stream: Stream,
+    peer: SocketAddr,
     handlers: Arc<ControllerApis>,
     limits: ConnectionLimits,
     shutdown: Shutdown,
 ) -> HeartbeatSenders {
+    let info =
+        Arc::new(ConnectionInfo::new(handlers.listener.clone(), Plane::Controller, peer, handlers.authorizer.clone()));
     let (mut read, mut write) = stream.into_split();
     let frames = FrameReader::new(limits.frame_bytes_max);
     let mut last_read = time::now();
@@ -65,7 +66,7 @@ pub async fn serve(
     let stopping = shutdown.requested();
     let mut stopping = std::pin::pin!(stopping);
     let end = loop {
-        match start_requests(&handlers, &frames, &mut buffer, &mut responses, &mut senders) {
+        match start_requests(&handlers, &info, &frames, &mut buffer, &mut responses, &mut senders) {
             Ok(()) => {}
             Err(error) => {
                 tracing::info!(%error, "closing connection: invalid request");
@@ -75,8 +76,8 @@ pub async fn serve(
         runtime::select! {
             () = &mut stopping => break CloseReason::Stopping,
             Some(response) = responses.next(), if !responses.is_empty() => {
-                let Some(response) = response else { break CloseReason::Broken };
-                if !send(&mut write, response, &mut stopping).await {
+                let ResponseAction::Send { head, .. } = response else { break CloseReason::Broken };
+                if !send(&mut write, head, &mut stopping).await {
                     break CloseReason::Broken;
                 }
             }
@@ -105,20 +106,23 @@ pub async fn serve(
 /// Starts handling the buffered requests, up to the in-flight limit.
 fn start_requests(
     handlers: &Arc<ControllerApis>,
+    info: &Arc<ConnectionInfo>,
     frames: &FrameReader,
     buffer: &mut BytesMut,
-    responses: &mut FuturesOrdered<PendingResponse>,
+    responses: &mut FuturesOrdered<ResponseFuture>,
     senders: &mut HeartbeatSenders,
 ) -> Result<(), protocol::frame::FrameError> {
     while responses.len() < IN_FLIGHT_MAX {
         let Some(frame) = frames.next(buffer)? else { return Ok(()) };
         let head = parse_request_head(frame, Plane::Controller)?;
         if head.is_unsupported_api_versions() {
-            let response = encode_unsupported_api_versions(head.correlation_id).freeze();
-            responses.push_back(Box::pin(std::future::ready(Some(response))));
+            let head = encode_unsupported_api_versions(head.correlation_id).freeze();
+            responses.push_back(Box::pin(std::future::ready(ResponseAction::Send { head, body: Vec::new() })));
             continue;
         }
-        let InFlightRequest { response, heartbeat_of } = handlers.clone().handle(&head)?;
+        let client_id = head.client_id.as_deref().map(Arc::from);
+        let context = RequestContext::new(info.clone(), &head, client_id, time::now() + handlers.request_timeout);
+        let InFlightRequest { response, heartbeat_of } = handlers.clone().handle(context, &head)?;
         senders.extend(heartbeat_of);
         responses.push_back(response);
     }

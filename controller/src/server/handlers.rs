@@ -1,16 +1,12 @@
 //! Request dispatch for the controller plane.
 //!
-//! Every request is decoded, given a context, throttled and authorized here. Requests that may change metadata go to
-//! the event loop in `decisions.rs`. Read-only requests are served from the committed and applied metadata.
+//! Every request is decoded and authorized here. Requests that may change metadata go to the event loop in
+//! `decisions.rs`. Read-only requests are served from the committed and applied metadata.
 
 mod envelope;
 mod reads;
 
-use super::{
-    connection::PendingResponse,
-    context::{Authorizer, Principal, RequestContext},
-    decisions::ControllerHandle,
-};
+use super::decisions::ControllerHandle;
 use crate::{
     control::operations::Operation,
     raft::{QuorumConfig, Raft},
@@ -23,6 +19,10 @@ use protocol::{
     ids::BrokerId,
     internal::{MetadataFetchRequest, RaftRequest, RaftResponse},
     messages::{ApiVersionsRequest, DescribeClusterRequest, Encodable, EnvelopeRequest, HeaderVersion},
+};
+use requests::{
+    authorizer::{AclOperation, Authorizer, Principal, Resource},
+    context::{RequestContext, ResponseAction, ResponseFuture},
 };
 use runtime::time;
 use std::{sync::Arc, time::Duration};
@@ -42,7 +42,7 @@ pub struct ControllerApis {
     /// The handle to the controller's event loop.
     pub controller: ControllerHandle,
     /// Authorizes each request.
-    pub authorizer: Authorizer,
+    pub authorizer: Arc<Authorizer>,
     /// The timeout for requests that do not specify one.
     pub request_timeout: Duration,
     /// This node's static configuration.
@@ -52,7 +52,7 @@ pub struct ControllerApis {
 /// A decoded request whose response is pending.
 pub struct InFlightRequest {
     /// The future of the encoded response.
-    pub response: PendingResponse,
+    pub response: ResponseFuture,
     /// The sending broker, if the request is a BrokerHeartbeat.
     pub heartbeat_of: Option<BrokerId>,
 }
@@ -66,12 +66,16 @@ macro_rules! dispatch {
             ///
             /// # Errors
             /// If the request cannot be decoded. The connection is then closed.
-            pub fn handle(self: Arc<Self>, head: &RequestHead) -> Result<InFlightRequest, FrameError> {
+            pub fn handle(
+                self: Arc<Self>,
+                context: RequestContext,
+                head: &RequestHead,
+            ) -> Result<InFlightRequest, FrameError> {
                 use protocol::{internal::*, messages::*};
                 Ok(match head.api_key.0 {
-                    $(<$operation as Request>::KEY => self.submit::<$operation>(head, decode_body(head)?),)*
+                    $(<$operation as Request>::KEY => self.submit::<$operation>(context, decode_body(head)?),)*
                     $(<$request as Request>::KEY => {
-                        InFlightRequest { response: self.$method(head, decode_body(head)?), heartbeat_of: None }
+                        InFlightRequest { response: self.$method(context, decode_body(head)?), heartbeat_of: None }
                     })*
                     _ => return Err(FrameError::UnknownApi(head.api_key)),
                 })
@@ -83,52 +87,36 @@ macro_rules! dispatch {
 protocol::with_apis!(controller, dispatch);
 
 impl ControllerApis {
-    fn envelope(self: Arc<Self>, head: &RequestHead, request: EnvelopeRequest) -> PendingResponse {
-        let (context, authorized) = self.authorize(head, envelope::principal(&request));
-        Box::pin(async move { context.respond(&envelope::handle(&self, &context, request, authorized).await) })
+    fn envelope(self: Arc<Self>, context: RequestContext, request: EnvelopeRequest) -> ResponseFuture {
+        Box::pin(async move { context.respond(&envelope::handle(&self, &context, request).await) })
     }
 
     /// ApiVersions needs no authorization, because a client sends it before it identifies itself.
-    fn api_versions(self: Arc<Self>, head: &RequestHead, request: ApiVersionsRequest) -> PendingResponse {
-        let context = self.context(head, Principal::anonymous());
+    fn api_versions(self: Arc<Self>, context: RequestContext, request: ApiVersionsRequest) -> ResponseFuture {
         Box::pin(async move { context.respond(&reads::api_versions(&self, &context, &request)) })
     }
 
-    fn describe_cluster(self: Arc<Self>, head: &RequestHead, request: DescribeClusterRequest) -> PendingResponse {
-        let (context, authorized) = self.authorize(head, Principal::anonymous());
-        Box::pin(async move { context.respond(&reads::describe_cluster(&self, &context, &request, authorized)) })
+    fn describe_cluster(self: Arc<Self>, context: RequestContext, request: DescribeClusterRequest) -> ResponseFuture {
+        Box::pin(async move { context.respond(&reads::describe_cluster(&self, &context, &request)) })
     }
 
-    fn metadata_fetch(self: Arc<Self>, head: &RequestHead, request: MetadataFetchRequest) -> PendingResponse {
-        let (context, authorized) = self.authorize(head, Principal::parse(&request.principal));
+    fn metadata_fetch(self: Arc<Self>, context: RequestContext, request: MetadataFetchRequest) -> ResponseFuture {
+        let (context, authorized) = authorize_node(context, &request.principal);
         Box::pin(async move { context.respond(&reads::metadata_fetch(&self, &context, &request, authorized).await) })
     }
 
-    fn raft(self: Arc<Self>, head: &RequestHead, request: RaftRequest) -> PendingResponse {
-        let (context, authorized) = self.authorize(head, Principal::parse(&request.principal));
+    fn raft(self: Arc<Self>, context: RequestContext, request: RaftRequest) -> ResponseFuture {
+        let (context, authorized) = authorize_node(context, &request.principal);
         Box::pin(async move { context.respond(&self.raft_response(request, authorized).await) })
     }
 
-    fn context(&self, head: &RequestHead, principal: Principal) -> RequestContext {
-        let mut context = RequestContext::new(self.listener.clone(), principal, head, self.request_timeout);
-        context.throttle = throttle(&context);
-        context
-    }
-
-    /// Returns a request's context and the result of its authorization.
-    fn authorize(&self, head: &RequestHead, principal: Principal) -> (RequestContext, Result<(), ErrorCode>) {
-        let context = self.context(head, principal);
-        let authorized = self.authorizer.authorize(&context);
-        (context, authorized)
-    }
-
     /// Authorizes and starts a broker's request.
-    fn submit<O>(self: Arc<Self>, head: &RequestHead, operation: O) -> InFlightRequest
+    fn submit<O>(self: Arc<Self>, context: RequestContext, operation: O) -> InFlightRequest
     where
         O: Operation<Response: Encodable + HeaderVersion>,
     {
         let heartbeat_of = operation.as_heartbeat().map(|heartbeat| heartbeat.broker_id.into());
-        let (context, mut authorized) = self.authorize(head, Principal::parse(operation.principal()));
+        let (context, mut authorized) = authorize_node(context, operation.principal());
         if let Some(cluster_id) = operation.cluster_id_to_check() {
             authorized = authorized.and_then(|()| self.check_cluster_id(cluster_id));
         }
@@ -141,7 +129,7 @@ impl ControllerApis {
         context: RequestContext,
         operation: O,
         authorized: Result<(), ErrorCode>,
-    ) -> Option<Bytes>
+    ) -> ResponseAction
     where
         O: Operation<Response: Encodable + HeaderVersion>,
     {
@@ -184,9 +172,10 @@ impl ControllerApis {
     }
 }
 
-/// Returns the throttle time, which is always zero. Requests between nodes are exempt from quotas, as in Kafka
-/// (`ClientRequestQuotaManager.maybeRecordExempt`), and throttling a forwarded request is up to the broker that
-/// received it.
-fn throttle(_context: &RequestContext) -> Duration {
-    Duration::ZERO
+/// Returns the context of a request from a broker or a controller that names `principal` in its body, and whether that
+/// principal has `ClusterAction`.
+fn authorize_node(context: RequestContext, principal: &str) -> (RequestContext, Result<(), ErrorCode>) {
+    let context = context.with_principal(Principal::parse(principal));
+    let authorized = context.authorize(AclOperation::ClusterAction, Resource::Cluster);
+    (context, authorized)
 }

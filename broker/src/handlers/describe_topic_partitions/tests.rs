@@ -1,5 +1,6 @@
 use super::*;
-use crate::handlers::fixture::{LISTENER, MetadataFixture};
+use crate::handlers::fixture::{LISTENER, MetadataFixture, context};
+use protocol::api::DESCRIBE_TOPIC_PARTITIONS;
 use protocol::messages::{
     StrBytes, TopicName,
     describe_topic_partitions_request::{Cursor as RequestCursor, TopicRequest},
@@ -27,7 +28,7 @@ fn with_cursor(
 /// Formats a page as text: the topics with their partitions, then the cursor.
 fn page(cluster: &MetadataFixture, request: &DescribeTopicPartitionsRequest, page_max: i32) -> String {
     let view = ClusterView { image: cluster.image(), listener: LISTENER, node_id: BrokerId(1) };
-    let response = describe(view, request, page_max);
+    let response = describe(&context(DESCRIBE_TOPIC_PARTITIONS, 0), view, request, page_max);
     let mut text: Vec<String> = response
         .topics
         .iter()
@@ -121,7 +122,7 @@ fn pagination_lists_each_partition_once() {
         let mut seen = Vec::new();
         let mut request = request_for(&[], limit);
         loop {
-            let response = describe(view, &request, LIMIT);
+            let response = describe(&context(DESCRIBE_TOPIC_PARTITIONS, 0), view, &request, LIMIT);
             for topic in &response.topics {
                 let name = topic.name.as_ref().expect("the topic has a name").to_string();
                 seen.extend(topic.partitions.iter().map(|partition| (name.clone(), partition.partition_index)));

@@ -1,10 +1,12 @@
 //! Pure. Builds the Metadata response for each API version.
 //!
 //! The rules follow `KafkaApis.handleTopicMetadataRequest` and `KRaftMetadataCache.getTopicMetadata`. Called by the
-//! `metadata` handler, which auto-creates the missing topics if that is allowed.
+//! `metadata` handler, which auto-creates the missing topics.
 
-use crate::handlers::view::{
-    CLUSTER_OPERATIONS, ClusterView, OPERATIONS_UNKNOWN, TOPIC_OPERATIONS, is_internal, text, wire_ids,
+use crate::handlers::{
+    context::RequestContext,
+    locate::TopicRef,
+    view::{ClusterView, is_internal, text, wire_ids},
 };
 use metadata::image::{PartitionImage, TopicImage};
 use protocol::{
@@ -18,26 +20,28 @@ use protocol::{
     },
     topic_name,
 };
+use requests::authorizer::{AclOperation, Resource};
 
 /// The first version that can request topics by id (KIP-516; versions 10 and 11 have the field but do not support it).
 const TOPIC_IDS_SINCE: i16 = 12;
 
-/// A Metadata response, with the topics that are candidates for auto-creation.
+/// A Metadata response, with the topics to create automatically.
 pub(super) struct MetadataResult {
     /// The response, built from the current metadata.
     pub response: MetadataResponse,
-    /// The requested topics that have valid names but do not exist.
+    /// The requested topics that do not exist, and that the broker and the principal may create.
     pub missing: Vec<String>,
 }
 
-/// Builds the response to `request` in `version`.
+/// Builds the response to `request`. A request for all topics omits those that the principal may not describe.
 pub(super) fn build(
+    context: &RequestContext,
     view: ClusterView<'_>,
     cluster_id: &str,
     request: &MetadataRequest,
-    version: i16,
+    auto_create: bool,
 ) -> MetadataResult {
-    let mut missing = Vec::new();
+    let (version, mut missing) = (context.api_version, Vec::new());
     let mut response = MetadataResponse::default()
         .with_cluster_id(Some(text(cluster_id)))
         .with_controller_id(view.controller_id().into())
@@ -52,55 +56,50 @@ pub(super) fn build(
                 })
                 .collect(),
         );
-    if (8..=10).contains(&version) && request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = CLUSTER_OPERATIONS;
-    }
-    let operations = if request.include_topic_authorized_operations { TOPIC_OPERATIONS } else { OPERATIONS_UNKNOWN };
-    let describe = |topic: &TopicImage| topic_metadata(view, topic, operations, version);
+    let is_requested = (8..=10).contains(&version) && request.include_cluster_authorized_operations;
+    response.cluster_authorized_operations = context.authorized_operations(is_requested, Resource::Cluster);
+    let describe = |topic: &TopicImage| {
+        let is_requested = version >= 8 && request.include_topic_authorized_operations;
+        let operations = context.authorized_operations(is_requested, Resource::Topic(&topic.name));
+        topic_metadata(view, topic, version).with_topic_authorized_operations(operations)
+    };
+    let describe_requested = |requested: &MetadataRequestTopic| {
+        let name = requested.name.as_ref().map(|name| name.as_str());
+        let error = match (find(context, view, requested), name) {
+            (Ok(topic), _) => return describe(topic),
+            (Err(ErrorCode::UnknownTopicOrPartition), Some(name)) if topic_name::validate(name).is_err() => {
+                ErrorCode::InvalidTopicException
+            }
+            (Err(unknown @ ErrorCode::UnknownTopicOrPartition), Some(name)) if auto_create => {
+                context.authorize_creation(name).inspect(|()| missing.push(name.to_owned())).err().unwrap_or(unknown)
+            }
+            (Err(error), _) => error,
+        };
+        topic_error(name, TopicId(requested.topic_id), error)
+    };
     response.topics = match &request.topics {
-        None => view.image.topics_by_name().map(describe).collect(),
         // Version 0 has no null list, so an empty list means all topics.
-        Some(topics) if topics.is_empty() && version == 0 => view.image.topics_by_name().map(describe).collect(),
-        Some(topics) => topics
-            .iter()
-            .map(|requested| match find(view, requested, version) {
-                TopicLookup::Topic(topic) => describe(topic),
-                TopicLookup::Missing(name) => {
-                    missing.push(name.to_owned());
-                    topic_error(Some(name), TopicId::ZERO, ErrorCode::UnknownTopicOrPartition)
-                }
-                TopicLookup::Error(error) => {
-                    topic_error(requested.name.as_ref().map(|name| name.as_str()), TopicId(requested.topic_id), error)
-                }
-            })
-            .collect(),
+        Some(topics) if !topics.is_empty() || version > 0 => topics.iter().map(describe_requested).collect(),
+        _ => {
+            let is_visible =
+                |topic: &&TopicImage| context.is_authorized(AclOperation::Describe, Resource::Topic(&topic.name));
+            view.image.topics_by_name().filter(is_visible).map(describe).collect()
+        }
     };
     MetadataResult { response, missing }
 }
 
-enum TopicLookup<'a> {
-    Topic(&'a TopicImage),
-    Missing(&'a str),
-    Error(ErrorCode),
-}
-
-fn find<'a>(view: ClusterView<'a>, requested: &'a MetadataRequestTopic, version: i16) -> TopicLookup<'a> {
-    let by_id = !requested.topic_id.is_nil();
-    match &requested.name {
-        _ if by_id && version < TOPIC_IDS_SINCE => TopicLookup::Error(ErrorCode::InvalidRequest),
-        _ if by_id => match view.image.topic(TopicId(requested.topic_id)) {
-            Some(topic) => TopicLookup::Topic(topic),
-            None => TopicLookup::Error(ErrorCode::UnknownTopicId),
-        },
-        None => TopicLookup::Error(ErrorCode::InvalidRequest),
-        Some(name) => match view.image.topic_by_name(name.as_str()) {
-            Some(topic) => TopicLookup::Topic(topic),
-            None if topic_name::validate(name.as_str()).is_err() => {
-                TopicLookup::Error(ErrorCode::InvalidTopicException)
-            }
-            None => TopicLookup::Missing(name.as_str()),
-        },
-    }
+fn find<'a>(
+    context: &RequestContext,
+    view: ClusterView<'a>,
+    requested: &MetadataRequestTopic,
+) -> Result<&'a TopicImage, ErrorCode> {
+    let topic = match (requested.topic_id.is_nil(), &requested.name) {
+        (true, Some(name)) => TopicRef::Name(name.as_str()),
+        (false, _) if context.api_version >= TOPIC_IDS_SINCE => TopicRef::Id(TopicId(requested.topic_id)),
+        _ => return Err(ErrorCode::InvalidRequest),
+    };
+    topic.find_authorized(context, AclOperation::Describe, view.image)
 }
 
 fn topic_error(name: Option<&str>, topic_id: TopicId, error: ErrorCode) -> MetadataResponseTopic {
@@ -111,12 +110,11 @@ fn topic_error(name: Option<&str>, topic_id: TopicId, error: ErrorCode) -> Metad
         .with_is_internal(name.is_some_and(is_internal))
 }
 
-fn topic_metadata(view: ClusterView<'_>, topic: &TopicImage, operations: i32, version: i16) -> MetadataResponseTopic {
+fn topic_metadata(view: ClusterView<'_>, topic: &TopicImage, version: i16) -> MetadataResponseTopic {
     MetadataResponseTopic::default()
         .with_name(Some(topic_name(&topic.name)))
         .with_topic_id(topic.id.0)
         .with_is_internal(is_internal(&topic.name))
-        .with_topic_authorized_operations(if version >= 8 { operations } else { OPERATIONS_UNKNOWN })
         .with_partitions(topic.partitions().map(|(index, state)| partition(view, index, state, version)).collect())
 }
 

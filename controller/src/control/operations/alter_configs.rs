@@ -1,9 +1,8 @@
 //! Pure. AlterConfigs (33): a client replaces the dynamic configs of resources.
 
 use crate::control::alter_configs::legacy_alter;
-use protocol::{
-    error_code::ErrorCode,
-    messages::{AlterConfigsRequest, AlterConfigsResponse, alter_configs_response::AlterConfigsResourceResponse},
+use protocol::messages::{
+    AlterConfigsRequest, AlterConfigsResponse, alter_configs_response::AlterConfigsResourceResponse,
 };
 
 /// Implements `Operation` for AlterConfigs or IncrementalAlterConfigs, whose messages have the same fields but no
@@ -14,15 +13,26 @@ macro_rules! config_operation {
         const _: () = {
             use crate::control::{
                 ControllerState, MetadataDraft,
-                operations::{Operation, ThrottleSetter, alter_configs::resource_error},
+                operations::{Operation, ThrottleSetter, remove_denied},
                 slices::{resource_key, size, slice},
             };
-            use metadata::config::Properties;
+            use metadata::{config::Properties, image::Image};
             use protocol::{error_code::ErrorCode, ids::MonotonicMillis, messages::StrBytes};
+            use requests::{
+                authorizer::{AclOperation, Resource},
+                context::RequestContext,
+            };
+
+            fn failed(resource_type: i8, name: &StrBytes, code: ErrorCode) -> $result {
+                <$result>::default()
+                    .with_resource_type(resource_type)
+                    .with_resource_name(name.clone())
+                    .with_error_code(code.code())
+                    .with_error_message(Some(StrBytes::from_static_str(code.message())))
+            }
 
             impl Operation for $request {
                 type Response = $response;
-                const AUTHORIZATION_ERROR: ErrorCode = ErrorCode::TopicAuthorizationFailed;
                 const WITH_THROTTLE_TIME: ThrottleSetter<$response> = <$response>::with_throttle_time_ms;
 
                 fn decide(&self, _: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) -> $response {
@@ -30,15 +40,17 @@ macro_rules! config_operation {
                 }
 
                 fn error_response(&self, code: ErrorCode) -> $response {
-                    let failed = self.resources.iter().map(|resource| {
-                        let code = resource_error(code, resource.resource_type);
-                        <$result>::default()
-                            .with_resource_type(resource.resource_type)
-                            .with_resource_name(resource.resource_name.clone())
-                            .with_error_code(code.code())
-                            .with_error_message(Some(StrBytes::from_static_str(code.message())))
+                    let results = self.resources.iter().map(|one| failed(one.resource_type, &one.resource_name, code));
+                    <$response>::default().with_responses(results.collect())
+                }
+
+                fn authorize(&mut self, context: &RequestContext, _: &Image) -> Result<Option<$response>, ErrorCode> {
+                    let denied = remove_denied(&mut self.resources, |one| {
+                        let resource = Resource::for_config(one.resource_type, one.resource_name.as_str());
+                        let code = context.authorize(AclOperation::AlterConfigs, resource).err()?;
+                        Some(failed(one.resource_type, &one.resource_name, code))
                     });
-                    <$response>::default().with_responses(failed.collect())
+                    Ok(Some(<$response>::default().with_responses(denied)))
                 }
 
                 fn into_slices(mut self, _: &Properties) -> Vec<Self> {
@@ -57,13 +69,3 @@ macro_rules! config_operation {
 pub(super) use config_operation;
 
 config_operation!(AlterConfigsRequest, AlterConfigsResponse, AlterConfigsResourceResponse, legacy_alter);
-
-/// Returns the error code for one resource when the whole request failed.
-pub(super) fn resource_error(code: ErrorCode, resource_type: i8) -> ErrorCode {
-    /// `ConfigResource.Type.TOPIC`
-    const TOPIC: i8 = 2;
-    match code {
-        ErrorCode::TopicAuthorizationFailed if resource_type != TOPIC => ErrorCode::ClusterAuthorizationFailed,
-        code => code,
-    }
-}

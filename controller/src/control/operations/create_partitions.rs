@@ -1,13 +1,18 @@
 //! Pure. CreatePartitions (37): a client adds partitions to topics.
 
-use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter};
+use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter, remove_denied};
 use crate::control::{ControllerState, MetadataDraft, topics};
+use metadata::image::Image;
 use protocol::{
     error_code::ErrorCode,
     ids::MonotonicMillis,
     messages::{
         CreatePartitionsRequest, CreatePartitionsResponse, create_partitions_response::CreatePartitionsTopicResult,
     },
+};
+use requests::{
+    authorizer::{AclOperation, Resource},
+    context::RequestContext,
 };
 
 /// A CreatePartitions request and the other inputs of its decision.
@@ -29,7 +34,6 @@ impl IntoOperation for CreatePartitionsRequest {
 
 impl Operation for CreatePartitions {
     type Response = CreatePartitionsResponse;
-    const AUTHORIZATION_ERROR: ErrorCode = ErrorCode::TopicAuthorizationFailed;
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> = CreatePartitionsResponse::with_throttle_time_ms;
 
     fn decide(&self, _: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) -> Self::Response {
@@ -40,6 +44,18 @@ impl Operation for CreatePartitions {
         let failed = |name| CreatePartitionsTopicResult::default().with_name(name).with_error_code(code.code());
         let results = self.request.topics.iter().map(|topic| failed(topic.name.clone()));
         CreatePartitionsResponse::default().with_results(results.collect())
+    }
+
+    fn authorize(&mut self, context: &RequestContext, _: &Image) -> Result<Option<Self::Response>, ErrorCode> {
+        let denied = remove_denied(&mut self.request.topics, |topic| {
+            let code = context.authorize(AclOperation::Alter, Resource::Topic(topic.name.as_str())).err()?;
+            Some(CreatePartitionsTopicResult::default().with_name(topic.name.clone()).with_error_code(code.code()))
+        });
+        Ok(Some(CreatePartitionsResponse::default().with_results(denied)))
+    }
+
+    fn append(response: &mut Self::Response, next: Self::Response) {
+        response.results.extend(next.results);
     }
 
     fn timeout_ms(&self) -> i32 {

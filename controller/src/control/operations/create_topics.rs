@@ -1,18 +1,19 @@
 //! Pure. CreateTopics (19): a client creates topics.
 
-use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter};
+use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter, remove_denied};
 use crate::control::{
     ControllerState, MetadataDraft,
     slices::{size, slice},
     topics,
 };
-use metadata::config::Properties;
+use metadata::{config::Properties, image::Image};
 use protocol::topic_name;
 use protocol::{
     error_code::ErrorCode,
     ids::{MonotonicMillis, TopicId},
     messages::{CreateTopicsRequest, CreateTopicsResponse, create_topics_response::CreatableTopicResult},
 };
+use requests::context::RequestContext;
 
 /// A CreateTopics request and the other inputs of its decision.
 #[derive(Clone, Debug)]
@@ -36,7 +37,6 @@ impl IntoOperation for CreateTopicsRequest {
 
 impl Operation for CreateTopics {
     type Response = CreateTopicsResponse;
-    const AUTHORIZATION_ERROR: ErrorCode = ErrorCode::TopicAuthorizationFailed;
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> = CreateTopicsResponse::with_throttle_time_ms;
 
     fn decide(&self, _: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) -> Self::Response {
@@ -49,6 +49,14 @@ impl Operation for CreateTopics {
         let failed = |name| CreatableTopicResult::default().with_name(name).with_error_code(code.code());
         let topics = self.request.topics.iter().map(|topic| failed(topic.name.clone()));
         CreateTopicsResponse::default().with_topics(topics.collect())
+    }
+
+    fn authorize(&mut self, context: &RequestContext, _: &Image) -> Result<Option<Self::Response>, ErrorCode> {
+        let denied = remove_denied(&mut self.request.topics, |topic| {
+            let code = context.authorize_creation(topic.name.as_str()).err()?;
+            Some(CreatableTopicResult::default().with_name(topic.name.clone()).with_error_code(code.code()))
+        });
+        Ok(Some(CreateTopicsResponse::default().with_topics(denied)))
     }
 
     fn timeout_ms(&self) -> i32 {

@@ -1,11 +1,16 @@
 //! Pure. DeleteTopics (20): a client deletes topics.
 
-use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter};
+use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter, remove_denied};
 use crate::control::{ControllerState, MetadataDraft, topics};
+use metadata::image::Image;
 use protocol::{
     error_code::ErrorCode,
-    ids::MonotonicMillis,
+    ids::{MonotonicMillis, TopicId},
     messages::{DeleteTopicsRequest, DeleteTopicsResponse, delete_topics_response::DeletableTopicResult},
+};
+use requests::{
+    authorizer::{AclOperation, Resource},
+    context::RequestContext,
 };
 
 /// A DeleteTopics request and the other inputs of its decision.
@@ -27,7 +32,6 @@ impl IntoOperation for DeleteTopicsRequest {
 
 impl Operation for DeleteTopics {
     type Response = DeleteTopicsResponse;
-    const AUTHORIZATION_ERROR: ErrorCode = ErrorCode::TopicAuthorizationFailed;
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> = DeleteTopicsResponse::with_throttle_time_ms;
 
     fn decide(&self, _: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) -> Self::Response {
@@ -40,6 +44,32 @@ impl Operation for DeleteTopics {
         let by_either =
             self.request.topics.iter().map(|topic| failed(topic.name.clone()).with_topic_id(topic.topic_id));
         DeleteTopicsResponse::default().with_responses(by_name.chain(by_either).collect())
+    }
+
+    /// An id that `image` does not have is rejected here: it could identify a topic by the time of the decision.
+    fn authorize(&mut self, context: &RequestContext, image: &Image) -> Result<Option<Self::Response>, ErrorCode> {
+        if context.is_authorized(AclOperation::Delete, Resource::Cluster) {
+            return Ok(None);
+        }
+        let error = |name: &str| context.authorize(AclOperation::Delete, Resource::Topic(name)).err();
+        let failed =
+            |code: ErrorCode, name| DeletableTopicResult::default().with_name(name).with_error_code(code.code());
+        let mut denied = remove_denied(&mut self.request.topic_names, |name| {
+            Some(failed(error(name.as_str())?, Some(name.clone())))
+        });
+        denied.extend(remove_denied(&mut self.request.topics, |topic| {
+            let code = match (&topic.name, image.topic(TopicId(topic.topic_id))) {
+                (Some(name), _) => error(name.as_str())?,
+                (None, Some(found)) => error(&found.name)?,
+                (None, None) => ErrorCode::UnknownTopicId,
+            };
+            Some(failed(code, topic.name.clone()).with_topic_id(topic.topic_id))
+        }));
+        Ok(Some(DeleteTopicsResponse::default().with_responses(denied)))
+    }
+
+    fn append(response: &mut Self::Response, next: Self::Response) {
+        response.responses.extend(next.responses);
     }
 
     fn timeout_ms(&self) -> i32 {

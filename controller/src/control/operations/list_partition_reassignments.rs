@@ -7,9 +7,11 @@ use protocol::{
     ids::MonotonicMillis,
     messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, StrBytes},
 };
+use requests::authorizer::AclOperation;
 
 impl Operation for ListPartitionReassignmentsRequest {
     type Response = ListPartitionReassignmentsResponse;
+    const CLUSTER_OPERATION: AclOperation = AclOperation::Describe;
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> =
         ListPartitionReassignmentsResponse::with_throttle_time_ms;
 

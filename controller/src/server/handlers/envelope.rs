@@ -5,10 +5,7 @@
 //! its header, in the client's API version and with the client's correlation id. Neither has a length prefix.
 
 use super::ControllerApis;
-use crate::{
-    control::operations::{IntoOperation, Operation, OperationInputs},
-    server::context::{Principal, RequestContext},
-};
+use crate::control::operations::{IntoOperation, Operation, OperationInputs};
 use bytes::Bytes;
 use protocol::{
     api::Plane,
@@ -17,26 +14,34 @@ use protocol::{
     ids::TopicId,
     messages::{Encodable, EnvelopeRequest, EnvelopeResponse, HeaderVersion},
 };
+use requests::{
+    authorizer::{AclOperation, Principal, Resource},
+    context::RequestContext,
+};
 use runtime::{rand, time};
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Returns the principal of the client whose request is forwarded.
-pub(super) fn principal(request: &EnvelopeRequest) -> Principal {
+fn principal(request: &EnvelopeRequest) -> Principal {
     let text = request.request_principal.as_deref().and_then(|bytes| std::str::from_utf8(bytes).ok());
     Principal::parse(text.unwrap_or_default())
 }
 
 /// Handles the embedded request and wraps its response. `NOT_CONTROLLER` is returned on the envelope, so that the
-/// broker finds the active controller and the client never sees the error.
+/// broker finds the active controller and the client never sees the error. The sender needs `ClusterAction`, and the
+/// embedded request is authorized for the client's principal.
 pub(super) async fn handle(
     handlers: &ControllerApis,
     context: &RequestContext,
     request: EnvelopeRequest,
-    authorized: Result<(), ErrorCode>,
 ) -> EnvelopeResponse {
     let result = async {
+        context.authorize(AclOperation::ClusterAction, Resource::Cluster)?;
+        let principal = principal(&request);
         let head = parse_request_head(request.request_data, Plane::Client).map_err(invalid)?;
-        ForwardedRequest { handlers, context, head, authorized }.dispatch().await
+        let (connection, client_id) = (context.connection.clone(), head.client_id.as_deref().map(Arc::from));
+        let context = RequestContext::new(connection, &head, client_id, context.deadline).with_principal(principal);
+        ForwardedRequest { handlers, context, head }.dispatch().await
     };
     match result.await {
         Ok(response) => EnvelopeResponse::default().with_response_data(Some(response)),
@@ -60,9 +65,8 @@ fn wrap<T: Encodable + HeaderVersion>(head: &RequestHead, response: &T) -> Resul
 /// A client's request inside an envelope. Its methods return the encoded response, or the error for the envelope.
 struct ForwardedRequest<'a> {
     handlers: &'a ControllerApis,
-    context: &'a RequestContext,
+    context: RequestContext,
     head: RequestHead,
-    authorized: Result<(), ErrorCode>,
 }
 
 /// Declares the dispatch of the forwarded APIs in the table of `protocol::api`, and the module of each one that is not
@@ -76,7 +80,7 @@ macro_rules! dispatch {
                 use protocol::messages::*;
                 match self.head.api_key.0 {
                     $(<$request as Request>::KEY => self.submit::<$request>().await,)*
-                    $(<$quorum as Request>::KEY => $module::handle(self.handlers, &self.head, self.authorized),)*
+                    $(<$quorum as Request>::KEY => $module::handle(self.handlers, &self.context, &self.head),)*
                     other => {
                         tracing::warn!(api = other, "forwarded request rejected: not a controller API");
                         Err(ErrorCode::InvalidRequest)
@@ -96,18 +100,25 @@ impl ForwardedRequest<'_> {
             if R::NEEDS_CONTROLLERS { self.handlers.raft.metadata_versions_of_peers().await } else { BTreeMap::new() };
         let version = self.head.api_version;
         let inputs = OperationInputs { version, random_seed: rand::next, random_topic_id, controllers };
-        let operation = request.into_operation(inputs);
-        let response = match self.decide(&operation).await {
+        let mut operation = request.into_operation(inputs);
+        let authorized = operation.authorize(&self.context, &self.handlers.raft.applied().image());
+        let (decided, denied) = match authorized {
+            Ok(denied) => (self.decide(&operation).await, denied),
+            Err(code) => (Err(code), None),
+        };
+        let mut response = match decided {
             Ok(response) => response,
             Err(ErrorCode::NotController) => return Err(ErrorCode::NotController),
             Err(code) => operation.error_response(code),
         };
+        if let Some(denied) = denied {
+            R::Operation::append(&mut response, denied);
+        }
         wrap(&self.head, &(R::Operation::WITH_THROTTLE_TIME)(response, self.context.throttle_time_ms()))
     }
 
     /// Runs an operation on the event loop, and fails it with `REQUEST_TIMED_OUT` after the client's timeout.
     async fn decide<O: Operation>(&self, operation: &O) -> Result<O::Response, ErrorCode> {
-        self.authorized.map_err(|_| O::AUTHORIZATION_ERROR)?;
         let deadline = time::now() + Duration::from_millis(u64::try_from(operation.timeout_ms()).unwrap_or(0));
         let (mut slice_deadline, mut merged) = (self.context.deadline, None);
         // Submit one slice at a time, so that other requests are processed in between.

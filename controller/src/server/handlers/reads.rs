@@ -1,7 +1,6 @@
 //! Read-only requests, served from the committed metadata that this node has applied.
 
 use super::ControllerApis;
-use crate::server::context::RequestContext;
 use metadata::{image::METADATA_VERSION, record::FeatureRange};
 use protocol::{
     api::{self, FinalizedFeatures, Plane, SupportedFeature},
@@ -13,6 +12,10 @@ use protocol::{
         describe_cluster_response::DescribeClusterBroker,
     },
 };
+use requests::{
+    authorizer::{AclOperation, OPERATIONS_UNKNOWN, Resource},
+    context::RequestContext,
+};
 use runtime::time;
 use std::time::Duration;
 
@@ -22,9 +25,6 @@ const BYTES_MAX: usize = 16 << 20;
 /// The endpoint types of DescribeCluster (KIP-919).
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
-
-/// The value of `cluster_authorized_operations` when the operations are not reported.
-const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 
 /// Handles ApiVersions (18): returns the controller plane's APIs and the finalized features.
 pub(super) fn api_versions(
@@ -51,7 +51,6 @@ pub(super) fn describe_cluster(
     handlers: &ControllerApis,
     context: &RequestContext,
     request: &DescribeClusterRequest,
-    authorized: Result<(), ErrorCode>,
 ) -> DescribeClusterResponse {
     let response = DescribeClusterResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())
@@ -60,7 +59,8 @@ pub(super) fn describe_cluster(
         let message = StrBytes::from_static_str(message);
         response.clone().with_error_code(code.code()).with_error_message(Some(message))
     };
-    if let Err(code) = authorized {
+    // `ControllerApis.handleDescribeCluster` requires `Alter`, so that only administrators use a controller directly.
+    if let Err(code) = context.authorize(AclOperation::Alter, Resource::Cluster) {
         return reject(code, code.message());
     }
     match request.endpoint_type {

@@ -1,6 +1,11 @@
 use super::*;
-use crate::handlers::fixture::{LISTENER, MetadataFixture, topic_id};
-use protocol::{frame::encode_response, messages::StrBytes};
+use crate::handlers::fixture::{LISTENER, MetadataFixture, context, topic_id};
+use protocol::{api::METADATA, frame::encode_response, messages::StrBytes};
+use requests::authorizer::OPERATIONS_UNKNOWN;
+
+/// The bits of `AclEntry.supportedOperations` for a topic and for the cluster.
+const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
+const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
 
 fn by_names(names: &[&'static str]) -> MetadataRequest {
     let topic = |name: &&'static str| {
@@ -16,7 +21,7 @@ fn by_id(id: TopicId) -> MetadataRequest {
 
 fn lookup(cluster: &MetadataFixture, request: &MetadataRequest, version: i16) -> MetadataResult {
     let view = ClusterView { image: cluster.image(), listener: LISTENER, node_id: BrokerId(2) };
-    let lookup = build(view, "cluster", request, version);
+    let lookup = build(&context(METADATA, version), view, "cluster", request, true);
     // Every response must be encodable in its version.
     encode_response(1, version, &lookup.response).expect("the response is valid for its version");
     lookup
@@ -98,7 +103,7 @@ fn lookup_by_topic_id_works_from_version_12() {
     assert_eq!(show(&lookup(&cluster, &by_id(topic_id(2)), 13)), ["- UNKNOWN_TOPIC_ID"]);
     assert_eq!(lookup(&cluster, &by_id(topic_id(2)), 13).response.topics[0].topic_id, topic_id(2).0);
     let view = ClusterView { image: cluster.image(), listener: LISTENER, node_id: BrokerId(1) };
-    assert_eq!(show(&build(view, "cluster", &known, 11)), ["- INVALID_REQUEST"]);
+    assert_eq!(show(&build(&context(METADATA, 11), view, "cluster", &known, true)), ["- INVALID_REQUEST"]);
 }
 
 #[test]

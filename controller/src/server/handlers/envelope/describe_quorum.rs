@@ -11,6 +11,10 @@ use protocol::{
         topic_name,
     },
 };
+use requests::{
+    authorizer::{AclOperation, Resource},
+    context::RequestContext,
+};
 use runtime::time;
 use std::time::Duration;
 
@@ -24,11 +28,11 @@ const NODES_SINCE: i16 = 2;
 /// fetch from any controller and the leader does not track them.
 pub(super) fn handle(
     handlers: &ControllerApis,
+    context: &RequestContext,
     head: &RequestHead,
-    authorized: Result<(), ErrorCode>,
 ) -> Result<Bytes, ErrorCode> {
     let request: DescribeQuorumRequest = decode_body(head).map_err(invalid)?;
-    if let Err(code) = authorized {
+    if let Err(code) = context.authorize(AclOperation::Describe, Resource::Cluster) {
         return wrap(head, &DescribeQuorumResponse::default().with_error_code(code.code()));
     }
     let requested: Vec<(TopicName, i32)> = request

@@ -1,32 +1,24 @@
 //! The context of one request, and the results that a handler can return.
 //!
-//! Nothing here is specific to an API. `server` creates the context, and every handler reads it.
+//! Nothing here is specific to an API. A node's listener creates the context, and every handler reads it.
 
+use crate::authorizer::{AclOperation, Authorizer, OPERATIONS_UNKNOWN, Principal, Resource};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use protocol::{
     api::{Api, Plane},
+    error_code::ErrorCode,
     frame::{RequestHead, encode_response},
     messages::{Encodable, HeaderVersion},
 };
 use runtime::{net::BodySlice, time::Instant};
 use std::{
-    fmt,
     future::Future,
     net::SocketAddr,
     pin::Pin,
     sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
-
-/// The identity of a client, in Kafka's format: `User:alice`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Principal {
-    /// The principal type: `User` for every connection.
-    pub kind: String,
-    /// The principal name, unique within its type.
-    pub name: String,
-}
 
 /// The state that all requests of one connection share.
 #[derive(Debug)]
@@ -39,6 +31,8 @@ pub struct ConnectionInfo {
     pub principal: Principal,
     /// The client's socket address.
     pub peer: SocketAddr,
+    /// The authorizer of this node.
+    pub authorizer: Arc<Authorizer>,
     /// The monotonic time, in milliseconds, before which the connection's requests do not wait for new partitions.
     pub no_wait_before_ms: AtomicU64,
 }
@@ -58,8 +52,8 @@ pub struct RequestContext {
     pub client_id: Option<Arc<str>>,
     /// The deadline for the response. A handler may use an earlier one.
     pub deadline: Instant,
-    /// The client's throttle time, returned in each response's `throttle_time_ms`.
-    pub throttle: Duration,
+    /// The size of the request's body, in bytes.
+    pub request_bytes: usize,
 }
 
 /// The action that completes a request: send a response, send nothing, or close the connection.
@@ -116,16 +110,10 @@ impl ResponseAction {
     }
 }
 
-impl Principal {
-    /// Returns the principal of unauthenticated connections (`KafkaPrincipal.ANONYMOUS`).
-    pub fn anonymous() -> Self {
-        Self { kind: "User".to_owned(), name: "ANONYMOUS".to_owned() }
-    }
-}
-
-impl fmt::Display for Principal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.kind, self.name)
+impl ConnectionInfo {
+    /// Describes a newly accepted connection. Its principal is anonymous, because listeners do not authenticate.
+    pub fn new(listener: Arc<str>, plane: Plane, peer: SocketAddr, authorizer: Arc<Authorizer>) -> Self {
+        Self { listener, plane, principal: Principal::anonymous(), peer, authorizer, no_wait_before_ms: 0.into() }
     }
 }
 
@@ -144,13 +132,93 @@ impl RequestContext {
             correlation_id: head.correlation_id,
             client_id,
             deadline,
-            throttle: Duration::ZERO,
+            request_bytes: head.body.len(),
         }
     }
 
-    /// Returns the `throttle_time_ms` for the response.
+    /// Returns this context with the principal that an Envelope or an internal request names in its body.
+    pub fn with_principal(self, principal: Principal) -> Self {
+        let ConnectionInfo { listener, plane, peer, authorizer, .. } = &*self.connection;
+        let connection = ConnectionInfo::new(listener.clone(), *plane, *peer, authorizer.clone());
+        Self { connection: Arc::new(ConnectionInfo { principal, ..connection }), ..self }
+    }
+
+    /// Checks that the principal may perform `operation` on `resource`, and logs a denial. A handler calls this before
+    /// it looks the resource up, so that the response does not reveal whether the resource exists.
+    ///
+    /// # Errors
+    /// The `AUTHORIZATION_FAILED` code of the resource's type.
+    #[inline]
+    pub fn authorize(&self, operation: AclOperation, resource: Resource<'_>) -> Result<(), ErrorCode> {
+        if self.is_authorized(operation, resource) { Ok(()) } else { Err(self.deny(operation, resource)) }
+    }
+
+    /// Like [`Self::authorize`], but logs nothing: for filtering a list, or when another permission is also sufficient.
+    ///
+    /// The inter-broker listener allows everything. Followers do not authenticate, so they would otherwise need
+    /// `User:ANONYMOUS` as a super user, and that would admit every client too.
+    #[inline]
+    pub fn is_authorized(&self, operation: AclOperation, resource: Resource<'_>) -> bool {
+        let ConnectionInfo { authorizer, principal, plane, .. } = &*self.connection;
+        authorizer.allows(principal, operation, resource) || *plane == Plane::InterBroker
+    }
+
+    #[cold]
+    fn deny(&self, operation: AclOperation, resource: Resource<'_>) -> ErrorCode {
+        tracing::info!(
+            principal = %self.connection.principal,
+            ?operation,
+            ?resource,
+            api = self.api.name,
+            listener = &*self.connection.listener,
+            client_id = self.client_id.as_deref().unwrap_or_default(),
+            "request denied: authorization failed"
+        );
+        resource.authorization_error()
+    }
+
+    /// Returns whether the sender may act as a follower: it needs the inter-broker listener and `ClusterAction`.
+    #[inline]
+    pub fn is_from_broker(&self) -> bool {
+        self.connection.plane == Plane::InterBroker
+            && self.is_authorized(AclOperation::ClusterAction, Resource::Cluster)
+    }
+
+    /// Checks that the principal may create `topic`, with `Create` on the cluster or on the topic (KIP-277).
+    ///
+    /// # Errors
+    /// `TOPIC_AUTHORIZATION_FAILED`.
+    pub fn authorize_creation(&self, topic: &str) -> Result<(), ErrorCode> {
+        if self.is_authorized(AclOperation::Create, Resource::Cluster) {
+            return Ok(());
+        }
+        self.authorize(AclOperation::Create, Resource::Topic(topic))
+    }
+
+    /// Returns an `authorized_operations` field (KIP-430): one bit for the code of each allowed operation, or none if
+    /// the principal may not describe the resource. Unless `is_requested`, returns [`OPERATIONS_UNKNOWN`].
+    pub fn authorized_operations(&self, is_requested: bool, resource: Resource<'_>) -> i32 {
+        if !is_requested {
+            return OPERATIONS_UNKNOWN;
+        }
+        if !self.is_authorized(AclOperation::Describe, resource) {
+            return 0;
+        }
+        let allowed = resource.operations().iter().filter(|operation| self.is_authorized(**operation, resource));
+        allowed.fold(0, |bits, operation| bits | (1 << *operation as i32))
+    }
+
+    /// Returns the `throttle_time_ms` of a request that has been handled, and that produced or fetched this many bytes.
+    /// It is always zero, because there are no quotas.
+    #[inline]
+    pub fn throttle(&self, _bytes: usize) -> i32 {
+        0
+    }
+
+    /// Like [`Self::throttle`], for a request that neither produces nor fetches records.
+    #[inline]
     pub fn throttle_time_ms(&self) -> i32 {
-        i32::try_from(self.throttle.as_millis()).unwrap_or(i32::MAX)
+        self.throttle(0)
     }
 
     /// Returns the instant `timeout_ms` from now, capped at the request's deadline.
@@ -159,7 +227,7 @@ impl RequestContext {
         (runtime::time::now() + timeout).min(self.deadline)
     }
 
-    /// Encodes a response. A response that is invalid for its version is a broker bug, and closes the connection.
+    /// Encodes a response. A response that is invalid for its version is a bug, and closes the connection.
     pub fn respond<T: Encodable + HeaderVersion>(&self, response: &T) -> ResponseAction {
         match encode_response(self.correlation_id, self.api_version, response) {
             Ok(bytes) => ResponseAction::Send { head: bytes.freeze(), body: Vec::new() },

@@ -1,0 +1,325 @@
+//! Tests of authorization. The expected error codes are those of Kafka's `KafkaApis` and `ControllerApis`.
+
+use crate::{
+    data::fetch_request,
+    groups::{self, commit, coordinator},
+    support::{
+        CLUSTER, Cluster, batch, connect, connect_to_leader, eventually, list_offset, metadata, produce,
+        produce_request, run,
+    },
+};
+use bytes::Bytes;
+use client::Connection;
+use protocol::{
+    api::{API_TABLE, Plane},
+    error_code::ErrorCode,
+    frame::{LENGTH_BYTES, decode_response, encode_request},
+    ids::{BrokerEpoch, BrokerId, MetadataOffset, TopicId},
+    internal::{MetadataFetchRequest, RaftMessageType, RaftRequest, ReplicaLogInfoRequest},
+    messages::*,
+};
+use std::{collections::BTreeSet, fmt::Debug};
+
+const TOPIC_DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
+const GROUP_DENIED: ErrorCode = ErrorCode::GroupAuthorizationFailed;
+const CLUSTER_DENIED: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
+const TRANSACTION_DENIED: ErrorCode = ErrorCode::TransactionalIdAuthorizationFailed;
+
+const AUTHORIZER: (&str, &str) = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+/// Denies every connection, because all are anonymous.
+const ONLY_ADMIN: &[(&str, &str)] = &[AUTHORIZER, ("super.users", "User:admin")];
+/// The least that a controller must allow for a cluster of one node to work.
+const ONLY_NODES: &[(&str, &str)] = &[AUTHORIZER, ("super.users", "User:ANONYMOUS;User:broker-1;User:controller-1")];
+
+/// The type and name of a config resource for each kind of permission, and the errors for them.
+const CONFIG_RESOURCES: [(i8, &str); 3] = [(2, "orders"), (4, "1"), (32, "readers")];
+const CONFIGS_DENIED: &[ErrorCode] = &[TOPIC_DENIED, CLUSTER_DENIED, GROUP_DENIED];
+
+/// A connection that compares the error codes of each response with the expected ones, and records the API.
+struct Requester {
+    connection: Connection,
+    keys: BTreeSet<i16>,
+}
+
+impl Requester {
+    async fn connect(address: &str) -> Self {
+        Self { connection: connect(address).await, keys: BTreeSet::new() }
+    }
+
+    async fn send<R: Request<Response: Debug>>(
+        &mut self,
+        version: i16,
+        request: R,
+        errors: &[ErrorCode],
+    ) -> R::Response {
+        let response = self.connection.call_at(version, &request).await.unwrap();
+        self.check(R::KEY, &response, errors);
+        response
+    }
+
+    /// Sends a request to a controller as a broker does for the client `User:alice`.
+    async fn forward<R: Request<Response: Debug>>(&mut self, version: i16, request: R, errors: &[ErrorCode]) {
+        let envelope = EnvelopeRequest::default()
+            .with_request_data(encode_request(1, None, version, &request).unwrap().freeze().slice(LENGTH_BYTES..))
+            .with_request_principal(Some(Bytes::from_static(b"User:alice")));
+        let response = self.connection.call(&envelope).await.unwrap().response_data.unwrap();
+        self.check(R::KEY, &decode_response::<R>(version, response).unwrap(), errors);
+    }
+
+    /// Compares all error codes other than `NONE`, at any depth of the response.
+    fn check(&mut self, key: i16, response: &dyn Debug, errors: &[ErrorCode]) {
+        let response = format!("{response:?}");
+        let codes = response.split("error_code: ").skip(1).map(|rest| rest.split([',', ' ']).next().unwrap());
+        let codes = codes.map(|code| ErrorCode::from_wire(code.parse().unwrap())).filter(|code| !code.is_none());
+        assert_eq!(codes.collect::<Vec<_>>(), errors, "{response}");
+        self.keys.insert(key);
+    }
+}
+
+fn text(text: &'static str) -> StrBytes {
+    StrBytes::from_static_str(text)
+}
+
+fn orders() -> TopicName {
+    topic_name("orders")
+}
+
+fn readers() -> GroupId {
+    GroupId(text("readers"))
+}
+
+async fn send_topic_requests(client: &mut Requester, id: TopicId) {
+    let write = |topic| produce_request(topic, 0, batch(&["denied"]), -1);
+    for topic in ["orders", "missing"] {
+        client.send(9, write(topic), &[TOPIC_DENIED]).await;
+        client.send(12, fetch_request(topic, id, 0, 1, 100), &[TOPIC_DENIED]).await;
+        client.send(12, fetch_request(topic, id, 0, 1, 100).with_replica_id(2.into()), &[TOPIC_DENIED]).await;
+        let named = metadata_request::MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
+        let request = MetadataRequest::default().with_topics(Some(vec![named])).with_allow_auto_topic_creation(true);
+        client.send(12, request, &[TOPIC_DENIED]).await;
+        let named = describe_topic_partitions_request::TopicRequest::default().with_name(topic_name(topic));
+        client.send(0, DescribeTopicPartitionsRequest::default().with_topics(vec![named]), &[TOPIC_DENIED]).await;
+    }
+    let mut by_id = write("");
+    by_id.topic_data[0].topic_id = id.0;
+    client.send(13, by_id, &[TOPIC_DENIED]).await;
+    client.send(13, fetch_request("orders", id, 0, 1, 100), &[TOPIC_DENIED]).await;
+    let transactional_id = Some(TransactionalId(text("payments")));
+    client.send(9, write("orders").with_transactional_id(transactional_id.clone()), &[TRANSACTION_DENIED]).await;
+    client
+        .send(4, InitProducerIdRequest::default().with_transactional_id(transactional_id), &[TRANSACTION_DENIED])
+        .await;
+    client.send(4, InitProducerIdRequest::default().with_transactional_id(None), &[CLUSTER_DENIED]).await;
+
+    let all = MetadataRequest::default().with_topics(None).with_include_cluster_authorized_operations(true);
+    let all = client.send(10, all, &[]).await;
+    assert_eq!((all.topics.len(), all.brokers.len(), all.cluster_authorized_operations), (0, 1, 0));
+    assert!(client.send(0, DescribeTopicPartitionsRequest::default(), &[]).await.topics.is_empty());
+
+    let topic = list_offsets_request::ListOffsetsTopic::default().with_name(orders());
+    let request = ListOffsetsRequest::default().with_topics(vec![topic.with_partitions(vec![Default::default()])]);
+    client.send(7, request, &[TOPIC_DENIED]).await;
+    let topic = offset_for_leader_epoch_request::OffsetForLeaderTopic::default().with_topic(orders());
+    let topic = topic.with_partitions(vec![Default::default()]);
+    client.send(4, OffsetForLeaderEpochRequest::default().with_topics(vec![topic]), &[TOPIC_DENIED]).await;
+    let partition = delete_records_request::DeleteRecordsPartition::default().with_offset(1);
+    let topic = delete_records_request::DeleteRecordsTopic::default().with_name(orders());
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic.with_partitions(vec![partition])]);
+    client.send(2, request, &[TOPIC_DENIED]).await;
+    let topic = describe_producers_request::TopicRequest::default().with_name(orders()).with_partition_indexes(vec![0]);
+    client.send(0, DescribeProducersRequest::default().with_topics(vec![topic]), &[TOPIC_DENIED]).await;
+}
+
+async fn send_group_requests(client: &mut Requester) {
+    let denied = &[GROUP_DENIED];
+    let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text("readers")]);
+    client.send(4, find.clone(), denied).await;
+    client.send(4, find.with_key_type(1), &[TRANSACTION_DENIED]).await;
+    client.send(9, JoinGroupRequest::default().with_group_id(readers()), denied).await;
+    client.send(4, SyncGroupRequest::default().with_group_id(readers()), denied).await;
+    client.send(4, HeartbeatRequest::default().with_group_id(readers()), denied).await;
+    client.send(5, LeaveGroupRequest::default().with_group_id(readers()), denied).await;
+    client.send(1, ConsumerGroupHeartbeatRequest::default().with_group_id(readers()), denied).await;
+    client.send(6, DescribeGroupsRequest::default().with_groups(vec![readers()]), denied).await;
+    client.send(1, ConsumerGroupDescribeRequest::default().with_group_ids(vec![readers()]), denied).await;
+    client.send(2, DeleteGroupsRequest::default().with_groups_names(vec![readers()]), denied).await;
+    client.send(7, OffsetFetchRequest::default().with_group_id(readers()).with_topics(None), denied).await;
+    assert!(client.send(5, ListGroupsRequest::default(), &[]).await.groups.is_empty());
+
+    let topics = ["orders", "missing"].map(|name| {
+        let topic = offset_commit_request::OffsetCommitRequestTopic::default().with_name(topic_name(name));
+        topic.with_partitions(vec![Default::default()])
+    });
+    let request = OffsetCommitRequest::default().with_group_id(readers()).with_topics(topics.into());
+    client.send(9, request, &[GROUP_DENIED; 2]).await;
+    let topic = offset_delete_request::OffsetDeleteRequestTopic::default().with_name(orders());
+    let topic = topic.with_partitions(vec![Default::default()]);
+    client.send(0, OffsetDeleteRequest::default().with_group_id(readers()).with_topics(vec![topic]), denied).await;
+}
+
+async fn send_cluster_requests(client: &mut Requester) {
+    let denied = &[CLUSTER_DENIED];
+    client.send(0, ApiVersionsRequest::default(), &[]).await;
+    client.send(2, ListTransactionsRequest::default(), &[]).await;
+    client.send(3, DescribeDelegationTokenRequest::default(), &[ErrorCode::DelegationTokenRequestNotAllowed]).await;
+    let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
+    assert_eq!(client.send(2, request, &[]).await.cluster_authorized_operations, 0);
+    client.send(4, DescribeLogDirsRequest::default(), denied).await;
+    client.send(1, DescribeClientQuotasRequest::default(), denied).await;
+    client.send(0, DescribeUserScramCredentialsRequest::default(), denied).await;
+    client.send(1, ListConfigResourcesRequest::default(), denied).await;
+
+    let resources = CONFIG_RESOURCES.map(|(kind, name)| {
+        let resource = describe_configs_request::DescribeConfigsResource::default();
+        resource.with_resource_type(kind).with_resource_name(text(name))
+    });
+    client.send(4, DescribeConfigsRequest::default().with_resources(resources.into()), CONFIGS_DENIED).await;
+    let topic = alter_replica_log_dirs_request::AlterReplicaLogDirTopic::default().with_name(orders());
+    let directory = alter_replica_log_dirs_request::AlterReplicaLogDir::default();
+    let directory = directory.with_topics(vec![topic.with_partitions(vec![0])]);
+    client.send(2, AlterReplicaLogDirsRequest::default().with_dirs(vec![directory]), denied).await;
+
+    let request = DescribeAclsRequest::default().with_resource_type_filter(1).with_operation(1).with_permission_type(1);
+    client.send(3, request.with_pattern_type_filter(1), denied).await;
+    let acl = create_acls_request::AclCreation::default().with_resource_type(2).with_resource_pattern_type(3);
+    let acl = acl.with_operation(3).with_permission_type(3);
+    client.send(3, CreateAclsRequest::default().with_creations(vec![acl]), denied).await;
+    let filter = delete_acls_request::DeleteAclsFilter::default().with_resource_type_filter(1);
+    let filter = filter.with_pattern_type_filter(1).with_operation(1).with_permission_type(1);
+    client.send(3, DeleteAclsRequest::default().with_filters(vec![filter]), denied).await;
+}
+
+async fn forward_requests(broker: &mut Requester, id: TopicId) {
+    let topic = create_topics_request::CreatableTopic::default().with_name(topic_name("missing"));
+    let topic = topic.with_num_partitions(1).with_replication_factor(1);
+    broker.forward(7, CreateTopicsRequest::default().with_topics(vec![topic]), &[TOPIC_DENIED]).await;
+    let topic = create_partitions_request::CreatePartitionsTopic::default().with_name(orders()).with_count(2);
+    let request = CreatePartitionsRequest::default().with_topics(vec![topic.with_assignments(None)]);
+    broker.forward(3, request.with_timeout_ms(5_000), &[TOPIC_DENIED]).await;
+    let delete = DeleteTopicsRequest::default().with_timeout_ms(5_000);
+    broker.forward(5, delete.clone().with_topic_names(vec![orders(), topic_name("missing")]), &[TOPIC_DENIED; 2]).await;
+    let topic = delete_topics_request::DeleteTopicState::default().with_name(None).with_topic_id(id.0);
+    broker.forward(6, delete.with_topics(vec![topic]), &[TOPIC_DENIED]).await;
+
+    let resources = CONFIG_RESOURCES.map(|(kind, name)| {
+        let config = alter_configs_request::AlterableConfig::default().with_name(text("retention.ms"));
+        let resource = alter_configs_request::AlterConfigsResource::default().with_resource_type(kind);
+        resource.with_resource_name(text(name)).with_configs(vec![config.with_value(Some(text("1")))])
+    });
+    broker.forward(2, AlterConfigsRequest::default().with_resources(resources.into()), CONFIGS_DENIED).await;
+    let resources = CONFIG_RESOURCES.map(|(kind, name)| {
+        let config = incremental_alter_configs_request::AlterableConfig::default().with_name(text("retention.ms"));
+        let resource = incremental_alter_configs_request::AlterConfigsResource::default().with_resource_type(kind);
+        resource.with_resource_name(text(name)).with_configs(vec![config.with_value(Some(text("1")))])
+    });
+    broker.forward(1, IncrementalAlterConfigsRequest::default().with_resources(resources.into()), CONFIGS_DENIED).await;
+
+    let denied = &[CLUSTER_DENIED];
+    broker.forward(2, ElectLeadersRequest::default(), denied).await;
+    broker.forward(0, AlterPartitionReassignmentsRequest::default(), denied).await;
+    broker.forward(0, ListPartitionReassignmentsRequest::default(), denied).await;
+    broker.forward(2, DescribeQuorumRequest::default(), denied).await;
+    broker.forward(1, UpdateFeaturesRequest::default(), denied).await;
+    broker.forward(0, UnregisterBrokerRequest::default().with_broker_id(1.into()), denied).await;
+}
+
+async fn send_controller_requests(node: &mut Requester) {
+    let denied = &[CLUSTER_DENIED];
+    node.send(0, ApiVersionsRequest::default(), &[]).await;
+    node.send(0, EnvelopeRequest::default().with_request_principal(Some("User:admin".into())), denied).await;
+    node.send(1, DescribeClusterRequest::default().with_endpoint_type(2), denied).await;
+    node.send(0, BrokerRegistrationRequest::default(), denied).await;
+    node.send(0, BrokerHeartbeatRequest::default(), denied).await;
+    node.send(2, AlterPartitionRequest::default(), denied).await;
+    node.send(0, AllocateProducerIdsRequest::default(), denied).await;
+    node.send(0, AssignReplicasToDirsRequest::default(), denied).await;
+
+    let (alice, cluster_id, broker_id) = (|| "User:alice".to_owned(), || CLUSTER.to_owned(), BrokerId(1));
+    let (kind, body) = (RaftMessageType::Vote, Bytes::new());
+    node.send(0, RaftRequest { principal: alice(), cluster_id: cluster_id(), kind, target: broker_id, body }, denied)
+        .await;
+    let fetch = MetadataFetchRequest {
+        principal: alice(),
+        cluster_id: cluster_id(),
+        broker_id,
+        from: MetadataOffset(0),
+        term_id: None,
+        max_wait_ms: 0,
+        max_bytes: 1 << 20,
+    };
+    node.send(0, fetch, denied).await;
+    let (broker_epoch, replicas) = (BrokerEpoch(1), Vec::new());
+    let report =
+        ReplicaLogInfoRequest { principal: alice(), cluster_id: cluster_id(), broker_id, broker_epoch, replicas };
+    node.send(0, report, denied).await;
+}
+
+/// Describes what the denied requests try to change: topics, records, configs, groups and committed offsets.
+async fn cluster_state() -> String {
+    let (_, connection) = coordinator(1, "readers", None).await;
+    connect_to_leader(&connection, "orders").await;
+    let topics = connection.call(&MetadataRequest::default().with_topics(None)).await.unwrap().topics;
+    let topics: Vec<_> = topics.iter().map(|topic| (&topic.name, topic.topic_id, topic.partitions.len())).collect();
+    let offsets = [list_offset(&connection, "orders", -2, 5).await, list_offset(&connection, "orders", -1, 5).await];
+    let resource = describe_configs_request::DescribeConfigsResource::default().with_configuration_keys(None);
+    let resource = resource.with_resource_type(2).with_resource_name(text("orders"));
+    let configs = connection.call(&DescribeConfigsRequest::default().with_resources(vec![resource])).await.unwrap();
+    let listed = connection.call(&ListGroupsRequest::default()).await.unwrap();
+    let committed = groups::fetch(&connection, "readers", 0).await;
+    format!("{topics:?} {offsets:?} {configs:?} {listed:?} {committed:?}")
+}
+
+async fn restart(cluster: &mut Cluster, id: i32, broker: &[(&str, &str)], controller: &[(&str, &str)]) {
+    cluster.stop(id).await;
+    cluster.boot_with(id, broker, controller);
+}
+
+#[test]
+fn every_api_returns_kafkas_error_and_changes_nothing_when_principal_has_no_permissions() {
+    run(1, || async {
+        let mut cluster = groups::cluster(1).await;
+        let (_, connection) = coordinator(1, "readers", None).await;
+        let id = TopicId(metadata(&connection, &["orders"]).await.topics[0].topic_id);
+        assert_eq!(produce(&connection, "orders", 0, batch(&["a", "b"]), -1).await.error_code, 0);
+        assert_eq!(commit(&connection, "readers", ("", -1), 1, "").await.0, ErrorCode::None);
+        let before = cluster_state().await;
+
+        restart(&mut cluster, 1, ONLY_ADMIN, ONLY_NODES).await;
+        let mut client = Requester::connect(&Cluster::address(1)).await;
+        Box::pin(send_topic_requests(&mut client, id)).await;
+        Box::pin(send_group_requests(&mut client)).await;
+        Box::pin(send_cluster_requests(&mut client)).await;
+        let mut broker = Requester::connect(&Cluster::controller_address(1)).await;
+        Box::pin(forward_requests(&mut broker, id)).await;
+
+        restart(&mut cluster, 1, &[], &[]).await;
+        assert_eq!(cluster_state().await, before);
+
+        restart(&mut cluster, 1, &[], ONLY_ADMIN).await;
+        let mut node = Requester::connect(&Cluster::controller_address(1)).await;
+        Box::pin(send_controller_requests(&mut node)).await;
+
+        for (plane, sent) in [(Plane::Client, &client.keys | &broker.keys), (Plane::Controller, node.keys)] {
+            for api in API_TABLE.iter().filter(|api| api.is_on(plane)) {
+                assert!(sent.contains(&api.key.0), "authorize {} on {plane:?}, and add it to this test", api.name);
+            }
+        }
+    });
+}
+
+#[test]
+fn follower_rejoins_isr_when_leader_denies_anonymous_clients() {
+    run(2, || async {
+        let mut cluster = groups::cluster(3).await;
+        // Broker 3 stays open, to report the ISR. Its restart moves the leadership to one of the others.
+        for (id, configs) in [(1, ONLY_ADMIN), (2, ONLY_ADMIN), (3, &[][..])] {
+            restart(&mut cluster, id, configs, &[]).await;
+            Cluster::connect(id).await;
+            let connection = Cluster::connect(3).await;
+            eventually("a full ISR", async || {
+                metadata(&connection, &["orders"]).await.topics[0].partitions[0].isr_nodes.len() == 3
+            })
+            .await;
+        }
+    });
+}
