@@ -74,6 +74,7 @@ pub struct ControllerState {
     term_id: Option<TermId>,
 }
 
+#[instrumentation::mutate]
 impl ControllerState {
     /// Creates an inactive controller without broker sessions.
     pub fn new(config: ControllerStateConfig) -> Self {

@@ -37,6 +37,7 @@ pub(crate) struct Subscription {
     pub rack: Option<String>,
 }
 
+#[instrumentation::mutate]
 fn versioned(bytes: &[u8]) -> Result<(RecordReader<'_>, i16), RecordError> {
     let mut reader = RecordReader::new(bytes);
     let version = reader.i16()?;
@@ -44,6 +45,7 @@ fn versioned(bytes: &[u8]) -> Result<(RecordReader<'_>, i16), RecordError> {
 }
 
 /// Reads partitions by topic name and maps them to topic ids, omitting topics that do not exist.
+#[instrumentation::mutate]
 fn partitions(reader: &mut RecordReader<'_>, topics: &dyn Topics) -> Result<TopicPartitions, RecordError> {
     let named = reader.list(|reader| {
         let name = TopicName::from(reader.string()?);
@@ -63,6 +65,7 @@ fn partitions(reader: &mut RecordReader<'_>, topics: &dyn Topics) -> Result<Topi
 ///
 /// # Errors
 /// If the version is missing or negative.
+#[instrumentation::mutate]
 pub(crate) fn version(bytes: &[u8]) -> Result<i16, RecordError> {
     versioned(bytes).map(|(_, version)| version)
 }
@@ -71,6 +74,7 @@ pub(crate) fn version(bytes: &[u8]) -> Result<i16, RecordError> {
 ///
 /// # Errors
 /// If the bytes are malformed.
+#[instrumentation::mutate]
 pub(crate) fn subscription(bytes: &[u8], topics: &dyn Topics) -> Result<Subscription, RecordError> {
     let (mut reader, version) = versioned(bytes)?;
     let names = reader.list(|reader| reader.string().map(TopicName::from))?;
@@ -98,6 +102,7 @@ pub(crate) struct Assignment {
 ///
 /// # Errors
 /// If the bytes are malformed.
+#[instrumentation::mutate]
 pub(crate) fn assignment(bytes: &[u8], topics: &dyn Topics) -> Result<Assignment, RecordError> {
     if bytes.is_empty() {
         return Ok(Assignment::default());
@@ -110,6 +115,7 @@ pub(crate) fn assignment(bytes: &[u8], topics: &dyn Topics) -> Result<Assignment
 
 /// Serializes an assignment in the given version, omitting deleted topics (`Utils.toConsumerProtocolAssignment`,
 /// `ConsumerProtocol.serializeAssignment`).
+#[instrumentation::mutate]
 pub(crate) fn encode_assignment(partitions: &TopicPartitions, version: i16, topics: &dyn Topics) -> Bytes {
     let named: Vec<_> =
         partitions.iter().filter_map(|(topic, partitions)| Some((topics.name(*topic)?, partitions))).collect();

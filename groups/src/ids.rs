@@ -81,6 +81,7 @@ number!(
     MemberEpoch
 );
 
+#[instrumentation::mutate]
 impl Generation {
     /// The generation in a request from a non-member, such as a consumer with manual partition assignment.
     pub const NONE: Self = Self(-1);
@@ -92,6 +93,7 @@ impl Generation {
     }
 }
 
+#[instrumentation::mutate]
 impl GroupEpoch {
     /// Returns this epoch plus one.
     #[must_use]
@@ -100,6 +102,7 @@ impl GroupEpoch {
     }
 }
 
+#[instrumentation::mutate]
 impl MemberEpoch {
     /// Sent by a member that joins, or that rejoins after losing all its partitions (KIP-848).
     pub const JOIN: Self = Self(0);

@@ -33,6 +33,7 @@ pub struct OffsetStore {
     groups: BTreeMap<GroupId, GroupOffsets>,
 }
 
+#[instrumentation::mutate]
 impl OffsetStore {
     /// Applies an offset record. A tombstone for an absent offset is ignored.
     pub fn apply(
@@ -136,10 +137,12 @@ impl OffsetStore {
 }
 
 /// Returns the tombstone for one committed offset.
+#[instrumentation::mutate]
 pub fn tombstone(group: &GroupId, topic: &TopicName, partition: PartitionIndex) -> Record {
     Record::Offset { group: group.clone(), topic: topic.clone(), partition, value: None }
 }
 
+#[instrumentation::mutate]
 fn is_expired(committed: &CommittedOffset, condition: ExpirationCondition, now: WallMillis, retention_ms: i64) -> bool {
     let since = match condition {
         ExpirationCondition::Never => return false,

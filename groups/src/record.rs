@@ -94,6 +94,7 @@ pub enum Record {
     },
 }
 
+#[instrumentation::mutate]
 impl Record {
     /// Returns the id of the group that the record belongs to.
     pub fn group(&self) -> &GroupId {

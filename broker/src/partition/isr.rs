@@ -69,6 +69,7 @@ pub struct IsrProposal {
     pub members: Vec<(BrokerId, BrokerEpoch)>,
 }
 
+#[instrumentation::mutate]
 impl IsrProposal {
     /// Returns the broker ids of the proposed members.
     pub fn isr(&self) -> BTreeSet<BrokerId> {
@@ -109,6 +110,7 @@ pub enum IsrErrorAction {
 }
 
 /// Classifies an AlterPartition error code.
+#[instrumentation::mutate]
 pub fn error_action(error: ErrorCode) -> IsrErrorAction {
     match error {
         ErrorCode::OperationNotAttempted | ErrorCode::IneligibleReplica => IsrErrorAction::RollBack,
@@ -142,6 +144,7 @@ struct Follower {
     caught_up_at: Option<MonotonicMillis>,
 }
 
+#[instrumentation::mutate]
 impl Follower {
     fn new(broker_id: BrokerId, caught_up_at: Option<MonotonicMillis>) -> Self {
         Self { broker_id, progress: None, caught_up_at }
@@ -175,6 +178,7 @@ pub struct FollowerProgress {
     expand_from: MonotonicMillis,
 }
 
+#[instrumentation::mutate]
 impl FollowerProgress {
     /// Creates the state for a leader epoch that starts at offset `epoch_start`. No follower has fetched yet.
     pub fn new(local: BrokerId, lag_max: Duration, epoch_start: Offset) -> Self {

@@ -24,6 +24,7 @@ pub enum AppendRejection {
     Offline,
 }
 
+#[instrumentation::mutate]
 impl AppendRejection {
     /// Returns the error code that Kafka uses (`Partition.appendRecordsToLeader`).
     pub fn error_code(self) -> ErrorCode {
@@ -60,6 +61,7 @@ pub enum DeleteRecordsError {
     Offline,
 }
 
+#[instrumentation::mutate]
 impl DeleteRecordsError {
     /// Returns the error code that Kafka uses (`Partition.deleteRecordsOnLeader`, `DelayedDeleteRecords`).
     pub fn error_code(self) -> ErrorCode {
@@ -133,6 +135,7 @@ pub enum FetchRejection {
     Offline,
 }
 
+#[instrumentation::mutate]
 impl FetchRejection {
     /// Returns the error code that Kafka uses (`Partition.fetchRecords`).
     pub fn error_code(self) -> ErrorCode {

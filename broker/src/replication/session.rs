@@ -45,6 +45,7 @@ impl Default for FetchSessionHandler {
     }
 }
 
+#[instrumentation::mutate]
 impl FetchSessionHandler {
     /// Builds the next request, after which the session contains exactly `wanted`.
     pub fn request(&mut self, wanted: BTreeMap<TopicPartition, FollowerPosition>) -> FetchRequestData {

@@ -14,6 +14,7 @@ pub(super) type ApiError = (ErrorCode, String);
 
 /// Returns the validated configs of a new topic. Fails with INVALID_CONFIG (40) for a null value, an unknown key or an
 /// invalid value (`ReplicationControlManager.computeConfigChanges`, `ControllerConfigurationValidator`).
+#[instrumentation::mutate]
 pub(super) fn read(
     properties: &Properties,
     given: &[CreatableTopicConfig],
@@ -33,6 +34,7 @@ pub(super) fn read(
 }
 
 /// Writes a config record for each of a topic's configs.
+#[instrumentation::mutate]
 pub(super) fn record(draft: &mut MetadataDraft<'_>, topic: &str, configs: BTreeMap<String, String>) {
     for (name, value) in configs {
         draft.push(Record::Config { resource: ConfigResource::Topic(topic.to_owned()), name, value: Some(value) });
@@ -40,6 +42,7 @@ pub(super) fn record(draft: &mut MetadataDraft<'_>, topic: &str, configs: BTreeM
 }
 
 /// Returns all effective configs of a topic for the CreateTopics response (v5 and later).
+#[instrumentation::mutate]
 pub(super) fn described(draft: &MetadataDraft<'_>, topic: &str) -> Vec<CreatableTopicConfigs> {
     let config = |entry: describe::DescribedConfig| {
         CreatableTopicConfigs::default()

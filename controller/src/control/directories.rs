@@ -25,6 +25,7 @@ use uuid::Uuid;
 /// The number of replicas in each log directory.
 pub(super) struct DirectoryLoads(BTreeMap<DirectoryId, usize>);
 
+#[instrumentation::mutate]
 impl DirectoryLoads {
     /// Counts the replicas of each directory in an image.
     pub fn from_image(image: &Image) -> Self {
@@ -45,6 +46,7 @@ impl DirectoryLoads {
     }
 }
 
+#[instrumentation::mutate]
 fn choose(loads: &mut BTreeMap<DirectoryId, usize>, image: &Image, broker_id: BrokerId) -> DirectoryId {
     let directories = image.broker(broker_id).map_or(&[][..], |broker| &broker.directories);
     let load = |directory: &&DirectoryId| loads.get(*directory).copied().unwrap_or(0);
@@ -55,6 +57,7 @@ fn choose(loads: &mut BTreeMap<DirectoryId, usize>, image: &Image, broker_id: Br
 
 /// If one of a broker's previous directories is missing, assigns the broker's unassigned replicas to that directory,
 /// because they may have been in it. They stay offline until the broker reports their directory.
+#[instrumentation::mutate]
 pub(super) fn mark_unassigned_offline(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, before: &[DirectoryId]) {
     let image = draft.image().clone();
     let has = |directory: &DirectoryId| image.broker(broker_id).is_some_and(|now| now.directories.contains(directory));
@@ -70,6 +73,7 @@ pub(super) fn mark_unassigned_offline(draft: &mut MetadataDraft<'_>, broker_id: 
 /// Handles AssignReplicasToDirs (`ReplicationControlManager.handleAssignReplicasToDirs`). An unregistered or failed
 /// directory is rejected with `LOG_DIR_NOT_FOUND`; the broker reports directory failures in its heartbeat. An
 /// assignment to [`DirectoryId::LOST`] reports a corrupt replica: see [`partitions::mark_replica_lost`].
+#[instrumentation::mutate]
 pub(super) fn assign(
     draft: &mut MetadataDraft<'_>,
     request: &AssignReplicasToDirsRequest,
@@ -98,6 +102,7 @@ pub(super) fn assign(
     AssignReplicasToDirsResponse::default().with_directories(results)
 }
 
+#[instrumentation::mutate]
 fn assign_one(
     draft: &mut MetadataDraft<'_>,
     broker_id: BrokerId,
@@ -134,11 +139,13 @@ fn assign_one(
 }
 
 /// Returns the broker's directories that are not in `failed`.
+#[instrumentation::mutate]
 pub(super) fn remaining(broker: &BrokerImage, failed: &[Uuid]) -> Vec<DirectoryId> {
     broker.directories.iter().copied().filter(|directory| !failed.contains(&directory.0)).collect()
 }
 
 /// Returns whether a broker has a replica without an assigned directory. Such a replica may be in any directory.
+#[instrumentation::mutate]
 pub(super) fn has_unassigned_replicas(image: &Image, broker_id: BrokerId) -> bool {
     let unassigned = |state: &PartitionImage| state.directory_of(broker_id) == DirectoryId::ZERO;
     image.partitions().any(|(_, state)| state.replicas.contains(&broker_id) && unassigned(state))

@@ -20,6 +20,7 @@ pub(crate) struct MetadataDraft<'a> {
     properties: &'a Properties,
 }
 
+#[instrumentation::mutate]
 impl<'a> MetadataDraft<'a> {
     /// Creates an empty draft on top of `image`.
     pub fn new(image: &Image, properties: &'a Properties) -> Self {

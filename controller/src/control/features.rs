@@ -24,6 +24,7 @@ const ONE_RESULT_SINCE: i16 = 2;
 type ControllerVersions = BTreeMap<BrokerId, Option<FeatureRange>>;
 
 /// Records the active controller's term id once, as soon as `metadata.version` supports the record.
+#[instrumentation::mutate]
 pub(super) fn record_term(draft: &mut MetadataDraft<'_>, term_id: Option<TermId>) {
     let new = term_id.filter(|_| draft.image().history().position().term_id != term_id);
     if let Some(record) = new.map(|term_id| Record::LeaderChange { term_id }).filter(|record| draft.allows(record)) {
@@ -35,6 +36,7 @@ pub(super) fn record_term(draft: &mut MetadataDraft<'_>, term_id: Option<TermId>
 ///
 /// Fails with INVALID_UPDATE_VERSION (95) for a level that a node does not support, a downgrade without a downgrade
 /// type, or any downgrade of `metadata.version`, because older nodes could not read the metadata log.
+#[instrumentation::mutate]
 pub(super) fn update(
     draft: &mut MetadataDraft<'_>,
     request: &UpdateFeaturesRequest,
@@ -67,6 +69,7 @@ pub(super) fn update(
     UpdateFeaturesResponse::default().with_error_message(None).with_results(results)
 }
 
+#[instrumentation::mutate]
 fn update_one(
     draft: &mut MetadataDraft<'_>,
     update: &FeatureUpdateKey,

@@ -101,6 +101,7 @@ pub trait Operation: Clone + Send + Sync + 'static {
 }
 
 /// Removes the elements of a request for which `deny` returns a result, and returns those results.
+#[instrumentation::mutate]
 fn remove_denied<T, R>(elements: &mut Vec<T>, deny: impl Fn(&T) -> Option<R>) -> Vec<R> {
     let mut results = Vec::new();
     elements.retain(|element| deny(element).map(|result| results.push(result)).is_none());
@@ -131,6 +132,7 @@ pub trait IntoOperation: Request {
     fn into_operation(self, inputs: OperationInputs) -> Self::Operation;
 }
 
+#[instrumentation::mutate]
 impl<R: Request + Operation<Response: Encodable + HeaderVersion>> IntoOperation for R {
     type Operation = Self;
 

@@ -63,6 +63,7 @@ struct ChangeBuilder<'a> {
     leader_recovery_state: LeaderRecoveryState,
 }
 
+#[instrumentation::mutate]
 impl<'a> ChangeBuilder<'a> {
     /// Starts from the current state, with an online election.
     fn new(state: &'a PartitionImage, config: ElectionConfig, acceptable: &'a dyn Fn(BrokerId) -> bool) -> Self {
@@ -219,6 +220,7 @@ enum ElectionResult {
 /// Returns the record that changes `old` into `new`, if they differ. Setting the leader field bumps the leader epoch,
 /// so it is set only if the leader changes, or if a replica is removed and the leader's view of it must be invalidated
 /// (`PartitionChangeBuilder.triggerLeaderEpochBumpForReplicaReassignmentIfNeeded`).
+#[instrumentation::mutate]
 fn change_record(tp: TopicPartition, old: &PartitionImage, new: &PartitionImage) -> Option<Record> {
     fn changed<T: PartialEq + Clone>(old: &T, new: &T) -> Option<T> {
         (old != new).then(|| new.clone())
@@ -257,6 +259,7 @@ fn change_record(tp: TopicPartition, old: &PartitionImage, new: &PartitionImage)
 
 /// Returns whether a record is an unclean leader election: the leader is from outside the ISR and the ELR of `before`.
 /// Such a record declares that committed records may be lost.
+#[instrumentation::mutate]
 pub fn is_unclean_election(before: &PartitionImage, record: &Record) -> bool {
     match record {
         Record::PartitionChange { leader: Some(Some(leader)), leader_recovery_state, .. } => {
@@ -268,6 +271,7 @@ pub fn is_unclean_election(before: &PartitionImage, record: &Record) -> bool {
     }
 }
 
+#[instrumentation::mutate]
 fn new_change<'a>(
     config: ElectionConfig,
     state: &'a PartitionImage,
@@ -287,6 +291,7 @@ pub(super) enum RemovalKind {
 
 /// Removes a broker from all ISRs, and from all ELRs if the removal is unclean, and elects new leaders for its
 /// partitions (`ReplicationControlManager.generateLeaderAndIsrUpdates`).
+#[instrumentation::mutate]
 pub(super) fn remove_broker(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, kind: RemovalKind) {
     let affected = |state: &PartitionImage| {
         state.isr.contains(&broker_id) || (kind == RemovalKind::Unclean && state.elr.contains(&broker_id))
@@ -301,6 +306,7 @@ pub(super) fn remove_broker(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, 
 }
 
 /// Like an unclean [`remove_broker`], but only for the partitions whose logs were corrupted during the downtime.
+#[instrumentation::mutate]
 pub(super) fn remove_corrupt(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, corrupt: &[(String, PartitionIndex)]) {
     let image = draft.image().clone();
     for (topic, partition) in corrupt {
@@ -321,6 +327,7 @@ pub(super) fn remove_corrupt(draft: &mut MetadataDraft<'_>, broker_id: BrokerId,
 
 /// Removes a broker's replicas in failed directories from the ISR and elects new leaders
 /// (`ReplicationControlManager.handleDirectoriesOffline`). They keep their records, so they may stay in the ELR.
+#[instrumentation::mutate]
 pub(super) fn remove_offline_replicas(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
     let affected = |state: &PartitionImage| state.isr.contains(&broker_id);
     change_each(draft, affected, |image, state, config| {
@@ -335,12 +342,14 @@ pub(super) fn remove_offline_replicas(draft: &mut MetadataDraft<'_>, broker_id: 
 }
 
 /// Returns whether a replica is active and online, so it may lead (`ReplicationControlManager.isAcceptableLeader`).
+#[instrumentation::mutate]
 fn is_electable(image: &Image, state: &PartitionImage, replica: BrokerId) -> bool {
     let is_online = runtime::mutated!("S38", image.is_online(state, replica), true);
     image.is_active(replica) && is_online
 }
 
 /// Runs an election for each leaderless partition (`ReplicationControlManager.handleBrokerUnfenced`).
+#[instrumentation::mutate]
 pub(super) fn elect_missing_leaders(draft: &mut MetadataDraft<'_>) {
     change_each(
         draft,
@@ -351,6 +360,7 @@ pub(super) fn elect_missing_leaders(draft: &mut MetadataDraft<'_>) {
 
 /// Moves a bounded number of leaderships back to preferred replicas that are in the ISR
 /// (`ReplicationControlManager.maybeBalancePartitionLeaders`).
+#[instrumentation::mutate]
 pub(super) fn balance_leaders(draft: &mut MetadataDraft<'_>) {
     let mut elections = 0;
     let imbalanced = |state: &PartitionImage| {
@@ -370,6 +380,7 @@ pub(super) fn balance_leaders(draft: &mut MetadataDraft<'_>) {
 }
 
 /// Clears the ELRs that a lowered `min.insync.replicas` makes invalid: the high watermark advances without them.
+#[instrumentation::mutate]
 pub(super) fn update_elrs(draft: &mut MetadataDraft<'_>) {
     change_each(
         draft,
@@ -379,6 +390,7 @@ pub(super) fn update_elrs(draft: &mut MetadataDraft<'_>) {
 }
 
 /// Like [`update_elrs`], for pending config records, so that the ELR invariant holds after every record.
+#[instrumentation::mutate]
 pub(super) fn update_elrs_before(draft: &mut MetadataDraft<'_>, resource: &ConfigResource, configs: &[Record]) {
     let mut pending = MetadataDraft::new(draft.image(), draft.properties());
     for record in configs {
@@ -398,6 +410,7 @@ pub(super) fn update_elrs_before(draft: &mut MetadataDraft<'_>, resource: &Confi
 }
 
 /// Applies `outcome` to each partition that matches `affected`, and writes the changes.
+#[instrumentation::mutate]
 fn change_each(
     draft: &mut MetadataDraft<'_>,
     affected: impl Fn(&PartitionImage) -> bool,
@@ -413,6 +426,7 @@ fn change_each(
 }
 
 /// Like [`change_each`], for the topics that `resource` affects and with the configs from `config_of`.
+#[instrumentation::mutate]
 fn change_each_with(
     draft: &mut MetadataDraft<'_>,
     resource: &ConfigResource,
@@ -439,11 +453,13 @@ fn change_each_with(
 }
 
 /// Returns whether a broker is the leader of any partition.
+#[instrumentation::mutate]
 pub(super) fn has_leaderships(image: &Image, broker_id: BrokerId) -> bool {
     image.partitions().any(|(_, state)| state.leader == Some(broker_id))
 }
 
 /// Handles AlterPartition: ISR changes proposed by leaders (`ReplicationControlManager.alterPartition`, KIP-497).
+#[instrumentation::mutate]
 pub(super) fn alter(draft: &mut MetadataDraft<'_>, request: &AlterPartitionRequest) -> AlterPartitionResponse {
     let sender = BrokerId::from(request.broker_id);
     if let Err(code) = check_epoch(draft.image(), sender, BrokerEpoch(request.broker_epoch)) {
@@ -459,6 +475,7 @@ pub(super) fn alter(draft: &mut MetadataDraft<'_>, request: &AlterPartitionReque
     AlterPartitionResponse::default().with_topics(topics)
 }
 
+#[instrumentation::mutate]
 fn alter_one(
     draft: &mut MetadataDraft<'_>,
     sender: BrokerId,
@@ -508,6 +525,7 @@ fn alter_one(
 }
 
 /// Validates and parses a proposal, in Kafka's order (`ReplicationControlManager.validateAlterPartitionData`).
+#[instrumentation::mutate]
 fn validate(
     image: &Image,
     sender: BrokerId,
@@ -554,6 +572,7 @@ fn validate(
 }
 
 /// Returns the proposed ISR. It has broker epochs from version 3 on, and -1 before.
+#[instrumentation::mutate]
 fn proposed_isr(proposal: &PartitionData) -> Vec<BrokerState> {
     let without_epoch = |id: &WireBrokerId| BrokerState::default().with_broker_id(*id).with_broker_epoch(-1);
     if proposal.new_isr_with_epochs.is_empty() {
@@ -565,6 +584,7 @@ fn proposed_isr(proposal: &PartitionData) -> Vec<BrokerState> {
 
 /// Returns whether a replica may be in the ISR: its broker is registered, unfenced, not shutting down and has the
 /// broker epoch that the leader saw (KIP-841, KIP-903), and its log directory is online (KIP-858).
+#[instrumentation::mutate]
 fn is_eligible(image: &Image, state: &PartitionImage, member: &BrokerState) -> bool {
     let broker_id = BrokerId::from(member.broker_id);
     image.broker(broker_id).is_some_and(|broker| {

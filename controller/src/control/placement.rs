@@ -41,6 +41,7 @@ pub(super) enum PlacementError {
 }
 
 /// Returns the registered brokers that are not in controlled shutdown (`BrokerHeartbeatManager.usableBrokers`).
+#[instrumentation::mutate]
 pub(super) fn usable_brokers(image: &Image) -> Vec<UsableBroker> {
     let staying = image.brokers().filter(|(_, broker)| !broker.controlled_shutdown);
     staying.map(|(id, broker)| UsableBroker { id, rack: broker.rack.clone(), fenced: broker.fenced }).collect()
@@ -50,6 +51,7 @@ pub(super) fn usable_brokers(image: &Image) -> Vec<UsableBroker> {
 ///
 /// # Errors
 /// The replication factor is not positive or exceeds the number of brokers, or all brokers are fenced.
+#[instrumentation::mutate]
 pub(super) fn place(
     brokers: &[UsableBroker],
     seed: u64,
@@ -71,6 +73,7 @@ pub(super) fn place(
 /// A seeded pseudorandom number generator.
 struct SplitMix64(u64);
 
+#[instrumentation::mutate]
 impl SplitMix64 {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -99,6 +102,7 @@ struct BrokerList {
     round: u64,
 }
 
+#[instrumentation::mutate]
 impl BrokerList {
     fn new(brokers: Vec<BrokerId>, rng: &mut SplitMix64) -> Self {
         let start = if brokers.is_empty() { 0 } else { rng.below(brokers.len()) };
@@ -138,6 +142,7 @@ struct RackList {
     round: u64,
 }
 
+#[instrumentation::mutate]
 impl RackList {
     fn new(brokers: &[UsableBroker], seed: u64) -> Self {
         let mut rng = SplitMix64(seed);

@@ -12,6 +12,7 @@ const BLOCK_SIZE: i32 = 1000;
 
 /// Allocates the next block to a broker. Fails with STALE_BROKER_EPOCH if the broker epoch is not the registered one,
 /// and with UNKNOWN_SERVER_ERROR if the 2^63 ids are exhausted.
+#[instrumentation::mutate]
 pub(super) fn allocate(
     draft: &mut MetadataDraft<'_>,
     request: &AllocateProducerIdsRequest,

@@ -104,6 +104,7 @@ pub struct BrokerSessions {
     image_offset: MetadataOffset,
 }
 
+#[instrumentation::mutate]
 impl BrokerSessions {
     /// Creates a tracker without sessions. `timeout_ms` is `broker.session.timeout.ms`.
     pub fn new(timeout_ms: u64) -> Self {
@@ -269,6 +270,7 @@ impl BrokerSessions {
     }
 }
 
+#[instrumentation::mutate]
 impl Session {
     /// Returns the number of refused connections in the current suspicion.
     fn refusals(&self) -> u32 {

@@ -21,6 +21,7 @@ use std::fmt;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VoterSet(pub BTreeSet<BrokerId>);
 
+#[instrumentation::mutate]
 impl VoterSet {
     /// Returns the number of voters needed to commit an entry.
     pub fn majority(&self) -> usize {
@@ -68,6 +69,7 @@ pub struct RaftProgress {
     pub last: Option<LogId>,
 }
 
+#[instrumentation::mutate]
 impl RaftProgress {
     /// Returns whether a leader has appended to the log. Entry 0 does not count: it lists the voters, and any
     /// controller may write it.
@@ -87,6 +89,7 @@ pub enum Participation {
     Voting,
 }
 
+#[instrumentation::mutate]
 impl Participation {
     /// Returns whether Raft may consider a candidate whose log ends at `last`.
     pub fn may_vote_for(self, last: Option<LogId>) -> bool {
@@ -111,6 +114,7 @@ pub enum AdmissionDecision {
 }
 
 /// Chooses the next step from this controller's status and the latest status of each other voter.
+#[instrumentation::mutate]
 pub fn admit(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> AdmissionDecision {
     let agreeing: Vec<&VoterStatus> = others.values().filter(|other| other.voters == own.voters).collect();
     let is_new = !own.has_history && others.values().all(|other| !other.has_history);

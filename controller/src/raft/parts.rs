@@ -29,6 +29,7 @@ pub struct MessagePart {
 }
 
 /// Splits a message into consecutive parts of at most `part_bytes`.
+#[instrumentation::mutate]
 pub fn split(
     (sender, message_id): (BrokerId, u64),
     kind: RaftMessageType,
@@ -46,6 +47,7 @@ pub fn split(
 #[derive(Debug, Default)]
 pub struct Reassembly(BTreeMap<BrokerId, (u64, Vec<u8>)>);
 
+#[instrumentation::mutate]
 impl Reassembly {
     /// Adds a part, and returns the message if it is now complete.
     ///

@@ -26,6 +26,7 @@ struct AssignmentBuilder {
     owners: BTreeMap<TopicId, BTreeMap<PartitionIndex, MemberIndex>>,
 }
 
+#[instrumentation::mutate]
 impl AssignmentBuilder {
     /// Starts with the partitions that members can keep from their previous targets.
     fn retained(group: &GroupSpec) -> Self {
@@ -96,6 +97,7 @@ impl AssignmentBuilder {
 }
 
 /// Computes an assignment that is as balanced as the subscriptions allow.
+#[instrumentation::mutate]
 pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
     let mut builder = AssignmentBuilder::retained(group);
     let topics = ordered_topics(group);
@@ -122,6 +124,7 @@ pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
 
 /// Returns the subscribed topics with their subscribers, ordered by descending partitions per subscriber and then by
 /// ascending subscriber count. The topics with the most placement choices are thus assigned last.
+#[instrumentation::mutate]
 fn ordered_topics(group: &GroupSpec) -> Vec<(TopicId, Vec<MemberIndex>)> {
     let mut subscribers: BTreeMap<TopicId, Vec<MemberIndex>> = BTreeMap::new();
     for (member, spec) in group.members.values().enumerate() {

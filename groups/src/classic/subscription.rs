@@ -6,6 +6,7 @@ use crate::record::ClassicMemberValue;
 use bytes::{Buf, Bytes};
 use std::collections::BTreeSet;
 
+#[instrumentation::mutate]
 impl ClassicGroup {
     /// Returns the topics that the members subscribe to; `None` if the members are not consumers, or if a subscription
     /// cannot be parsed (`ClassicGroup.computeSubscribedTopics`).
@@ -21,6 +22,7 @@ impl ClassicGroup {
     }
 }
 
+#[instrumentation::mutate]
 impl ClassicMemberValue {
     /// Whether the member's metadata is a consumer subscription that includes the topic.
     pub fn is_subscribed_to(&self, topic: &TopicName) -> bool {
@@ -31,6 +33,7 @@ impl ClassicMemberValue {
 
 /// Adds the topics of a `ConsumerProtocolSubscription` to `topics`. Only the fields of version 0 are read, which are a
 /// prefix of every later version. Returns `None` if they are malformed.
+#[instrumentation::mutate]
 fn read_topics(mut from: Bytes, topics: &mut BTreeSet<TopicName>) -> Option<()> {
     let _version = from.try_get_i16().ok()?;
     let count = usize::try_from(from.try_get_i32().ok()?).ok()?;
@@ -49,6 +52,7 @@ fn read_topics(mut from: Bytes, topics: &mut BTreeSet<TopicName>) -> Option<()> 
     }
 }
 
+#[instrumentation::mutate]
 fn take(from: &mut Bytes, length: usize) -> Option<Bytes> {
     (length <= from.len()).then(|| from.split_to(length))
 }

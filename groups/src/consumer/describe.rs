@@ -25,6 +25,7 @@ pub enum ConsumerGroupState {
     Dead,
 }
 
+#[instrumentation::mutate]
 impl ConsumerGroupState {
     /// Returns Kafka's name of the state, as used in responses.
     pub fn name(self) -> &'static str {
@@ -124,6 +125,7 @@ pub enum DeleteGroupError {
     },
 }
 
+#[instrumentation::mutate]
 impl DeleteGroupError {
     /// Returns the Kafka error code.
     pub fn code(&self) -> ErrorCode {
@@ -135,6 +137,7 @@ impl DeleteGroupError {
 }
 
 /// Adds topic names to an assignment, and omits deleted topics.
+#[instrumentation::mutate]
 fn with_names(partitions: Option<&TopicPartitions>, topics: &dyn Topics) -> Vec<DescribedPartitions> {
     let known = partitions.into_iter().flatten().filter_map(|(topic_id, partitions)| {
         let topic = topics.name(*topic_id)?;
@@ -143,6 +146,7 @@ fn with_names(partitions: Option<&TopicPartitions>, topics: &dyn Topics) -> Vec<
     known.collect()
 }
 
+#[instrumentation::mutate]
 impl ConsumerGroup {
     /// Derives the group's state from its epochs and members (`ConsumerGroup.maybeUpdateGroupState`).
     pub fn group_state(&self) -> ConsumerGroupState {

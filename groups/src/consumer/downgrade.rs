@@ -9,6 +9,7 @@ use crate::migration::ConvertedMember;
 use crate::record::{ClassicMemberMetadata, MemberValue, TopicPartitions};
 use std::collections::BTreeSet;
 
+#[instrumentation::mutate]
 impl ConsumerGroup {
     /// Whether at least one member remains without `leaving`, and all remaining members use the classic protocol
     /// (`ConsumerGroup.allMembersUseClassicProtocolExcept`).

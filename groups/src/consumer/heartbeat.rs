@@ -56,6 +56,7 @@ pub struct HeartbeatResult {
 ///
 /// Epoch 0 is always valid, because a rejoining member has abandoned all its partitions. The previous epoch is valid if
 /// the member owns only partitions of its current assignment: the last response was lost.
+#[instrumentation::mutate]
 fn check_epoch(
     state: &ReplicatedGroupState,
     member: &MemberId,
@@ -76,6 +77,7 @@ fn check_epoch(
 
 /// Checks that a dynamic member is joining, or exists and has a valid epoch
 /// (`getOrMaybeSubscribeDynamicConsumerGroupMember`).
+#[instrumentation::mutate]
 fn admit(draft: &GroupDraft<'_>, member: &MemberId, request: &HeartbeatRequest) -> Result<(), HeartbeatError> {
     if !draft.members().contains_key(member) {
         return if request.member_epoch == MemberEpoch::JOIN {
@@ -92,6 +94,7 @@ fn admit(draft: &GroupDraft<'_>, member: &MemberId, request: &HeartbeatRequest) 
 ///
 /// A member that rejoins with its own member id was fenced and has abandoned its partitions, so it continues as a
 /// dynamic member would. Kafka returns `UNRELEASED_INSTANCE_ID` in this case.
+#[instrumentation::mutate]
 fn admit_static(
     draft: &mut GroupDraft<'_>,
     member: &MemberId,
@@ -121,6 +124,7 @@ fn admit_static(
 
 /// Replaces member `before` with `after`, which inherits its metadata and its current and target assignments
 /// (`replaceMember`).
+#[instrumentation::mutate]
 pub(super) fn replace_member(draft: &mut GroupDraft<'_>, before: &MemberId, after: &MemberId) {
     let value = draft.members().get(before).cloned();
     let target = draft.targets().get(before).cloned().unwrap_or_default();
@@ -137,6 +141,7 @@ pub(super) fn replace_member(draft: &mut GroupDraft<'_>, before: &MemberId, afte
 
 /// Returns the member's metadata after this heartbeat (`ConsumerGroupMember.Builder.maybeUpdate...`). The sender uses
 /// the consumer protocol, so any classic metadata is dropped.
+#[instrumentation::mutate]
 fn updated(before: Option<&MemberValue>, request: &HeartbeatRequest) -> MemberValue {
     let names = request.topics.as_ref().map(|topics| {
         let names: BTreeSet<TopicName> = topics.iter().cloned().collect();
@@ -160,6 +165,7 @@ fn updated(before: Option<&MemberValue>, request: &HeartbeatRequest) -> MemberVa
 }
 
 /// Adds or updates the member, and returns whether its subscription changed (`hasMemberSubscriptionChanged`).
+#[instrumentation::mutate]
 pub(super) fn update_member(draft: &mut GroupDraft<'_>, member: &MemberId, after: MemberValue) -> bool {
     let before = draft.members().get(member).cloned();
     if before.as_ref() == Some(&after) {
@@ -193,6 +199,7 @@ pub(super) struct ReconcileResult {
 }
 
 /// Returns the member's current assignment after one reconciliation step.
+#[instrumentation::mutate]
 fn reconcile_member(
     draft: &GroupDraft<'_>,
     member: &MemberId,
@@ -229,6 +236,7 @@ fn reconcile_member(
     Ok(next)
 }
 
+#[instrumentation::mutate]
 impl ConsumerGroup {
     /// Handles the heartbeat of a member that joins, stays or leaves.
     ///

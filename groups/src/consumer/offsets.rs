@@ -42,6 +42,7 @@ pub enum OffsetValidationError {
     },
 }
 
+#[instrumentation::mutate]
 impl OffsetValidationError {
     /// Returns the Kafka error code.
     pub fn code(&self) -> ErrorCode {
@@ -54,6 +55,7 @@ impl OffsetValidationError {
     }
 }
 
+#[instrumentation::mutate]
 impl ConsumerGroup {
     /// Validates an offset commit (`ConsumerGroup.validateOffsetCommit`). A member must send its current epoch. While
     /// the group is empty, a commit without an epoch is also valid: it comes from an admin client or a consumer with

@@ -23,6 +23,7 @@ pub struct PartitionOwner {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PartitionOwners(BTreeMap<(TopicId, PartitionIndex), PartitionOwner>);
 
+#[instrumentation::mutate]
 impl PartitionOwners {
     /// Returns the owner of the partition, if any.
     pub fn get(&self, topic: TopicId, partition: PartitionIndex) -> Option<&PartitionOwner> {
@@ -69,6 +70,7 @@ impl PartitionOwners {
 }
 
 /// Returns the assigned partitions and those pending revocation.
+#[instrumentation::mutate]
 fn owned(assignment: &CurrentAssignmentValue) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
     let topics = assignment.assigned.iter().chain(&assignment.pending_revocation);
     topics.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)))

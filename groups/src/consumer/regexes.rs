@@ -21,6 +21,7 @@ const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 /// If a new expression is invalid.
+#[instrumentation::mutate]
 pub(super) fn update(draft: &mut GroupDraft<'_>, context: &HeartbeatContext<'_>) -> Result<bool, HeartbeatError> {
     draft.remove_unused_regexes();
     let all = is_refresh_due(draft, context);
@@ -47,6 +48,7 @@ pub(super) fn update(draft: &mut GroupDraft<'_>, context: &HeartbeatContext<'_>)
 static NO_TOPICS: BTreeSet<crate::ids::TopicName> = BTreeSet::new();
 
 /// Whether the resolved expressions must be refreshed.
+#[instrumentation::mutate]
 fn is_refresh_due(draft: &GroupDraft<'_>, context: &HeartbeatContext<'_>) -> bool {
     let resolved = draft.regexes().values();
     let Some(oldest) = resolved.clone().map(|resolved| resolved.resolved_at).min() else { return false };

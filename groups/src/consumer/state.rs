@@ -36,6 +36,7 @@ pub struct ReplicatedGroupState {
 }
 
 /// Increments or decrements a reference count, and removes the key at zero.
+#[instrumentation::mutate]
 fn count<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K, increment: bool) {
     let count = counts.entry(key.clone()).or_default();
     if increment {
@@ -49,6 +50,7 @@ fn count<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K, increment: bo
 }
 
 /// Inserts the value, or removes the key if there is none. Returns the previous value.
+#[instrumentation::mutate]
 fn set<K: Ord + Clone, V: Clone>(map: &mut BTreeMap<K, V>, key: &K, value: Option<&V>) -> Option<V> {
     match value {
         Some(value) => map.insert(key.clone(), value.clone()),
@@ -56,6 +58,7 @@ fn set<K: Ord + Clone, V: Clone>(map: &mut BTreeMap<K, V>, key: &K, value: Optio
     }
 }
 
+#[instrumentation::mutate]
 impl ReplicatedGroupState {
     /// Creates the state of a group that has no records.
     pub(super) fn new(id: GroupId) -> Self {

@@ -29,6 +29,7 @@ struct Deadlines {
     sync: Option<MonotonicMillis>,
 }
 
+#[instrumentation::mutate]
 impl Deadlines {
     /// Returns the earliest deadline and the timeout that it belongs to.
     fn first(&self) -> (MonotonicMillis, MemberTimeout) {
@@ -51,6 +52,7 @@ impl Deadlines {
     }
 }
 
+#[instrumentation::mutate]
 fn at(now: MonotonicMillis, timeout: Duration) -> MonotonicMillis {
     now.plus(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX))
 }
@@ -63,6 +65,7 @@ pub(super) struct MemberTimers {
     queue: BTreeSet<(MonotonicMillis, MemberId)>,
 }
 
+#[instrumentation::mutate]
 impl MemberTimers {
     /// Restarts the member's session timeout. With `revocation`, starts the revocation timeout unless it is running;
     /// without, cancels it.

@@ -40,6 +40,7 @@ pub trait Topics {
 }
 
 /// Returns the metadata of these topics, omitting those that do not exist.
+#[instrumentation::mutate]
 pub(super) fn existing<'a>(
     topics: &dyn Topics,
     names: impl IntoIterator<Item = &'a TopicName>,
@@ -52,6 +53,7 @@ pub(super) fn existing<'a>(
 /// Like the result of `Utils.computeGroupHash`, the hash is only compared with earlier results, so it need not match
 /// Kafka's. It is FNV-1a over names, ids and partition counts, and is stable across platforms and releases. Unlike
 /// Kafka it omits racks, which no assignor uses. A group whose records Kafka wrote is merely reassigned once.
+#[instrumentation::mutate]
 pub(super) fn metadata_hash(topics: &BTreeMap<TopicName, TopicSpec>) -> i64 {
     if topics.is_empty() {
         return 0;

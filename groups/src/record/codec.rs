@@ -38,6 +38,7 @@ pub enum RecordError {
 
 type Decoded<T> = Result<T, RecordError>;
 
+#[instrumentation::mutate]
 impl Record {
     /// Serializes the key and value. Like Kafka, it prefers old versions, which old brokers and tools can read
     /// (`GroupCoordinatorRecordHelpers`).
@@ -123,6 +124,7 @@ impl Record {
     }
 }
 
+#[instrumentation::mutate]
 fn key(version: i16, names: &[&str]) -> RecordWriter {
     let mut writer = RecordWriter::new(version, false);
     names.iter().for_each(|name| writer.string(name));
@@ -131,6 +133,7 @@ fn key(version: i16, names: &[&str]) -> RecordWriter {
 
 /// Reads a value's version, which must not exceed `newest`, and returns it with a reader for the remaining bytes.
 /// Versions from `flexible_since` on use the flexible encoding.
+#[instrumentation::mutate]
 fn value(bytes: &[u8], newest: i16, flexible_since: i16) -> Decoded<(RecordReader<'_>, i16)> {
     let mut reader = RecordReader::new(bytes);
     let version = reader.i16()?;
@@ -141,10 +144,12 @@ fn value(bytes: &[u8], newest: i16, flexible_since: i16) -> Decoded<(RecordReade
     Ok((reader, version))
 }
 
+#[instrumentation::mutate]
 fn wall(millis: i64) -> Option<WallMillis> {
     (millis >= 0).then_some(WallMillis(millis))
 }
 
+#[instrumentation::mutate]
 fn offset_value(committed: &CommittedOffset) -> Bytes {
     // Only version 1 has an expiration time, and it has no leader epoch.
     let version = match (committed.expires_at, committed.topic_id) {
@@ -167,6 +172,7 @@ fn offset_value(committed: &CommittedOffset) -> Bytes {
     writer.finish()
 }
 
+#[instrumentation::mutate]
 fn read_offset(bytes: &[u8]) -> Decoded<CommittedOffset> {
     let (mut reader, version) = value(bytes, 4, 4)?;
     let offset = Offset(reader.i64()?);
@@ -185,6 +191,7 @@ fn read_offset(bytes: &[u8]) -> Decoded<CommittedOffset> {
     Ok(CommittedOffset { offset, leader_epoch, metadata, committed_at, expires_at, topic_id })
 }
 
+#[instrumentation::mutate]
 fn classic_value(group: &ClassicGroupValue) -> Bytes {
     let mut writer = RecordWriter::new(3, false);
     writer.string(&group.protocol_type);
@@ -205,6 +212,7 @@ fn classic_value(group: &ClassicGroupValue) -> Bytes {
     writer.finish()
 }
 
+#[instrumentation::mutate]
 fn read_classic(bytes: &[u8]) -> Decoded<ClassicGroupValue> {
     let (mut reader, version) = value(bytes, 4, 4)?;
     let protocol_type = reader.string()?.to_owned();
@@ -235,6 +243,7 @@ fn read_classic(bytes: &[u8]) -> Decoded<ClassicGroupValue> {
     Ok(ClassicGroupValue { protocol_type, generation, protocol, leader, state_since, members })
 }
 
+#[instrumentation::mutate]
 fn consumer_value(group: &ConsumerGroupValue) -> Bytes {
     let mut writer = RecordWriter::new(0, true);
     writer.bytes.put_i32(group.epoch.0);
@@ -243,6 +252,7 @@ fn consumer_value(group: &ConsumerGroupValue) -> Bytes {
     writer.finish()
 }
 
+#[instrumentation::mutate]
 fn read_consumer(bytes: &[u8]) -> Decoded<ConsumerGroupValue> {
     let (mut reader, _) = value(bytes, 0, 0)?;
     let epoch = GroupEpoch(reader.i32()?);
@@ -258,6 +268,7 @@ fn read_consumer(bytes: &[u8]) -> Decoded<ConsumerGroupValue> {
     Ok(ConsumerGroupValue { epoch, metadata_hash, empty_since })
 }
 
+#[instrumentation::mutate]
 fn member_value(member: &MemberValue) -> Bytes {
     let mut writer = RecordWriter::new(0, true);
     writer.nullable_string(member.instance.as_deref());
@@ -286,6 +297,7 @@ fn member_value(member: &MemberValue) -> Bytes {
     writer.finish()
 }
 
+#[instrumentation::mutate]
 fn read_member(bytes: &[u8]) -> Decoded<MemberValue> {
     let (mut reader, _) = value(bytes, 0, 0)?;
     let mut member = MemberValue {
@@ -314,6 +326,7 @@ fn read_member(bytes: &[u8]) -> Decoded<MemberValue> {
     Ok(member)
 }
 
+#[instrumentation::mutate]
 fn read_target_epoch(bytes: &[u8]) -> Decoded<GroupEpoch> {
     let (mut reader, _) = value(bytes, 0, 0)?;
     let epoch = GroupEpoch(reader.i32()?);
@@ -321,6 +334,7 @@ fn read_target_epoch(bytes: &[u8]) -> Decoded<GroupEpoch> {
     Ok(epoch)
 }
 
+#[instrumentation::mutate]
 fn read_target(bytes: &[u8]) -> Decoded<super::TopicPartitions> {
     let (mut reader, _) = value(bytes, 0, 0)?;
     let partitions = reader.topic_partitions()?;
@@ -328,6 +342,7 @@ fn read_target(bytes: &[u8]) -> Decoded<super::TopicPartitions> {
     Ok(partitions)
 }
 
+#[instrumentation::mutate]
 fn current_value(current: &CurrentAssignmentValue) -> Bytes {
     let mut writer = RecordWriter::new(0, true);
     writer.bytes.put_i32(current.member_epoch.0);
@@ -344,6 +359,7 @@ fn current_value(current: &CurrentAssignmentValue) -> Bytes {
     writer.finish()
 }
 
+#[instrumentation::mutate]
 fn read_current(bytes: &[u8]) -> Decoded<CurrentAssignmentValue> {
     let (mut reader, _) = value(bytes, 0, 0)?;
     let current = CurrentAssignmentValue {
@@ -362,6 +378,7 @@ fn read_current(bytes: &[u8]) -> Decoded<CurrentAssignmentValue> {
     Ok(current)
 }
 
+#[instrumentation::mutate]
 fn regex_value(resolved: &RegularExpressionValue) -> Bytes {
     let mut writer = RecordWriter::new(0, true);
     writer.list(resolved.topics.iter(), |writer, topic| writer.string(topic));
@@ -371,6 +388,7 @@ fn regex_value(resolved: &RegularExpressionValue) -> Bytes {
     writer.finish()
 }
 
+#[instrumentation::mutate]
 fn read_regex(bytes: &[u8]) -> Decoded<RegularExpressionValue> {
     let (mut reader, _) = value(bytes, 0, 0)?;
     let topics = reader.list(|reader| reader.string().map(Into::into))?;

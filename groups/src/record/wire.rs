@@ -14,6 +14,7 @@ pub(crate) struct RecordReader<'a> {
     pub flexible: bool,
 }
 
+#[instrumentation::mutate]
 impl<'a> RecordReader<'a> {
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes, flexible: false }
@@ -141,6 +142,7 @@ pub(crate) struct RecordWriter {
     flexible: bool,
 }
 
+#[instrumentation::mutate]
 impl RecordWriter {
     /// Creates a writer and writes the version.
     pub fn new(version: i16, flexible: bool) -> Self {

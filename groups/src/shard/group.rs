@@ -30,6 +30,7 @@ pub enum GroupType {
     Consumer,
 }
 
+#[instrumentation::mutate]
 impl GroupType {
     /// Returns Kafka's name of the type.
     pub fn name(self) -> &'static str {
@@ -53,6 +54,7 @@ pub struct GroupListing {
     pub group_type: GroupType,
 }
 
+#[instrumentation::mutate]
 impl Group {
     pub(super) fn classic(&self) -> Option<&ClassicGroup> {
         match self {

@@ -15,6 +15,7 @@ use crate::{
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
+#[instrumentation::mutate]
 impl GroupShard {
     /// Replaces the timeouts of a group, which need not exist. They apply to each member from its next heartbeat
     /// (`GroupConfigManager.updateGroupConfig`).

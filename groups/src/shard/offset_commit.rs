@@ -59,6 +59,7 @@ pub struct Committer {
 /// The first version of OffsetCommit that supports `GROUP_ID_NOT_FOUND` (KIP-848).
 const GROUP_NOT_FOUND_SINCE: i16 = 9;
 
+#[instrumentation::mutate]
 impl GroupShard {
     /// Handles an OffsetCommit, and returns the error code of each partition, to be sent once the records are
     /// committed. `retention_ms` is the retention time that versions 2 to 4 can request.

@@ -27,6 +27,7 @@ struct GroupView<'a> {
     offsets: Option<&'a GroupOffsets>,
 }
 
+#[instrumentation::mutate]
 impl ReplayedState {
     fn view(&self, group: &GroupId) -> GroupView<'_> {
         GroupView {
@@ -50,6 +51,7 @@ impl ReplayedState {
     }
 }
 
+#[instrumentation::mutate]
 impl GroupShard {
     /// Whether the records loaded so far left any state for this group.
     pub fn has_loaded(&self, group: &GroupId) -> bool {

@@ -8,6 +8,7 @@ use protocol::{
     messages::{AlterPartitionRequest, AlterPartitionResponse},
 };
 
+#[instrumentation::mutate]
 impl Operation for AlterPartitionRequest {
     type Response = AlterPartitionResponse;
     const IS_FROM_BROKER: bool = true;

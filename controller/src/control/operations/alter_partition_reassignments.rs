@@ -8,6 +8,7 @@ use protocol::{
     messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, StrBytes},
 };
 
+#[instrumentation::mutate]
 impl Operation for AlterPartitionReassignmentsRequest {
     type Response = AlterPartitionReassignmentsResponse;
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> =

@@ -8,6 +8,7 @@ use protocol::{
     messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse},
 };
 
+#[instrumentation::mutate]
 impl Operation for AssignReplicasToDirsRequest {
     type Response = AssignReplicasToDirsResponse;
     const IS_FROM_BROKER: bool = true;

@@ -10,6 +10,7 @@ use protocol::{
     messages::{BrokerRegistrationRequest, BrokerRegistrationResponse},
 };
 
+#[instrumentation::mutate]
 impl Operation for BrokerRegistrationRequest {
     type Response = BrokerRegistrationResponse;
     const IS_FROM_BROKER: bool = true;

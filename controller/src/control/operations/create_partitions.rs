@@ -24,6 +24,7 @@ pub struct CreatePartitions {
     pub placement_seed: u64,
 }
 
+#[instrumentation::mutate]
 impl IntoOperation for CreatePartitionsRequest {
     type Operation = CreatePartitions;
 
@@ -32,6 +33,7 @@ impl IntoOperation for CreatePartitionsRequest {
     }
 }
 
+#[instrumentation::mutate]
 impl Operation for CreatePartitions {
     type Response = CreatePartitionsResponse;
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> = CreatePartitionsResponse::with_throttle_time_ms;

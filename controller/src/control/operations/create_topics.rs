@@ -26,6 +26,7 @@ pub struct CreateTopics {
     pub placement_seed: u64,
 }
 
+#[instrumentation::mutate]
 impl IntoOperation for CreateTopicsRequest {
     type Operation = CreateTopics;
 
@@ -35,6 +36,7 @@ impl IntoOperation for CreateTopicsRequest {
     }
 }
 
+#[instrumentation::mutate]
 impl Operation for CreateTopics {
     type Response = CreateTopicsResponse;
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> = CreateTopicsResponse::with_throttle_time_ms;

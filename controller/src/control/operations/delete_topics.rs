@@ -22,6 +22,7 @@ pub struct DeleteTopics {
     pub version: i16,
 }
 
+#[instrumentation::mutate]
 impl IntoOperation for DeleteTopicsRequest {
     type Operation = DeleteTopics;
 
@@ -30,6 +31,7 @@ impl IntoOperation for DeleteTopicsRequest {
     }
 }
 
+#[instrumentation::mutate]
 impl Operation for DeleteTopics {
     type Response = DeleteTopicsResponse;
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> = DeleteTopicsResponse::with_throttle_time_ms;

@@ -20,6 +20,7 @@ pub struct ElectLeaders {
     pub version: i16,
 }
 
+#[instrumentation::mutate]
 impl IntoOperation for ElectLeadersRequest {
     type Operation = ElectLeaders;
 
@@ -28,6 +29,7 @@ impl IntoOperation for ElectLeadersRequest {
     }
 }
 
+#[instrumentation::mutate]
 impl Operation for ElectLeaders {
     type Response = ElectLeadersResponse;
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> = ElectLeadersResponse::with_throttle_time_ms;

@@ -17,6 +17,7 @@ use protocol::{
 #[derive(Clone, Debug)]
 pub struct Bootstrap;
 
+#[instrumentation::mutate]
 impl Operation for Bootstrap {
     type Response = ();
 
@@ -42,6 +43,7 @@ pub struct FenceBroker {
     pub broker_epoch: BrokerEpoch,
 }
 
+#[instrumentation::mutate]
 impl Operation for FenceBroker {
     type Response = ();
 
@@ -56,6 +58,7 @@ impl Operation for FenceBroker {
 #[derive(Clone, Debug)]
 pub struct BalanceLeaders;
 
+#[instrumentation::mutate]
 impl Operation for BalanceLeaders {
     type Response = ();
 

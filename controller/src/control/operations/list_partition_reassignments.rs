@@ -9,6 +9,7 @@ use protocol::{
 };
 use requests::authorizer::AclOperation;
 
+#[instrumentation::mutate]
 impl Operation for ListPartitionReassignmentsRequest {
     type Response = ListPartitionReassignmentsResponse;
     const CLUSTER_OPERATION: AclOperation = AclOperation::Describe;

@@ -8,6 +8,7 @@ use protocol::{
     messages::{StrBytes, UnregisterBrokerRequest, UnregisterBrokerResponse},
 };
 
+#[instrumentation::mutate]
 impl Operation for UnregisterBrokerRequest {
     type Response = UnregisterBrokerResponse;
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> = UnregisterBrokerResponse::with_throttle_time_ms;

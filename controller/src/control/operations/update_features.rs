@@ -21,6 +21,7 @@ pub struct UpdateFeatures {
     pub controllers: BTreeMap<BrokerId, Option<FeatureRange>>,
 }
 
+#[instrumentation::mutate]
 impl IntoOperation for UpdateFeaturesRequest {
     type Operation = UpdateFeatures;
     const NEEDS_CONTROLLERS: bool = true;
@@ -30,6 +31,7 @@ impl IntoOperation for UpdateFeaturesRequest {
     }
 }
 
+#[instrumentation::mutate]
 impl Operation for UpdateFeatures {
     type Response = UpdateFeaturesResponse;
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> = UpdateFeaturesResponse::with_throttle_time_ms;

@@ -26,6 +26,7 @@ const ELECTIONS_PER_REQUEST: usize = 10_000;
 /// A partition fails with UNKNOWN_TOPIC_OR_PARTITION (3), ELECTION_NOT_NEEDED (84), PREFERRED_LEADER_NOT_AVAILABLE (80)
 /// or ELIGIBLE_LEADERS_NOT_AVAILABLE (83). The whole request fails with INVALID_REQUEST (42) for an unknown election
 /// type, and with POLICY_VIOLATION (44) if it would change too many leaders.
+#[instrumentation::mutate]
 pub(in crate::control) fn elect(
     draft: &mut MetadataDraft<'_>,
     recoveries: &RecoveryTracker,
@@ -72,6 +73,7 @@ pub(in crate::control) fn elect(
     ElectLeadersResponse::default().with_replica_election_results(results)
 }
 
+#[instrumentation::mutate]
 fn elect_one(
     draft: &mut MetadataDraft<'_>,
     recoveries: &RecoveryTracker,
@@ -123,6 +125,7 @@ fn elect_one(
 
 /// Returns a response with the same error at the top level and for every requested partition
 /// (`ElectLeadersRequest.getErrorResponse`). Version 0 has no top-level error code.
+#[instrumentation::mutate]
 fn error_response(request: &ElectLeadersRequest, version: i16, code: ErrorCode, why: &str) -> ElectLeadersResponse {
     let result = |partition: &i32| {
         PartitionResult::default()

@@ -14,6 +14,7 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, DirectoryId, TopicPartition};
 
 /// Returns a record that only bumps the leader epoch.
+#[instrumentation::mutate]
 fn leader_epoch_bump(tp: TopicPartition, leader: BrokerId) -> Record {
     let TopicPartition { topic_id, partition } = tp;
     Record::PartitionChange {
@@ -37,6 +38,7 @@ fn leader_epoch_bump(tp: TopicPartition, leader: BrokerId) -> Record {
 /// # Errors
 /// `INELIGIBLE_REPLICA` if no other replica with all committed records can lead. The readable part of the corrupt log
 /// is then the only copy, and is kept.
+#[instrumentation::mutate]
 pub(in crate::control) fn mark_replica_lost(
     draft: &mut MetadataDraft<'_>,
     tp: TopicPartition,
@@ -66,6 +68,7 @@ pub(in crate::control) fn mark_replica_lost(
 /// Handles a replica that was recreated empty because its directory is offline: removes it from the ELR and the last
 /// known ELR. If all replicas have lost their logs, there is no better candidate to wait for, and this replica is
 /// elected.
+#[instrumentation::mutate]
 pub(in crate::control) fn reset_replica(draft: &mut MetadataDraft<'_>, tp: TopicPartition, broker_id: BrokerId) {
     let image = draft.image().clone();
     let (topic, state) =
@@ -91,6 +94,7 @@ pub(in crate::control) fn reset_replica(draft: &mut MetadataDraft<'_>, tp: Topic
 
 /// Removes a restarted broker from the ELRs of the partitions whose directories it no longer has, so that elections do
 /// not wait for it.
+#[instrumentation::mutate]
 pub(in crate::control) fn remove_offline_from_elr(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
     let image = draft.image().clone();
     for topic in image.topics() {
@@ -107,6 +111,7 @@ pub(in crate::control) fn remove_offline_from_elr(draft: &mut MetadataDraft<'_>,
     }
 }
 
+#[instrumentation::mutate]
 fn elect_if_leaderless(draft: &mut MetadataDraft<'_>, tp: TopicPartition, topic: &str) {
     let image = draft.image().clone();
     let Some(state) = image.partition(tp).filter(|state| state.leader.is_none()) else { return };

@@ -43,6 +43,7 @@ const REPORT_TIMEOUT_MS: u64 = 3_000;
 
 /// Elects a leader for each reported partition once enough of its replicas have reported. Brokers repeat their reports
 /// every second until there is a leader, so all other conditions of an election are rechecked at that rate.
+#[instrumentation::mutate]
 pub(in crate::control) fn recover(
     draft: &mut MetadataDraft<'_>,
     recoveries: &RecoveryTracker,
@@ -72,6 +73,7 @@ pub(in crate::control) fn recover(
 }
 
 /// Elects `leader` by unclean recovery, without comparing its log with the others.
+#[instrumentation::mutate]
 pub(super) fn elect(draft: &mut MetadataDraft<'_>, tp: TopicPartition, leader: BrokerId) {
     let image = draft.image().clone();
     let (topic, state) = image.topic(tp.topic_id).zip(image.partition(tp)).expect("the caller looked up the partition");
@@ -84,6 +86,7 @@ pub(super) fn elect(draft: &mut MetadataDraft<'_>, tp: TopicPartition, leader: B
 }
 
 /// Returns the replica to elect, or `None` while the strategy requires waiting.
+#[instrumentation::mutate]
 fn choose_leader(
     image: &Image,
     state: &PartitionImage,
@@ -123,6 +126,7 @@ pub(super) enum ElectionChoice {
 }
 
 /// Chooses a leader among the active replicas, based on the reports received so far.
+#[instrumentation::mutate]
 pub(super) fn choose_now(
     image: &Image,
     (tp, state): (TopicPartition, &PartitionImage),
@@ -145,6 +149,7 @@ pub(super) fn choose_now(
 }
 
 /// Returns whether every acceptable replica has reported, or the report timeout has expired.
+#[instrumentation::mutate]
 fn all_reported_or_timed_out(
     image: &Image,
     state: &PartitionImage,
@@ -156,6 +161,7 @@ fn all_reported_or_timed_out(
 }
 
 /// Returns whether a replica that matches the filter has not reported, or has a log that needs repair.
+#[instrumentation::mutate]
 fn is_any_awaited(
     image: &Image,
     state: &PartitionImage,
@@ -167,6 +173,7 @@ fn is_any_awaited(
 }
 
 /// Returns whether a replica that matches the filter has not reported.
+#[instrumentation::mutate]
 fn is_any_unreported(
     image: &Image,
     state: &PartitionImage,
@@ -178,11 +185,13 @@ fn is_any_unreported(
 
 /// Returns whether a replica may still have records: its broker is registered, and is not running without the replica's
 /// log directory.
+#[instrumentation::mutate]
 fn may_have_records(image: &Image, state: &PartitionImage, replica: BrokerId) -> bool {
     image.broker(replica).is_some() && (!image.is_active(replica) || image.is_online(state, replica))
 }
 
 /// Returns a replica's report, if it was sent with the broker's current epoch.
+#[instrumentation::mutate]
 fn reported<'a>(image: &Image, reports: &'a PartitionReports, replica: BrokerId) -> Option<&'a ReplicaReport> {
     let (broker_epoch, report) = reports.replicas.get(&replica)?;
     image.broker(replica).is_some_and(|broker| broker.epoch == *broker_epoch).then_some(report)
@@ -190,6 +199,7 @@ fn reported<'a>(image: &Image, reports: &'a PartitionReports, replica: BrokerId)
 
 /// Returns the reported candidate with the most complete log. Ties go to an intact log, then to the last known leader,
 /// then to the first replica in the assignment.
+#[instrumentation::mutate]
 fn most_complete(
     image: &Image,
     state: &PartitionImage,

@@ -124,6 +124,7 @@ pub struct LogContents {
     entries: VecDeque<LogEntry>,
 }
 
+#[instrumentation::mutate]
 impl LogContents {
     /// Creates an empty log owned by `identity`.
     pub fn new(identity: LogOwner) -> Self {
