@@ -38,6 +38,16 @@ fn main() -> ExitCode {
 
 fn run() -> ExitCode {
     output::exit_on_broken_pipe();
+    #[cfg(madsim)]
+    {
+        // Otherwise a server would run with an injected bug, and a replay token would not name it. Only the single runs
+        // that `sim selftest --auto` starts may have one.
+        use sim::mutants::auto::VARIABLE;
+        if std::env::var_os(VARIABLE).is_some() && !std::env::args_os().skip(1).take(2).eq(["sim", "one"]) {
+            eprintln!("error: {VARIABLE} is only for unit tests: unset it, and use `gregor sim sweep --mutant ID`");
+            return ExitCode::from(2);
+        }
+    }
     let mut args = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
     let name = args.next().unwrap_or_default();
     if let Some(code) = kafka_tools::run(&name, args) {

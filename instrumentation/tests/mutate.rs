@@ -93,13 +93,33 @@ fn instrumented(exempt: &mut Vec<u8>) {
     if mutated!("test", false, true) {
         exempt.clear();
     }
+    let is_short = exempt.len() < 9;
     if exempt.len() > 1 {
-        assert!(!exempt.is_empty());
+        assert!(mutated!("test", true, is_short));
     }
 }
 
 #[test]
 fn instrumentation_and_hand_written_mutants_are_not_mutated() {
     instrumented(&mut vec![1, 2]);
-    assert!(auto::all().iter().all(|mutant| !mutant.code.contains("exempt") && !mutant.code.contains("mutated")));
+    assert!(auto::all().iter().all(|mutant| !mutant.code.contains("exempt") && !mutant.code.contains("false")));
+}
+
+#[mutate]
+fn vote(voted_for: &mut u8, candidate: Option<u8>) {
+    match candidate {
+        Some(candidate) => *voted_for = mutated!("test", candidate.max(3), 0),
+        None => unreachable!(),
+    }
+}
+
+#[test]
+fn assignment_in_match_arm_and_correct_value_of_hand_written_mutant_are_mutated() {
+    let results = differences(|| {
+        let mut voted_for = 0;
+        vote(&mut voted_for, Some(2));
+        voted_for
+    });
+    let results: Vec<_> = results.into_iter().map(|(change, _, result)| (change, result)).collect();
+    assert_eq!(results, [("skipped", 0), ("unbounded", 2)]);
 }

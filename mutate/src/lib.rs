@@ -21,8 +21,9 @@ use syn::{ImplItem, Item, parse_macro_input};
 /// | `unbounded` | `a.min(b)`, `a.max(b)` | `a` |
 /// | `skipped` | `a.b = c;`, `a += b;`, `a.b();`, `a()?;` | Nothing |
 ///
-/// Constants, the arguments of macros, and branches that only a hand-written mutant takes or that only call macros are
-/// left as they are. A build without the simulator compiles the item unchanged, and Clippy checks it unchanged.
+/// These are left as they are: constants; the arguments of macros, except the correct value of `mutated!`; branches and
+/// variables that only a hand-written mutant uses; branches that only call macros; and methods named `assert_*`. A build
+/// without the simulator compiles the item unchanged, and Clippy checks it unchanged.
 #[proc_macro_attribute]
 pub fn mutate(arguments: TokenStream, item: TokenStream) -> TokenStream {
     parse_macro_input!(arguments as syn::parse::Nothing);

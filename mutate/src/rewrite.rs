@@ -2,22 +2,26 @@
 //!
 //! While no mutant is enabled, the rewritten code evaluates the same operands once each, in the same order.
 
-use proc_macro2::TokenStream;
+use proc_macro2::{TokenStream, TokenTree};
 use quote::{ToTokens, quote};
 use std::collections::BTreeMap;
 use syn::{
-    BinOp, Block, Expr, ExprBinary, ExprIf, ExprMethodCall, Lit, Signature, Stmt,
+    BinOp, Block, Expr, ExprBinary, ExprIf, ExprMethodCall, Lit, Signature, Stmt, Token,
+    parse::Parser,
+    punctuated::Punctuated,
     spanned::Spanned,
     visit_mut::{self, VisitMut},
 };
 
 /// Adds the mutants to one function. `owner` names the `impl` block, and makes the ids of its mutants unique.
 pub fn function(owner: &str, signature: &Signature, body: &mut Block) {
-    if signature.constness.is_some() {
+    if signature.constness.is_some() || is_assertion(&signature.ident) {
         return;
     }
     let scope = format!("{} {owner} {}", proc_macro::Span::call_site().file(), signature.ident);
-    let mut rewriter = Rewriter { scope, mutants: Vec::new(), occurrences: BTreeMap::new() };
+    let mut uses = BTreeMap::new();
+    count_uses(body.to_token_stream(), &mut uses);
+    let mut rewriter = Rewriter { scope, mutants: Vec::new(), occurrences: BTreeMap::new(), uses };
     rewriter.visit_block_mut(body);
     let (mutants, count) = (&rewriter.mutants, rewriter.mutants.len());
     if count > 0 {
@@ -31,6 +35,8 @@ struct Rewriter {
     mutants: Vec<TokenStream>,
     /// How often each combination of change and code has occurred in the function.
     occurrences: BTreeMap<String, u32>,
+    /// The result of [`count_uses`] for the function.
+    uses: BTreeMap<String, u32>,
 }
 
 impl Rewriter {
@@ -98,6 +104,12 @@ impl Rewriter {
         }
     }
 
+    fn skip(&mut self, expr: &mut Expr) -> TokenStream {
+        let mutant = self.declare("skipped", expr);
+        self.visit_expr_mut(expr);
+        quote!(if !#mutant.diverges() { #expr; })
+    }
+
     fn branch(&mut self, branch: &mut ExprIf) {
         let is_instrumentation = branch.else_branch.is_none() && only_calls_macros(&branch.then_branch);
         if !is_instrumentation {
@@ -148,6 +160,13 @@ impl VisitMut for Rewriter {
                 }
                 return;
             }
+            Expr::Macro(call) => {
+                if let Some([id, mut correct, mutant]) = hand_written_mutant(&call.mac) {
+                    self.visit_expr_mut(&mut correct);
+                    call.mac.tokens = quote!(#id, #correct, #mutant);
+                }
+                return;
+            }
             Expr::Const(_) => return,
             Expr::Repeat(array) => return self.visit_expr_mut(&mut array.expr),
             _ => return visit_mut::visit_expr_mut(self, expr),
@@ -161,16 +180,18 @@ impl VisitMut for Rewriter {
             Some((_, guard)) => self.force(guard, true),
             None => {}
         }
-        self.visit_expr_mut(&mut arm.body);
+        if matches!(*arm.body, Expr::Assign(_)) && is_skippable(&arm.body) {
+            *arm.body = Expr::Verbatim(self.skip(&mut arm.body));
+        } else {
+            self.visit_expr_mut(&mut arm.body);
+        }
     }
 
     fn visit_stmt_mut(&mut self, stmt: &mut Stmt) {
         match stmt {
-            Stmt::Expr(expr, Some(_)) if is_skippable(expr) => {
-                let mutant = self.declare("skipped", expr);
-                self.visit_expr_mut(expr);
-                *stmt = statement(quote!(if !#mutant.diverges() { #expr; };));
-            }
+            Stmt::Expr(expr, Some(_)) if is_skippable(expr) => *stmt = statement(self.skip(expr)),
+            // Only a hand-written mutant uses this variable.
+            Stmt::Local(local) if self.uses.get(&local.pat.to_token_stream().to_string()) == Some(&1) => {}
             _ => visit_mut::visit_stmt_mut(self, stmt),
         }
     }
@@ -179,6 +200,38 @@ impl VisitMut for Rewriter {
     fn visit_item_mut(&mut self, _: &mut syn::Item) {}
 
     fn visit_type_mut(&mut self, _: &mut syn::Type) {}
+}
+
+/// Counts the occurrences of each identifier, except in the last argument of `mutated!`.
+fn count_uses(tokens: TokenStream, uses: &mut BTreeMap<String, u32>) {
+    let mut name = String::new();
+    for token in tokens {
+        match token {
+            TokenTree::Ident(identifier) => {
+                name = identifier.to_string();
+                *uses.entry(name.clone()).or_default() += 1;
+            }
+            TokenTree::Group(group) => {
+                let arguments = (name == "mutated").then(|| three_arguments(group.stream())).flatten();
+                count_uses(arguments.map_or(group.stream(), |[_, correct, _]| correct.into_token_stream()), uses);
+            }
+            TokenTree::Punct(_) | TokenTree::Literal(_) => {}
+        }
+    }
+}
+
+fn three_arguments(tokens: TokenStream) -> Option<[Expr; 3]> {
+    Vec::from_iter(Punctuated::<Expr, Token![,]>::parse_terminated.parse2(tokens).ok()?).try_into().ok()
+}
+
+/// Returns the id, the correct value and the mutant's value if this is a call of `mutated!`.
+fn hand_written_mutant(call: &syn::Macro) -> Option<[Expr; 3]> {
+    is_macro(call, "mutated").then(|| three_arguments(call.tokens.clone()))?
+}
+
+/// Returns whether a function with this name only asserts. Skipping it cannot change a correct program.
+fn is_assertion(name: &syn::Ident) -> bool {
+    name.to_string().starts_with("assert_")
 }
 
 fn statement(tokens: TokenStream) -> Stmt {
@@ -223,12 +276,13 @@ fn is_macro(call: &syn::Macro, name: &str) -> bool {
     call.path.segments.last().is_some_and(|segment| segment.ident == name)
 }
 
-/// Returns whether the simulator chooses the value: `buggify!`, or `mutated!` between two literals.
+/// Returns whether the simulator chooses the value: `buggify!`, or `mutated!` of a literal.
 fn is_injected(condition: &Expr) -> bool {
     match condition {
         Expr::Unary(negation) => is_injected(&negation.expr),
-        Expr::Macro(call) if is_macro(&call.mac, "mutated") => call.mac.tokens.clone().into_iter().count() == 5,
-        Expr::Macro(call) => is_macro(&call.mac, "buggify"),
+        Expr::Macro(call) => {
+            is_macro(&call.mac, "buggify") || matches!(hand_written_mutant(&call.mac), Some([_, Expr::Lit(_), _]))
+        }
         _ => false,
     }
 }
@@ -239,9 +293,7 @@ fn is_mutant_only(condition: &Expr) -> bool {
         Expr::Binary(binary) if conjunction(&binary.op) == Some(true) => {
             is_mutant_only(&binary.left) || is_mutant_only(&binary.right)
         }
-        Expr::Macro(call) if is_macro(&call.mac, "mutated") => {
-            call.mac.tokens.clone().into_iter().nth(2).is_some_and(|correct| correct.to_string() == "false")
-        }
+        Expr::Macro(call) => hand_written_mutant(&call.mac).is_some_and(|[_, correct, _]| text(&correct) == "false"),
         _ => false,
     }
 }
@@ -255,7 +307,8 @@ fn only_calls_macros(block: &Block) -> bool {
 fn is_skippable(expr: &Expr) -> bool {
     match expr {
         Expr::Assign(assignment) => matches!(*assignment.left, Expr::Field(_) | Expr::Index(_) | Expr::Unary(_)),
-        Expr::Binary(_) | Expr::Call(_) | Expr::MethodCall(_) | Expr::Try(_) => true,
+        Expr::MethodCall(call) => !is_assertion(&call.method),
+        Expr::Binary(_) | Expr::Call(_) | Expr::Try(_) => true,
         _ => false,
     }
 }

@@ -12,7 +12,10 @@ use crate::output::{self, CliError, OutputFormat};
 use checks::{Baseline, Check, Runner};
 use serde::Serialize;
 use sim::mutants::auto::{self, AutoMutant};
-use std::{collections::BTreeMap, process::ExitCode};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    process::ExitCode,
+};
 
 /// The number of characters of a mutant's code that the table shows.
 const CODE_WIDTH: usize = 60;
@@ -86,8 +89,9 @@ impl AutoArgs {
         let mut results: Vec<MutantResult> = mutants.iter().map(untested).collect();
         let runner = Runner::new(jobs)?;
 
-        let crates = mutants.iter().filter_map(|mutant| mutant.file.split('/').next()).collect();
+        let crates = mutants.iter().map(|mutant| crate_of(mutant.file)).collect();
         let mut tests = runner.baselines("unit tests", checks::unit_tests(&crates)?)?;
+        check_same_source(&tests)?;
         tests.sort_by_key(|test| test.duration);
         test_survivors(&runner, &mut results, &tests, Verdict::CaughtByTest)?;
         if results.iter().any(MutantResult::survived) {
@@ -103,6 +107,10 @@ impl AutoArgs {
     }
 }
 
+fn crate_of(file: &str) -> &str {
+    file.split_once('/').map_or(file, |(name, _)| name)
+}
+
 /// Returns the mutants whose id, or a prefix of whose file, is in `names`; all of them if `names` is empty.
 fn selection(names: &[String]) -> Result<Vec<&'static AutoMutant>, CliError> {
     let matches = |mutant: &AutoMutant, name: &String| mutant.id == name || mutant.file.starts_with(name);
@@ -113,6 +121,16 @@ fn selection(names: &[String]) -> Result<Vec<&'static AutoMutant>, CliError> {
     }
     mutants.retain(|mutant| names.is_empty() || names.iter().any(|name| matches(mutant, name)));
     Ok(mutants)
+}
+
+/// Fails if the tests were built from other source code than this program, whose mutants they would then not reach.
+fn check_same_source(tests: &[Baseline]) -> Result<(), CliError> {
+    let known: BTreeSet<&str> = auto::all().iter().map(|mutant| mutant.id).collect();
+    let reached: BTreeSet<&str> = tests.iter().flat_map(|test| &test.reached).map(String::as_str).collect();
+    if reached.is_empty() || !reached.is_subset(&known) {
+        return Err(CliError::new("the unit tests have other mutants than this program: rebuild it with `make build`"));
+    }
+    Ok(())
 }
 
 /// Runs each mutant that has survived so far against the checks that reach it, until one fails.
@@ -142,19 +160,20 @@ fn test_survivors(
     Ok(())
 }
 
-/// Returns the table of results by file, the list of survivors, and the totals.
+/// Returns the table of results by file and by crate, the list of survivors, and the totals.
 fn report(results: &[MutantResult], seeds: u64) -> String {
     let mut files: BTreeMap<&str, [usize; 4]> = BTreeMap::new();
-    let mut total = [0; 4];
+    let (mut crates, mut total) = (files.clone(), [0; 4]);
     for result in results {
         files.entry(result.file).or_default()[result.verdict as usize] += 1;
+        crates.entry(crate_of(result.file)).or_default()[result.verdict as usize] += 1;
         total[result.verdict as usize] += 1;
     }
     let row = |(file, counts): (&str, [usize; 4])| {
         let numbers = [counts.iter().sum()].into_iter().chain(counts);
         [file.to_string()].into_iter().chain(numbers.map(|count: usize| count.to_string())).collect()
     };
-    let rows: Vec<Vec<String>> = files.into_iter().chain([("total", total)]).map(row).collect();
+    let rows: Vec<Vec<String>> = files.into_iter().chain(crates).chain([("total", total)]).map(row).collect();
     let mut text = output::table(&["FILE", "MUTANTS", "BY TESTS", "BY SEEDS", "NOT CAUGHT", "NEVER REACHED"], &rows);
     for result in results.iter().filter(|result| result.survived()) {
         let MutantResult { id, file, line, change, tests_reaching, seeds_reaching, .. } = result;
@@ -190,20 +209,21 @@ mod tests {
             reason: reason.map(str::to_owned),
         };
         let results = [
-            result("A00000001", "a.rs", Verdict::CaughtByTest, None),
-            result("A00000002", "a.rs", Verdict::ReachedNotCaught, Some("equivalent")),
-            result("A00000003", "b.rs", Verdict::CaughtBySeed, None),
-            result("A00000004", "b.rs", Verdict::NeverReached, None),
+            result("A00000001", "x/a.rs", Verdict::CaughtByTest, None),
+            result("A00000002", "x/a.rs", Verdict::ReachedNotCaught, Some("equivalent")),
+            result("A00000003", "x/b.rs", Verdict::CaughtBySeed, None),
+            result("A00000004", "x/b.rs", Verdict::NeverReached, None),
         ];
         let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
         let lines: Vec<String> = report(&results, 200).lines().skip(1).map(words).filter(|l| !l.is_empty()).collect();
         let expected = [
-            "a.rs 2 1 0 1 0",
-            "b.rs 2 0 1 0 1",
+            "x/a.rs 2 1 0 1 0",
+            "x/b.rs 2 0 1 0 1",
+            "x 4 1 1 1 1",
             "total 4 1 1 1 1",
-            "A00000002 a.rs:7 skipped: self.bump()",
+            "A00000002 x/a.rs:7 skipped: self.bump()",
             "reached by 1 tests and 0 seeds; equivalent",
-            "A00000004 b.rs:7 skipped: self.bump()",
+            "A00000004 x/b.rs:7 skipped: self.bump()",
             "reached by 0 tests and 0 seeds; UNEXPLAINED",
             "caught 2 of 4 mutants (50.0 %): 1 by unit tests, 1 within 200 seeds",
         ];

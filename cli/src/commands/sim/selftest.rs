@@ -10,7 +10,7 @@ use runtime::{
     task::block_on_real,
 };
 use sim::{
-    driver::{self, JobPlan, JobResult, ProcessOptions},
+    driver::{self, JobPlan, JobResult, PROCESS_FAILURE, ProcessOptions},
     mutants::{self, Mutant},
     token::{ReplayToken, SCENARIOS, SWARM, SimJob},
 };
@@ -99,6 +99,9 @@ impl SelftestArgs {
         };
         let failing = |done: &JobResult| Some((done.job.clone(), done.outcome.failure.clone()?));
         Ok(match results.iter().find_map(failing) {
+            Some((job, failure)) if failure.invariant == PROCESS_FAILURE => {
+                (row("process died", "", job.seed.to_string(), ReplayToken::of(&job).to_string()), false)
+            }
             Some((job, failure)) => {
                 let expected = mutant.expected.contains(&failure.invariant.as_str());
                 let result = if expected { "caught" } else { "caught by another invariant" };
@@ -163,6 +166,7 @@ async fn test_canary(canary: &Canary) -> Result<(Vec<String>, bool), CliError> {
     let other = driver::rerun(&job, ProcessOptions { second: true, ..leaking }).await?;
     let failure = [&one, &other].into_iter().find_map(|outcome| outcome.failure.as_ref());
     let (found, result) = match failure {
+        Some(failure) if failure.invariant == PROCESS_FAILURE => return Err(CliError::new(failure.what.clone())),
         Some(failure) => {
             (true, format!("found: {}: {}", failure.invariant, failure.what.chars().take(80).collect::<String>()))
         }

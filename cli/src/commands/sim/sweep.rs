@@ -30,8 +30,6 @@ const DEFAULT_SEEDS: u64 = 100;
 const FOLDERS_MAX: usize = 20;
 /// How many of the least often reached coverage points are printed.
 const RAREST_SHOWN: usize = 5;
-/// The failure name of a run whose process exited without a report.
-const PROCESS_FAILURE: &str = "process";
 
 /// The arguments of `gregor sim run`.
 #[derive(clap::Args)]
@@ -471,8 +469,9 @@ fn print_failure(done: &JobResult) {
 }
 
 fn exit_code(all: &[JobResult]) -> u8 {
-    let process =
-        |done: &JobResult| done.outcome.failure.as_ref().is_some_and(|failure| failure.invariant == PROCESS_FAILURE);
+    let process = |done: &JobResult| {
+        done.outcome.failure.as_ref().is_some_and(|failure| failure.invariant == driver::PROCESS_FAILURE)
+    };
     if all.iter().any(process) {
         EXIT_INTERNAL_ERROR
     } else if all.iter().any(|done| done.other_hash.is_some()) {

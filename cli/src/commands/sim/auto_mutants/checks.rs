@@ -1,6 +1,7 @@
 //! Runs unit tests and seeds with an automatic mutant enabled, each in its own process.
 //!
-//! A mutant may loop or allocate without end, so each process has a time limit and, on Linux, a memory limit.
+//! A mutant may loop or allocate without end, so each process has a time limit and, on Linux, limits on memory and
+//! output.
 
 #![allow(clippy::disallowed_methods, reason = "this code starts processes on the host, outside any simulation")]
 
@@ -73,6 +74,8 @@ pub fn unit_tests(crates: &BTreeSet<&str>) -> Result<Vec<Check>, CliError> {
     // A selection of packages would change the features of the dependencies, and rebuild them.
     let build = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .args(["test", "--profile=ci", "--workspace", "--lib", "--no-run", "--message-format=json-render-diagnostics"])
+        // The variable would replace the flags that enable the simulator.
+        .env_remove("RUSTFLAGS")
         .stderr(Stdio::inherit())
         .output()
         .map_err(|error| CliError::new(format!("cannot run cargo, which builds the unit tests: {error}")))?;
@@ -127,9 +130,11 @@ impl Runner {
         })
     }
 
-    /// Runs a check with a mutant enabled. Returns how it failed, or `None` if it passed.
+    /// Runs a check with a mutant enabled. Returns how it failed, or `None` if it passed. A failure counts only if it
+    /// repeats, because the host may have killed or suspended the process.
     pub fn failure(&self, baseline: &Baseline, mutant: &str) -> io::Result<Option<String>> {
-        Ok(self.run(&baseline.check, mutant, baseline.duration * SLOWDOWN_MAX + EXTRA_TIME)?.0)
+        let run = || self.run(&baseline.check, mutant, baseline.duration * SLOWDOWN_MAX + EXTRA_TIME);
+        Ok(if run()?.0.is_some() { run()?.0 } else { None })
     }
 
     /// Calls `work` for each item on several threads, and shows the progress. Returns the results in order.
@@ -170,7 +175,7 @@ impl Runner {
         let mut command = command(check, &report_path)?;
         command.env(auto::VARIABLE, selected).stdin(Stdio::null()).stdout(Stdio::null());
         let mut child = command.stderr(fs::File::create(&stderr_path)?).spawn()?;
-        limit_memory(&child);
+        limit_resources(&child, time_max);
         let deadline = time::now() + time_max;
         let failure = loop {
             match child.try_wait()? {
@@ -222,16 +227,21 @@ fn command(check: &Check, report: &Path) -> io::Result<Command> {
     Ok(command)
 }
 
+/// Sets limits that hold even if this process is killed first.
 #[cfg(target_os = "linux")]
-fn limit_memory(child: &Child) {
+fn limit_resources(child: &Child, time_max: Duration) {
     use rustix::process::{Pid, Resource, Rlimit, prlimit};
-    const BYTES_MAX: Option<u64> = Some(4 << 30);
-    // This fails only if the process has already exited.
-    prlimit(Some(Pid::from_child(child)), Resource::Data, Rlimit { current: BYTES_MAX, maximum: BYTES_MAX }).ok();
+    let cpu_seconds = time_max.as_secs() + 1;
+    let limits =
+        [(Resource::Data, 4 << 30), (Resource::Fsize, 1 << 28), (Resource::Core, 0), (Resource::Cpu, cpu_seconds)];
+    for (resource, limit) in limits {
+        // This fails if the process has already exited, or already has a lower limit.
+        prlimit(Some(Pid::from_child(child)), resource, Rlimit { current: Some(limit), maximum: Some(limit) }).ok();
+    }
 }
 
 #[cfg(not(target_os = "linux"))]
-fn limit_memory(_: &Child) {}
+fn limit_resources(_: &Child, _: Duration) {}
 
 /// Rewrites one line on a terminal. A log gets a line for each tenth of the work.
 fn show_progress(label: &str, done: usize, total: usize) {
