@@ -155,15 +155,11 @@ impl Partition {
         }
         replica.check_not_frozen().map_err(storage::AppendError::from)?;
         let before = replica.state.log_end_offset();
-        let appended = match replica.log.append_as_leader(batches, headers, leader_epoch, wall_now()) {
-            Ok(appended) => appended,
-            Err(error) => {
-                if let storage::AppendError::Log(error) = &error {
-                    self.on_append_error(replica, error);
-                }
-                return Err(error.into());
-            }
-        };
+        let appended = replica.log.append_as_leader(batches, headers, leader_epoch, wall_now());
+        if let Err(storage::AppendError::Log(error)) = &appended {
+            self.on_append_error(replica, error);
+        }
+        let appended = appended?;
         let flush = self.flush_if_needed(replica, appended.base_offset);
         if !appended.duplicate {
             let records: i64 = headers.iter().map(|header| i64::from(header.record_count)).sum();
