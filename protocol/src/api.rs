@@ -181,6 +181,7 @@ api_table! {
     ALTER_REPLICA_LOG_DIRS = 34 AlterReplicaLogDirsRequest 1..=2 CLIENT, broker alter_replica_log_dirs;
     DESCRIBE_LOG_DIRS = 35 DescribeLogDirsRequest 1..=4 CLIENT, broker describe_log_dirs;
     CREATE_PARTITIONS = 37 CreatePartitionsRequest 0..=3 CLIENT, forwarded create_partitions;
+    DESCRIBE_DELEGATION_TOKEN = 41 DescribeDelegationTokenRequest 1..=3 CLIENT, broker describe_delegation_token;
     DELETE_GROUPS = 42 DeleteGroupsRequest 0..=2 CLIENT, broker delete_groups;
     ELECT_LEADERS = 43 ElectLeadersRequest 0..=2 CLIENT, forwarded elect_leaders;
     INCREMENTAL_ALTER_CONFIGS = 44 IncrementalAlterConfigsRequest 0..=1 CLIENT, forwarded incremental_alter_configs;
