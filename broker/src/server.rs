@@ -13,7 +13,10 @@ use budget::RequestBudget;
 use connection::{ConnectionLimits, ServerConnection};
 use metadata::record::{Endpoint, SecurityProtocol};
 use protocol::api::Plane;
-use requests::{authorizer::Authorizer, context::ConnectionInfo};
+use requests::{
+    authorizer::{Authorizer, Principal},
+    context::ConnectionInfo,
+};
 use runtime::{
     net::{Listener, Stream},
     sync::{Lock, Notify, OwnedSemaphorePermit, Semaphore, Shutdown, ShutdownTrigger, shutdown},
@@ -155,6 +158,12 @@ async fn accept(shared: Arc<Shared>, bound: BoundListener, stop: Shutdown) {
     // Each listener has a separate budget, so that clients cannot stall replication.
     let budget = RequestBudget::new(shared.services.server_config.queued_bytes_max);
     let authorizer = Arc::new(Authorizer::new(&shared.services.config.properties));
+    if bound.plane == Plane::Client && authorizer.denies_all(&Principal::anonymous()) {
+        tracing::warn!(
+            listener = &*name,
+            "listener denies all clients: add User:ANONYMOUS to super.users, or unset authorizer.class.name"
+        );
+    }
     let mut is_refusing = false;
     loop {
         let accepted = runtime::select! {

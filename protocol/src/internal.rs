@@ -14,12 +14,14 @@ use anyhow::{Context, bail};
 use bytes::Bytes;
 
 mod clean_shutdown;
+mod envelope;
 mod log_extent;
 mod producer_snapshot;
 mod registration;
 mod wire;
 
 pub use clean_shutdown::CleanShutdownProof;
+pub use envelope::{deny_envelope, open_envelope};
 pub use log_extent::{EPOCHS_MAX, LogExtent};
 pub use producer_snapshot::{ProducerSnapshotRequest, ProducerSnapshotResponse};
 pub use registration::{MetadataCheckpoint, MetadataPosition, heartbeat_age, with_heartbeat_age};

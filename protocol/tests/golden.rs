@@ -86,14 +86,23 @@ fn api_versions_response_matches_kafka_when_version_is_too_new() {
 }
 
 #[test]
-fn golden_frames_cover_every_supported_kafka_api_version() {
-    let golden = all();
-    for api in API_TABLE.iter().filter(|api| api.key.0 < 20_000) {
-        for version in api.min..=api.max {
-            for direction in [Direction::Request, Direction::Response] {
-                let matches =
-                    |file: &&GoldenFrame| (file.key, file.version, file.direction) == (api.key.0, version, direction);
-                assert!(golden.iter().any(|file| matches(&file)), "{} v{version} {direction:?}", api.name);
+fn api_versions_that_had_golden_files_still_have_them() {
+    // API key, minimum version, maximum version. A generated frame is weaker evidence, and must not replace a file.
+    #[rustfmt::skip]
+    let with_files = [
+        (0, 3, 13), (1, 4, 18), (2, 1, 10), (3, 0, 13), (8, 2, 9), (9, 1, 9), (10, 0, 6), (11, 0, 9), (12, 0, 4),
+        (13, 0, 5), (14, 0, 5), (15, 0, 6), (16, 0, 5), (18, 0, 4), (19, 2, 7), (20, 1, 6), (21, 0, 2), (22, 0, 5),
+        (23, 2, 4), (29, 1, 3), (30, 1, 3), (31, 1, 3), (32, 1, 4), (33, 0, 2), (34, 1, 2), (35, 1, 4), (37, 0, 3),
+        (42, 0, 2), (43, 0, 2), (44, 0, 1), (45, 0, 1), (46, 0, 0), (47, 0, 0), (48, 0, 1), (50, 0, 0), (55, 0, 2),
+        (56, 2, 3), (57, 0, 2), (58, 0, 0), (60, 0, 2), (61, 0, 0), (62, 0, 4), (63, 0, 1), (64, 0, 0), (66, 0, 2),
+        (67, 0, 0), (68, 0, 1), (69, 0, 1), (73, 0, 0), (74, 0, 1), (75, 0, 0),
+    ];
+    for direction in [Direction::Request, Direction::Response] {
+        let files: Vec<_> = frames(direction).filter(|golden| !golden.path.starts_with("generated/")).collect();
+        for (key, min, max) in with_files {
+            for version in min..=max {
+                let has_file = files.iter().any(|file| (file.key, file.version) == (key, version));
+                assert!(has_file, "API {key} v{version} {direction:?}");
             }
         }
     }

@@ -27,7 +27,7 @@ impl Principal {
 
 impl fmt::Display for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.pad(&self.0)
     }
 }
 
@@ -108,7 +108,9 @@ impl<'a> Resource<'a> {
 
 /// The authorization rule of one node. Without `authorizer.class.name`, all requests are allowed, as in Kafka. With it,
 /// only `super.users` are allowed, unless `allow.everyone.if.no.acl.found` is set (`StandardAuthorizerData`).
-#[derive(Debug)]
+///
+/// The default authorizer allows no request.
+#[derive(Debug, Default)]
 pub struct Authorizer {
     allow_all: bool,
     super_users: BTreeSet<Principal>,
@@ -124,10 +126,16 @@ impl Authorizer {
         Self { allow_all, super_users: users.map(Principal::parse).collect() }
     }
 
+    /// Returns whether `principal` has no permission on any resource.
+    #[inline]
+    pub fn denies_all(&self, principal: &Principal) -> bool {
+        !self.allow_all && !self.super_users.contains(principal)
+    }
+
     /// The cluster holds no ACLs, so the result depends only on the principal.
     #[inline]
     pub(crate) fn allows(&self, principal: &Principal, _operation: AclOperation, _resource: Resource<'_>) -> bool {
-        self.allow_all || self.super_users.contains(principal)
+        !self.denies_all(principal)
     }
 }
 

@@ -16,9 +16,15 @@ use std::{
     future::Future,
     net::SocketAddr,
     pin::Pin,
-    sync::{Arc, atomic::AtomicU64},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
     time::Duration,
 };
+
+/// The number of characters after which a name that the client chose is truncated in the log.
+const LOGGED_MAX: usize = 300;
 
 /// The state that all requests of one connection share.
 #[derive(Debug)]
@@ -54,6 +60,8 @@ pub struct RequestContext {
     pub deadline: Instant,
     /// The size of the request's body, in bytes.
     pub request_bytes: usize,
+    /// Whether a denial of this request has been logged. Clones of the context share it.
+    pub is_denial_logged: Arc<AtomicBool>,
 }
 
 /// The action that completes a request: send a response, send nothing, or close the connection.
@@ -133,18 +141,30 @@ impl RequestContext {
             client_id,
             deadline,
             request_bytes: head.body.len(),
+            is_denial_logged: Arc::default(),
         }
     }
 
     /// Returns this context with the principal that an Envelope or an internal request names in its body.
     pub fn with_principal(self, principal: Principal) -> Self {
-        let ConnectionInfo { listener, plane, peer, authorizer, .. } = &*self.connection;
-        let connection = ConnectionInfo::new(listener.clone(), *plane, *peer, authorizer.clone());
+        let authorizer = self.connection.authorizer.clone();
+        self.with_identity(principal, authorizer)
+    }
+
+    /// Returns this context with an authorizer that allows nothing, for a request that the forwarding broker denies.
+    pub fn without_permissions(self) -> Self {
+        let principal = self.connection.principal.clone();
+        self.with_identity(principal, Arc::default())
+    }
+
+    fn with_identity(self, principal: Principal, authorizer: Arc<Authorizer>) -> Self {
+        let ConnectionInfo { listener, plane, peer, .. } = &*self.connection;
+        let connection = ConnectionInfo::new(listener.clone(), *plane, *peer, authorizer);
         Self { connection: Arc::new(ConnectionInfo { principal, ..connection }), ..self }
     }
 
-    /// Checks that the principal may perform `operation` on `resource`, and logs a denial. A handler calls this before
-    /// it looks the resource up, so that the response does not reveal whether the resource exists.
+    /// Checks that the principal may perform `operation` on `resource`, and logs the request's first denial. A handler
+    /// calls this before it looks the resource up, so that the response does not reveal whether the resource exists.
     ///
     /// # Errors
     /// The `AUTHORIZATION_FAILED` code of the resource's type.
@@ -155,25 +175,30 @@ impl RequestContext {
 
     /// Like [`Self::authorize`], but logs nothing: for filtering a list, or when another permission is also sufficient.
     ///
-    /// The inter-broker listener allows everything. Followers do not authenticate, so they would otherwise need
-    /// `User:ANONYMOUS` as a super user, and that would admit every client too.
+    /// The inter-broker listener grants `ClusterAction` to every sender. Followers do not authenticate, so they would
+    /// otherwise need `User:ANONYMOUS` as a super user, and that would admit every client too.
     #[inline]
     pub fn is_authorized(&self, operation: AclOperation, resource: Resource<'_>) -> bool {
         let ConnectionInfo { authorizer, principal, plane, .. } = &*self.connection;
-        authorizer.allows(principal, operation, resource) || *plane == Plane::InterBroker
+        authorizer.allows(principal, operation, resource)
+            || (*plane == Plane::InterBroker && operation == AclOperation::ClusterAction)
     }
 
     #[cold]
     fn deny(&self, operation: AclOperation, resource: Resource<'_>) -> ErrorCode {
-        tracing::info!(
-            principal = %self.connection.principal,
-            ?operation,
-            ?resource,
-            api = self.api.name,
-            listener = &*self.connection.listener,
-            client_id = self.client_id.as_deref().unwrap_or_default(),
-            "request denied: authorization failed"
-        );
+        if !self.is_denial_logged.swap(true, Ordering::Relaxed) {
+            let (principal, resource) = (&self.connection.principal, format!("{resource:?}"));
+            let client_id = self.client_id.as_deref().unwrap_or_default();
+            tracing::info!(
+                principal = format!("{principal:.LOGGED_MAX$}"),
+                ?operation,
+                resource = %format!("{resource:.LOGGED_MAX$}"),
+                api = self.api.name,
+                listener = &*self.connection.listener,
+                client_id = format!("{client_id:.LOGGED_MAX$}"),
+                "request denied: authorization failed"
+            );
+        }
         resource.authorization_error()
     }
 

@@ -29,6 +29,22 @@ pub(super) fn split<T: Clone, R>(
     (valid, results)
 }
 
+/// Completes the `results` of [`split`] with the controller's, whose order may differ from the request's: denied
+/// resources come last. `requested` has the type and name of each resource, and `key` returns those of a result.
+pub(super) fn merge<'a, R>(
+    results: &mut [Option<R>],
+    requested: impl Iterator<Item = (i8, &'a str)>,
+    forwarded: Vec<R>,
+    key: fn(&R) -> (i8, &str),
+) {
+    let positions: BTreeMap<_, usize> = requested.zip(0..).collect();
+    for result in forwarded {
+        if let Some(position) = positions.get(&key(&result)).copied() {
+            results[position] = Some(result);
+        }
+    }
+}
+
 /// Returns, for each resource (type and name), the error that rejects it, or `None` if it may be forwarded.
 fn rejections(node_id: BrokerId, resources: &[(i8, &str)]) -> Vec<Option<(ErrorCode, String)>> {
     let mut counts: BTreeMap<(i8, &str), usize> = BTreeMap::new();
@@ -53,6 +69,14 @@ fn rejections(node_id: BrokerId, resources: &[(i8, &str)]) -> Vec<Option<(ErrorC
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn merge_restores_request_order_when_controller_returns_denied_resource_last() {
+        let requested = [(2, "orders"), (4, "2"), (32, "orders")];
+        let mut results = [None, Some((4, "2")), None];
+        merge(&mut results, requested.into_iter(), vec![(32, "orders"), (2, "orders")], |result| *result);
+        assert_eq!(results, requested.map(Some));
+    }
 
     #[test]
     fn validation_rejects_duplicate_resources_and_other_broker_ids() {

@@ -17,7 +17,7 @@ use protocol::{
     },
 };
 use requests::authorizer::{AclOperation, Resource};
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// Describes each group independently. A group that does not exist, or is not a consumer group, gets
 /// `GROUP_ID_NOT_FOUND`, and one with an assigned topic that the principal may not describe
@@ -51,10 +51,10 @@ async fn describe(
     let topics = shard.topics();
     let pending = shard.execute(|groups, _| (groups.describe_consumer(group.as_str(), &topics), Default::default()));
     let described = committed(services, pending).await?;
-    for member in described.iter().flat_map(|group| &group.members) {
-        for assigned in member.assignment.iter().chain(&member.target) {
-            context.authorize(AclOperation::Describe, Resource::Topic(&assigned.topic))?;
-        }
+    let members = described.iter().flat_map(|group| &group.members);
+    let assigned = members.flat_map(|member| member.assignment.iter().chain(&member.target));
+    for topic in assigned.map(|assigned| &assigned.topic).collect::<BTreeSet<_>>() {
+        context.authorize(AclOperation::Describe, Resource::Topic(topic))?;
     }
     Ok(described)
 }

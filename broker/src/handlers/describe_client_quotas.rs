@@ -29,10 +29,11 @@ pub(super) fn handle(
     context: &RequestContext,
     request: DescribeClientQuotasRequest,
 ) -> HandlerResult {
-    let response = DescribeClientQuotasResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     let authorized = context.authorize(AclOperation::DescribeConfigs, Resource::Cluster);
     let authorized = authorized.map_err(|error| (error, error.message().to_owned()));
-    context.done(&match authorized.and_then(|()| validate(&request.components)) {
+    let validated = authorized.and_then(|()| validate(&request.components));
+    let response = DescribeClientQuotasResponse::default().with_throttle_time_ms(context.throttle_time_ms());
+    context.done(&match validated {
         Ok(()) => response.with_entries(Some(Vec::new())),
         Err((error, message)) => response
             .with_error_code(error.code())

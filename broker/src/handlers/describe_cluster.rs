@@ -25,9 +25,7 @@ pub(super) fn handle(
     context: &RequestContext,
     request: DescribeClusterRequest,
 ) -> HandlerResult {
-    let mut response = DescribeClusterResponse::default()
-        .with_throttle_time_ms(context.throttle_time_ms())
-        .with_cluster_authorized_operations(OPERATIONS_UNKNOWN);
+    let mut response = DescribeClusterResponse::default().with_cluster_authorized_operations(OPERATIONS_UNKNOWN);
     if request.endpoint_type != BROKERS {
         let (error, message) = match request.endpoint_type {
             CONTROLLERS => (
@@ -36,7 +34,8 @@ pub(super) fn handle(
             ),
             _ => (ErrorCode::UnsupportedEndpointType, "Unsupported endpoint type"),
         };
-        return context.done(&response.with_error_code(error.code()).with_error_message(Some(text(message))));
+        let response = response.with_error_code(error.code()).with_error_message(Some(text(message)));
+        return context.done(&response.with_throttle_time_ms(context.throttle_time_ms()));
     }
     let image = services.metadata.image();
     let view = ClusterView { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
@@ -55,5 +54,5 @@ pub(super) fn handle(
         .collect();
     response.cluster_id = text(&services.config.cluster_id);
     response.controller_id = view.controller_id().into();
-    context.done(&response)
+    context.done(&response.with_throttle_time_ms(context.throttle_time_ms()))
 }

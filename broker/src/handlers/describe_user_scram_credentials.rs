@@ -25,15 +25,16 @@ pub(super) fn handle(
     context: &RequestContext,
     request: DescribeUserScramCredentialsRequest,
 ) -> HandlerResult {
-    let response = DescribeUserScramCredentialsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
+    let response = || DescribeUserScramCredentialsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     if let Err(error) = context.authorize(AclOperation::Describe, Resource::Cluster) {
-        return context.done(&response.with_error_code(error.code()).with_error_message(Some(text(error.message()))));
+        return context.done(&response().with_error_code(error.code()).with_error_message(Some(text(error.message()))));
     }
     let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
     for user in request.users.iter().flatten() {
         *occurrences.entry(user.name.as_str()).or_default() += 1;
     }
-    context.done(&response.with_results(occurrences.into_iter().map(|(user, count)| result(user, count)).collect()))
+    let results = occurrences.into_iter().map(|(user, count)| result(user, count)).collect();
+    context.done(&response().with_results(results))
 }
 
 fn result(user: &str, occurrences: usize) -> DescribeUserScramCredentialsResult {

@@ -57,13 +57,13 @@ fn respond(services: &Services, context: &RequestContext, request: &FindCoordina
     let find = |key: &StrBytes| {
         authorize(context, request.key_type, key.as_str()).and_then(|()| find(view, request.key_type, key.as_str()))
     };
-    let response = FindCoordinatorResponse::default().with_throttle_time_ms(context.throttle_time_ms());
+    let response = || FindCoordinatorResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     if context.api_version >= BATCHING_SINCE {
         let found = request.coordinator_keys.iter().map(|key| describe(key, find(key))).collect();
-        return context.respond(&response.with_coordinators(found));
+        return context.respond(&response().with_coordinators(found));
     }
     let found = describe(&request.key, find(&request.key));
-    let response = response
+    let response = response()
         .with_error_code(found.error_code)
         .with_error_message(found.error_message)
         .with_node_id(found.node_id)

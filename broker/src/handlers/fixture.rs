@@ -42,6 +42,7 @@ pub(super) fn context(key: ApiKey, api_version: i16) -> RequestContext {
         client_id: None,
         deadline: Instant::from_nanos(0),
         request_bytes: 0,
+        is_denial_logged: Arc::default(),
     }
 }
 

@@ -1,6 +1,8 @@
 //! Request forwarding: sends a client's request to the active controller in an Envelope with the client's principal
-//! (KIP-590), and the controller authorizes it. [`handle`] serves every forwarded API; the API's own file implements
-//! [`ForwardedRequest`].
+//! (KIP-590). [`handle`] serves every forwarded API; the API's own file implements [`ForwardedRequest`].
+//!
+//! The controller authorizes the request. It must allow `User:ANONYMOUS` for the brokers' own requests, so a broker
+//! that denies the client marks the envelope, and the controller then denies each resource.
 //!
 //! A request that the controller may have processed is never retried: a repeated CreateTopics, for example, would
 //! return `TOPIC_ALREADY_EXISTS`.
@@ -15,6 +17,7 @@ use metadata::image::Image;
 use protocol::{
     error_code::ErrorCode,
     frame::{LENGTH_BYTES, decode_response, encode_request},
+    internal::deny_envelope,
     messages::{EnvelopeRequest, Request},
 };
 use runtime::time::Instant;
@@ -97,13 +100,16 @@ pub(super) async fn to_controller<R: Request>(
         tracing::error!(version, %error, "request forwarding failed: cannot encode the request");
         ErrorCode::UnknownServerError
     })?;
-    let envelope = EnvelopeRequest::default()
+    let mut envelope = EnvelopeRequest::default()
         .with_request_data(inner.freeze().slice(LENGTH_BYTES..))
         .with_request_principal(Some(context.connection.principal.to_string().into()))
         .with_client_host_address(match context.connection.peer.ip() {
             IpAddr::V4(ip) => Bytes::copy_from_slice(&ip.octets()),
             IpAddr::V6(ip) => Bytes::copy_from_slice(&ip.octets()),
         });
+    if context.connection.authorizer.denies_all(&context.connection.principal) {
+        deny_envelope(&mut envelope);
+    }
     let forwarded = controllers.call_once(&envelope, deadline).await.map_err(|error| {
         tracing::info!(%error, "request forwarding failed: the controller did not respond");
         ErrorCode::RequestTimedOut

@@ -23,8 +23,8 @@ impl ForwardedRequest for IncrementalAlterConfigsRequest {
         let (valid, mut results) = config_validation::split(node_id, &self.resources, resource_key, error_result);
         if !valid.is_empty() {
             let request = Self::default().with_resources(valid).with_validate_only(self.validate_only);
-            let mut responses = forwarder.send(&request).await.responses.into_iter();
-            results.iter_mut().filter(|result| result.is_none()).for_each(|result| *result = responses.next());
+            let responses = forwarder.send(&request).await.responses;
+            config_validation::merge(&mut results, self.resources.iter().map(resource_key), responses, result_key);
         }
         IncrementalAlterConfigsResponse::default().with_responses(results.into_iter().flatten().collect())
     }
@@ -42,6 +42,10 @@ impl ForwardedRequest for IncrementalAlterConfigsRequest {
 
 fn resource_key(resource: &AlterConfigsResource) -> (i8, &str) {
     (resource.resource_type, resource.resource_name.as_str())
+}
+
+fn result_key(result: &AlterConfigsResourceResponse) -> (i8, &str) {
+    (result.resource_type, result.resource_name.as_str())
 }
 
 fn error_result(resource: &AlterConfigsResource, error: ErrorCode, message: &str) -> AlterConfigsResourceResponse {

@@ -77,7 +77,9 @@ async fn respond(services: Arc<Services>, context: RequestContext, request: List
     let counts = count_occurrences(&request);
     let mut response = ListOffsetsResponse::default();
     for topic in &request.topics {
-        let authorized = TopicRef::Name(topic.name.as_str()).find_authorized(&context, AclOperation::Describe, &image);
+        let name = TopicRef::Name(topic.name.as_str());
+        let authorized =
+            if follower { name.find(&image) } else { name.find_authorized(&context, AclOperation::Describe, &image) };
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
             let found = if counts[&(topic.name.as_str(), partition.partition_index)] > 1 {

@@ -30,14 +30,14 @@ pub(super) fn handle(
     context: &RequestContext,
     request: ListTransactionsRequest,
 ) -> HandlerResult {
-    let response = ListTransactionsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
+    let response = || ListTransactionsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     // Parsing takes linear time. Compiling can take seconds, and there is nothing to match.
     if let Some(pattern) = &request.transactional_id_pattern
         && Parser::new().parse(pattern.as_str()).is_err()
     {
-        return context.done(&response.with_error_code(ErrorCode::InvalidRegularExpression.code()));
+        return context.done(&response().with_error_code(ErrorCode::InvalidRegularExpression.code()));
     }
     let mut unknown = super::distinct(request.state_filters, Clone::clone);
     unknown.retain(|state| !STATES.contains(&state.as_str()));
-    context.done(&response.with_unknown_state_filters(unknown))
+    context.done(&response().with_unknown_state_filters(unknown))
 }

@@ -1,29 +1,40 @@
 //! Tests of authorization. The expected error codes are those of Kafka's `KafkaApis` and `ControllerApis`.
+//!
+//! A client API without a request in this file gets a generated one, which must fail with one of [`DENIALS`]. Only an
+//! API that needs no permission, or that filters a list instead of failing, must be added by hand.
+
+#[path = "../../../protocol/tests/golden/generated.rs"]
+mod generated;
 
 use crate::{
     data::fetch_request,
     groups::{self, commit, coordinator},
     support::{
-        CLUSTER, Cluster, batch, connect, connect_to_leader, eventually, list_offset, metadata, produce,
+        CLUSTER, Cluster, RawConnection, batch, connect, connect_to_leader, eventually, list_offset, metadata, produce,
         produce_request, run,
     },
 };
 use bytes::Bytes;
 use client::Connection;
 use protocol::{
-    api::{API_TABLE, Plane},
+    api::{self, API_TABLE, Api, Plane},
     error_code::ErrorCode,
     frame::{LENGTH_BYTES, decode_response, encode_request},
     ids::{BrokerEpoch, BrokerId, MetadataOffset, TopicId},
-    internal::{MetadataFetchRequest, RaftMessageType, RaftRequest, ReplicaLogInfoRequest},
+    internal::*,
     messages::*,
 };
-use std::{collections::BTreeSet, fmt::Debug};
+use runtime::{sync::Lock, time};
+use std::{collections::BTreeSet, fmt::Debug, sync::Arc, time::Duration};
+use tracing::{Dispatch, field::Field, span, subscriber::NoSubscriber};
 
 const TOPIC_DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 const GROUP_DENIED: ErrorCode = ErrorCode::GroupAuthorizationFailed;
 const CLUSTER_DENIED: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
 const TRANSACTION_DENIED: ErrorCode = ErrorCode::TransactionalIdAuthorizationFailed;
+/// The errors with which an API may reject a client that has no permissions.
+const DENIALS: [ErrorCode; 5] =
+    [TOPIC_DENIED, GROUP_DENIED, CLUSTER_DENIED, TRANSACTION_DENIED, ErrorCode::DelegationTokenRequestNotAllowed];
 
 const AUTHORIZER: (&str, &str) = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
 /// Denies every connection, because all are anonymous.
@@ -38,12 +49,14 @@ const CONFIGS_DENIED: &[ErrorCode] = &[TOPIC_DENIED, CLUSTER_DENIED, GROUP_DENIE
 /// A connection that compares the error codes of each response with the expected ones, and records the API.
 struct Requester {
     connection: Connection,
+    is_to_controller: bool,
     keys: BTreeSet<i16>,
 }
 
 impl Requester {
     async fn connect(address: &str) -> Self {
-        Self { connection: connect(address).await, keys: BTreeSet::new() }
+        let is_to_controller = address == Cluster::controller_address(1);
+        Self { connection: connect(address).await, is_to_controller, keys: BTreeSet::new() }
     }
 
     async fn send<R: Request<Response: Debug>>(
@@ -57,23 +70,56 @@ impl Requester {
         response
     }
 
-    /// Sends a request to a controller as a broker does for the client `User:alice`.
+    /// Sends a request to a broker, or to a controller as a broker does for the client `User:alice`.
     async fn forward<R: Request<Response: Debug>>(&mut self, version: i16, request: R, errors: &[ErrorCode]) {
-        let envelope = EnvelopeRequest::default()
-            .with_request_data(encode_request(1, None, version, &request).unwrap().freeze().slice(LENGTH_BYTES..))
-            .with_request_principal(Some(Bytes::from_static(b"User:alice")));
-        let response = self.connection.call(&envelope).await.unwrap().response_data.unwrap();
+        if !self.is_to_controller {
+            self.send(version, request, errors).await;
+            return;
+        }
+        let response = self.connection.call(&envelope(version, &request)).await.unwrap().response_data.unwrap();
         self.check(R::KEY, &decode_response::<R>(version, response).unwrap(), errors);
     }
 
-    /// Compares all error codes other than `NONE`, at any depth of the response.
     fn check(&mut self, key: i16, response: &dyn Debug, errors: &[ErrorCode]) {
-        let response = format!("{response:?}");
-        let codes = response.split("error_code: ").skip(1).map(|rest| rest.split([',', ' ']).next().unwrap());
-        let codes = codes.map(|code| ErrorCode::from_wire(code.parse().unwrap())).filter(|code| !code.is_none());
-        assert_eq!(codes.collect::<Vec<_>>(), errors, "{response}");
+        assert_eq!(error_codes(response), errors, "{response:?}");
         self.keys.insert(key);
     }
+}
+
+fn envelope(version: i16, request: &impl Request) -> EnvelopeRequest {
+    EnvelopeRequest::default()
+        .with_request_data(encode_request(1, None, version, request).unwrap().freeze().slice(LENGTH_BYTES..))
+        .with_request_principal(Some(Bytes::from_static(b"User:alice")))
+}
+
+/// Returns all error codes other than `NONE`, at any depth of the response.
+fn error_codes(response: &dyn Debug) -> Vec<ErrorCode> {
+    let response = format!("{response:?}");
+    let codes = response.split("error_code: ").skip(1).map(|rest| rest.split([',', ' ']).next().unwrap());
+    codes.map(|code| ErrorCode::from_wire(code.parse().unwrap())).filter(|code| !code.is_none()).collect()
+}
+
+macro_rules! decode_error_codes {
+    ($($request:ty,)*) => {
+        /// Like [`error_codes`], for an encoded response in the latest version of `api`.
+        fn decode_error_codes(api: &Api, frame: Bytes) -> Vec<ErrorCode> {
+            match api.key.0 {
+                $(<$request as Request>::KEY => error_codes(&decode_response::<$request>(api.max, frame).unwrap()),)*
+                other => panic!("API key {other} is not in API_TABLE"),
+            }
+        }
+    };
+}
+
+protocol::with_apis!(all, decode_error_codes);
+
+/// Returns whether broker 1 denies a request that is generated from the schema of `api`.
+async fn denies_generated_request(api: &Api) -> bool {
+    let frame = generated::frame(api, api.max, true);
+    let mut connection = RawConnection::connect(&Cluster::address(1)).await;
+    connection.send(&[&(frame.len() as i32).to_be_bytes()[..], &frame].concat()).await;
+    let codes = decode_error_codes(api, connection.next().await.expect(api.name));
+    !codes.is_empty() && codes.iter().all(|code| DENIALS.contains(code))
 }
 
 fn text(text: &'static str) -> StrBytes {
@@ -161,7 +207,6 @@ async fn send_cluster_requests(client: &mut Requester) {
     let denied = &[CLUSTER_DENIED];
     client.send(0, ApiVersionsRequest::default(), &[]).await;
     client.send(2, ListTransactionsRequest::default(), &[]).await;
-    client.send(3, DescribeDelegationTokenRequest::default(), &[ErrorCode::DelegationTokenRequestNotAllowed]).await;
     let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
     assert_eq!(client.send(2, request, &[]).await.cluster_authorized_operations, 0);
     client.send(4, DescribeLogDirsRequest::default(), denied).await;
@@ -289,6 +334,15 @@ fn every_api_returns_kafkas_error_and_changes_nothing_when_principal_has_no_perm
         Box::pin(send_topic_requests(&mut client, id)).await;
         Box::pin(send_group_requests(&mut client)).await;
         Box::pin(send_cluster_requests(&mut client)).await;
+        Box::pin(forward_requests(&mut client, id)).await;
+        for api in API_TABLE.iter().filter(|api| api.is_on(Plane::Client) && !client.keys.contains(&api.key.0)) {
+            assert!(denies_generated_request(api).await, "authorize {}, or send it in this test", api.name);
+        }
+        for (key, is_denied) in
+            [(api::HEARTBEAT, true), (api::CREATE_PARTITIONS, true), (api::LIST_TRANSACTIONS, false)]
+        {
+            assert_eq!(denies_generated_request(api::find(key).unwrap()).await, is_denied, "API {key}");
+        }
         let mut broker = Requester::connect(&Cluster::controller_address(1)).await;
         Box::pin(forward_requests(&mut broker, id)).await;
 
@@ -299,10 +353,12 @@ fn every_api_returns_kafkas_error_and_changes_nothing_when_principal_has_no_perm
         let mut node = Requester::connect(&Cluster::controller_address(1)).await;
         Box::pin(send_controller_requests(&mut node)).await;
 
-        for (plane, sent) in [(Plane::Client, &client.keys | &broker.keys), (Plane::Controller, node.keys)] {
-            for api in API_TABLE.iter().filter(|api| api.is_on(plane)) {
-                assert!(sent.contains(&api.key.0), "authorize {} on {plane:?}, and add it to this test", api.name);
-            }
+        for api in API_TABLE.iter().filter(|api| api.is_on(Plane::Controller)) {
+            assert!(
+                node.keys.contains(&api.key.0),
+                "authorize {} on the controller, and send it in this test",
+                api.name
+            );
         }
     });
 }
@@ -321,5 +377,91 @@ fn follower_rejoins_isr_when_leader_denies_anonymous_clients() {
             })
             .await;
         }
+    });
+}
+
+#[test]
+fn inter_broker_listener_serves_followers_but_not_consumers_when_clients_are_denied() {
+    run(3, || async {
+        let mut cluster = groups::cluster(3).await;
+        let id = TopicId(metadata(&Cluster::connect(1).await, &["orders"]).await.topics[0].topic_id);
+        restart(&mut cluster, 1, ONLY_ADMIN, &[]).await;
+        Cluster::connect(1).await;
+        let mut sender = Requester::connect(&Cluster::inter_broker_address(1)).await;
+        sender.send(12, fetch_request("orders", id, 0, 1, 100), &[TOPIC_DENIED]).await;
+
+        // The error for an unknown topic shows that the request passed authorization.
+        let unknown = &[ErrorCode::UnknownTopicOrPartition];
+        let topic = list_offsets_request::ListOffsetsTopic::default().with_name(topic_name("missing"));
+        let request = ListOffsetsRequest::default().with_topics(vec![topic.with_partitions(vec![Default::default()])]);
+        sender.send(7, request.clone().with_replica_id((-1).into()), &[TOPIC_DENIED]).await;
+        sender.send(7, request.with_replica_id(2.into()), unknown).await;
+        let topic = offset_for_leader_epoch_request::OffsetForLeaderTopic::default().with_topic(topic_name("missing"));
+        let request = OffsetForLeaderEpochRequest::default().with_replica_id(2.into());
+        sender.send(4, request.with_topics(vec![topic.with_partitions(vec![Default::default()])]), unknown).await;
+    });
+}
+
+#[test]
+fn controller_denies_update_features_without_waiting_for_unreachable_peer() {
+    run(4, || async {
+        let mut cluster = groups::cluster(3).await;
+        let connection = connect(&Cluster::controller_address(1)).await;
+        cluster.power_off(2);
+        let (mut request, start) = (envelope(1, &UpdateFeaturesRequest::default()), time::now());
+        deny_envelope(&mut request);
+        let response = connection.call(&request).await.unwrap().response_data.unwrap();
+        assert_eq!(error_codes(&decode_response::<UpdateFeaturesRequest>(1, response).unwrap()), [CLUSTER_DENIED]);
+        assert!(time::now() - start < Duration::from_millis(200));
+    });
+}
+
+/// Collects the level and the fields of each log line at `INFO` or above.
+struct LogLines(Arc<Lock<Vec<String>>>);
+
+impl tracing::Subscriber for LogLines {
+    fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
+        metadata.is_event() && *metadata.level() <= tracing::Level::INFO
+    }
+
+    fn event(&self, event: &tracing::Event<'_>) {
+        let mut line = event.metadata().level().to_string();
+        event.record(&mut |_: &Field, value: &dyn Debug| line.push_str(&format!(" {value:?}")));
+        self.0.lock().push(line);
+    }
+
+    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
+        span::Id::from_u64(1)
+    }
+
+    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
+    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
+    fn enter(&self, _: &span::Id) {}
+    fn exit(&self, _: &span::Id) {}
+}
+
+#[test]
+fn broker_warns_once_and_logs_one_short_line_per_request_when_clients_are_denied() {
+    run(5, || async {
+        // With a single subscriber, `tracing` lets another test's thread disable a log statement for all threads.
+        let _second = Dispatch::new(NoSubscriber::new());
+        let lines = Arc::new(Lock::new(u8::MAX, Vec::new()));
+        let _guard = tracing::subscriber::set_default(LogLines(lines.clone()));
+        let mut cluster = groups::cluster(1).await;
+        restart(&mut cluster, 1, ONLY_ADMIN, &[]).await;
+
+        let long = "x".repeat(30_000);
+        let names = [long.as_str(), "orders", "missing"].map(|name| Some(topic_name(name)));
+        let topics = names.map(|name| metadata_request::MetadataRequestTopic::default().with_name(name));
+        let request = MetadataRequest::default().with_topics(Some(topics.into()));
+        let mut connection = RawConnection::connect(&Cluster::address(1)).await;
+        for _ in 0..2 {
+            connection.send(&encode_request(1, Some(&long), 12, &request).unwrap()).await;
+            connection.next().await.unwrap();
+        }
+        let lines = lines.lock().clone();
+        let count = |start: &str| lines.iter().filter(|line| line.starts_with(start)).count();
+        assert_eq!((count("WARN listener denies all clients"), count("INFO request denied")), (1, 2), "{lines:?}");
+        assert!(lines.iter().all(|line| line.len() < long.len()));
     });
 }

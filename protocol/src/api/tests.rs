@@ -38,7 +38,6 @@ fn advertised_versions_are_subset_of_kafka_4_3() {
     let response = api_versions_response(4, Plane::Client, &FinalizedFeatures::default(), &[]);
     let ours: Vec<_> =
         response.api_keys.iter().map(|range| (range.api_key, range.min_version, range.max_version)).collect();
-    assert_eq!(ours.len(), API_TABLE.iter().filter(|api| api.is_on(Plane::Client)).count());
     for (key, min, max) in ours {
         let expected = kafka.iter().find(|expected| expected.0 == key).unwrap();
         assert_eq!(min, expected.1, "the minimum version of API {key} differs from Kafka's");

@@ -58,7 +58,9 @@ pub fn all() -> Vec<GoldenFrame> {
             for direction in [Direction::Request, Direction::Response] {
                 if !found.iter().any(|file| (file.key, file.version, file.direction) == (api.key.0, version, direction))
                 {
-                    found.push(generated::frame(api, version, direction));
+                    let path = format!("generated/{}-v{version} {direction:?}", api.key);
+                    let bytes = generated::frame(api, version, direction == Direction::Request).into();
+                    found.push(GoldenFrame { path, key: api.key.0, version, direction, bytes });
                 }
             }
         }

@@ -1,25 +1,24 @@
 //! Writes a frame from Kafka's definition of a message, without the codec under test, for an API version that has no
-//! golden file. Every number is 1, every string, byte array and array has one element, and tagged fields are absent.
+//! golden file. Every number is 1 except for timeouts, every string, byte array and array has one element, and tagged
+//! fields are absent.
 
-use super::{Direction, GoldenFrame};
 use protocol::api::Api;
 use protocol::guard::schema::{Field, FieldType};
 
 /// Returns a request or a response of this API version, with its header and without its length prefix.
-pub fn frame(api: &Api, version: i16, direction: Direction) -> GoldenFrame {
+pub fn frame(api: &Api, version: i16, is_request: bool) -> Vec<u8> {
     let correlation_id = 1_i32.to_be_bytes();
-    let (schema, mut bytes, has_header_tags) = match direction {
-        Direction::Request => {
+    let (schema, mut bytes, has_header_tags) = match is_request {
+        true => {
             let null_client_id = (-1_i16).to_be_bytes();
             let header = [&api.key.0.to_be_bytes()[..], &version.to_be_bytes(), &correlation_id, &null_client_id];
             (api.request, header.concat(), api.request_header_version(version) == 2)
         }
-        Direction::Response => (api.response, correlation_id.to_vec(), api.response_header_version(version) == 1),
+        false => (api.response, correlation_id.to_vec(), api.response_header_version(version) == 1),
     };
     bytes.extend(has_header_tags.then_some(0));
     bytes.extend(BodyWriter { version, is_flexible: version >= schema.flexible_since }.fields(schema.fields));
-    let path = format!("generated/{}-v{version} {direction:?}", api.key);
-    GoldenFrame { path, key: api.key.0, version, direction, bytes: bytes.into() }
+    bytes
 }
 
 struct BodyWriter {
@@ -33,7 +32,8 @@ impl BodyWriter {
         for field in fields.iter().filter(|field| field.tag.is_none() && field.is_in(self.version)) {
             let has_presence_byte = matches!(field.kind, FieldType::Struct(_)) && self.version >= field.nullable_since;
             bytes.extend(has_presence_byte.then_some(1));
-            bytes.extend(self.value(&field.kind));
+            let is_timeout = field.name == "timeout_ms";
+            bytes.extend(if is_timeout { 5_000_i32.to_be_bytes().to_vec() } else { self.value(&field.kind) });
         }
         // The number of tagged fields.
         bytes.extend(self.is_flexible.then_some(0));

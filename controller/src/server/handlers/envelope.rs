@@ -12,6 +12,7 @@ use protocol::{
     error_code::ErrorCode,
     frame::{LENGTH_BYTES, RequestHead, decode_body, encode_response, parse_request_head},
     ids::TopicId,
+    internal::open_envelope,
     messages::{Encodable, EnvelopeRequest, EnvelopeResponse, HeaderVersion},
 };
 use requests::{
@@ -29,7 +30,7 @@ fn principal(request: &EnvelopeRequest) -> Principal {
 
 /// Handles the embedded request and wraps its response. `NOT_CONTROLLER` is returned on the envelope, so that the
 /// broker finds the active controller and the client never sees the error. The sender needs `ClusterAction`, and the
-/// embedded request is authorized for the client's principal.
+/// embedded request is authorized for the client's principal, which has no permissions if the broker denies it.
 pub(super) async fn handle(
     handlers: &ControllerApis,
     context: &RequestContext,
@@ -38,9 +39,11 @@ pub(super) async fn handle(
     let result = async {
         context.authorize(AclOperation::ClusterAction, Resource::Cluster)?;
         let principal = principal(&request);
-        let head = parse_request_head(request.request_data, Plane::Client).map_err(invalid)?;
+        let (request, is_denied) = open_envelope(request);
+        let head = parse_request_head(request, Plane::Client).map_err(invalid)?;
         let (connection, client_id) = (context.connection.clone(), head.client_id.as_deref().map(Arc::from));
         let context = RequestContext::new(connection, &head, client_id, context.deadline).with_principal(principal);
+        let context = if is_denied { context.without_permissions() } else { context };
         ForwardedRequest { handlers, context, head }.dispatch().await
     };
     match result.await {
@@ -96,8 +99,11 @@ protocol::with_apis!(envelope, dispatch);
 impl ForwardedRequest<'_> {
     async fn submit<R: IntoOperation>(&self) -> Result<Bytes, ErrorCode> {
         let request: R = decode_body(&self.head).map_err(invalid)?;
+        // A denied request must not make this controller connect to the others.
+        let is_queried =
+            R::NEEDS_CONTROLLERS && self.context.is_authorized(R::Operation::CLUSTER_OPERATION, Resource::Cluster);
         let controllers =
-            if R::NEEDS_CONTROLLERS { self.handlers.raft.metadata_versions_of_peers().await } else { BTreeMap::new() };
+            if is_queried { self.handlers.raft.metadata_versions_of_peers().await } else { BTreeMap::new() };
         let version = self.head.api_version;
         let inputs = OperationInputs { version, random_seed: rand::next, random_topic_id, controllers };
         let mut operation = request.into_operation(inputs);
