@@ -514,7 +514,9 @@ fn flush(shared: &Arc<Shared>) {
     let Some(writer) = shared.state.lock().outgoing.start_writing() else { return };
     let mut writing: Pin<Box<dyn Future<Output = ()> + Send>> = Box::pin(write_queued(shared.clone(), writer));
     // A no-op waker is enough: if the write is pending, the spawned task polls it again with its own waker.
-    if writing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+    let mut context = Context::from_waker(Waker::noop());
+    // Otherwise `select!` would yield without writing once the caller's task has used up its cooperative budget.
+    if Pin::new(&mut task::unconstrained(&mut writing)).poll(&mut context).is_pending() {
         task::spawn(writing);
     }
 }
