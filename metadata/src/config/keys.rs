@@ -221,12 +221,34 @@ pub fn find(scope: ConfigScope, name: &str) -> Option<&'static ConfigKey> {
 /// name's length, and never more than three. Swapping two adjacent characters counts as one edit.
 pub fn did_you_mean(scope: ConfigScope, name: &str) -> Option<&'static str> {
     let allowed = (name.chars().count() / 4).clamp(1, 3);
-    all(scope)
-        .filter(|key| !key.internal)
-        .map(|key| (osa_distance(key.name, name), key.name))
+    candidates(scope, name, allowed)
+        .map(|key| (osa_distance(key, name), key))
         .filter(|(distance, _)| *distance <= allowed)
         .min()
-        .map(|(_, name)| name)
+        .map(|(_, key)| key)
+}
+
+/// Returns the public keys that may be within `allowed` edits of `name`, judging only by length and character counts.
+///
+/// The edit distance takes quadratic time, and the active controller computes it for names that a client chooses. A
+/// request can hold very long names, or tens of thousands of short ones.
+fn candidates(scope: ConfigScope, name: &str, allowed: usize) -> impl Iterator<Item = &'static str> {
+    // Keys are ASCII and shorter than 255 bytes, so it is exact to count bytes and to saturate.
+    let length = name.chars().count();
+    let mut counts = [0u8; 256];
+    for byte in name.bytes().map(usize::from) {
+        counts[byte] = counts[byte].saturating_add(1);
+    }
+    let public = all(scope).filter(|key| !key.internal).map(|key| key.name);
+    public.filter(move |key| key.len().abs_diff(length) <= allowed).filter(move |key| {
+        let (mut unmatched, mut common) = (counts, 0);
+        for byte in key.bytes().map(usize::from) {
+            common += usize::from(unmatched[byte] > 0);
+            unmatched[byte] = unmatched[byte].saturating_sub(1);
+        }
+        // Each character that one side has and the other lacks takes an edit.
+        length.max(key.len()) - common <= allowed
+    })
 }
 
 #[cfg(test)]

@@ -78,6 +78,31 @@ fn did_you_mean_suggests_closest_key_for_typo() {
 }
 
 #[test]
+fn did_you_mean_skips_keys_of_other_length_or_characters() {
+    let compared = |name: &str| candidates(ConfigScope::Broker, name, 3).collect::<Vec<_>>();
+    assert!(compared(&"log.retention.ms".repeat(2_000)).is_empty());
+    for length in 1..100 {
+        assert!(compared(&"e".repeat(length)).is_empty(), "{length}");
+    }
+    assert_eq!(compared("elbane.noitcele.redael.naelcnu"), ["unclean.leader.election.enable"]);
+}
+
+#[test]
+fn did_you_mean_skips_no_key_within_allowed_distance() {
+    for scope in [ConfigScope::Broker, ConfigScope::Topic, ConfigScope::Group, ConfigScope::ClientMetrics] {
+        for key in all(scope).filter(|key| !key.internal).map(|key| key.name) {
+            assert!(key.is_ascii() && key.len() < 255, "{key}");
+            let (first, second, rest) = (&key[..1], &key[1..2], &key[2..]);
+            let typos = [rest.to_owned(), format!("{key}ééé"), format!("éé{rest}"), format!("{second}{first}{rest}")];
+            for name in typos {
+                let allowed = osa_distance(key, &name);
+                assert!(candidates(scope, &name, allowed).any(|candidate| candidate == key), "{name}");
+            }
+        }
+    }
+}
+
+#[test]
 fn edit_distance_counts_edits_and_transpositions() {
     assert_eq!(osa_distance("", "abc"), 3);
     assert_eq!(osa_distance("abc", "abc"), 0);
