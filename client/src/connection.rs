@@ -42,8 +42,6 @@ pub struct ConnectionOptions {
     pub request_timeout: Duration,
     /// The maximum response size in bytes. A larger frame closes the connection.
     pub frame_bytes_max: usize,
-    /// The number of unwritten bytes above which [`Connection::wait_for_capacity`] waits.
-    pub queued_bytes_max: usize,
 }
 
 impl Default for ConnectionOptions {
@@ -53,7 +51,6 @@ impl Default for ConnectionOptions {
             connect_timeout: Duration::from_secs(10),
             request_timeout: Duration::from_secs(30),
             frame_bytes_max: 128 << 20,
-            queued_bytes_max: 8 << 20,
         }
     }
 }
@@ -77,8 +74,6 @@ struct Shared {
     state: Lock<State>,
     /// Notified once, when the connection closes.
     closing: Notify,
-    /// Notified whenever queued bytes have been written.
-    written: Notify,
     /// The total number of bytes received; wraps around.
     received_bytes: AtomicUsize,
 }
@@ -86,7 +81,8 @@ struct Shared {
 struct State {
     /// The queued frames, and the write half while no writer is active.
     outgoing: SendQueue<WriteHalf>,
-    /// The API key and the waiting caller of each in-flight request, by correlation id.
+    /// The API key and the waiting caller of each in-flight request, by correlation id. A one-way request is in flight
+    /// until it is written, and its caller then receives an empty frame.
     waiting: BTreeMap<i32, (i16, oneshot::Sender<Result<Bytes, ClientError>>)>,
     /// Sent requests that the caller abandoned, each with the deadline after which the peer is unresponsive.
     abandoned: BTreeMap<i32, time::Instant>,
@@ -139,7 +135,6 @@ impl Connection {
                 },
             ),
             closing: Notify::new(),
-            written: Notify::new(),
             received_bytes: AtomicUsize::new(0),
         });
         task::spawn(read_responses(shared.clone(), wire.read, wire.buffer, wire.frames));
@@ -227,35 +222,35 @@ impl Connection {
         request: &R,
         timeout: Duration,
     ) -> Result<PendingResponse<R>, ClientError> {
+        self.start(version, request, timeout, false)
+    }
+
+    /// Like [`Connection::submit`], for a request that has no response: Produce with `acks=0`.
+    ///
+    /// # Errors
+    /// [`ClientError::Encode`], and [`ClientError::Closed`] if the connection is already closed.
+    pub fn submit_one_way<R: Request>(
+        &self,
+        version: i16,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<PendingWrite<R>, ClientError> {
+        self.start(version, request, timeout, true).map(PendingWrite)
+    }
+
+    fn start<R: Request>(
+        &self,
+        version: i16,
+        request: &R,
+        timeout: Duration,
+        is_one_way: bool,
+    ) -> Result<PendingResponse<R>, ClientError> {
         let (sender, receiver) = oneshot::channel();
-        let correlation_id = self.handle.shared.queue(version, request, Some(sender))?;
+        let correlation_id = self.handle.shared.queue(version, request, sender, is_one_way)?;
         flush(&self.handle.shared);
         let connection = self.clone();
         let deadline = time::now() + timeout;
         Ok(PendingResponse { connection, correlation_id, version, deadline, timeout, receiver, response: PhantomData })
-    }
-
-    /// Queues a request that has no response: Produce with `acks=0`. Success means only that it was queued.
-    ///
-    /// # Errors
-    /// [`ClientError::Encode`], and [`ClientError::Closed`] if the connection is already closed.
-    pub fn submit_one_way<R: Request>(&self, version: i16, request: &R) -> Result<(), ClientError> {
-        self.handle.shared.queue(version, request, None)?;
-        flush(&self.handle.shared);
-        Ok(())
-    }
-
-    /// Applies backpressure: waits until the unwritten bytes are within the limit, or the connection is closed.
-    pub async fn wait_for_capacity(&self) {
-        let shared = &self.handle.shared;
-        loop {
-            let mut written = pin!(shared.written.notified());
-            written.as_mut().enable();
-            if !shared.has_too_much_queued() {
-                return;
-            }
-            written.await;
-        }
     }
 
     /// Closes the connection and fails all pending requests. Does nothing if it is already closed.
@@ -326,32 +321,35 @@ impl<R: Request> PendingResponse<R> {
         self.wait_extending(|| false).await
     }
 
-    async fn wait_extending(mut self, mut extends: impl FnMut() -> bool) -> Result<R::Response, ClientError> {
-        let shared = self.connection.handle.shared.clone();
-        let mut waited = time::timeout_at(self.deadline, &mut self.receiver).await;
-        while waited.is_err() && extends() {
-            self.deadline = time::now() + self.timeout;
-            waited = time::timeout_at(self.deadline, &mut self.receiver).await;
-        }
-        let frame = match waited {
-            Ok(Ok(frame)) => frame?,
-            // The sender is dropped without a result only when the connection closes.
-            Ok(Err(_)) => return Err(shared.closed_error(true)),
-            Err(_) => {
-                let sent = !self.cancel();
-                let address = shared.address.clone();
-                return Err(ClientError::Timeout { address, api: api_name::<R>(), after: self.timeout, sent });
-            }
-        };
+    async fn wait_extending(mut self, extends: impl FnMut() -> bool) -> Result<R::Response, ClientError> {
+        let frame = self.receive(extends).await?;
+        let shared = &self.connection.handle.shared;
         decode_response::<R>(self.version, frame).map_err(|cause| {
             let cause = format!("{} version {}: {cause}", api_name::<R>(), self.version);
             shared.close(CloseCause::Protocol(cause.clone()));
             ClientError::Protocol { address: shared.address.clone(), cause }
         })
     }
-}
 
-impl<R: Request> PendingResponse<R> {
+    async fn receive(&mut self, mut extends: impl FnMut() -> bool) -> Result<Bytes, ClientError> {
+        let mut waited = time::timeout_at(self.deadline, &mut self.receiver).await;
+        while waited.is_err() && extends() {
+            self.deadline = time::now() + self.timeout;
+            waited = time::timeout_at(self.deadline, &mut self.receiver).await;
+        }
+        let shared = &self.connection.handle.shared;
+        match waited {
+            Ok(Ok(frame)) => frame,
+            // The sender is dropped without a result only when the connection closes.
+            Ok(Err(_)) => Err(shared.closed_error(true)),
+            Err(_) => {
+                let sent = !self.cancel();
+                let address = shared.address.clone();
+                Err(ClientError::Timeout { address, api: api_name::<R>(), after: self.timeout, sent })
+            }
+        }
+    }
+
     fn cancel(&self) -> bool {
         let shared = &self.connection.handle.shared;
         let grace = shared.options.request_timeout.saturating_sub(self.timeout);
@@ -365,13 +363,27 @@ impl<R: Request> Drop for PendingResponse<R> {
     }
 }
 
+/// A submitted request that has no response.
+pub struct PendingWrite<R: Request>(PendingResponse<R>);
+
+impl<R: Request> PendingWrite<R> {
+    /// Waits until the whole request is written to the socket (`NetworkClient.handleCompletedSends`).
+    ///
+    /// # Errors
+    /// [`ClientError::Timeout`] and [`ClientError::Closed`], as for [`PendingResponse::wait`].
+    pub async fn wait(mut self) -> Result<(), ClientError> {
+        self.0.receive(|| false).await.map(drop)
+    }
+}
+
 impl Shared {
     /// Appends a request to the send queue, and assigns it the next correlation id.
     fn queue<R: Request>(
         self: &Arc<Self>,
         version: i16,
         request: &R,
-        sender: Option<oneshot::Sender<Result<Bytes, ClientError>>>,
+        sender: oneshot::Sender<Result<Bytes, ClientError>>,
+        is_one_way: bool,
     ) -> Result<i32, ClientError> {
         // Encode outside the lock with a placeholder correlation id, which is patched below.
         let mut bytes = encode_request(0, Some(&self.options.client_id), version, request)
@@ -384,10 +396,8 @@ impl Shared {
         let correlation_id = state.correlation_next;
         state.correlation_next = correlation_id.checked_add(1).unwrap_or(0);
         bytes[CORRELATION_AT..CORRELATION_AT + 4].copy_from_slice(&correlation_id.to_be_bytes());
-        if let Some(sender) = sender {
-            state.waiting.insert(correlation_id, (R::KEY, sender));
-        }
-        let frame = RequestFrame { correlation_id, bytes: bytes.freeze() };
+        state.waiting.insert(correlation_id, (R::KEY, sender));
+        let frame = RequestFrame { correlation_id, bytes: bytes.freeze(), is_one_way };
         match injected_delay(HoldPoint::Outbound, || Some(R::KEY)) {
             None => state.outgoing.push(frame),
             Some(delay) => drop(task::spawn(self.clone().queue_later(frame, delay))),
@@ -446,11 +456,6 @@ impl Shared {
         }
     }
 
-    fn has_too_much_queued(&self) -> bool {
-        let state = self.state.lock();
-        state.closed.is_none() && state.outgoing.queued_bytes() > self.options.queued_bytes_max
-    }
-
     /// Fails all pending requests, wakes the reader and drops the write half. Only the first call has an effect.
     fn close(&self, cause: CloseCause) {
         let (waiting, unsent, writer) = {
@@ -471,7 +476,6 @@ impl Shared {
         }
         drop(writer);
         self.closing.notify_waiters();
-        self.written.notify_waiters();
     }
 
     fn close_cause(&self) -> CloseCause {
@@ -480,6 +484,18 @@ impl Shared {
 
     fn closed_error(&self, sent: bool) -> ClientError {
         ClientError::Closed { address: self.address.clone(), cause: self.close_cause(), sent }
+    }
+
+    /// Reports to its caller that a one-way request has been written.
+    fn complete_write(&self, correlation_id: i32) {
+        let mut state = self.state.lock();
+        let waiting = state.waiting.remove(&correlation_id);
+        state.abandoned.remove(&correlation_id);
+        drop(state);
+        if let Some((_, sender)) = waiting {
+            // The caller may have stopped waiting.
+            let _ = sender.send(Ok(Bytes::new()));
+        }
     }
 
     /// Delivers a response to its caller. A late response to an abandoned request is dropped.
@@ -534,16 +550,16 @@ async fn write_queued(shared: Arc<Shared>, mut writer: WriteHalf) {
             WriteStep::Idle | WriteStep::Closed(_) => return,
         };
         let (head, rest) = frames.split_first().expect("a write step has at least one frame");
-        let rest: Vec<BodySlice> = rest.iter().cloned().map(BodySlice::Bytes).collect();
+        let rest: Vec<BodySlice> = rest.iter().map(|frame| BodySlice::Bytes(frame.bytes.clone())).collect();
         let written = runtime::select! {
-            written = writer.send(head, &rest) => written,
+            written = writer.send(&head.bytes, &rest) => written,
             // A peer that does not read would otherwise hold the write half and the socket forever.
             () = closing.as_mut() => return,
         };
         if let Err(cause) = written {
             return shared.close(CloseCause::Io(cause.to_string()));
         }
-        shared.written.notify_waiters();
+        frames.iter().filter(|frame| frame.is_one_way).for_each(|frame| shared.complete_write(frame.correlation_id));
     }
 }
 

@@ -19,7 +19,7 @@ pub mod retry;
 
 pub use admin::Admin;
 pub use cluster::{Cluster, ClusterOptions};
-pub use connection::{Connection, ConnectionOptions, PendingResponse};
+pub use connection::{Connection, ConnectionOptions, PendingResponse, PendingWrite};
 pub use consumer::{
     Assignor, ClassicProtocol, CommitError, Consumer, ConsumerError, ConsumerGroupMetadata, ConsumerOptions,
     ConsumerProtocol, ConsumerRecord, GroupError, GroupOptions, GroupProtocol, InstanceId, InstanceIdError,

@@ -40,7 +40,7 @@ const RANK: u8 = 70;
 /// The replicas that must have a record before it is acknowledged (`acks`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Acks {
-    /// `acks=0`: the producer does not wait for a response.
+    /// `acks=0`: the record is written to the socket. The broker sends no response.
     None,
     /// `acks=1`: the leader has appended the record.
     Leader,

@@ -10,17 +10,18 @@ use std::collections::{BTreeSet, VecDeque};
 const WRITE_BYTES_MAX: usize = 256 << 10;
 
 /// An encoded request and its correlation id.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct RequestFrame {
     pub(super) correlation_id: i32,
     pub(super) bytes: Bytes,
+    /// Whether the request has no response, and is complete once it is written.
+    pub(super) is_one_way: bool,
 }
 
 /// The unwritten frames and the idle write half. `W` is the type of the write half.
 #[derive(Debug)]
 pub(super) struct SendQueue<W> {
     queue: VecDeque<RequestFrame>,
-    queued_bytes: usize,
     /// The write half; present while no writer is active and the connection is open.
     writer: Option<W>,
     closed: bool,
@@ -30,7 +31,7 @@ pub(super) struct SendQueue<W> {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum WriteStep<W> {
     /// Write these frames in order. There is at least one.
-    Write(W, Vec<Bytes>),
+    Write(W, Vec<RequestFrame>),
     /// The queue is empty and holds the write half again.
     Idle,
     /// The connection is closed: drop the write half.
@@ -39,24 +40,17 @@ pub(super) enum WriteStep<W> {
 
 impl<W> SendQueue<W> {
     pub(super) fn new(writer: W) -> Self {
-        Self { queue: VecDeque::new(), queued_bytes: 0, writer: Some(writer), closed: false }
+        Self { queue: VecDeque::new(), writer: Some(writer), closed: false }
     }
 
     pub(super) fn push(&mut self, frame: RequestFrame) {
-        self.queued_bytes += frame.bytes.len();
         self.queue.push_back(frame);
-    }
-
-    pub(super) fn queued_bytes(&self) -> usize {
-        self.queued_bytes
     }
 
     /// Removes a queued request. Returns false if it is not in the queue, so it has been or is being written.
     pub(super) fn remove(&mut self, correlation_id: i32) -> bool {
-        let Some(at) = self.queue.iter().position(|frame| frame.correlation_id == correlation_id) else { return false };
-        let frame = self.queue.remove(at).expect("the position was just found");
-        self.queued_bytes -= frame.bytes.len();
-        true
+        let at = self.queue.iter().position(|frame| frame.correlation_id == correlation_id);
+        at.and_then(|at| self.queue.remove(at)).is_some()
     }
 
     /// Takes the write half. Returns `None` if the queue is empty or another writer is active.
@@ -80,15 +74,13 @@ impl<W> SendQueue<W> {
                 break;
             }
             bytes += frame.bytes.len();
-            frames.extend(self.queue.pop_front().map(|frame| frame.bytes));
+            frames.extend(self.queue.pop_front());
         }
-        self.queued_bytes -= bytes;
         WriteStep::Write(writer, frames)
     }
 
     /// Closes the queue. Returns the correlation ids of the unsent requests, and the write half if no writer is active.
     pub(super) fn close(&mut self) -> (BTreeSet<i32>, Option<W>) {
-        self.queued_bytes = 0;
         self.closed = true;
         (self.queue.drain(..).map(|frame| frame.correlation_id).collect(), self.writer.take())
     }
@@ -99,7 +91,7 @@ mod tests {
     use super::*;
 
     fn frame(correlation_id: i32) -> RequestFrame {
-        RequestFrame { correlation_id, bytes: Bytes::from_static(b"12345") }
+        RequestFrame { correlation_id, bytes: Bytes::from_static(b"12345"), is_one_way: false }
     }
 
     #[test]
@@ -110,9 +102,9 @@ mod tests {
         let writer = outgoing.start_writing().expect("no writer is active");
         outgoing.push(frame(2));
         assert_eq!(outgoing.start_writing(), None, "another writer is active");
-        assert_eq!(outgoing.queued_bytes(), 10);
+        assert_eq!(outgoing.queue.len(), 2);
         let WriteStep::Write(writer, frames) = outgoing.next_step(writer) else { panic!("two frames are queued") };
-        assert_eq!((frames.len(), outgoing.queued_bytes()), (2, 0));
+        assert_eq!((frames.len(), outgoing.queue.len()), (2, 0));
         assert_eq!(outgoing.next_step(writer), WriteStep::Idle);
         outgoing.push(frame(3));
         assert_eq!(outgoing.start_writing(), Some("the writer"));
@@ -122,11 +114,11 @@ mod tests {
     fn write_step_takes_single_frame_when_frames_are_oversized() {
         let mut outgoing = SendQueue::new(());
         (1..=3).for_each(|correlation_id| {
-            outgoing.push(RequestFrame { correlation_id, bytes: Bytes::from(vec![0; WRITE_BYTES_MAX + 1]) });
+            outgoing.push(RequestFrame { bytes: Bytes::from(vec![0; WRITE_BYTES_MAX + 1]), ..frame(correlation_id) });
         });
         outgoing.start_writing().expect("no writer is active");
         let WriteStep::Write((), frames) = outgoing.next_step(()) else { panic!("three frames are queued") };
-        assert_eq!((frames.len(), outgoing.queued_bytes()), (1, 2 * (WRITE_BYTES_MAX + 1)));
+        assert_eq!((frames.len(), outgoing.queue.len()), (1, 2));
     }
 
     #[test]

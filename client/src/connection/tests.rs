@@ -219,6 +219,26 @@ fn requests_time_out_and_close_completes_when_peer_does_not_read() {
 }
 
 #[test]
+fn one_way_requests_fail_when_connection_closes_before_they_are_written() {
+    run_real_and_simulated(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        let connection = connect(&cluster).await;
+        cluster.inject(api::METADATA, [RequestFault::Delay(Duration::from_secs(600))]);
+        let version = connection.version_of::<MetadataRequest>().expect("the API is supported");
+        let submit = |request| connection.submit_one_way(version, &request, Duration::from_secs(500)).expect("open");
+        submit(metadata()).wait().await.expect("the socket accepts a small request");
+        wait_until("the broker stops reading", || cluster.versions_seen(api::METADATA).len() == 1).await;
+        // The request exceeds the capacity of any socket buffer.
+        let topic = MetadataRequestTopic::default().with_name(Some(topic_name(&"x".repeat(24_000))));
+        let started = submit(MetadataRequest::default().with_topics(Some(vec![topic; 1000])));
+        let queued = submit(metadata());
+        connection.close();
+        assert!(matches!(started.wait().await, Err(ClientError::Closed { sent: true, .. })));
+        assert!(matches!(queued.wait().await, Err(ClientError::Closed { sent: false, .. })));
+    });
+}
+
+#[test]
 fn connection_removes_waiter_when_pending_response_is_dropped() {
     run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;

@@ -10,7 +10,7 @@ use super::sequence::ProducerIdAndEpoch;
 use super::{Acks, Shared, Waiter, millis, now};
 use crate::PartitionName;
 use crate::cluster::{BrokerAddress, ConnectionPurpose, Leader};
-use crate::connection::{Connection, PendingResponse};
+use crate::connection::{Connection, PendingResponse, PendingWrite};
 use crate::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionIndex, TopicId, WallMillis};
@@ -105,23 +105,33 @@ fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     plan.wake_at
 }
 
+/// A Produce request that is queued on its connection.
+enum SubmittedRequest {
+    Acknowledged(PendingResponse<ProduceRequest>),
+    /// With `acks=0` there is no response, and the batches are complete once the request is written to the socket.
+    OneWay(PendingWrite<ProduceRequest>),
+}
+
 /// Submits one request synchronously, which preserves the planned order, and spawns a task to handle its response.
 fn send(shared: &Arc<Shared>, connection: Connection, mut request: ReadyRequest<Waiter>) {
     let submitted = submit(shared, &connection, &mut request);
     let shared = shared.clone();
     match submitted {
-        Ok(Some(pending)) => {
+        Ok(SubmittedRequest::Acknowledged(pending)) => {
             task::spawn(async move {
-                let result = wait(&shared, pending, &mut request.batches).await;
+                let result = wait(&shared, pending.wait(), &mut request.batches).await;
                 if let Err(error) = &result {
                     error.close_on_timeout(&connection);
                 }
                 handle_response(&shared, request, result);
             });
         }
-        Ok(None) => {
+        Ok(SubmittedRequest::OneWay(pending)) => {
             task::spawn(async move {
-                connection.wait_for_capacity().await;
+                if let Err(error) = wait(&shared, pending.wait(), &mut request.batches).await {
+                    error.close_on_timeout(&connection);
+                    return handle_response(&shared, request, Err(error));
+                }
                 let attempt = AttemptResult::Appended { base_offset: None, log_append_time: None };
                 let attempts = request.batches.into_iter().map(|batch| (batch, attempt.clone())).collect();
                 complete_attempts(&shared, request.broker, attempts);
@@ -131,12 +141,12 @@ fn send(shared: &Arc<Shared>, connection: Connection, mut request: ReadyRequest<
     }
 }
 
-/// Encodes the request and queues it on the connection. Returns `None` with `acks=0`, which has no response.
+/// Encodes the request and queues it on the connection.
 fn submit(
     shared: &Shared,
     connection: &Connection,
     request: &mut ReadyRequest<Waiter>,
-) -> Result<Option<PendingResponse<ProduceRequest>>, ClientError> {
+) -> Result<SubmittedRequest, ClientError> {
     let highest = connection.version_of::<ProduceRequest>()?;
     let mut topics: BTreeMap<(Arc<str>, TopicId), TopicProduceData> = BTreeMap::new();
     let has_ids = request.batches.iter().all(|batch| batch.addressed != TopicId::ZERO);
@@ -164,20 +174,19 @@ fn submit(
         .with_timeout_ms(broker_timeout_ms)
         .with_topic_data(topics.into_values().collect());
     if shared.options.acks == Acks::None {
-        connection.submit_one_way(version, &message)?;
-        return Ok(None);
+        return connection.submit_one_way(version, &message, timeout).map(SubmittedRequest::OneWay);
     }
-    connection.submit(version, &message, timeout).map(Some)
+    connection.submit(version, &message, timeout).map(SubmittedRequest::Acknowledged)
 }
 
-/// Waits for the response. Records whose delivery timeout expires in the meantime fail with an unknown outcome.
-async fn wait(
+/// Waits for a request. Records whose delivery timeout expires in the meantime fail with an unknown outcome.
+async fn wait<T>(
     shared: &Shared,
-    pending: PendingResponse<ProduceRequest>,
+    result: impl Future<Output = Result<T, ClientError>>,
     batches: &mut [ProducerBatch<Waiter>],
-) -> Result<ProduceResponse, ClientError> {
+) -> Result<T, ClientError> {
     let delivery_timeout_ms = millis(shared.options.delivery_timeout);
-    let mut result = pin!(pending.wait());
+    let mut result = pin!(result);
     loop {
         let unexpired = batches.iter().map(|batch| batch.expires_at(delivery_timeout_ms)).filter(|at| *at > now());
         let Some(at) = unexpired.min() else { return result.await };

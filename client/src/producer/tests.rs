@@ -253,6 +253,48 @@ fn producer_returns_no_offset_and_disables_idempotence_with_acks_zero() {
 }
 
 #[test]
+fn close_writes_all_records_with_acks_zero() {
+    run_real_and_simulated(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        let client = cluster.client();
+        let options = ProducerOptions { acks: Acks::None, request_timeout: LONG, ..options() };
+        let producer = Producer::new(client.clone(), options);
+        cluster.inject(api::PRODUCE, [RequestFault::Delay(Duration::from_millis(50))]);
+        // Each record exceeds the window of a simulated socket.
+        for _ in 0..8 {
+            let record = ProducerRecord::value(vec![0; 300 << 10]);
+            drop(producer.enqueue(TOPIC, Some(P0), record).await.expect("the record is enqueued"));
+        }
+        producer.close(LONG).await;
+        client.close();
+        wait_until("all records are appended", || cluster.with_partition(P0, |partition| partition.end()) == Offset(8))
+            .await;
+    });
+}
+
+#[test]
+fn record_fails_with_acks_zero_when_broker_does_not_read() {
+    run_real_and_simulated(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        let options = ProducerOptions {
+            acks: Acks::None,
+            request_bytes: 32 << 20,
+            request_timeout: Duration::from_millis(50),
+            retries_max: 0,
+            ..options()
+        };
+        let producer = Producer::new(cluster.client(), options);
+        cluster.inject(api::PRODUCE, [RequestFault::Delay(Duration::from_secs(600))]);
+        producer.send(TOPIC, Some(P0), numbered(0)).await.expect("the socket accepts a small request");
+        wait_until("the broker stops reading", || cluster.versions_seen(api::PRODUCE).len() == 1).await;
+        // The record exceeds the capacity of any socket buffer.
+        let large = ProducerRecord::value(vec![0; 24 << 20]);
+        let error = producer.send(TOPIC, Some(P0), large).await.expect_err("the request is not written");
+        assert!(matches!(error.cause, ClientError::Timeout { sent: true, .. }), "{error:?}");
+    });
+}
+
+#[test]
 fn flush_and_close_deliver_lingering_records() {
     run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
