@@ -27,7 +27,7 @@ use protocol::{
     record_batch::{BatchBuilder, BatchHeader},
 };
 use runtime::{
-    reachable,
+    buggify, reachable,
     sync::{Lock, Notify, oneshot},
     time::{self, Instant},
 };
@@ -303,10 +303,11 @@ impl<S: CoordinatorShard> Shard<S> {
         }
         // An operation without records does not depend on the deferred ones, which stay queued.
         let appended = if records.is_empty() { Ok(()) } else { appended };
-        if appended.is_ok() {
+        if runtime::mutated!("S52", appended.is_ok(), true) {
             records.iter().for_each(|record| active.machine.apply(record));
             active.machine.on_applied(self.clock());
         } else {
+            reachable!("coordinator keeps its state after a failed append");
             active.machine.on_append_failed(&records);
         }
         for (ticket, response) in responses {
@@ -342,6 +343,11 @@ impl<S: CoordinatorShard> Shard<S> {
     /// Appends the records. They form one batch, so that an operation is atomic, unless that batch would be too large,
     /// as when the offsets of many partitions expire.
     fn append(&self, active: &mut Active<S>, records: &[S::Record]) -> Result<(), ErrorCode> {
+        // On a real broker another thread can shrink the ISR between `require_writable` and this append. The simulator
+        // has one thread, so it must inject the error that `error_code_for` returns then.
+        if buggify!("coordinator's append fails") {
+            return Err(ErrorCode::CoordinatorNotAvailable);
+        }
         let (mut batch, mut first) = (BatchBuilder::new(Compression::None), 0);
         for (index, record) in records.iter().enumerate() {
             let (key, value) = S::encode(record);

@@ -472,4 +472,12 @@ pub const ALL: &[Mutant] = &[
         expected: &["only_dead_brokers_unregister"],
         seeds_max: 1000,
     },
+    Mutant {
+        id: "S52",
+        name: "applies-after-failed-append",
+        source: "CoordinatorRuntime, SnapshottableCoordinator.revertLastWrittenOffset",
+        about: "a coordinator applies the records of an operation although their append failed",
+        expected: &["generations_advance", "offset_commits_are_durable", "one_owner"],
+        seeds_max: 200,
+    },
 ];
