@@ -143,6 +143,19 @@ mod tests {
     }
 
     #[test]
+    fn full_fetch_forgets_no_partition_after_error_or_lost_response() {
+        let mut evicted = FetchSessionHandler::default();
+        check(&mut evicted, [(0, 5), (1, 7)]);
+        evicted.on_response(ErrorCode::None, 77);
+        let mut disconnected = evicted.clone();
+        evicted.on_response(ErrorCode::FetchSessionIdNotFound, 0);
+        disconnected.reset();
+        for mut session in [evicted, disconnected] {
+            assert_eq!(check(&mut session, [(0, 5)]), "session 0 epoch 0  named [(0, 5)]  forgotten []");
+        }
+    }
+
+    #[test]
     fn follower_sends_full_fetches_when_leader_creates_no_session() {
         let mut session = FetchSessionHandler::default();
         for _ in 0..3 {

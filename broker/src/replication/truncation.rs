@@ -115,6 +115,12 @@ mod tests {
         assert_eq!(on_out_of_range(Offset(20), Offset(10), Offset(40)), Truncation::None);
     }
 
+    #[test]
+    fn out_of_range_follower_keeps_log_when_it_ends_at_leader_log_start_or_end() {
+        assert_eq!(on_out_of_range(Offset(10), Offset(10), Offset(40)), Truncation::None);
+        assert_eq!(on_out_of_range(Offset(40), Offset(10), Offset(40)), Truncation::None);
+    }
+
     /// Generates the record count of each epoch of a log, in ascending epoch order.
     fn epochs() -> impl Strategy<Value = Vec<usize>> {
         prop::collection::vec(0usize..4, 0..8)

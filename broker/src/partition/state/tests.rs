@@ -1,3 +1,7 @@
+mod isr_changes;
+mod offsets;
+mod roles;
+
 use super::*;
 use crate::partition::isr::error_action;
 use proptest::prelude::*;
