@@ -148,6 +148,8 @@ mod tests {
     use super::*;
     use crate::control::fixture::Fixture;
     use crate::control::operations::ElectLeaders;
+    use metadata::record::Record;
+    use protocol::ids::{BrokerEpoch, BrokerId, ProducerId};
     use protocol::messages::elect_leaders_request::TopicPartitions;
 
     fn named(election_type: i8, topics: &[(&str, &[i32])]) -> ElectLeadersRequest {
@@ -269,5 +271,41 @@ mod tests {
         NONE
         orders-0 INVALID_REQUEST Unknown election type 7
         ");
+    }
+
+    #[test]
+    fn unknown_election_type_fails_with_top_level_error_from_version_1() {
+        assert_eq!(outcomes(&mut Fixture::new(&[]), all(7), 1), "INVALID_REQUEST");
+    }
+
+    #[test]
+    fn preferred_election_never_elects_out_of_sync_replica_of_leaderless_partition() {
+        let mut fixture = Fixture::with_brokers(&[], 2);
+        fixture.topic("orders", &[&[1, 2]], &[]);
+        fixture.fence(1);
+        fixture.fence(2);
+        fixture.send_heartbeat(1);
+        fixture.report_log_end(1, "orders", (0, 0));
+        assert!(outcomes(&mut fixture, all(PREFERRED), 2).contains("orders-0 PREFERRED_LEADER_NOT_AVAILABLE"));
+        assert_eq!(fixture.partition("orders").leader, None);
+    }
+
+    #[test]
+    fn election_request_writes_nothing_when_batch_exceeds_record_limit() {
+        let mut fixture = Fixture::with_brokers(&[], 2);
+        fixture.topic("orders", &[&[2, 1]], &[]);
+        fixture.reassign("orders", Some(&[1, 2]), true);
+        for (earlier, code, written) in [(9_999, ErrorCode::None, 10_000), (10_000, ErrorCode::PolicyViolation, 0)] {
+            // Cheap records stand in for the earlier elections of the request.
+            let mut draft = MetadataDraft::new(&fixture.image, &fixture.control.config.properties);
+            let record = |id| Record::ProducerIds {
+                broker_id: BrokerId(1),
+                broker_epoch: BrokerEpoch(fixture.epoch(1)),
+                next_producer_id: ProducerId(id),
+            };
+            (1..=earlier).for_each(|id| draft.push(record(id)));
+            let response = elect(&mut draft, &fixture.control.recoveries, &all(PREFERRED), 2);
+            assert_eq!((response.error_code, draft.len()), (code.code(), written));
+        }
     }
 }

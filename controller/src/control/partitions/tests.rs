@@ -1,5 +1,7 @@
 //! Tests of AlterPartition.
 
+mod changes;
+
 use super::super::fixture::Fixture;
 use super::*;
 

@@ -1,6 +1,7 @@
 //! Tests of replica placement.
 
 use super::*;
+use crate::control::fixture::Fixture;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
@@ -55,6 +56,51 @@ fn placement_errors_match_kafka_messages() {
     All brokers are currently fenced.
     All brokers are currently fenced.
     ");
+}
+
+#[test]
+fn usable_brokers_include_fenced_broker_but_none_in_controlled_shutdown() {
+    let mut fixture = Fixture::with_brokers(&[], 3);
+    fixture.topic("orders", &[&[3, 1]], &[]);
+    fixture.fence(2);
+    fixture.request_shutdown(3);
+    let usable: Vec<_> = usable_brokers(&fixture.image).iter().map(|broker| (broker.id.0, broker.fenced)).collect();
+    assert_eq!(usable, [(1, false), (2, true)]);
+}
+
+#[test]
+fn placement_reaches_every_replica_order_over_many_partitions() {
+    let racks = [(1, Some("a"), false), (2, Some("b"), false), (3, Some("c"), false)];
+    let no_racks = [(1, None, false), (2, None, false), (3, None, false)];
+    let fenced = [(1, None, false), (2, None, false), (3, None, true), (4, None, true), (5, None, true)];
+    for (cluster, orders) in [(&racks[..], 6), (&no_racks, 6), (&fenced, 2 * 6)] {
+        let placed = place(&brokers(cluster), 1, 200, cluster.len() as i16).unwrap();
+        assert_eq!(BTreeSet::from_iter(placed).len(), orders, "{cluster:?}");
+    }
+}
+
+#[test]
+fn placement_reshuffles_after_one_partition_per_unfenced_broker() {
+    let brokers = brokers(&[(1, None, false), (2, None, false), (3, None, true)]);
+    let repeats = |seed| place(&brokers, seed, 3, 1).map(|placed| placed[2] == placed[0]).unwrap();
+    assert!(!(0..20).all(repeats));
+}
+
+#[test]
+fn placement_rotates_followers_evenly_when_one_broker_is_unfenced() {
+    let brokers = brokers(&[(1, None, false), (2, None, true), (3, None, true)]);
+    let placed = place(&brokers, 1, 20, 2).unwrap();
+    assert!(placed.windows(2).all(|pair| pair[0] != pair[1]), "{placed:?}");
+}
+
+#[test]
+fn shuffle_yields_every_permutation_across_seeds() {
+    let shuffled = |seed| {
+        let mut items = [1, 2, 3];
+        SplitMix64(seed).shuffle(&mut items);
+        items
+    };
+    assert_eq!((0..100).map(shuffled).collect::<BTreeSet<_>>().len(), 6);
 }
 
 proptest! {

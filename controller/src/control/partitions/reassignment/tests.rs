@@ -191,3 +191,48 @@ fn list_reassignments_returns_only_requested_partitions() {
     assert_eq!(listed(&mut fixture, Some(named)), "orders-0 replicas 1,2,4,3 adding 4 removing 3");
     assert_eq!(listed(&mut fixture, None).lines().count(), 2);
 }
+
+#[test]
+fn reassignment_completes_when_it_only_adds_replicas() {
+    let mut fixture = orders(&[]);
+    fixture.reassign("orders", Some(&[1, 2, 3, 4]), true);
+    fixture.isr("orders", &[1, 2, 3, 4]);
+    assert_eq!(shown(&fixture), "leader 1 epoch 0  isr 1,2,3,4");
+}
+
+#[test]
+fn reassignment_completes_when_last_target_replica_is_elected_from_elr() {
+    let mut fixture = orders(&[]);
+    [3, 2, 1].into_iter().for_each(|id| fixture.fence(id));
+    fixture.reassign("orders", Some(&[2]), true);
+    fixture.send_heartbeat(2);
+    assert_eq!(shown(&fixture), "leader 2 epoch 2  isr 2");
+}
+
+#[test]
+fn reassignment_sorts_adding_and_removing_replicas_by_id() {
+    let mut fixture = orders(&[]);
+    fixture.reassign("orders", Some(&[3, 2, 1]), true);
+    fixture.reassign("orders", Some(&[5, 4]), true);
+    assert_eq!(listed(&mut fixture, None), "orders-0 replicas 5,4,1,2,3 adding 4,5 removing 1,2,3");
+}
+
+#[test]
+fn reassignment_starts_without_election_when_partition_awaits_unclean_recovery() {
+    let mut fixture = orders(&[("unclean.leader.election.enable", "true")]);
+    (1..=3).for_each(|id| fixture.restart(id, 2, None));
+    assert_eq!(fixture.reassign("orders", Some(&[4]), true), DONE);
+    assert_eq!(fixture.partition("orders").leader, None);
+}
+
+#[test]
+fn cancellation_with_originals_in_elr_succeeds_only_when_partition_is_already_leaderless() {
+    let mut fixture = orders(&[]);
+    fixture.reassign("orders", Some(&[4, 5]), true);
+    fixture.isr("orders", &[1, 4]);
+    fixture.fence(1);
+    assert_eq!(fixture.reassign("orders", None, true).0, ErrorCode::InvalidReplicaAssignment, "broker 4 leads");
+    fixture.fence(4);
+    assert_eq!(fixture.reassign("orders", None, true), DONE);
+    assert_eq!(fixture.partition("orders").elr, [BrokerId(1)]);
+}
