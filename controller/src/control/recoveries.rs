@@ -97,3 +97,65 @@ impl RecoveryTracker {
 fn is_leaderless_since(image: &Image, partition: TopicPartition, epoch: LeaderEpoch) -> bool {
     image.partition(partition).is_some_and(|state| state.leader.is_none() && state.leader_epoch == epoch)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::control::fixture::{CLUSTER, Fixture};
+    use protocol::internal::ReplicaLogInfo;
+
+    /// Creates a partition whose only replica is fenced, in leader epoch 1.
+    fn leaderless() -> (Fixture, TopicPartition) {
+        let mut fixture = Fixture::with_brokers(&[], 1);
+        fixture.topic("orders", &[&[1]], &[]);
+        fixture.fence(1);
+        let (tp, _) = fixture.image.partitions().next().unwrap();
+        (fixture, tp)
+    }
+
+    fn has_reports(fixture: &Fixture, tp: TopicPartition) -> bool {
+        fixture.control.recoveries.get(&fixture.image, tp).is_some()
+    }
+
+    #[test]
+    fn tracker_ignores_report_with_stale_broker_epoch_or_leader_epoch() {
+        for (broker_epoch_lag, leader_epoch, expected) in [(0, 1, true), (1, 1, false), (0, 0, false)] {
+            let (mut fixture, tp) = leaderless();
+            let current_leader_epoch = LeaderEpoch(leader_epoch);
+            fixture.decide(ReplicaLogInfoRequest {
+                principal: "User:broker-1".into(),
+                cluster_id: CLUSTER.into(),
+                broker_id: BrokerId(1),
+                broker_epoch: BrokerEpoch(fixture.epoch(1) - broker_epoch_lag),
+                replicas: vec![ReplicaLogInfo { partition: tp, current_leader_epoch, log: None, is_corrupt: false }],
+            });
+            assert_eq!(has_reports(&fixture, tp), expected, "lag {broker_epoch_lag}, leader epoch {leader_epoch}");
+        }
+    }
+
+    #[test]
+    fn tracker_has_no_reports_once_partition_has_leader() {
+        let (mut fixture, tp) = leaderless();
+        fixture.report_no_log(1, tp);
+        fixture.send_heartbeat(1);
+        assert!(!has_reports(&fixture, tp), "the report predates the election");
+        fixture.report_no_log(1, tp);
+        assert!(!has_reports(&fixture, tp), "the report has the current leader epoch");
+    }
+
+    #[test]
+    fn tracker_discards_reports_when_controller_becomes_active_again() {
+        let (mut fixture, tp) = leaderless();
+        fixture.report_no_log(1, tp);
+        assert!(has_reports(&fixture, tp));
+        fixture.control.activate(&fixture.image, fixture.now);
+        assert!(!has_reports(&fixture, tp));
+    }
+
+    #[test]
+    fn tracker_expects_restarts_for_one_minute_after_restore() {
+        let mut tracker = RecoveryTracker::default();
+        tracker.record_restore(MonotonicMillis(1_000));
+        assert_eq!([60_999, 61_000].map(|now| tracker.are_brokers_restarting(MonotonicMillis(now))), [true, false]);
+    }
+}

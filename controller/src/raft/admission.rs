@@ -200,4 +200,23 @@ mod tests {
         assert!(set(THREE).can_change_to(&set(&[1, 2, 4])));
         assert!(!set(THREE).can_change_to(&set(&[1])) && !set(THREE).can_change_to(&set(&[1, 4, 5])));
     }
+
+    #[test]
+    fn voter_with_history_does_not_bootstrap_when_others_are_empty() {
+        let others = BTreeMap::from([(BrokerId(2), empty(2, THREE))]);
+        assert_eq!(admit(&voter(1, THREE, 2, 9), &others), AdmissionDecision::WaitFor(set(&[3])));
+    }
+
+    #[test]
+    fn log_has_history_only_after_entry_zero() {
+        let ends = [None, Some(log_id(0, 0)), Some(log_id(1, 1))];
+        assert_eq!(ends.map(|last| RaftProgress { term: 1, last }.has_history()), [false, false, true]);
+    }
+
+    #[test]
+    fn voter_rejects_candidate_behind_its_floor_while_catching_up() {
+        let participation = Participation::CatchingUp(Some(log_id(2, 9)));
+        let ends = [None, Some(log_id(1, 20)), Some(log_id(2, 8)), Some(log_id(2, 9)), Some(log_id(3, 5))];
+        assert_eq!(ends.map(|last| participation.may_vote_for(last)), [false, false, false, true, true]);
+    }
 }

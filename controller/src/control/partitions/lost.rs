@@ -121,3 +121,79 @@ fn elect_if_leaderless(draft: &mut MetadataDraft<'_>, tp: TopicPartition, topic:
         draft.push(record);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::control::fixture::{Fixture, TIMEOUT, line};
+    use protocol::messages::AssignReplicasToDirsRequest;
+    use protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+    use uuid::Uuid;
+
+    fn spare_directory(id: i32) -> Uuid {
+        Uuid::from_u128(2_000 + id as u128)
+    }
+
+    /// Creates a partition with `min.insync.replicas=3`. Each of its brokers also has an empty spare directory.
+    fn cluster(replicas: &[i32]) -> Fixture {
+        let mut fixture = Fixture::new(&[]);
+        for &id in replicas {
+            let mut request = fixture.registration(id, 1, None);
+            request.log_dirs.push(spare_directory(id));
+            fixture.decide(request);
+            fixture.send_heartbeat(id);
+        }
+        fixture.topic("orders", &[replicas], &[("min.insync.replicas", "3")]);
+        fixture
+    }
+
+    fn fail_directory(fixture: &mut Fixture, id: i32) {
+        let directory = fixture.partition("orders").directory_of(BrokerId(id));
+        fixture.send(fixture.heartbeat_request(id).with_offline_log_dirs(vec![directory.0]));
+    }
+
+    /// Assigns a broker's replica to a directory, and returns the resulting partition state.
+    fn assign(fixture: &mut Fixture, id: i32, directory: Uuid) -> Result<String, ErrorCode> {
+        let topic_id = fixture.image.topic_by_name("orders").unwrap().id.0;
+        let topic = TopicData::default().with_topic_id(topic_id).with_partitions(vec![PartitionData::default()]);
+        let request = AssignReplicasToDirsRequest::default()
+            .with_broker_id(id.into())
+            .with_broker_epoch(fixture.epoch(id))
+            .with_directories(vec![DirectoryData::default().with_id(directory).with_topics(vec![topic])]);
+        match ErrorCode::from_wire(fixture.decide(request).directories[0].topics[0].partitions[0].error_code) {
+            ErrorCode::None => Ok(line(fixture.partition("orders"))),
+            code => Err(code),
+        }
+    }
+
+    #[test]
+    fn corrupt_leader_is_replaced_only_when_another_complete_replica_is_active() {
+        assert_eq!(assign(&mut cluster(&[1]), 1, DirectoryId::LOST.0), Err(ErrorCode::IneligibleReplica));
+        let mut fixture = cluster(&[1, 2]);
+        fixture.fence(2);
+        assert_eq!(assign(&mut fixture, 1, DirectoryId::LOST.0), Err(ErrorCode::IneligibleReplica));
+        fixture.send_heartbeat(2);
+        assert_eq!(assign(&mut fixture, 1, DirectoryId::LOST.0).unwrap(), "leader 2 epoch 1  isr 2");
+    }
+
+    #[test]
+    fn recreated_replica_leaves_elr_and_is_not_elected_while_another_member_remains() {
+        for (id, expected) in [(1, "leader none epoch 2  elr 2  last 2"), (2, "leader none epoch 2  elr 1")] {
+            let mut fixture = cluster(&[1, 2]);
+            [1, 2].into_iter().for_each(|id| fail_directory(&mut fixture, id));
+            assert_eq!(line(fixture.partition("orders")), "leader none epoch 2  elr 1,2  last 2");
+            assert_eq!(assign(&mut fixture, id, spare_directory(id)).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn fenced_recreated_replica_becomes_last_known_leader_when_all_logs_are_lost() {
+        let mut fixture = cluster(&[1, 2]);
+        [1, 2].into_iter().for_each(|id| fail_directory(&mut fixture, id));
+        fixture.fence(2);
+        fixture.wait(TIMEOUT);
+        fixture.decide(fixture.registration(2, 2, None).with_log_dirs(vec![spare_directory(2)]));
+        fixture.fence(1);
+        assert_eq!(assign(&mut fixture, 1, spare_directory(1)).unwrap(), "leader none epoch 2  last 1");
+    }
+}

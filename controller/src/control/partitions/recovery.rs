@@ -458,4 +458,63 @@ mod tests {
         fixture.send_heartbeat(1);
         assert_eq!(leaders_after(&mut fixture, &[(3, (0, 10)), (1, (0, 10))]), [None, Some(2)]);
     }
+
+    #[test]
+    fn recovery_treats_epoch_of_leaderless_partition_as_corrupt() {
+        let mut fixture = crashed(&[], &[1, 2, 3]);
+        let current = fixture.partition("orders").leader_epoch.0;
+        leaders_after(&mut fixture, &[(1, (current, 10)), (2, (2, 30)), (3, (2, 20))]);
+        assert_eq!(leader(&fixture), Some(2));
+    }
+
+    #[test]
+    fn recovery_elects_first_intact_replica_when_logs_tie_and_last_leader_is_corrupt() {
+        let mut fixture = crashed(&[], &[1, 2, 3]);
+        leaders_after(&mut fixture, &[(1, (2, 10)), (2, (2, 10)), (3, (18, 10))]);
+        assert_eq!(leader(&fixture), Some(1));
+    }
+
+    #[test]
+    fn balanced_recovery_waits_for_fenced_elr_member_after_all_report() {
+        let mut fixture = Fixture::with_brokers(&[], 2);
+        fixture.topic("orders", &[&[1, 2]], &[]);
+        [1, 2].into_iter().for_each(|id| fixture.fence(id));
+        fixture.send_heartbeat(1);
+        assert_eq!(leaders_after(&mut fixture, &[(1, (0, 30)), (2, (0, 20))]), [None; 2]);
+    }
+
+    #[test]
+    fn recovery_waits_for_broker_without_its_directory_until_unfenced() {
+        let mut fixture = crashed(&[], &[1, 2]);
+        fixture.wait(TIMEOUT);
+        fixture.decide(fixture.registration(3, 3, None).with_log_dirs(vec![uuid::Uuid::from_u128(9_999)]));
+        assert_eq!(leaders_after(&mut fixture, &[(1, (0, 10)), (2, (0, 20))]), [None; 2]);
+        fixture.send_heartbeat(3);
+        assert_eq!(leaders_after(&mut fixture, &[(1, (0, 10))]), [Some(2)]);
+    }
+
+    #[test]
+    fn aggressive_recovery_stops_waiting_for_active_broker_after_three_seconds() {
+        let mut fixture = crashed(&[("unclean.recovery.strategy", "Aggressive")], &[1, 2]);
+        for (wait_ms, expected) in [(0, None), (2_999, None), (1, Some(1))] {
+            fixture.wait(wait_ms);
+            assert_eq!(leaders_after(&mut fixture, &[(1, (0, 10))]), [expected]);
+        }
+    }
+
+    #[test]
+    fn disabled_recovery_elects_no_leader_after_restore() {
+        let mut fixture = crashed(&[("unclean.recovery.strategy", "none")], &[1, 2, 3]);
+        fixture.control.recoveries.record_restore(fixture.now);
+        assert_eq!(leaders_after(&mut fixture, &[(1, (0, 10)), (2, (0, 20)), (3, (0, 15))]), [None; 3]);
+    }
+
+    #[test]
+    fn operator_election_chooses_any_active_replica_when_none_has_log() {
+        let mut fixture = crashed(&[], &[2]);
+        leaders_after(&mut fixture, &[(2, (-1, -1))]);
+        let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
+        fixture.decide(ElectLeaders { request, version: 2 });
+        assert_eq!(leader(&fixture), Some(2));
+    }
 }

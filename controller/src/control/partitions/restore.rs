@@ -217,4 +217,83 @@ mod tests {
             assert_eq!((state.leader, state.leader_epoch), (Some(BrokerId(1)), LeaderEpoch(21)), "{level}");
         }
     }
+
+    /// Returns the image after one step of a decision.
+    fn after(image: &Image, step: impl FnOnce(&mut MetadataDraft<'_>)) -> Image {
+        let properties = metadata::config::Properties::new();
+        let mut draft = MetadataDraft::new(image, &properties);
+        step(&mut draft);
+        draft.image().clone()
+    }
+
+    /// Returns the image after a broker has reported lost metadata with these counters.
+    fn restored(image: &Image, next_producer_id: i64, leader_epoch_max: i32) -> Image {
+        let (next_producer_id, leader_epoch_max) = (ProducerId(next_producer_id), LeaderEpoch(leader_epoch_max));
+        let checkpoint = MetadataCheckpoint { next_producer_id, leader_epoch_max, ..image.checkpoint() };
+        after(image, |draft| recover_from_restore(draft, BrokerId(1), &checkpoint))
+    }
+
+    fn only_partition(image: &Image) -> &PartitionImage {
+        image.partitions().next().unwrap().1
+    }
+
+    #[test]
+    fn later_checkpoint_raises_counters_only_when_their_margins_are_too_small() {
+        let first = restored(&cluster(1).image, 5_000, 7);
+        for (checkpoint, expected) in [
+            ((5_000, 3), (2_000_000_000, 107)),
+            ((5_000, 50), (2_000_000_000, 150)),
+            ((1_500_000_000, 7), (2_000_000_000, 107)),
+            ((1_500_000_001, 7), (3_000_000_000, 107)),
+        ] {
+            let image = restored(&first, checkpoint.0, checkpoint.1);
+            let counters = (image.producer_ids.next_producer_id.0, only_partition(&image).leader_epoch.0);
+            assert_eq!(counters, expected, "{checkpoint:?}");
+        }
+    }
+
+    #[test]
+    fn restore_is_in_progress_only_after_producer_id_jump_while_partition_has_no_leader_or_elr() {
+        let mut fixture = cluster(1);
+        let with_leader = fixture.image.clone();
+        [1, 2].into_iter().for_each(|id| fixture.fence(id));
+        let with_elr = fixture.image.clone();
+        fixture.restart(2, 2, None);
+        for (image, next, expected) in [
+            (&fixture.image, 2 * PRODUCER_ID_MARGIN, true),
+            (&fixture.image, 2 * PRODUCER_ID_MARGIN + 1_000, false),
+            (&fixture.image, 0, false),
+            (&with_leader, 2 * PRODUCER_ID_MARGIN, false),
+            (&with_elr, 2 * PRODUCER_ID_MARGIN, false),
+        ] {
+            let mut image = image.clone();
+            image.producer_ids.next_producer_id = ProducerId(next);
+            assert_eq!(is_recovering_from_restore(&image), expected, "{next}, {:?}", only_partition(&image));
+        }
+    }
+
+    #[test]
+    fn replica_keeps_its_directory_when_online_or_not_in_recovery() {
+        let mut fixture = cluster(1);
+        let directories = fixture.partition("orders").directories.clone();
+        fixture.wait(TIMEOUT);
+        fixture.decide(fixture.registration(2, 2, None).with_log_dirs(vec![uuid::Uuid::from_u128(7_777)]));
+        for (image, id) in [(&restored(&fixture.image, 5_000, 0), 1), (&fixture.image, 2)] {
+            let image = after(image, |draft| unassign_replaced_dirs(draft, BrokerId(id)));
+            assert_eq!(only_partition(&image).directories, directories, "broker {id}");
+        }
+    }
+
+    #[test]
+    fn leader_epoch_is_bumped_only_when_log_is_ahead_and_within_limits() {
+        let max = LEADER_EPOCH_MAX.0;
+        for (level, logged, expected) in
+            [("28", 0, 0), ("28", max - 1, max), ("28", max, 0), ("27", 90, SINGLE_STEPS_MAX)]
+        {
+            let mut fixture = Fixture::with_brokers(&[("gregor.metadata.version.max", level)], 1);
+            fixture.topic("orders", &[&[1]], &[]);
+            fixture.report_log_end(1, "orders", (logged, 5));
+            assert_eq!(fixture.partition("orders").leader_epoch.0, expected, "level {level}, epoch {logged}");
+        }
+    }
 }

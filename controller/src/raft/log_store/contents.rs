@@ -405,4 +405,29 @@ mod tests {
         assert_eq!(log.apply(segment_header(None, None)), Err(LogInconsistency::WrongOwner(owner(1))));
         assert_eq!(log.apply(entry(1, 0)), Err(LogInconsistency::MissingHeader));
     }
+
+    #[test]
+    fn replay_rejects_unknown_format_version() {
+        let header = LogFrame::Opened { format: FORMAT + 1, identity: owner(1), standing: LogSummary::default() };
+        assert_eq!(contents([]).apply(header), Err(LogInconsistency::UnknownFormat(FORMAT + 1)));
+    }
+
+    #[test]
+    fn entries_includes_end_of_inclusive_range_and_is_empty_when_range_is_reversed() {
+        let log = contents([segment_header(None, None), entry(1, 0), entry(1, 1), entry(1, 2)]);
+        assert_eq!([(0, 1), (2, 0)].map(|(first, last)| log.entries(first..=last).count()), [2, 0]);
+    }
+
+    #[test]
+    fn entry_contradicts_log_only_when_different_entry_is_committed_at_its_index() {
+        let (purged, committed) = (Some(log_id(1, 4)), LogFrame::Committed(Some(log_id(2, 6))));
+        let log = contents([segment_header(purged, purged), entry(1, 5), entry(2, 6), entry(2, 7), committed]);
+        // A purged entry cannot have had a higher term than the last committed entry.
+        for id in [log_id(3, 4), log_id(2, 5), log_id(1, 6), log_id(3, 6)] {
+            assert!(log.contradicts_committed(id), "{id}");
+        }
+        for id in [log_id(1, 4), log_id(1, 5), log_id(2, 6), log_id(3, 7)] {
+            assert!(!log.contradicts_committed(id), "{id}");
+        }
+    }
 }
