@@ -455,4 +455,6 @@ pub(super) fn unregister(
 }
 
 #[cfg(test)]
+mod registration_tests;
+#[cfg(test)]
 mod tests;

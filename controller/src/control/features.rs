@@ -212,4 +212,46 @@ mod tests {
         ");
         assert!(fixture.records.is_empty());
     }
+
+    #[test]
+    fn bootstrap_records_term_once() {
+        let mut fixture = Fixture::new(&[]);
+        fixture.control.begin_term(TermId(7));
+        for records in [vec![Record::LeaderChange { term_id: TermId(7) }], vec![]] {
+            fixture.decide(Bootstrap);
+            assert_eq!(fixture.records, records);
+        }
+    }
+
+    #[test]
+    fn update_features_accepts_current_level_with_downgrade_type() {
+        let same =
+            [(METADATA_VERSION, METADATA_VERSION_RANGE.max, SAFE_DOWNGRADE), ("group.version", 0, SAFE_DOWNGRADE)];
+        assert_eq!(update_features(&mut Fixture::with_brokers(&[], 1), 2, &same).0, ErrorCode::None);
+    }
+
+    #[test]
+    fn update_features_writes_nothing_when_upgrade_is_rejected_or_validate_only() {
+        let mut fixture = Fixture::new(&[("gregor.metadata.version.max", "27")]);
+        fixture.fail_over(&[]);
+        let mut registration = fixture.registration(1, 1, None);
+        registration.features[0].max_supported_version = 28;
+        fixture.decide(registration);
+        let to = |level| {
+            FeatureUpdateKey::default()
+                .with_feature(StrBytes::from_static_str(METADATA_VERSION))
+                .with_max_version_level(level)
+        };
+        for (updates, validate_only, error) in [
+            (vec![to(28)], true, None),
+            (vec![to(28), to(29)], false, Some("Broker 1 only supports versions 7-28")),
+            (vec![to(28).with_allow_downgrade(true)], false, Some("Can't downgrade to a newer version.")),
+        ] {
+            let request =
+                UpdateFeaturesRequest::default().with_feature_updates(updates).with_validate_only(validate_only);
+            let response = fixture.decide(UpdateFeatures { request, version: 1, controllers: BTreeMap::new() });
+            assert_eq!(response.error_message.as_ref().and_then(|message| message.rsplit(". ").next()), error);
+            assert_eq!(fixture.records, []);
+        }
+    }
 }

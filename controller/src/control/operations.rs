@@ -140,3 +140,6 @@ impl<R: Request + Operation<Response: Encodable + HeaderVersion>> IntoOperation 
         self
     }
 }
+
+#[cfg(test)]
+mod tests;

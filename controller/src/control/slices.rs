@@ -71,4 +71,10 @@ mod tests {
         );
         assert_eq!(sizes(names().take(0), 1), [0]);
     }
+
+    #[test]
+    fn slice_is_full_when_it_reaches_byte_limit() {
+        let slices = super::slice(0..5, |number| (number.to_string(), super::SLICE_BYTES / 2));
+        assert_eq!(slices, [vec![0, 1], vec![2, 3], vec![4]]);
+    }
 }

@@ -214,6 +214,20 @@ fn unclean_recovery_waits_until_all_replicas_report_log_ends() {
 }
 
 #[test]
+fn unclean_recovery_discards_reports_when_controller_becomes_active_again() {
+    let mut fixture = Fixture::with_brokers(&[], 2);
+    fixture.topic("orders", &[&[1, 2]], &[]);
+    (1..=2).for_each(|id| fixture.restart(id, 2, None));
+    (1..=2).for_each(|id| drop(fixture.send_heartbeat(id)));
+    fixture.report_log_end(1, "orders", (0, 10));
+    fixture.control.activate(&fixture.image, fixture.now);
+    fixture.report_log_end(2, "orders", (0, 20));
+    assert_eq!(fixture.partition("orders").leader, None);
+    fixture.report_log_end(1, "orders", (0, 10));
+    assert_eq!(fixture.partition("orders").leader, Some(BrokerId(2)));
+}
+
+#[test]
 fn single_replica_is_elected_as_recovering_after_crash() {
     let mut fixture = Fixture::with_brokers(&[], 1);
     fixture.topic("orders", &[&[1]], &[]);

@@ -321,3 +321,65 @@ fn controller_rejects_duplicate_broker_resource_when_id_is_spelled_differently()
     let outcomes = change(&mut fixture, vec![resource(BROKER, "1", &[]), resource(BROKER, "01", &[])]);
     assert_eq!(outcomes.matches("at most once").count(), 2, "{outcomes}");
 }
+
+#[test]
+fn legacy_alter_writes_nothing_when_validate_only() {
+    let mut fixture = fixture();
+    let resource = legacy::AlterConfigsResource::default().with_resource_type(TOPIC).with_resource_name(text("orders"));
+    let request = AlterConfigsRequest::default().with_resources(vec![resource]).with_validate_only(true);
+    assert_eq!(fixture.decide(request).responses[0].error_code, 0);
+    assert_eq!(fixture.records, []);
+}
+
+#[test]
+fn incremental_alter_accepts_broker_zero_numeric_names_and_longest_value() {
+    let mut fixture = fixture();
+    fixture.register(0, 1, None);
+    let longest = "m".repeat(32_767);
+    let subscription = |name| resource(CLIENT_METRICS, name, &[("metrics", SET, Some(&longest))]);
+    let outcomes = change(&mut fixture, vec![resource(BROKER, "0", &[]), subscription("1"), subscription("01")]);
+    assert_eq!(outcomes, "\"0\" NONE\n\"1\" NONE\n\"01\" NONE");
+}
+
+#[test]
+fn subtract_removes_one_occurrence_per_given_item() {
+    let rest = apply_op(&orders(), "cleanup.policy", &ConfigOp::Subtract("delete"), Some("delete,compact,delete"));
+    assert_eq!(rest, Ok(Some("compact,delete".to_owned())));
+}
+
+#[test]
+fn byte_limit_is_charged_only_for_changed_configs() {
+    let (fixture, properties) = (fixture(), metadata::config::Properties::new());
+    let mut draft = MetadataDraft::new(&fixture.image, &properties);
+    let request = resource(TOPIC, "orders", &[("retention.ms", DELETE, None), ("segment.ms", SET, Some("9"))]);
+    let mut remaining_bytes = 2 * (RECORD_OVERHEAD_BYTES + "orders".len()) + "retention.ms".len() + "segment.ms9".len();
+    assert_eq!(alter_one(&mut draft, &parse_incremental(&request), &mut remaining_bytes), Ok(()));
+    assert_eq!(remaining_bytes, 0);
+}
+
+/// Sets or deletes `min.insync.replicas` without validation, as in the metadata of an earlier release.
+fn force_min_isr(fixture: &mut Fixture, broker_id: Option<BrokerId>, value: Option<&str>) {
+    let (name, value, offset) = (MIN_INSYNC_REPLICAS.to_owned(), value.map(str::to_owned), fixture.image.offset());
+    let record = Record::Config { resource: ConfigResource::Broker(broker_id), name, value };
+    metadata::delta::apply(&mut fixture.image, offset, &record);
+}
+
+#[test]
+fn bootstrap_deletes_only_per_broker_min_isr() {
+    let mut fixture = fixture();
+    change(&mut fixture, vec![resource(BROKER, "1", &[("log.retention.ms", SET, Some("7"))])]);
+    force_min_isr(&mut fixture, Some(BrokerId(2)), Some("1"));
+    fixture.fail_over(&[]);
+    let resource = ConfigResource::Broker(Some(BrokerId(2)));
+    assert_eq!(fixture.records, [Record::Config { resource, name: MIN_INSYNC_REPLICAS.to_owned(), value: None }]);
+}
+
+#[test]
+fn bootstrap_clears_elr_before_it_sets_lower_cluster_min_isr() {
+    let mut fixture = Fixture::with_brokers(&[(MIN_INSYNC_REPLICAS, "2")], 2);
+    fixture.topic("orders", &[&[1, 2]], &[]);
+    fixture.fence(2);
+    force_min_isr(&mut fixture, None, None);
+    fixture.fail_over(&[(MIN_INSYNC_REPLICAS, "1")]);
+    assert_eq!(fixture.records.iter().map(Record::name).collect::<Vec<_>>(), ["PartitionChange", "Config"]);
+}

@@ -525,3 +525,72 @@ fn fence_request_is_ignored_with_stale_broker_epoch() {
     let incarnation_id = fixture.image.broker(BrokerId(1)).map(|broker| broker.incarnation_id);
     assert_eq!(incarnation_id, Some(IncarnationId(super::super::fixture::incarnation(1, 2))));
 }
+
+#[test]
+fn unfenced_leader_is_fenced_immediately_when_it_requests_fencing() {
+    for want_shut_down in [false, true] {
+        let mut fixture = Fixture::with_brokers(&[], 2);
+        fixture.topic("orders", &[&[1, 2]], &[]);
+        let request = fixture.heartbeat_request(1).with_want_fence(true).with_want_shut_down(want_shut_down);
+        let response = fixture.send(request);
+        assert_eq!((response.is_fenced, response.should_shut_down), (true, want_shut_down));
+    }
+}
+
+#[test]
+fn controller_spreads_partitions_of_one_topic_over_log_directories() {
+    let (mut fixture, directories) = two_directories();
+    fixture.topic("e", &[&[1], &[1]], &[]);
+    let partitions = fixture.image.topic_by_name("e").unwrap().partitions();
+    assert_eq!(partitions.map(|(_, state)| state.directories[0].0).collect::<Vec<_>>(), directories);
+}
+
+#[test]
+fn assign_replicas_to_dirs_fails_when_broker_is_not_replica() {
+    let (mut fixture, directories) = two_directories();
+    fixture.topic("other", &[&[2]], &[]);
+    let (epoch, topic) = (fixture.epoch(1), fixture.isr_proposal("other", &[2]).0.topic_id.0);
+    assert_eq!(assign(&mut fixture, epoch, directories[0], topic).1, [ErrorCode::NotLeaderOrFollower]);
+}
+
+/// Like [`two_directories`], with two more topics on broker 2: `other`, and `moving`, which is being reassigned to
+/// broker 1 and has no directory there yet.
+fn unassigned_replica() -> (Fixture, [Uuid; 2]) {
+    let (mut fixture, directories) = two_directories();
+    ["other", "moving"].iter().for_each(|name| fixture.topic(name, &[&[2]], &[]));
+    fixture.reassign("moving", Some(&[1]), true);
+    assert_eq!(fixture.partition("moving").directory_of(BrokerId(1)), DirectoryId::ZERO);
+    (fixture, directories)
+}
+
+#[test]
+fn broker_stays_fenced_when_directory_fails_while_replica_is_unassigned() {
+    let (mut fixture, directories) = unassigned_replica();
+    let request = fixture.heartbeat_request(1).with_offline_log_dirs(vec![directories[1]]);
+    assert!(fixture.send(request.clone()).is_fenced);
+    assert!(fixture.send(request).is_fenced);
+}
+
+#[test]
+fn broker_stays_unfenced_when_it_gets_unassigned_replica_after_directory_failure() {
+    let (mut fixture, directories) = two_directories();
+    fixture.topic("moving", &[&[2]], &[]);
+    let request = fixture.heartbeat_request(1).with_offline_log_dirs(vec![directories[1]]);
+    assert!(!fixture.send(request.clone()).is_fenced);
+    fixture.reassign("moving", Some(&[1]), true);
+    assert!(!fixture.send(request).is_fenced);
+}
+
+#[test]
+fn unassigned_replica_goes_offline_when_broker_returns_with_another_disk() {
+    for is_unregistered in [false, true] {
+        let (mut fixture, _) = unassigned_replica();
+        fixture.fence(1);
+        fixture.wait(TIMEOUT);
+        if is_unregistered {
+            assert_eq!(fixture.unregister(1), ErrorCode::None);
+        }
+        replace_disk(&mut fixture, 1);
+        assert!(!fixture.image.is_online(fixture.partition("moving"), BrokerId(1)));
+    }
+}

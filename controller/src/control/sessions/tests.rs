@@ -222,3 +222,56 @@ fn new_active_controller_delays_fencing_when_connections_are_refused() {
     fixture.fail_over(&[]);
     assert_eq!(fenced_after(&mut fixture, ProbeResult::Refused), FAILOVER_MS);
 }
+
+#[test]
+fn connection_break_starts_new_probe_after_successful_one() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    disconnect(&mut fixture, 1);
+    probed(&mut fixture, 1, ProbeResult::Alive { incarnation_id: IncarnationId(incarnation(1, 1)) });
+    assert_eq!(disconnect(&mut fixture, 1), Some(probe(&fixture, 1)));
+}
+
+#[test]
+fn ended_session_has_no_probes_and_no_heartbeat_age() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    disconnect(&mut fixture, 1);
+    probed(&mut fixture, 1, ProbeResult::Refused);
+    fixture.control.sessions_mut().end_session(BrokerId(1));
+    assert_eq!(fixture.wait(PROBE_INTERVAL_MS), []);
+    assert_eq!(disconnect(&mut fixture, 1), None);
+    assert_eq!(fixture.control.sessions().heartbeat_age_ms(BrokerId(1), fixture.now), None);
+}
+
+#[test]
+fn session_of_new_incarnation_ignores_probe_of_previous_one() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    let old = BrokerEpoch(fixture.epoch(1));
+    fixture.restart(1, 2, None);
+    assert_eq!(disconnect(&mut fixture, 1), Some(probe(&fixture, 1)));
+    let other = ProbeResult::Alive { incarnation_id: IncarnationId(incarnation(1, 1)) };
+    assert_eq!(fixture.control.sessions_mut().probed(BrokerId(1), old, other, fixture.now), None);
+}
+
+#[test]
+fn replaced_session_is_not_renewed_while_new_registration_is_pending() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    let (mut sessions, old) = (BrokerSessions::new(TIMEOUT), fixture.heartbeat_request(1));
+    sessions.applied(&fixture.image, fixture.now);
+    fixture.restart(1, 2, None);
+    for request in [&old, &fixture.heartbeat_request(1)] {
+        sessions.heartbeat(&fixture.image, request, fixture.now);
+        assert!(!sessions.is_live(BrokerId(1), BrokerEpoch(old.broker_epoch), fixture.now));
+    }
+    assert!(sessions.is_live(BrokerId(1), BrokerEpoch(fixture.epoch(1)), fixture.now));
+}
+
+#[test]
+fn new_incarnation_registers_after_two_refused_connections_while_fencing_is_delayed() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    fixture.fail_over(&[]);
+    for is_accepted in [false, true] {
+        assert_eq!(probed(&mut fixture, 1, ProbeResult::Refused), None);
+        assert_eq!(fixture.register(1, 2, None).error_code == 0, is_accepted);
+        fixture.wait(PROBE_INTERVAL_MS);
+    }
+}

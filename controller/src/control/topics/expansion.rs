@@ -263,4 +263,22 @@ mod tests {
         fixture.fence(2);
         insta::assert_snapshot!(outcomes(&mut fixture, vec![grow_to("alone", 2)], false), @"alone INVALID_REPLICATION_FACTOR Unable to replicate the partition 1 time(s): All brokers are currently fenced.");
     }
+
+    #[test]
+    fn create_partitions_validates_assignment_when_exactly_at_partition_limit() {
+        let mut fixture = Fixture::with_brokers(&[], 1);
+        fixture.topic("orders", &[&[1]], &[]);
+        let outcome = outcomes(&mut fixture, vec![grow_with_replicas("orders", 10_001, &[])], false);
+        assert!(outcome.contains("INVALID_REPLICA_ASSIGNMENT Attempted to add 10000"), "{outcome}");
+    }
+
+    #[test]
+    fn create_partitions_rejects_increase_of_offsets_topic() {
+        let mut fixture = Fixture::with_brokers(&[], 1);
+        fixture.topic(OFFSETS_TOPIC, &[&[1]], &[]);
+        for (count, reason) in [(2, "Cannot add partitions"), (1, "Topic already has 1")] {
+            let outcome = outcomes(&mut fixture, vec![grow_to(OFFSETS_TOPIC, count)], false);
+            assert!(outcome.contains(&format!("INVALID_PARTITIONS {reason}")), "{outcome}");
+        }
+    }
 }

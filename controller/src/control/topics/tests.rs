@@ -242,3 +242,21 @@ fn delete_topics_returns_version_specific_error_when_disabled() {
     insta::assert_snapshot!(deletions(&mut fixture, request(), 2), @"orders AAAAAAAAAAAAAAAAAAAAAA INVALID_REQUEST Topic deletion is disabled.");
     assert!(fixture.records.is_empty());
 }
+
+#[test]
+fn create_topics_allows_at_most_ten_thousand_partitions() {
+    let request = |partitions| CreateTopicsRequest::default().with_topics(vec![topic("orders", partitions, 1)]);
+    assert_eq!([10_000, 10_001].map(|count| is_too_large(&Properties::new(), &request(count))), [false, true]);
+}
+
+#[test]
+fn delete_topics_returns_topic_deletion_disabled_since_version_3() {
+    let codes = [2, 3].map(|version| deletion_disabled(version).0);
+    assert_eq!(codes, [ErrorCode::InvalidRequest, ErrorCode::TopicDeletionDisabled]);
+}
+
+#[test]
+fn delete_topics_rejects_duplicate_name_when_topic_is_unknown() {
+    let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name_of("gone"); 2]);
+    insta::assert_snapshot!(deletions(&mut Fixture::new(&[]), request, 5), @"gone AAAAAAAAAAAAAAAAAAAAAA INVALID_REQUEST Duplicate topic name.");
+}
