@@ -209,6 +209,24 @@ mod tests {
         assert_eq!(assignment(&[], &OneTopic), Ok(Assignment::default()));
     }
 
+    #[test]
+    fn subscription_of_version_2_is_rejected_without_generation() {
+        let bytes = [&[0, 2], &SUBSCRIPTION[2..SUBSCRIPTION.len() - 7]].concat();
+        assert_eq!(subscription(&bytes, &OneTopic), Err(RecordError::TooShort));
+    }
+
+    #[test]
+    fn subscription_has_no_rack_when_rack_is_empty() {
+        let bytes = [&SUBSCRIPTION[..SUBSCRIPTION.len() - 3], &[0, 0]].concat();
+        assert_eq!(subscription(&bytes, &OneTopic).unwrap().rack, None);
+    }
+
+    #[test]
+    fn assignment_omits_topic_without_partitions() {
+        let bytes = [0, 0, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 0, 255, 255, 255, 255];
+        assert_eq!(assignment(&bytes, &OneTopic), Ok(Assignment::default()));
+    }
+
     proptest! {
         #[test]
         fn parsers_never_panic_on_arbitrary_bytes(bytes: Vec<u8>) {

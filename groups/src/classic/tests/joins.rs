@@ -486,3 +486,33 @@ fn member_stays_when_its_rejoin_is_too_large() {
     assert_eq!(fixture.join_error(ticket), ErrorCode::GroupMaxSizeReached);
     assert_eq!(fixture.heartbeat(&ids[0]), Ok(()));
 }
+
+#[test]
+fn pending_member_is_removed_when_its_join_is_too_large() {
+    let mut fixture = Fixture::with(ClassicGroupConfig { record_bytes_max: 10_000, ..ClassicGroupConfig::default() });
+    let first_join = fixture.join(JoinRequest { member_id_required: true, ..new_member("ann") });
+    let id = fixture.join_response(first_join).member.clone();
+    let protocols = vec![("range".to_owned(), vec![0; 20_000].into())];
+    let ticket = fixture.join(JoinRequest { protocols, ..consumer(&id) });
+    assert_eq!((fixture.join_error(ticket), fixture.group.pending()), (ErrorCode::GroupMaxSizeReached, 0));
+}
+
+#[test]
+fn full_group_accepts_retry_of_pending_join() {
+    let mut fixture = Fixture::with(ClassicGroupConfig { max_size: 1, ..ClassicGroupConfig::default() });
+    fixture.join(new_member("ann"));
+    let id = fixture.group.leader().cloned().unwrap();
+    let retry = fixture.join(consumer(&id));
+    fixture.advance(DELAY);
+    assert_eq!(fixture.joined(retry).member, id);
+}
+
+#[test]
+fn exhausted_initial_delay_completes_join_before_later_timeouts_when_expire_is_late() {
+    let mut fixture = Fixture::new();
+    let tickets =
+        ["ann", "bob"].map(|name| fixture.join(JoinRequest { rebalance_timeout_ms: 3_000, ..new_member(name) }));
+    fixture.now = millis(fixture.group.config.new_member_join_timeout_ms);
+    fixture.advance(0);
+    assert_eq!(tickets.map(|ticket| fixture.join_error(ticket)), [ErrorCode::None; 2]);
+}

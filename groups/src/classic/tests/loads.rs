@@ -122,3 +122,71 @@ fn delete_requires_empty_group_and_returns_tombstone() {
     assert_eq!(fixture.group.check_delete(), Ok(()));
     assert_eq!(fixture.group.tombstone(), Record::ClassicGroup { group: "g".into(), value: None });
 }
+
+#[test]
+fn load_keeps_first_dynamic_member_when_member_id_is_duplicated() {
+    let (fixture, _) = Fixture::stable(&["ann"]);
+    let mut value = fixture.recorded().clone();
+    value.members.push(ClassicMemberValue { client_id: "impostor".to_owned(), ..value.members[0].clone() });
+    assert_eq!(load(&value, ClassicGroupConfig::default(), 0).group.to_value(), *fixture.recorded());
+}
+
+#[test]
+fn load_does_not_rebalance_group_of_exactly_max_size() {
+    let (fixture, _) = Fixture::stable(&["ann", "bob"]);
+    let loaded = load(fixture.recorded(), ClassicGroupConfig { max_size: 2, ..ClassicGroupConfig::default() }, 0);
+    assert_eq!(loaded.group.state(), ClassicGroupState::Stable);
+}
+
+#[test]
+fn group_is_not_simple_when_it_has_or_had_members() {
+    let (mut fixture, ids) = Fixture::stable(&["ann"]);
+    let untyped = ClassicGroupValue { protocol_type: String::new(), ..fixture.recorded().clone() };
+    assert!(!load(&untyped, ClassicGroupConfig::default(), 0).group.is_simple());
+    fixture.leave(&ids[0]);
+    assert!(!fixture.group.is_simple());
+}
+
+#[test]
+fn group_matches_its_record_after_last_member_leaves() {
+    let (mut fixture, ids) = Fixture::stable(&["ann"]);
+    fixture.leave(&ids[0]);
+    assert_eq!(fixture.group.to_value(), *fixture.recorded());
+}
+
+#[test]
+fn apply_does_not_complete_rebalance_with_record_of_previous_generation() {
+    let (mut fixture, ids) = Fixture::stable(&["ann", "bob"]);
+    let previous = fixture.recorded().clone();
+    for (id, state) in ids.iter().zip([ClassicGroupState::PreparingRebalance, ClassicGroupState::CompletingRebalance]) {
+        fixture.join(consumer(id));
+        fixture.group.apply(&previous);
+        assert_eq!(fixture.group.state(), state);
+    }
+}
+
+#[test]
+fn upgrade_sorts_selected_protocol_first() {
+    let ann = JoinRequest { protocols: protocols_named(&["sticky", "range", "custom"]), ..new_member("ann") };
+    let (fixture, _) = Fixture::new().stabilized(vec![ann, new_member("bob")]);
+    let members = fixture.group.converted_members().unwrap();
+    assert_eq!(members[0].protocols, protocols_named(&["range", "sticky", "custom"]));
+}
+
+#[test]
+fn downgraded_group_subscribes_only_to_topics_of_its_members() {
+    let (fixture, _) = Fixture::stable(&["ann"]);
+    let members = fixture.group.converted_members().unwrap();
+    let conversion = ClassicConversion { group: "g".into(), generation: Generation(5), members };
+    let group = ClassicGroup::from_consumer_group(conversion, fixture.group.config, fixture.at(), fixture.wall());
+    assert_eq!(["orders", "bills"].map(|topic| group.is_subscribed(topic)), [true, false]);
+}
+
+#[test]
+fn recorded_member_is_subscribed_only_to_topics_of_valid_subscription() {
+    let (fixture, _) = Fixture::stable(&["ann"]);
+    let mut member = fixture.recorded().members[0].clone();
+    assert_eq!(["orders", "bills"].map(|topic| member.is_subscribed_to(&topic.into())), [true, false]);
+    member.subscription.truncate(member.subscription.len() - 1);
+    assert!(!member.is_subscribed_to(&"orders".into()));
+}

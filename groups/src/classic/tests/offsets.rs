@@ -123,3 +123,18 @@ fn offsets_of_simple_group_expire_from_commit_time() {
     assert_eq!(fixture.group.offset_expiration(), Some(OffsetExpiration::SinceCommit));
     assert!(!fixture.group.is_subscribed("orders"));
 }
+
+#[test]
+fn transactional_commit_requires_member_id_when_it_has_generation_or_instance_id() {
+    let (fixture, _) = Fixture::stable(&["ann"]);
+    for partial in [committer("", 0), ClassicCommitter { instance: Some("i".into()), ..committer("", -1) }] {
+        assert_eq!(fixture.group.check_offset_commit(&in_transaction(partial)), Err(ErrorCode::UnknownMemberId));
+    }
+}
+
+#[test]
+fn commit_starts_no_session_when_committer_is_not_member() {
+    let mut fixture = Fixture::new();
+    assert_eq!(fixture.group.offset_commit(&committer("", -1), MonotonicMillis(0)), Ok(()));
+    assert_eq!(fixture.group.next_deadline(), None);
+}

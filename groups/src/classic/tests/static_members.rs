@@ -256,3 +256,22 @@ fn static_member_restart_is_rejected_when_group_is_full() {
     assert_eq!(fixture.join_error(new), ErrorCode::GroupMaxSizeReached);
     assert_eq!(fixture.heartbeat(&ids[1]), Ok(()));
 }
+
+#[test]
+fn join_is_recorded_only_when_static_member_of_stable_group_restarts() {
+    let (mut fixture, ids) = pair();
+    let rejoin = JoinRequest { member: ids[0].clone(), ..static_member("i") };
+    let requests = [static_member("i"), static_member("unknown"), new_member("ann"), rejoin.clone()];
+    assert_eq!(requests.map(|request| fixture.group.is_recorded_join(&request)), [true, false, false, false]);
+    fixture.join(rejoin);
+    assert!(!fixture.group.is_recorded_join(&static_member("i")));
+}
+
+#[test]
+fn pending_member_is_fenced_when_it_joins_with_instance_id_of_another_member() {
+    let (mut fixture, _) = pair();
+    let first_join = fixture.join(JoinRequest { member_id_required: true, ..new_member("ann") });
+    let member = fixture.join_response(first_join).member.clone();
+    let ticket = fixture.join(JoinRequest { member, ..static_member("i") });
+    assert_eq!(fixture.join_error(ticket), ErrorCode::FencedInstanceId);
+}

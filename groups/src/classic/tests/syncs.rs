@@ -266,3 +266,23 @@ fn sync_fails_and_group_rebalances_when_assignments_exceed_record_limit() {
     }
     fixture.sync_all(&ids);
 }
+
+#[test]
+fn sync_reports_rebalance_in_progress_before_any_protocol_is_selected() {
+    let mut fixture = Fixture::new();
+    fixture.join(new_member("ann"));
+    let id = fixture.group.leader().cloned().unwrap();
+    let ticket = fixture.sync_as(SyncRequest { generation: Generation(0), ..sync_request(&id) });
+    assert_eq!(fixture.sync_error(ticket), ErrorCode::RebalanceInProgress);
+}
+
+#[test]
+fn join_and_sync_succeed_when_record_is_exactly_at_limit() {
+    let join = new_member("ann");
+    let record_bytes_max = member_record_bytes(&join.client_id, &join.client_host, None, &join.protocols);
+    let mut fixture = Fixture::with(ClassicGroupConfig { record_bytes_max, ..ClassicGroupConfig::default() });
+    let ann = fixture.join(join);
+    fixture.advance(DELAY);
+    let sync = fixture.sync_as(sync_request(&fixture.joined(ann).member));
+    assert_eq!(fixture.sync_error(sync), ErrorCode::None);
+}

@@ -69,6 +69,149 @@ fn decode_rejects_array_length_beyond_input() {
     assert_eq!(Record::decode(&key, Some(&value)), Err(RecordError::TooShort));
 }
 
+/// Decodes a value in hexadecimal under the key of `record`, and asserts that the result is `record` and that every
+/// truncation of the value is rejected.
+fn assert_decodes(value: &str, record: &Record) {
+    let (key, bytes) = (record.encode().0, unhex(value));
+    assert_eq!(Record::decode(&key, Some(&bytes)).as_ref(), Ok(record), "{value}");
+    for end in 0..bytes.len() {
+        assert_eq!(Record::decode(&key, Some(&bytes[..end])), Err(RecordError::TooShort), "{end} bytes of {value}");
+    }
+}
+
+/// Like [`assert_decodes`], and asserts that `record` encodes to this value.
+fn assert_layout(value: &str, record: &Record) {
+    assert_eq!(hex(&record.encode().1.unwrap()), value.replace(' ', ""));
+    assert_decodes(value, record);
+}
+
+#[test]
+fn offset_value_keeps_leader_epoch_and_topic_id_when_present() {
+    for (bytes, leader_epoch, topic_id) in [
+        ("0003 0000000000000005 00000007 0000 0000000000000001", Some(LeaderEpoch(7)), None),
+        ("0003 0000000000000005 ffffffff 0000 0000000000000001", None, None),
+        (
+            "0004 0000000000000005 ffffffff 01 0000000000000001 01 904e 10 00000000000000000000000000000009",
+            None,
+            Some(TopicId(Uuid::from_u128(9))),
+        ),
+    ] {
+        let (offset, metadata, committed_at) = (Offset(5), String::new(), WallMillis(1));
+        let value = Some(CommittedOffset { offset, leader_epoch, metadata, committed_at, expires_at: None, topic_id });
+        assert_layout(
+            bytes,
+            &Record::Offset { group: "g".into(), topic: "t".into(), partition: PartitionIndex(0), value },
+        );
+    }
+}
+
+#[test]
+fn classic_group_value_decodes_fields_of_each_version() {
+    for (bytes, state_since, rebalance_timeout_ms) in [
+        ("0000 000163 00000001 ffff ffff 00000001 00016d 0000 0000 00000006 00000000 00000000", None, 6),
+        ("0001 000163 00000001 ffff ffff 00000001 00016d 0000 0000 00000009 00000006 00000000 00000000", None, 9),
+        (
+            "0002 000163 00000001 ffff ffff 0000000000000000 \
+             00000001 00016d 0000 0000 00000009 00000006 00000000 00000000",
+            Some(WallMillis(0)),
+            9,
+        ),
+        ("0004 0263 00000001 00 00 ffffffffffffffff 02 026d 00 01 01 00000009 00000006 01 01 00 00", None, 9),
+    ] {
+        let members = vec![ClassicMemberValue {
+            member: "m".into(),
+            instance: None,
+            client_id: String::new(),
+            client_host: String::new(),
+            rebalance_timeout_ms,
+            session_timeout_ms: 6,
+            subscription: Bytes::new(),
+            assignment: Bytes::new(),
+        }];
+        let (protocol_type, generation) = ("c".to_owned(), Generation(1));
+        let value = ClassicGroupValue { protocol_type, generation, protocol: None, leader: None, state_since, members };
+        assert_decodes(bytes, &Record::ClassicGroup { group: "g".into(), value: Some(value) });
+    }
+}
+
+#[test]
+fn consumer_group_value_omits_metadata_hash_when_it_is_zero() {
+    for (bytes, metadata_hash) in [("0000 00000003 00", 0), ("0000 00000003 01 00 08 0000000000000007", 7)] {
+        let value = Some(ConsumerGroupValue { epoch: GroupEpoch(3), metadata_hash, empty_since: None });
+        assert_layout(bytes, &Record::ConsumerGroup { group: "g".into(), value });
+    }
+}
+
+#[test]
+fn member_value_has_classic_metadata_only_in_non_null_tag_zero() {
+    let record = |classic| {
+        let value = MemberValue {
+            instance: None,
+            rack: None,
+            client_id: "c".to_owned(),
+            client_host: "h".to_owned(),
+            topics: vec!["t".into()],
+            regex: None,
+            rebalance_timeout_ms: 9,
+            assignor: None,
+            classic,
+        };
+        Record::Member { group: "g".into(), member: "m".into(), value: Some(value) }
+    };
+    let fields = "0000 00 00 0263 0268 02 0274 00 00000009 00";
+    let protocols = vec![("a".to_owned(), "1".into()), ("b".to_owned(), "2".into())];
+    let classic = record(Some(ClassicMemberMetadata { session_timeout_ms: 6, protocols }));
+    assert_layout(&format!("{fields} 01 00 11 01 00000006 03 0261 0231 00 0262 0232 00 00"), &classic);
+    // Kafka writes a null struct as a zero byte. Tag 1 is unknown.
+    assert_decodes(&format!("{fields} 02 00 01 00 01 01 01"), &record(None));
+}
+
+#[test]
+fn assignment_values_have_kafka_layout() {
+    let partitions = || [(TopicId(Uuid::from_u128(9)), BTreeSet::from([PartitionIndex(2)]))].into();
+    let assigned = "02 00000000000000000000000000000009 02 00000002 00";
+    assert_layout("0000 00000003 00", &Record::TargetEpoch { group: "g".into(), value: Some(GroupEpoch(3)) });
+    let target = Record::TargetAssignment { group: "g".into(), member: "m".into(), value: Some(partitions()) };
+    assert_layout(&format!("0000 {assigned} 00"), &target);
+    let value = Some(CurrentAssignmentValue {
+        member_epoch: MemberEpoch(3),
+        previous_member_epoch: MemberEpoch(2),
+        state: MemberState::UnreleasedPartitions,
+        assigned: partitions(),
+        pending_revocation: [].into(),
+    });
+    let current = Record::CurrentAssignment { group: "g".into(), member: "m".into(), value };
+    assert_layout(&format!("0000 00000003 00000002 02 {assigned} 01 00"), &current);
+}
+
+#[test]
+fn regular_expression_value_has_kafka_layout() {
+    let value = Some(RegularExpressionValue { topics: ["t".into()].into(), version: 3, resolved_at: WallMillis(9) });
+    let record = Record::RegularExpression { group: "g".into(), regex: "t.*".into(), value };
+    assert_layout("0000 02 0274 0000000000000003 0000000000000009 00", &record);
+}
+
+#[test]
+fn compact_length_takes_second_byte_from_128() {
+    for (length, prefix) in [(126, "7f"), (127, "8001")] {
+        let mut writer = RecordWriter::new(0, true);
+        writer.byte_string(&vec![0xaa; length]);
+        assert_eq!(hex(&writer.finish()), format!("0000{prefix}{}", "aa".repeat(length)));
+    }
+}
+
+#[test]
+fn decode_rejects_varint_beyond_32_bits() {
+    let value = unhex("0000 00000003 8080808010");
+    assert_eq!(Record::decode(&unhex("0006 0001 67"), Some(&value)), Err(RecordError::Malformed));
+}
+
+#[test]
+fn reader_reads_no_element_when_array_length_exceeds_input() {
+    let read = RecordReader::new(&[0, 0, 0, 2, 0]).list::<()>(|_| panic!("an element was read"));
+    assert_eq!(read, Err(RecordError::TooShort));
+}
+
 fn names() -> impl Strategy<Value = String> {
     "[a-zé]{0,9}"
 }
