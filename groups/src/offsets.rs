@@ -242,4 +242,10 @@ mod tests {
         assert_eq!(offsets.group_tombstones("g").len(), 3);
         assert_eq!(offsets.group_tombstones("unknown").len(), 0);
     }
+
+    #[test]
+    fn retention_starts_at_commit_when_group_was_already_empty() {
+        let removed = expired(&offsets(), ExpirationCondition::Since(WallMillis(0)), "", 1_199);
+        assert_eq!(removed, (vec!["a-0".into()], false));
+    }
 }

@@ -135,4 +135,15 @@ mod tests {
         );
         assert!(before.difference(&replay(&[])).is_some());
     }
+
+    #[test]
+    fn has_loaded_reports_group_when_any_kind_of_record_remains() {
+        for (record, is_loaded) in
+            [(offset(1), true), (classic(Some(4)), true), (consumer(6), true), (classic(None), false)]
+        {
+            let mut shard = GroupShard::new(GroupCoordinatorConfig::default());
+            shard.load(record.clone());
+            assert_eq!(shard.has_loaded(record.group()), is_loaded, "{record:?}");
+        }
+    }
 }

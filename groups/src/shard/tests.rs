@@ -1,4 +1,5 @@
 mod migrations;
+mod offsets;
 
 use super::*;
 use crate::{
@@ -323,4 +324,123 @@ fn offset_retention_starts_when_consumer_group_is_empty_and_survives_failover() 
         second.expire(clock(now), &Orders).records.iter().for_each(|record| second.apply(record));
         assert_eq!(second.offsets_of("g").is_some(), is_kept, "at {now}");
     }
+}
+
+/// Returns the record of an empty classic group without a protocol type.
+fn empty_classic_record(generation: i32) -> Record {
+    let empty = ClassicGroup::new("g".into(), classic::ClassicGroupConfig::default(), WallMillis(0)).to_value();
+    let value = Some(ClassicGroupValue { generation: Generation(generation), ..empty });
+    Record::ClassicGroup { group: "g".into(), value }
+}
+
+#[test]
+fn load_keeps_consumer_group_when_classic_record_has_no_tombstone() {
+    let mut other = GroupShard::new(GroupCoordinatorConfig::default());
+    other.load(empty_classic_record(0));
+    send(&mut shard(), &heartbeat("m", 0), 0).1.into_iter().for_each(|record| other.load(record));
+    other.loaded(clock(0));
+    assert_eq!(other.list()[0].group_type, GroupType::Consumer);
+}
+
+/// Sends a JoinGroup that gets an immediate response, and returns that response.
+fn join_now(shard: &mut GroupShard, request: JoinRequest) -> JoinResponse {
+    match shard.join(&"g".into(), request, Ticket(1), Uuid::nil(), &Orders, clock(0)).responses.pop() {
+        Some((_, DelayedResponse::Join(response))) => response,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn join_is_rejected_when_it_has_too_many_protocols() {
+    for (count, error) in
+        [(PROTOCOLS_MAX, ErrorCode::MemberIdRequired), (PROTOCOLS_MAX + 1, ErrorCode::InconsistentGroupProtocol)]
+    {
+        let protocols = (0..count).map(|number| (number.to_string(), bytes::Bytes::new())).collect();
+        assert_eq!(join_now(&mut shard(), JoinRequest { protocols, ..join("") }).error, error);
+    }
+}
+
+#[test]
+fn rejected_join_drops_group_only_when_it_has_no_offsets_and_no_generation() {
+    let is_kept = |shard: &mut GroupShard| {
+        let invalid = JoinRequest { session_timeout_ms: 1, ..join("") };
+        assert_eq!(join_now(shard, invalid).error, ErrorCode::InvalidSessionTimeout);
+        !shard.list().is_empty()
+    };
+    let mut shard = shard();
+    assert!(!is_kept(&mut shard));
+    committed(&mut shard, "g", 0);
+    assert!(is_kept(&mut shard));
+    shard.offsets.group_tombstones("g").iter().for_each(|record| shard.apply(record));
+    assert!(!is_kept(&mut shard));
+    shard.load(empty_classic_record(3));
+    shard.loaded(clock(0));
+    assert!(is_kept(&mut shard));
+}
+
+#[test]
+fn group_is_dropped_when_its_only_pending_member_leaves() {
+    let mut shard = shard();
+    let member = join_now(&mut shard, join("")).member;
+    let _ = shard.leave(&"g".into(), vec![MemberIdentity { member, instance: None }], &Orders, clock(1));
+    assert_eq!(shard.list(), []);
+}
+
+#[test]
+fn delete_cancels_deadline_of_pending_member() {
+    let mut shard = shard();
+    join_now(&mut shard, join(""));
+    shard.delete("g").1.records.iter().for_each(|record| shard.apply(record));
+    assert!(shard.list().is_empty() && shard.due.is_empty());
+}
+
+#[test]
+fn heartbeat_interval_follows_group_override_while_below_session_timeout() {
+    let mut shard = shard();
+    // The broker's defaults are 45 and 5 seconds. The last row removes the override.
+    for (session, interval, expected) in
+        [(Some(9), Some(8), 8), (Some(9), Some(9), 3), (Some(3), None, 1), (None, None, 5)]
+    {
+        let [session_timeout, heartbeat_interval] =
+            [session, interval].map(|secs| secs.map(std::time::Duration::from_secs));
+        shard.configure_group("g".into(), GroupTimeouts { session_timeout, heartbeat_interval });
+        let (response, _) = shard.consumer_heartbeat(&"g".into(), &heartbeat("m", 0), &Orders, Uuid::nil(), clock(0));
+        assert_eq!(response.unwrap().heartbeat_interval.as_secs(), expected, "{session:?}, {interval:?}");
+    }
+}
+
+/// Topic metadata after `orders` was deleted and created again with another id.
+struct Recreated;
+
+impl Topics for Recreated {
+    fn topic(&self, name: &TopicName) -> Option<TopicSpec> {
+        Orders.topic(name).map(|topic| TopicSpec { id: TopicId(Uuid::max()), ..topic })
+    }
+
+    fn name(&self, id: TopicId) -> Option<TopicName> {
+        (id == TopicId(Uuid::max())).then(|| "orders".into())
+    }
+
+    fn matching(&self, regex: &str) -> Result<BTreeSet<TopicName>, InvalidRegex> {
+        Orders.matching(regex)
+    }
+
+    fn version(&self) -> MetadataOffset {
+        MetadataOffset(2)
+    }
+
+    fn last_created_at(&self) -> MetadataOffset {
+        MetadataOffset(2)
+    }
+}
+
+#[test]
+fn consumer_group_is_reassigned_when_subscribed_topic_changes() {
+    let mut shard = shard();
+    assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(1));
+    shard.on_topics_changed(&BTreeSet::from(["orders".into()]));
+    let (_, effects) = shard.consumer_heartbeat(&"g".into(), &heartbeat("m", 1), &Recreated, Uuid::nil(), clock(1));
+    let is_new_target =
+        |record: &Record| matches!(record, Record::TargetEpoch { value: Some(epoch), .. } if epoch.0 == 2);
+    assert!(effects.records.iter().any(is_new_target), "{effects:?}");
 }

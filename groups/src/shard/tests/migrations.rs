@@ -1,6 +1,7 @@
 //! Tests of online migration between the classic and the consumer protocol. After each step the replicated state must
 //! match a replay of the log.
 
+mod deadlines;
 mod downgrades;
 mod failed_appends;
 mod harness;

@@ -284,3 +284,42 @@ fn downgrade_records_owned_partitions_when_targets_are_not_reached() {
     leave(&mut fixture, "new", None).unwrap();
     assert_eq!(assignments(fixture.classic()), before);
 }
+
+#[test]
+fn downgrade_by_static_replacement_follows_policy_and_limits() {
+    let request = as_instance(join_request("", &[]), "i");
+    let bytes = classic::member_record_bytes(&request.client_id, &request.client_host, Some("i"), &request.protocols)
+        + embedded::encode_assignment(&orders(&[0, 1, 2]), 1, &super::super::Orders).len();
+    for (policy, record_bytes_max, kind) in [
+        (MigrationPolicy::Downgrade, bytes, GroupType::Classic),
+        (MigrationPolicy::Downgrade, bytes - 1, GroupType::Consumer),
+        (MigrationPolicy::Upgrade, bytes, GroupType::Consumer),
+    ] {
+        let mut fixture = MigrationFixture::with(policy);
+        fixture.shard.config.classic.max_size = 1;
+        fixture.shard.config.classic.record_bytes_max = record_bytes_max;
+        fixture.send(&HeartbeatRequest { instance: Some("i".into()), ..heartbeat("m", 0) }).unwrap();
+        assert_eq!(fixture.join_now(request.clone()), Reply::Joined(1));
+        assert_eq!(fixture.status().0, kind, "{policy:?}, {record_bytes_max}");
+    }
+}
+
+#[test]
+fn group_does_not_downgrade_when_replaced_static_member_is_classic() {
+    let (mut fixture, _, generation) = mixed(MigrationPolicy::Disabled);
+    assert_eq!(leave(&mut fixture, "new", None), Ok(-1));
+    fixture.shard.config.migration = MigrationPolicy::Bidirectional;
+    assert_eq!(fixture.join_now(as_instance(join_request("", &[]), "i1")), Reply::Joined(generation + 1));
+    assert_eq!(fixture.status().0, GroupType::Consumer);
+}
+
+#[test]
+fn downgrade_by_static_replacement_assigns_target_that_replaced_member_had_not_reached() {
+    let (mut fixture, id, generation) = with_static();
+    // The classic member unsubscribes, which adds its partition to the target of the static member.
+    let protocols = vec![("range".to_owned(), subscription(1, &["bills"], &[]))];
+    fixture.join(JoinRequest { protocols, ..join_request(&id, &[]) });
+    let ticket = fixture.join(as_instance(join_request("", &[]), "i"));
+    assert_eq!(fixture.status(), (GroupType::Classic, "Stable"));
+    assert_eq!(fixture.sync_now(&fixture.member(ticket), generation + 1), Reply::Synced(vec![0, 1, 2]));
+}

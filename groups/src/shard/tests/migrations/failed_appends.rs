@@ -172,3 +172,14 @@ fn follower_syncs_again_when_assignment_is_not_appended() {
     fixture.sync(&leader, generation, &[(&follower, &[1])]);
     assert_eq!(fixture.reply(pending), Reply::Synced(vec![1]));
 }
+
+#[test]
+fn later_record_does_not_revive_static_replacement_that_was_not_appended() {
+    let mut fixture = MigrationFixture::new();
+    let instance = |name| as_instance(join_request("", &[]), name);
+    let [first, second] = fixture.stable([instance("i"), instance("j")]);
+    fixture.failing_appends = 1;
+    fixture.join(instance("i"));
+    assert_eq!(fixture.leave(&[(&first, None), (&second, None)]), [ErrorCode::None; 2]);
+    assert_eq!(fixture.status(), (GroupType::Classic, "Empty"));
+}

@@ -208,3 +208,14 @@ fn session_restarts_after_coordinator_failover() {
     fixture.advance(9_999);
     assert_eq!(fixture.heartbeat(&id, generation), Ok(()));
 }
+
+#[test]
+fn join_keeps_first_protocol_when_names_repeat() {
+    let (mut fixture, _, id) = mixed();
+    let mut request = join_request(&id, &[]);
+    let first = request.protocols.clone();
+    request.protocols.push(("range".into(), subscription(1, &["bills"], &[])));
+    fixture.join(request);
+    let members = fixture.shard.groups["g"].consumer().unwrap().state().members();
+    assert_eq!(members[&*id].classic.as_ref().unwrap().protocols, first);
+}

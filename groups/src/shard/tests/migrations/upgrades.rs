@@ -238,3 +238,18 @@ fn pending_member_joins_with_its_id_after_upgrade() {
     assert_eq!(group.state().members()[&*id].topics, ["bills", "orders"].map(TopicName::from));
     assert!(group.state().members()[&*id].classic.is_some());
 }
+
+#[test]
+fn upgrade_accepts_group_exactly_at_size_and_record_limits() {
+    let mut fixture = MigrationFixture::new();
+    fixture.stable([join_request("", &[]), join_request("", &[])]);
+    let upgrade =
+        |fixture: &MigrationFixture| fixture.shard.upgrade(&"g".into(), fixture.classic(), &super::super::Orders);
+    let records = upgrade(&fixture).unwrap().records;
+    let bytes = records.iter().map(Record::encode).map(|(key, value)| key.len() + value.unwrap().len()).sum();
+    fixture.shard.config.consumer.size_max = 2;
+    for (limit, is_upgraded) in [(bytes, true), (bytes - 1, false)] {
+        fixture.shard.config.consumer.record_bytes_max = limit;
+        assert_eq!(upgrade(&fixture).is_ok(), is_upgraded);
+    }
+}

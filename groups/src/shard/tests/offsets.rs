@@ -1,0 +1,74 @@
+//! Tests of committing, fetching, deleting and expiring offsets.
+
+use super::*;
+use crate::offsets::tombstone;
+
+fn orders_tombstone() -> Record {
+    tombstone(&"g".into(), &"orders".into(), PartitionIndex(0))
+}
+
+#[test]
+fn commit_accepts_metadata_of_maximum_size() {
+    let longest = PartitionCommit { metadata: "x".repeat(4_096), ..commit(0, 7) };
+    let (result, _) = shard().commit(&"g".into(), &non_member(), vec![longest], None, &Orders, clock(0));
+    assert_eq!(result, Ok(vec![ErrorCode::None]));
+}
+
+#[test]
+fn commit_error_depends_on_api_version_when_group_does_not_exist() {
+    for (api_version, error) in [(8, ErrorCode::IllegalGeneration), (9, ErrorCode::GroupIdNotFound)] {
+        let committer = Committer { generation_or_member_epoch: 0, api_version, ..non_member() };
+        assert_eq!(shard().commit(&"g".into(), &committer, vec![commit(0, 7)], None, &Orders, clock(0)).0, Err(error));
+    }
+}
+
+#[test]
+fn fetch_without_member_is_valid_when_group_does_not_exist() {
+    assert_eq!(shard().check_fetch("g", None, MemberEpoch(-1)), Ok(()));
+}
+
+#[test]
+fn delete_offsets_removes_only_committed_offsets_of_unsubscribed_topics() {
+    for (subscribed, code, tombstones) in
+        [("orders", ErrorCode::GroupSubscribedToTopic, vec![]), ("bills", ErrorCode::None, vec![orders_tombstone()])]
+    {
+        let mut shard = shard();
+        committed(&mut shard, "g", 0);
+        let request = HeartbeatRequest { topics: Some(vec![subscribed.into()]), ..heartbeat("m", 0) };
+        assert_eq!(send(&mut shard, &request, 0).0, Ok(1));
+        let partitions = [0, 1].map(|index| ("orders".into(), PartitionIndex(index)));
+        let (codes, effects) = shard.delete_offsets(&"g".into(), &partitions);
+        assert_eq!((codes, effects.records), (Ok(vec![code; 2]), tombstones));
+    }
+}
+
+#[test]
+fn remove_deleted_topics_removes_offset_only_when_its_topic_id_is_gone() {
+    let mut shard = shard();
+    committed(&mut shard, "g", 0);
+    // The offset was committed after the topic was recreated.
+    assert_eq!(shard.remove_deleted_topics(&BTreeSet::from(["orders".into()]), &Orders), []);
+    assert_eq!(shard.remove_deleted_topics(&BTreeSet::new(), &Recreated), [orders_tombstone()]);
+    assert_eq!(shard.offsets_of("g"), None);
+}
+
+#[test]
+fn retention_check_keeps_classic_group_with_member_or_pending_member() {
+    for member_id_required in [false, true] {
+        let mut shard = shard();
+        let request = JoinRequest { member_id_required, ..join("") };
+        let _ = shard.join(&"g".into(), request, Ticket(1), Uuid::nil(), &Orders, clock(0));
+        assert_eq!(shard.expire(clock(1_000), &Orders).records, []);
+        // The next check follows after one interval.
+        assert_eq!(shard.next_deadline(), Some(MonotonicMillis(2_000)));
+    }
+}
+
+#[test]
+fn offset_of_unsubscribed_topic_expires_while_consumer_group_has_members() {
+    let mut shard = shard();
+    committed(&mut shard, "g", 0);
+    let request = HeartbeatRequest { topics: Some(vec!["bills".into()]), ..heartbeat("m", 0) };
+    assert_eq!(send(&mut shard, &request, 30_000).0, Ok(1));
+    assert_eq!(shard.expire(clock(60_000), &Orders).records, [orders_tombstone()]);
+}
