@@ -109,6 +109,22 @@ fn uniform_balances_heterogeneous_subscriptions() {
 }
 
 #[test]
+fn uniform_keeps_balanced_targets_when_subscriptions_are_heterogeneous() {
+    let target = |indexes: &[i32]| super::by_topic(indexes.iter().map(|index| (topic(1), PartitionIndex(*index))));
+    let targets = Assignment::from([("a".into(), target(&[1, 2, 3])), ("b".into(), target(&[0]))]);
+    let group = with_targets(group(&[(1, 4), (2, 2)], &[("a", &[1]), ("b", &[1, 2])]), &targets);
+    check(Assignor::Uniform, &group, "a: 1[1,2,3]\nb: 1[0] 2[0,1]");
+}
+
+#[test]
+fn uniform_balances_large_topic_when_member_with_other_subscription_joins() {
+    let before = Assignor::Uniform.assign(&group(&[(1, 98)], &[("a", &[1])]));
+    let joined = with_targets(group(&[(1, 98), (2, 2)], &[("a", &[1]), ("b", &[1, 2])]), &before);
+    let after = Assignor::Uniform.assign(&joined);
+    assert_eq!(["a", "b"].map(|member| load(&after, &member.into())), [50, 50]);
+}
+
+#[test]
 fn uniform_reassigns_partitions_of_unsubscribed_topic() {
     let before = group(&[(1, 2), (2, 2)], &[("a", &[1, 2]), ("b", &[1, 2])]);
     let assignment = Assignor::Uniform.assign(&before);

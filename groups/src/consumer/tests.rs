@@ -1,5 +1,6 @@
 //! Example-based and property tests of a single consumer group.
 
+mod downgrade;
 mod harness;
 mod offsets;
 mod random;
@@ -8,3 +9,4 @@ mod reload;
 mod requests;
 mod static_members;
 mod subscriptions;
+mod timers;

@@ -114,3 +114,10 @@ fn delete_requires_empty_group_and_removes_all_records() {
     assert!(fixture.group.is_absent());
     assert_eq!(fixture.group.group_state(), ConsumerGroupState::Dead);
 }
+
+#[test]
+fn commit_and_fetch_require_member_when_epoch_is_zero() {
+    let fixture = ConsumerFixture::new(&[]);
+    assert_eq!(commit(&fixture, "", 0, 9, false), Some(ErrorCode::UnknownMemberId));
+    assert_eq!(fetch(&fixture, None, 0), Some(ErrorCode::UnknownMemberId));
+}

@@ -198,3 +198,23 @@ fn member_in_unknown_state_is_fenced_until_it_owns_nothing() {
     fixture.send_ok(&HeartbeatRequest { owned: nothing, ..request("a", 1) });
     fixture.check("Stable 1/1\na @1 stable [t-0 t-1]");
 }
+
+#[test]
+fn rebalance_writes_only_targets_that_change() {
+    let mut fixture = ConsumerFixture::new(&[("t", 1), ("u", 1)]);
+    fixture.send_ok(&join("a", &["t"]));
+    let records = fixture.send(&join("b", &["u"])).unwrap().records;
+    let targets: Vec<_> = records.iter().filter(|record| matches!(record, Record::TargetAssignment { .. })).collect();
+    assert!(matches!(targets[..], [Record::TargetAssignment { member, .. }] if &**member == "b"), "{targets:?}");
+}
+
+#[test]
+fn revoking_member_keeps_its_assignment_when_topic_is_deleted() {
+    let mut fixture = ConsumerFixture::with_range(&[("t", 2), ("u", 1)]);
+    fixture.send_ok(&join("a", &["t", "u"]));
+    fixture.send_ok(&join("b", &["t"]));
+    assert_eq!(fixture.send_ok(&request("a", 1)), "a @1 [t-0 u-0]");
+    fixture.change_topic("u", 0);
+    assert_eq!(fixture.send_ok(&request("a", 1)), "a @1");
+    assert_eq!(fixture.send_owned("a", 1, &[("t", &[0])]), "a @3 [t-0]");
+}

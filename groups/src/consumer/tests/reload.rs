@@ -1,7 +1,7 @@
 //! Tests of loading a group from a complete or compacted log.
 
 use super::harness::{ConsumerFixture, as_instance, join, replay, request};
-use crate::consumer::MemberTimeout;
+use crate::consumer::{HeartbeatRequest, MemberTimeout};
 use crate::ids::{GroupEpoch, GroupId, MemberEpoch};
 use crate::record::{CurrentAssignmentValue, MemberState, Record, TopicPartitions};
 use protocol::ids::PartitionIndex;
@@ -125,4 +125,22 @@ fn heartbeat_changes_nothing_until_records_are_applied() {
     let _ = fixture.dry_run(&join("c", &["t"])).expect("the heartbeat succeeds");
     let _ = fixture.dry_run(&request("b", -1)).expect("the heartbeat succeeds");
     assert_eq!((fixture.state().clone(), fixture.group.next_deadline()), before);
+}
+
+#[test]
+fn group_is_not_absent_when_any_one_record_is_live() {
+    let mut fixture = ConsumerFixture::new(&[("t", 1)]);
+    fixture.send_ok(&HeartbeatRequest { regex: Some("t*".to_owned()), ..join("a", &[]) });
+    for record in fixture.log.chunks(1) {
+        assert!(!replay(record).is_absent(), "{record:?}");
+    }
+}
+
+/// A release that computed another hash would rebalance every group that it loads.
+#[test]
+fn metadata_hash_is_stable_across_releases() {
+    let mut fixture = ConsumerFixture::new(&[("t", 3)]);
+    fixture.send_ok(&join("a", &["t"]));
+    // FNV-1a of the name's length, the name, the topic id and the partition count.
+    assert_eq!(fixture.state().metadata_hash().to_be_bytes(), 0x6261_fe5f_1bf7_b90c_u64.to_be_bytes());
 }

@@ -1,7 +1,7 @@
 //! Tests of request validation, member epoch fencing and session timeouts.
 
 use super::harness::{ConsumerFixture, as_instance, join, request};
-use crate::consumer::{HeartbeatRequest, MemberTimeout};
+use crate::consumer::{ConsumerGroupConfig, HeartbeatRequest, MemberTimeout};
 use crate::ids::{MemberEpoch, MemberId};
 use crate::record::TopicPartitions;
 use protocol::error_code::ErrorCode;
@@ -187,4 +187,36 @@ fn heartbeat_restarts_session_timeout() {
     assert_eq!(fixture.advance(45_000), [("a".into(), MemberTimeout::Session)]);
     fixture.check("Empty 1/2");
     assert_eq!(fixture.group.next_deadline(), None);
+}
+
+#[test]
+fn heartbeat_is_invalid_when_group_id_is_blank() {
+    let result = join("a", &["t"]).validate(&" ".into(), &ConsumerGroupConfig::default());
+    assert_eq!(result.map_err(|error| error.code()), Err(ErrorCode::InvalidRequest));
+}
+
+#[test]
+fn heartbeat_requires_member_id_in_version_0_unless_it_joins() {
+    let request = HeartbeatRequest { api_version: 0, ..request("", 1) };
+    assert_eq!(ConsumerFixture::new(&[]).send_err(&request), ErrorCode::InvalidRequest);
+}
+
+#[test]
+fn heartbeat_is_valid_when_metadata_equals_record_limit() {
+    // The bound on the record's size is its strings plus a fixed overhead.
+    let config = ConsumerGroupConfig { record_bytes_max: 100 + "aclient/host".len(), ..Default::default() };
+    assert_eq!(["a", "ab"].map(|member| request(member, 1).validate(&"g".into(), &config).is_ok()), [true, false]);
+}
+
+#[test]
+fn request_is_full_when_it_has_rebalance_timeout_subscription_and_owned_partitions() {
+    let full = HeartbeatRequest { member_epoch: MemberEpoch(1), ..join("a", &["t"]) };
+    for (request, expected) in [
+        (HeartbeatRequest { topics: None, regex: Some("t*".to_owned()), ..full.clone() }, true),
+        (HeartbeatRequest { topics: None, ..full.clone() }, false),
+        (HeartbeatRequest { rebalance_timeout_ms: None, ..full.clone() }, false),
+        (HeartbeatRequest { owned: None, ..full }, false),
+    ] {
+        assert_eq!(request.is_full(), expected, "{request:?}");
+    }
 }

@@ -112,3 +112,11 @@ fn replacement_member_inherits_rack_and_assignor() {
     assert_eq!(fixture.state().members().len(), 1);
     assert_eq!(fixture.state().static_member(&"i1".into()), Some(&"c".into()));
 }
+
+#[test]
+fn previous_epoch_is_fenced_after_temporary_leave() {
+    let mut fixture = two();
+    fixture.send_ok(&as_instance(request("a", -2), "i1"));
+    let delayed = HeartbeatRequest { owned: Some(fixture.partitions(&[("t", &[0])])), ..request("a", 1) };
+    assert_eq!(fixture.send_err(&as_instance(delayed, "i1")), ErrorCode::FencedMemberEpoch);
+}

@@ -2,7 +2,7 @@
 
 use super::super::{Orders, clock, heartbeat};
 use super::harness::{MigrationFixture, REBALANCE, Reply, SESSION, as_instance, join_request, orders, subscription};
-use crate::{consumer::HeartbeatRequest, shard::*};
+use crate::{classic::member_record_bytes, consumer::HeartbeatRequest, shard::*};
 
 /// Creates a consumer group with one member of each protocol. Also returns the generation and the classic member's id.
 fn mixed() -> (MigrationFixture, i32, String) {
@@ -218,4 +218,112 @@ fn join_keeps_first_protocol_when_names_repeat() {
     fixture.join(request);
     let members = fixture.shard.groups["g"].consumer().unwrap().state().members();
     assert_eq!(members[&*id].classic.as_ref().unwrap().protocols, first);
+}
+
+#[test]
+fn classic_member_rejoins_when_group_and_record_are_at_their_limits() {
+    let (mut fixture, generation, id) = mixed();
+    let request = join_request(&id, &[]);
+    let bytes = 2 * member_record_bytes(&request.client_id, &request.client_host, None, &request.protocols);
+    fixture.shard.config.consumer.size_max = 2;
+    fixture.shard.config.consumer.record_bytes_max = bytes;
+    assert_eq!(fixture.join_now(request.clone()), Reply::Joined(generation));
+    fixture.shard.config.consumer.record_bytes_max = bytes - 1;
+    assert_eq!(fixture.join_now(request), Reply::Rejected(ErrorCode::GroupMaxSizeReached));
+}
+
+#[test]
+fn join_requires_no_new_member_id_when_member_is_known_or_static() {
+    let (mut fixture, generation, id) = mixed();
+    let request = |member| JoinRequest { member_id_required: true, ..join_request(member, &[]) };
+    assert_eq!(fixture.join_now(request(&id)), Reply::Joined(generation));
+    assert_eq!(fixture.join_now(as_instance(request(""), "i")), Reply::Joined(generation + 1));
+}
+
+#[test]
+fn static_classic_member_leaves_when_member_id_matches_instance_id() {
+    let (mut fixture, _, _) = mixed();
+    let ticket = fixture.join(as_instance(join_request("", &[]), "i"));
+    assert_eq!(fixture.leave(&[(&fixture.member(ticket), Some("i"))]), [ErrorCode::None]);
+}
+
+#[test]
+fn static_replacement_keeps_inherited_partitions_until_it_revokes_them() {
+    let mut fixture = MigrationFixture::new();
+    fixture.send(&HeartbeatRequest { instance: Some("i".into()), ..heartbeat("m", 0) }).unwrap();
+    fixture.send(&heartbeat("n", 0)).unwrap();
+    let ticket = fixture.join(as_instance(join_request("", &[0, 1, 2]), "i"));
+    assert!(matches!(fixture.reply(ticket), Reply::Joined(_)));
+    assert_eq!(fixture.send_owned("n", 2, &[]), (2, None));
+    fixture.join(as_instance(join_request(&fixture.member(ticket), &[0, 1]), "i"));
+    assert_eq!(fixture.send_owned("n", 2, &[]), (2, Some(orders(&[2]))));
+}
+
+#[test]
+fn sync_restarts_session_timeout() {
+    let (mut fixture, generation, id) = mixed();
+    fixture.advance(SESSION - 1);
+    fixture.sync_now(&id, generation);
+    fixture.advance(SESSION - 1);
+    assert_eq!(fixture.heartbeat(&id, generation), Ok(()));
+}
+
+/// Upgrades a group of two classic members, of which the first must revoke partition 1. Also returns their generation
+/// and ids.
+fn upgraded() -> (MigrationFixture, i32, [String; 2]) {
+    let mut fixture = MigrationFixture::new();
+    let ids = fixture.stable([join_request("", &[]), join_request("", &[])]);
+    let generation = fixture.classic().generation().0;
+    fixture.send(&heartbeat("new", 0)).unwrap();
+    (fixture, generation, ids)
+}
+
+/// Asserts that the member is fenced after exactly its rebalance timeout, although it sends heartbeats.
+#[track_caller]
+fn assert_join_times_out(fixture: &mut MigrationFixture, id: &str, generation: i32) {
+    for millis in [SESSION - 1, 1, REBALANCE - SESSION - 1] {
+        fixture.advance(millis);
+        assert_eq!(fixture.heartbeat(id, generation), Err(ErrorCode::RebalanceInProgress));
+    }
+    fixture.advance(1);
+    assert_eq!(fixture.heartbeat(id, generation), Err(ErrorCode::UnknownMemberId));
+}
+
+#[test]
+fn sync_starts_join_timeout_when_member_must_rejoin() {
+    let (mut fixture, generation, [one, _]) = upgraded();
+    assert_eq!(fixture.sync_now(&one, generation), Reply::Rejected(ErrorCode::RebalanceInProgress));
+    assert_join_times_out(&mut fixture, &one, generation);
+}
+
+#[test]
+fn sync_keeps_join_timeout_running_when_member_is_revoking() {
+    let (mut fixture, generation, [one, _]) = upgraded();
+    fixture.join(join_request(&one, &[0, 1]));
+    assert_eq!(fixture.heartbeat(&one, generation), Err(ErrorCode::RebalanceInProgress));
+    assert_eq!(fixture.sync_now(&one, generation), Reply::Synced(vec![0]));
+    assert_join_times_out(&mut fixture, &one, generation);
+}
+
+#[test]
+fn failover_starts_no_revocation_timeout_for_classic_member() {
+    let (mut fixture, generation, [one, _]) = upgraded();
+    fixture.join(JoinRequest { rebalance_timeout_ms: 1_000, ..join_request(&one, &[0, 1]) });
+    fixture.reload();
+    fixture.advance(SESSION - 1);
+    assert_eq!(fixture.heartbeat(&one, generation), Err(ErrorCode::RebalanceInProgress));
+}
+
+#[test]
+fn classic_member_with_partial_assignment_rejoins_when_the_rest_is_released() {
+    let (mut fixture, generation, [one, two]) = upgraded();
+    let unsubscribe = |owned| JoinRequest {
+        protocols: vec![("range".into(), subscription(1, &[], owned))],
+        ..join_request(&one, &[])
+    };
+    fixture.join(unsubscribe(&[0, 1]));
+    assert_eq!(fixture.join_now(join_request(&two, &[2])), Reply::Joined(generation + 2));
+    assert_eq!(fixture.heartbeat(&two, generation + 2), Ok(()));
+    fixture.join(unsubscribe(&[]));
+    assert_eq!(fixture.heartbeat(&two, generation + 2), Err(ErrorCode::RebalanceInProgress));
 }

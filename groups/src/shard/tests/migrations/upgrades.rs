@@ -253,3 +253,21 @@ fn upgrade_accepts_group_exactly_at_size_and_record_limits() {
         assert_eq!(upgrade(&fixture).is_ok(), is_upgraded);
     }
 }
+
+#[test]
+fn upgrade_ignores_owned_partition_when_it_is_assigned_to_another_member() {
+    let mut fixture = MigrationFixture::new();
+    let [one, two] = fixture.stable([join_request("", &[]), join_request("", &[])]);
+    fixture.join(join_request(&one, &[0, 1, 2]));
+    fixture.send(&heartbeat("new", 0)).unwrap();
+    assert_eq!((fixture.assigned_to(&one), fixture.assigned_to(&two)), (orders(&[0, 1]), orders(&[2])));
+}
+
+#[test]
+fn upgrade_records_generation_as_target_epoch() {
+    let mut fixture = MigrationFixture::new();
+    fixture.stable([join_request("", &[]), join_request("", &[])]);
+    let value = Some(crate::ids::GroupEpoch(fixture.classic().generation().0));
+    fixture.send(&heartbeat("new", 0)).unwrap();
+    assert!(fixture.log.contains(&Record::TargetEpoch { group: "g".into(), value }));
+}
