@@ -160,3 +160,15 @@ impl Reconciliation<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Kafka fences a member that reports such a topic, although the member owns nothing of it.
+    #[test]
+    fn subset_ignores_topic_without_partitions() {
+        let part = TopicPartitions::from([(TopicId(uuid::Uuid::from_u128(1)), BTreeSet::new())]);
+        assert!(is_subset(&part, &TopicPartitions::new()));
+    }
+}

@@ -280,7 +280,8 @@ fn member_value(member: &MemberValue) -> Bytes {
     writer.bytes.put_i32(member.rebalance_timeout_ms);
     writer.nullable_string(member.assignor.as_deref());
     let Some(classic) = &member.classic else {
-        writer.no_tagged();
+        // Null must be explicit: without the tag, Kafka reads an empty struct and takes the member for a classic one.
+        writer.tagged(0, |writer| writer.bytes.put_i8(0));
         return writer.finish();
     };
     writer.tagged(0, |writer| {

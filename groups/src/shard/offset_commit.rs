@@ -142,14 +142,12 @@ impl GroupShard {
     /// epoch is always valid (`OffsetMetadataManager.validateOffsetFetch`).
     ///
     /// # Errors
-    /// `UNKNOWN_MEMBER_ID`, `STALE_MEMBER_EPOCH`, or `GROUP_ID_NOT_FOUND` if a member names a group that does not
-    /// exist.
+    /// `UNKNOWN_MEMBER_ID` or `STALE_MEMBER_EPOCH`. A group that does not exist is no error: it has no offsets
+    /// (`OffsetMetadataManager.fetchOffsets`).
     pub fn check_fetch(&self, group: &str, member: Option<&MemberId>, epoch: MemberEpoch) -> Result<(), ErrorCode> {
         match self.groups.get(group) {
             Some(Group::Consumer(found)) => found.validate_fetch(member, epoch).map_err(|error| error.code()),
-            Some(Group::Classic(_)) => Ok(()),
-            None if member.is_none() && epoch.0 < 0 => Ok(()),
-            None => Err(ErrorCode::GroupIdNotFound),
+            Some(Group::Classic(_)) | None => Ok(()),
         }
     }
 

@@ -23,7 +23,8 @@ fn commit_error_depends_on_api_version_when_group_does_not_exist() {
 }
 
 #[test]
-fn fetch_without_member_is_valid_when_group_does_not_exist() {
+fn fetch_is_valid_when_group_does_not_exist() {
+    assert_eq!(shard().check_fetch("g", Some(&"m".into()), MemberEpoch(3)), Ok(()));
     assert_eq!(shard().check_fetch("g", None, MemberEpoch(-1)), Ok(()));
 }
 
