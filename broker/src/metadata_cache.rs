@@ -179,7 +179,6 @@ impl MetadataCache {
                 request_timeout: MAX_WAIT + RESPONSE_GRACE.max(2 * round_trip),
                 // A snapshot arrives in a single response.
                 frame_bytes_max: i32::MAX as usize,
-                ..ConnectionOptions::default()
             };
             let connection = Connection::connect(&source.controllers[&target], options).await?;
             connections.insert(target, connection);

@@ -335,7 +335,6 @@ impl Fetcher {
             connect_timeout: self.config.backoff_max.max(Duration::from_secs(1)),
             request_timeout: self.config.socket_timeout,
             frame_bytes_max: usize::try_from(i32::MAX).expect("a usize holds 31 bits"),
-            ..ConnectionOptions::default()
         };
         let connection = Connection::connect(&format!("{}:{}", endpoint.host, endpoint.port), options).await?;
         Ok(self.connection.insert(connection).clone())

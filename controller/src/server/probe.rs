@@ -142,7 +142,6 @@ async fn send_probe(target: &ProbeTarget, request: &BrokerProbeRequest) -> Resul
         connect_timeout: PROBE_TIMEOUT,
         request_timeout: PROBE_TIMEOUT,
         frame_bytes_max: 1 << 16,
-        ..ConnectionOptions::default()
     };
     let connection = Connection::connect(&target.address, options).await?;
     let response = connection.call(request).await?;

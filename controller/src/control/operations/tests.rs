@@ -23,6 +23,7 @@ fn context(super_users: &str) -> RequestContext {
         client_id: None,
         deadline: runtime::time::Instant::from_nanos(0),
         request_bytes: 0,
+        is_denial_logged: Default::default(),
     }
 }
 
