@@ -40,7 +40,8 @@ const RANK: u8 = 70;
 /// The replicas that must have a record before it is acknowledged (`acks`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Acks {
-    /// `acks=0`: the record is written to the socket. The broker sends no response.
+    /// `acks=0`: the record is written to the socket. The broker sends no response. After a reconnection, records
+    /// may overtake those that the broker is still reading from the old connection.
     None,
     /// `acks=1`: the leader has appended the record.
     Leader,

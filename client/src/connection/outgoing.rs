@@ -68,9 +68,11 @@ impl<W> SendQueue<W> {
             self.writer = Some(writer);
             return WriteStep::Idle;
         }
-        let (mut frames, mut bytes) = (Vec::new(), 0);
+        let (mut frames, mut bytes) = (Vec::<RequestFrame>::new(), 0);
         while let Some(frame) = self.queue.front() {
-            if bytes > 0 && bytes + frame.bytes.len() > WRITE_BYTES_MAX {
+            // An interrupted write fails all of its frames. A one-way frame must then be incomplete, or its retry would
+            // duplicate it, so it is the last frame of its write.
+            if frames.last().is_some_and(|last| last.is_one_way || bytes + frame.bytes.len() > WRITE_BYTES_MAX) {
                 break;
             }
             bytes += frame.bytes.len();
@@ -119,6 +121,15 @@ mod tests {
         outgoing.start_writing().expect("no writer is active");
         let WriteStep::Write((), frames) = outgoing.next_step(()) else { panic!("three frames are queued") };
         assert_eq!((frames.len(), outgoing.queue.len()), (1, 2));
+    }
+
+    #[test]
+    fn write_step_ends_after_one_way_frame() {
+        let mut outgoing = SendQueue::new(());
+        (1..=3).for_each(|id| outgoing.push(RequestFrame { is_one_way: id > 1, ..frame(id) }));
+        outgoing.start_writing().expect("no writer is active");
+        let WriteStep::Write((), frames) = outgoing.next_step(()) else { panic!("three frames are queued") };
+        assert_eq!((frames.len(), outgoing.queue.len()), (2, 1));
     }
 
     #[test]
