@@ -51,10 +51,11 @@ test: ## Run all tests that need only Rust: unit, property, golden, tidy, real c
 	target/ci/gregor sim run --pins-only
 	target/ci/gregor sim sweep --seeds 10 --twice
 
-check: ## Check formatting, lints and docs
+check: ## Check formatting, lints, docs, and the build without the simulator
 	$(CARGO) fmt --all --check
 	rustfmt --edition 2024 --check $(API_MODULES)
 	$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
+	RUSTFLAGS= $(CARGO) check --release -p cli --quiet
 	RUSTDOCFLAGS="-D warnings --cfg madsim" $(CARGO) doc --workspace --no-deps --quiet
 
 scenarios: build ## Run every scenario twice with its seeds; ONLY=isr selects one folder

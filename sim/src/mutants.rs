@@ -2,8 +2,9 @@
 //! occur.
 //!
 //! The code declares each mutant with `runtime::mutated!`, and release builds contain none of them. `gregor sim
-//! selftest` verifies that the random search catches every mutant. [`auto`] has the generated mutants.
+//! selftest` verifies that the random search catches every mutant. `auto` has the generated mutants.
 
+#[cfg(madsim)]
 pub mod auto;
 mod historic;
 mod likely;
@@ -40,6 +41,8 @@ pub fn find(id_or_name: &str) -> Option<&'static Mutant> {
 /// # Errors
 /// Returns a message if there is no such mutant.
 pub fn resolve(id_or_name: &str) -> Result<String, String> {
-    let id = find(id_or_name).map(|mutant| mutant.id).or_else(|| auto::find(id_or_name).map(|mutant| mutant.id));
+    let id = find(id_or_name).map(|mutant| mutant.id);
+    #[cfg(madsim)]
+    let id = id.or_else(|| auto::find(id_or_name).map(|mutant| mutant.id));
     id.map(str::to_owned).ok_or_else(|| format!("unknown mutant '{id_or_name}': see `gregor sim list`"))
 }
