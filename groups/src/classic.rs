@@ -322,7 +322,7 @@ impl ClassicGroup {
     pub fn apply(&mut self, value: &ClassicGroupValue) {
         let Some(wall) = value.state_since else { return };
         match self.state {
-            ClassicGroupState::PreparingRebalance if value.generation > self.generation => {
+            ClassicGroupState::PreparingRebalance if value.generation == self.generation.next() => {
                 self.start_empty_generation(value.generation, wall);
             }
             ClassicGroupState::CompletingRebalance if value.generation == self.generation => {

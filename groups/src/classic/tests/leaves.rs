@@ -21,6 +21,14 @@ fn group_becomes_empty_when_last_member_leaves() {
 }
 
 #[test]
+fn group_becomes_empty_when_generation_wraps() {
+    let (mut fixture, ids) = Fixture::stable(&["ann"]);
+    fixture.group.generation = Generation(i32::MAX);
+    assert_eq!(fixture.leave(&ids[0]), ErrorCode::None);
+    assert_eq!((fixture.group.state(), fixture.group.generation()), (ClassicGroupState::Empty, Generation(1)));
+}
+
+#[test]
 fn join_phase_completes_when_last_awaited_member_leaves() {
     let (mut fixture, ids) = Fixture::stable(&["ann", "bob"]);
     let ann = fixture.join(consumer(&ids[0]));
