@@ -31,6 +31,7 @@ use crate::cluster::{Cluster, ConnectionPurpose};
 use crate::connection::Connection;
 use crate::error::ClientError;
 use crate::retry::Backoff;
+use crate::wire::millis_on_wire;
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -95,11 +96,8 @@ impl Admin {
                 .with_validate_only(validate_only);
             let response = self.call(&request, deadline).await?;
             for topic in &response.topics {
-                let message = topic.error_message.as_ref().map(ToString::to_string);
-                let result = match ClientError::from_code(topic.error_code, message) {
-                    None => Ok(CreatedTopic::from_wire(topic)),
-                    Some(error) => Err(error),
-                };
+                let result = ClientError::check(topic.error_code, topic.error_message.as_deref())
+                    .map(|()| CreatedTopic::from_wire(topic));
                 results.insert(topic.name.to_string(), result);
             }
             remaining.retain(|name, _| !results.get(*name).is_none_or(is_final));
@@ -135,8 +133,7 @@ impl Admin {
                 .with_validate_only(validate_only);
             let response = self.call(&request, deadline).await?;
             for topic in &response.results {
-                let message = topic.error_message.as_ref().map(ToString::to_string);
-                let result = ClientError::from_code(topic.error_code, message).map_or(Ok(()), Err);
+                let result = ClientError::check(topic.error_code, topic.error_message.as_deref());
                 results.insert(topic.name.to_string(), result);
             }
             remaining.retain(|name, _| !results.get(name).is_none_or(is_final));
@@ -167,9 +164,8 @@ impl Admin {
             let connect = |remaining| self.cluster.any_connection(remaining);
             let response = self.call_with(request, deadline, connect).await?;
             for topic in &response.responses {
-                let message = topic.error_message.as_ref().map(ToString::to_string);
                 let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
-                results.insert(name, ClientError::from_code(topic.error_code, message).map_or(Ok(()), Err));
+                results.insert(name, ClientError::check(topic.error_code, topic.error_message.as_deref()));
             }
             remaining.retain(|name| !results.get(*name).is_none_or(is_final));
             if remaining.is_empty() || !back_off(deadline, &mut failures).await {
@@ -202,10 +198,7 @@ impl Admin {
             Err(ClientError::UnsupportedVersion { .. }) => {}
             paged => return paged,
         }
-        let named = |name: &String| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
-        let request = MetadataRequest::default()
-            .with_topics(Some(topics.iter().map(named).collect()))
-            .with_allow_auto_topic_creation(false);
+        let request = metadata_request(topics.iter().map(String::as_str));
         let response = self.call(&request, deadline).await?;
         Ok(response.topics.iter().filter_map(TopicDescription::from_metadata).collect())
     }
@@ -247,11 +240,8 @@ impl Admin {
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, ClientError> {
         let request = DescribeClusterRequest::default().with_include_fenced_brokers(false);
         let response = self.call(&request, time::now() + self.timeout).await?;
-        let message = response.error_message.as_ref().map(ToString::to_string);
-        match ClientError::from_code(response.error_code, message) {
-            Some(error) => Err(error),
-            None => Ok(ClusterDescription::from_wire(&response)),
-        }
+        ClientError::check(response.error_code, response.error_message.as_deref())?;
+        Ok(ClusterDescription::from_wire(&response))
     }
 
     /// Describes all configuration keys of the resources, with their synonyms. The request for a broker resource goes
@@ -306,8 +296,7 @@ impl Admin {
                 None => self.call(&request, deadline).await?,
             };
             for altered in &response.responses {
-                let message = altered.error_message.as_ref().map(ToString::to_string);
-                let result = ClientError::from_code(altered.error_code, message).map_or(Ok(()), Err);
+                let result = ClientError::check(altered.error_code, altered.error_message.as_deref());
                 if let Some(resource) = ConfigResource::from_wire(altered.resource_type, &altered.resource_name) {
                     results.insert(resource, result);
                 }
@@ -384,13 +373,18 @@ impl Admin {
         };
         let version = connection.version_of::<R>()?;
         let timeout = (deadline - time::now()).min(ATTEMPT_TIMEOUT);
-        let result = connection.submit(version, &make(version), timeout)?.wait().await;
-        result.inspect_err(|error| error.close_on_timeout(&connection))
+        connection.call_at_or_close(version, &make(version), timeout).await
     }
 
     fn attempt_timeout_ms(&self) -> i32 {
-        i32::try_from(self.timeout.min(ATTEMPT_TIMEOUT).as_millis()).unwrap_or(i32::MAX)
+        millis_on_wire(self.timeout.min(ATTEMPT_TIMEOUT))
     }
+}
+
+/// Builds a Metadata request for `topics` that does not create them.
+fn metadata_request<'a>(topics: impl Iterator<Item = &'a str>) -> MetadataRequest {
+    let topics = topics.map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name))));
+    MetadataRequest::default().with_topics(Some(topics.collect())).with_allow_auto_topic_creation(false)
 }
 
 /// Returns whether a result must not be retried. An unknown topic is final here, although a fetch would retry it.

@@ -10,12 +10,12 @@ pub mod view;
 pub use pool::ConnectionPurpose;
 pub use view::{BrokerAddress, ClusterView, Leader, PartitionMetadata, TopicMetadata};
 
-use crate::PartitionName;
 use crate::connection::{Connection, ConnectionOptions};
 use crate::error::ClientError;
 use crate::retry::Backoff;
+use crate::{PartitionName, now};
 use pool::{ConnectAttemptId, ConnectionPool, PoolLookup};
-use protocol::ids::{BrokerId, MonotonicMillis, TopicId};
+use protocol::ids::{BrokerId, TopicId};
 use runtime::sync::{Lock, Notify, watch};
 use runtime::{rand, task, time};
 use std::collections::{BTreeMap, BTreeSet};
@@ -382,10 +382,6 @@ impl Shared {
         });
         self.changed();
     }
-}
-
-fn now() -> MonotonicMillis {
-    MonotonicMillis(time::now().as_millis())
 }
 
 /// Opens one connection, notifies the callers that wait for it, and removes it from the pool when it closes.

@@ -21,16 +21,17 @@ pub use membership::options::{
 pub use membership::{ConsumerGroupMetadata, Generation, GroupError, MemberId};
 pub use positions::{FetchPosition, OffsetResetStrategy, PositionError};
 
-use crate::PartitionName;
 use crate::cluster::{Cluster, Leader};
 use crate::error::ClientError;
 use crate::retry::Backoff;
+use crate::wire::millis;
+use crate::{PartitionName, now};
 use bytes::Bytes;
 use completed_fetch::{CompletedFetch, FetchConfig};
 use group::GroupContext;
 use offsets::{EARLIEST, LATEST, ListedOffset};
 use positions::{FetchToken, SubscriptionState};
-use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionIndex, TopicId, WallMillis};
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis};
 use protocol::record_batch::{BatchError, RecordHeader, TimestampType};
 use runtime::sync::{AsyncMutex, Lock, Notify};
 use runtime::{rand, time};
@@ -551,7 +552,7 @@ impl Shared {
     fn backoff_ms(&self, state: &mut State, broker: BrokerId, has_failed: bool) -> u64 {
         let failures = if has_failed { state.failures.get(&broker).copied().unwrap_or(0).saturating_add(1) } else { 0 };
         state.failures.insert(broker, failures);
-        u64::try_from(self.options.retry_backoff.after(failures, rand::next()).as_millis()).unwrap_or(u64::MAX)
+        millis(self.options.retry_backoff.after(failures, rand::next()))
     }
 }
 
@@ -580,10 +581,6 @@ impl BufferedFetch {
 fn timeout_error(pending: &BTreeMap<PartitionName, WallMillis>, after: Duration) -> ClientError {
     let address = pending.keys().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     ClientError::Timeout { address, api: "ListOffsets", after, sent: true }
-}
-
-fn now() -> MonotonicMillis {
-    MonotonicMillis(time::now().as_millis())
 }
 
 #[cfg(test)]

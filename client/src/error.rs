@@ -136,8 +136,13 @@ pub enum CloseCause {
 impl ClientError {
     /// Converts a response's error code. Returns `None` for `NONE`. Unknown codes become `UNKNOWN_SERVER_ERROR`.
     pub fn from_code(code: i16, message: Option<String>) -> Option<Self> {
-        let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
+        let code = ErrorCode::from_wire(code);
         (code != ErrorCode::None).then_some(Self::Broker { code, message })
+    }
+
+    /// Fails with a response's error code and message, unless the code is `NONE`.
+    pub(crate) fn check(code: i16, message: Option<&str>) -> Result<(), Self> {
+        Self::from_code(code, message.map(str::to_owned)).map_or(Ok(()), Err)
     }
 
     /// Returns whether a retry may succeed, later or on another broker. The failed request may still have taken effect.

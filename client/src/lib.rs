@@ -8,6 +8,7 @@
 //! and in a simulated node.
 
 pub mod admin;
+mod call;
 pub mod cluster;
 pub mod connection;
 pub mod consumer;
@@ -16,6 +17,7 @@ pub mod error;
 mod fake;
 pub mod producer;
 pub mod retry;
+mod wire;
 
 pub use admin::Admin;
 pub use cluster::{Cluster, ClusterOptions};
@@ -29,7 +31,7 @@ pub use error::{ClientError, CloseCause};
 pub use producer::{Acks, ProduceError, Producer, ProducerOptions, ProducerRecord, RecordMetadata};
 pub use retry::Backoff;
 
-use protocol::ids::PartitionIndex;
+use protocol::ids::{MonotonicMillis, PartitionIndex};
 use std::fmt;
 use std::sync::Arc;
 
@@ -53,4 +55,8 @@ impl fmt::Display for PartitionName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.partition)
     }
+}
+
+fn now() -> MonotonicMillis {
+    MonotonicMillis(runtime::time::now().as_millis())
 }

@@ -13,17 +13,18 @@ pub mod sequence;
 
 pub use outcome::{ProduceError, ProduceErrorKind, RecordMetadata};
 
-use crate::PartitionName;
 use crate::cluster::Cluster;
 use crate::error::ClientError;
 use crate::retry::Backoff;
+use crate::wire::millis;
+use crate::{PartitionName, now};
 use accumulator::{AccumulatorConfig, CompletedBatch, RecordAccumulator};
 use batch::RecordParts;
 use bytes::Bytes;
 use partitioner::StickyPartitioner;
 use protocol::compression::Compression;
 use protocol::error_code::ErrorCode;
-use protocol::ids::{MonotonicMillis, PartitionIndex, WallMillis};
+use protocol::ids::{PartitionIndex, WallMillis};
 use protocol::record_batch::RecordHeader;
 use runtime::sync::{Lock, Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use runtime::{rand, task, time};
@@ -40,8 +41,9 @@ const RANK: u8 = 70;
 /// The replicas that must have a record before it is acknowledged (`acks`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Acks {
-    /// `acks=0`: the record is written to the socket. The broker sends no response. After a reconnection, records
-    /// may overtake those that the broker is still reading from the old connection.
+    /// `acks=0`: the record is written to the socket. The broker sends no response. A record is delivered at most
+    /// once: it is not retried after its write has begun. After a reconnection, records may overtake those that the
+    /// broker is still reading from the old connection.
     None,
     /// `acks=1`: the leader has appended the record.
     Leader,
@@ -432,14 +434,6 @@ impl Shared {
         self.closing.notify_waiters();
         self.buffer.close();
     }
-}
-
-fn now() -> MonotonicMillis {
-    MonotonicMillis(time::now().as_millis())
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -7,9 +7,7 @@
 use crate::api::{self, Api, ApiKey, Plane};
 use crate::error_code::ErrorCode;
 use crate::guard::{self, GuardError, MessageLimits};
-use crate::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, Decodable, Encodable, HeaderVersion, Request, StrBytes,
-};
+use crate::messages::{ApiVersionsRequest, Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 /// The size of a frame's length prefix, in bytes.
@@ -329,14 +327,6 @@ pub fn decode_response<R: Request>(version: i16, frame: Bytes) -> Result<R::Resp
 
 fn starts_with_unsupported_version(body: &[u8]) -> bool {
     body.starts_with(&ErrorCode::UnsupportedVersion.code().to_be_bytes())
-}
-
-/// Returns the highest version of an API that both this build and the peer support, according to the peer's ApiVersions
-/// response.
-pub fn common_version(api: &Api, peer: &ApiVersionsResponse) -> Option<i16> {
-    let range = peer.api_keys.iter().find(|range| range.api_key == api.key.0)?;
-    let version = api.max.min(range.max_version);
-    (version >= api.min && version >= range.min_version).then_some(version)
 }
 
 #[cfg(test)]

@@ -198,27 +198,47 @@ fn check_version<M: Message>(version: i16) -> anyhow::Result<()> {
     }
 }
 
-/// Implements the traits that all internal messages share: versions 0 to `$newest`, with flexible headers.
+/// The encoding of an internal message, which is the same in all its versions.
+trait MessageBody: Sized {
+    fn write(&self, buf: &mut impl ByteBufMut);
+    /// Returns the number of bytes that `write` appends.
+    fn size(&self) -> usize;
+    fn read(buf: &mut impl ByteBuf) -> anyhow::Result<Self>;
+}
+
+/// Implements the traits of `kafka-protocol` for a [`MessageBody`] with versions 0 to `$newest`.
+macro_rules! internal_message {
+    ($message:ident, $newest:literal, $header_version:literal) => {
+        impl Message for $message {
+            const VERSIONS: VersionRange = VersionRange { min: 0, max: $newest };
+            const DEPRECATED_VERSIONS: Option<VersionRange> = None;
+        }
+        impl HeaderVersion for $message {
+            fn header_version(_version: i16) -> i16 {
+                $header_version
+            }
+        }
+        impl Encodable for $message {
+            fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
+                check_version::<Self>(version).map(|()| self.write(buf))
+            }
+            fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
+                check_version::<Self>(version).map(|()| self.size())
+            }
+        }
+        impl Decodable for $message {
+            fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
+                check_version::<Self>(version).and_then(|()| Self::read(buf))
+            }
+        }
+    };
+}
+
+/// Declares an internal request and its response: versions 0 to `$newest`, with flexible headers.
 macro_rules! internal_call {
     ($request:ident -> $response:ident, $key:expr, $newest:literal) => {
-        impl Message for $request {
-            const VERSIONS: VersionRange = VersionRange { min: 0, max: $newest };
-            const DEPRECATED_VERSIONS: Option<VersionRange> = None;
-        }
-        impl Message for $response {
-            const VERSIONS: VersionRange = VersionRange { min: 0, max: $newest };
-            const DEPRECATED_VERSIONS: Option<VersionRange> = None;
-        }
-        impl HeaderVersion for $request {
-            fn header_version(_version: i16) -> i16 {
-                2
-            }
-        }
-        impl HeaderVersion for $response {
-            fn header_version(_version: i16) -> i16 {
-                1
-            }
-        }
+        internal_message!($request, $newest, 2);
+        internal_message!($response, $newest, 1);
         impl Request for $request {
             const KEY: i16 = $key.0;
             type Response = $response;
@@ -232,27 +252,21 @@ internal_call!(BrokerProbeRequest -> BrokerProbeResponse, api::BROKER_PROBE, 0);
 internal_call!(ReplicaLogInfoRequest -> ReplicaLogInfoResponse, api::REPLICA_LOG_INFO, 0);
 internal_call!(ProducerSnapshotRequest -> ProducerSnapshotResponse, api::PRODUCER_SNAPSHOT, 0);
 
-impl Encodable for RaftRequest {
-    fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        check_version::<Self>(version)?;
+impl MessageBody for RaftRequest {
+    fn write(&self, buf: &mut impl ByteBufMut) {
         put_string(buf, &self.principal);
         put_string(buf, &self.cluster_id);
         buf.put_i8(self.kind as i8);
         buf.put_i32(self.target.0);
         put_bytes(buf, &self.body);
         end_of_struct(buf);
-        Ok(())
     }
 
-    fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        check_version::<Self>(version)?;
-        Ok(string_size(&self.principal) + string_size(&self.cluster_id) + 5 + bytes_size(&self.body) + 1)
+    fn size(&self) -> usize {
+        string_size(&self.principal) + string_size(&self.cluster_id) + 5 + bytes_size(&self.body) + 1
     }
-}
 
-impl Decodable for RaftRequest {
-    fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        check_version::<Self>(version)?;
+    fn read(buf: &mut impl ByteBuf) -> anyhow::Result<Self> {
         let request = Self {
             principal: take_string(buf)?,
             cluster_id: take_string(buf)?,
@@ -265,33 +279,26 @@ impl Decodable for RaftRequest {
     }
 }
 
-impl Encodable for RaftResponse {
-    fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        check_version::<Self>(version)?;
+impl MessageBody for RaftResponse {
+    fn write(&self, buf: &mut impl ByteBufMut) {
         buf.put_i16(self.error_code);
         put_bytes(buf, &self.body);
         end_of_struct(buf);
-        Ok(())
     }
 
-    fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        check_version::<Self>(version)?;
-        Ok(2 + bytes_size(&self.body) + 1)
+    fn size(&self) -> usize {
+        2 + bytes_size(&self.body) + 1
     }
-}
 
-impl Decodable for RaftResponse {
-    fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        check_version::<Self>(version)?;
+    fn read(buf: &mut impl ByteBuf) -> anyhow::Result<Self> {
         let response = Self { error_code: buf.try_get_i16()?, body: take_bytes(buf)? };
         skip_tagged_fields(buf)?;
         Ok(response)
     }
 }
 
-impl Encodable for MetadataFetchRequest {
-    fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        check_version::<Self>(version)?;
+impl MessageBody for MetadataFetchRequest {
+    fn write(&self, buf: &mut impl ByteBufMut) {
         put_string(buf, &self.principal);
         put_string(buf, &self.cluster_id);
         buf.put_i32(self.broker_id.0);
@@ -299,18 +306,13 @@ impl Encodable for MetadataFetchRequest {
         buf.put_i32(self.max_wait_ms);
         buf.put_i32(self.max_bytes);
         put_tagged_u64(buf, self.term_id.map(|id| id.0));
-        Ok(())
     }
 
-    fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        check_version::<Self>(version)?;
-        Ok(string_size(&self.principal) + string_size(&self.cluster_id) + 20 + tagged_u64_size(self.term_id.is_some()))
+    fn size(&self) -> usize {
+        string_size(&self.principal) + string_size(&self.cluster_id) + 20 + tagged_u64_size(self.term_id.is_some())
     }
-}
 
-impl Decodable for MetadataFetchRequest {
-    fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        check_version::<Self>(version)?;
+    fn read(buf: &mut impl ByteBuf) -> anyhow::Result<Self> {
         Ok(Self {
             principal: take_string(buf)?,
             cluster_id: take_string(buf)?,
@@ -323,9 +325,8 @@ impl Decodable for MetadataFetchRequest {
     }
 }
 
-impl Encodable for MetadataFetchResponse {
-    fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        check_version::<Self>(version)?;
+impl MessageBody for MetadataFetchResponse {
+    fn write(&self, buf: &mut impl ByteBufMut) {
         buf.put_i16(self.error_code);
         buf.put_i32(self.leader_id.0);
         buf.put_i64(self.end.0);
@@ -344,20 +345,15 @@ impl Encodable for MetadataFetchResponse {
             put_bytes(buf, record);
         }
         end_of_struct(buf);
-        Ok(())
     }
 
-    fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        check_version::<Self>(version)?;
+    fn size(&self) -> usize {
         let snapshot = self.snapshot.as_ref().map_or(1, |(_, image)| 1 + 8 + bytes_size(image) + 1);
         let records: usize = self.records.iter().map(bytes_size).sum();
-        Ok(14 + snapshot + 8 + unsigned_size(self.records.len() + 1) + records + 1)
+        14 + snapshot + 8 + unsigned_size(self.records.len() + 1) + records + 1
     }
-}
 
-impl Decodable for MetadataFetchResponse {
-    fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        check_version::<Self>(version)?;
+    fn read(buf: &mut impl ByteBuf) -> anyhow::Result<Self> {
         let error_code = buf.try_get_i16()?;
         let leader_id = BrokerId(buf.try_get_i32()?);
         let end = MetadataOffset(buf.try_get_i64()?);
@@ -380,25 +376,19 @@ impl Decodable for MetadataFetchResponse {
     }
 }
 
-impl Encodable for BrokerProbeRequest {
-    fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        check_version::<Self>(version)?;
+impl MessageBody for BrokerProbeRequest {
+    fn write(&self, buf: &mut impl ByteBufMut) {
         put_string(buf, &self.principal);
         put_string(buf, &self.cluster_id);
         buf.put_i32(self.controller_id.0);
         end_of_struct(buf);
-        Ok(())
     }
 
-    fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        check_version::<Self>(version)?;
-        Ok(string_size(&self.principal) + string_size(&self.cluster_id) + 4 + 1)
+    fn size(&self) -> usize {
+        string_size(&self.principal) + string_size(&self.cluster_id) + 4 + 1
     }
-}
 
-impl Decodable for BrokerProbeRequest {
-    fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        check_version::<Self>(version)?;
+    fn read(buf: &mut impl ByteBuf) -> anyhow::Result<Self> {
         let request = Self {
             principal: take_string(buf)?,
             cluster_id: take_string(buf)?,
@@ -409,26 +399,20 @@ impl Decodable for BrokerProbeRequest {
     }
 }
 
-impl Encodable for BrokerProbeResponse {
-    fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        check_version::<Self>(version)?;
+impl MessageBody for BrokerProbeResponse {
+    fn write(&self, buf: &mut impl ByteBufMut) {
         buf.put_i16(self.error_code);
         buf.put_i32(self.broker_id.0);
         buf.put_i64(self.broker_epoch.0);
         buf.put_slice(self.incarnation_id.0.as_bytes());
         end_of_struct(buf);
-        Ok(())
     }
 
-    fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        check_version::<Self>(version)?;
-        Ok(2 + 4 + 8 + 16 + 1)
+    fn size(&self) -> usize {
+        2 + 4 + 8 + 16 + 1
     }
-}
 
-impl Decodable for BrokerProbeResponse {
-    fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        check_version::<Self>(version)?;
+    fn read(buf: &mut impl ByteBuf) -> anyhow::Result<Self> {
         let error_code = buf.try_get_i16()?;
         let broker_id = BrokerId(buf.try_get_i32()?);
         let broker_epoch = BrokerEpoch(buf.try_get_i64()?);
@@ -440,9 +424,8 @@ impl Decodable for BrokerProbeResponse {
     }
 }
 
-impl Encodable for ReplicaLogInfoRequest {
-    fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        check_version::<Self>(version)?;
+impl MessageBody for ReplicaLogInfoRequest {
+    fn write(&self, buf: &mut impl ByteBufMut) {
         put_string(buf, &self.principal);
         put_string(buf, &self.cluster_id);
         buf.put_i32(self.broker_id.0);
@@ -467,23 +450,18 @@ impl Encodable for ReplicaLogInfoRequest {
             end_of_struct(buf);
         }
         end_of_struct(buf);
-        Ok(())
     }
 
-    fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        check_version::<Self>(version)?;
+    fn size(&self) -> usize {
         let names = string_size(&self.principal) + string_size(&self.cluster_id);
         let replicas = self.replicas.iter().map(|info| {
             let epochs = info.log.as_ref().map_or(0, |log| log.epochs.len());
             46 + unsigned_size(epochs + 1) + epochs * 13
         });
-        Ok(names + 12 + unsigned_size(self.replicas.len() + 1) + replicas.sum::<usize>() + 1)
+        names + 12 + unsigned_size(self.replicas.len() + 1) + replicas.sum::<usize>() + 1
     }
-}
 
-impl Decodable for ReplicaLogInfoRequest {
-    fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        check_version::<Self>(version)?;
+    fn read(buf: &mut impl ByteBuf) -> anyhow::Result<Self> {
         let (principal, cluster_id) = (take_string(buf)?, take_string(buf)?);
         let (broker_id, broker_epoch) = (BrokerId(buf.try_get_i32()?), BrokerEpoch(buf.try_get_i64()?));
         let mut replicas = Vec::new();
@@ -510,23 +488,17 @@ impl Decodable for ReplicaLogInfoRequest {
     }
 }
 
-impl Encodable for ReplicaLogInfoResponse {
-    fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        check_version::<Self>(version)?;
+impl MessageBody for ReplicaLogInfoResponse {
+    fn write(&self, buf: &mut impl ByteBufMut) {
         buf.put_i16(self.error_code);
         end_of_struct(buf);
-        Ok(())
     }
 
-    fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        check_version::<Self>(version)?;
-        Ok(3)
+    fn size(&self) -> usize {
+        3
     }
-}
 
-impl Decodable for ReplicaLogInfoResponse {
-    fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        check_version::<Self>(version)?;
+    fn read(buf: &mut impl ByteBuf) -> anyhow::Result<Self> {
         let response = Self { error_code: buf.try_get_i16()? };
         skip_tagged_fields(buf)?;
         Ok(response)

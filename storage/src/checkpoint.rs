@@ -4,10 +4,10 @@
 //! A file has a version, a count, and a line `<topic> <partition> <offset>` for each partition
 //! (`OffsetCheckpointFile.java`).
 
-use crate::error::LogError;
+use crate::{error::LogError, recovery::read_if_present};
 use protocol::ids::{Offset, PartitionIndex};
 use runtime::disk::Disk;
-use std::{collections::BTreeMap, fmt::Write, io};
+use std::{collections::BTreeMap, fmt::Write};
 
 /// Holds each log's recovery point: the offset below which the log is durable.
 pub const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";
@@ -81,12 +81,9 @@ impl Checkpoint {
     /// If the file is unreadable or malformed. The caller decides how to proceed: treating the offsets as unknown is
     /// always safe (the whole log is recovered, and no high watermark is assumed).
     pub fn read(disk: &Disk, name: &str) -> Result<Self, LogError> {
-        match disk.read(name) {
-            Ok(bytes) => Self::parse(&String::from_utf8_lossy(&bytes))
-                .map_err(|reason| LogError::Malformed { path: name.to_owned(), reason }),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
-            Err(error) => Err(LogError::io("read", name, error)),
-        }
+        let Some(bytes) = read_if_present(disk, name)? else { return Ok(Self::default()) };
+        Self::parse(&String::from_utf8_lossy(&bytes))
+            .map_err(|reason| LogError::Malformed { path: name.to_owned(), reason })
     }
 
     /// Durably replaces the checkpoint file `name` at the disk's root. A crash leaves either the old or the new

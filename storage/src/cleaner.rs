@@ -42,7 +42,7 @@ use crate::{
     event::CleanedBatch,
     gap_index::{GAP_INDEX, GapEntries, GapIndex},
     leader_epochs::LeaderEpochs,
-    log::read,
+    log::read_valid,
     producer_state::EndTransactionMarker,
     recovery,
     segment::{HeaderIterator, Segment, corrupt, stem},
@@ -458,8 +458,7 @@ impl SourceSegment {
 
     fn marker_at(&self, position: u64) -> Result<Option<EndTransactionMarker>, LogError> {
         let mut reader = BatchReader::new(self.file.clone(), self.size, 0);
-        let batch = read(reader.batch(position), &self.stem, position)?;
-        let (_, bytes) = batch.map_err(|reason| corrupt(&self.stem, position, reason))?;
+        let (_, bytes) = read_valid(reader.batch(position), &self.stem, position)?;
         Ok(recovery::end_transaction_marker(bytes))
     }
 }
@@ -490,8 +489,7 @@ impl CheckedBatches<'_> {
         if at >= source.size {
             return Ok(None);
         }
-        let batch = read(self.reader.batch(at), stem, at)?;
-        let (header, bytes) = batch.map_err(|reason| corrupt(stem, at, reason))?;
+        let (header, bytes) = read_valid(self.reader.batch(at), stem, at)?;
         check_crc(&header, bytes).map_err(|error| corrupt(stem, at, error))?;
         self.gap_entries.check(&header, at).map_err(|reason| corrupt(stem, at, reason))?;
         let fits = header.base_offset >= *offset && header.next_offset() <= source.end_offset;

@@ -5,10 +5,13 @@
 //! deleted or stray.
 
 use crate::error::LogError;
+use crate::recovery::{read_if_present, remove_if_present};
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, PartitionIndex, TopicId, WallMillis};
 use runtime::disk::{DirectoryLock, Disk, OpenMode};
 use std::io;
 use uuid::Uuid;
+
+pub use crate::recovery::{is_unrecovered, mark_corrupt, mark_unrecovered};
 
 /// A file that only reserves disk space: see [`release_reserve`].
 const RESERVE: &str = "reserved-space";
@@ -80,13 +83,9 @@ impl MetaProperties {
     /// # Errors
     /// If the file is unreadable or malformed.
     pub fn read(disk: &Disk) -> Result<Option<Self>, LogError> {
-        match disk.read(META_PROPERTIES) {
-            Ok(bytes) => Self::parse(&String::from_utf8_lossy(&bytes))
-                .map(Some)
-                .map_err(|reason| LogError::Malformed { path: META_PROPERTIES.to_owned(), reason }),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(LogError::io("read", META_PROPERTIES, error)),
-        }
+        let Some(bytes) = read_if_present(disk, META_PROPERTIES)? else { return Ok(None) };
+        let parsed = Self::parse(&String::from_utf8_lossy(&bytes));
+        parsed.map(Some).map_err(|reason| LogError::Malformed { path: META_PROPERTIES.to_owned(), reason })
     }
 
     /// Writes `meta.properties` durably.
@@ -132,11 +131,8 @@ pub async fn take_clean_shutdown(disk: &Disk) -> Result<Option<CleanShutdown>, L
 /// # Errors
 /// On an I/O error.
 pub fn read_clean_shutdown(disk: &Disk) -> Result<Option<CleanShutdown>, LogError> {
-    match disk.read(CLEAN_SHUTDOWN) {
-        Ok(bytes) => Ok(Some(CleanShutdown { broker_epoch: broker_epoch(&String::from_utf8_lossy(&bytes)) })),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(LogError::io("read", CLEAN_SHUTDOWN, error)),
-    }
+    let bytes = read_if_present(disk, CLEAN_SHUTDOWN)?;
+    Ok(bytes.map(|bytes| CleanShutdown { broker_epoch: broker_epoch(&String::from_utf8_lossy(&bytes)) }))
 }
 
 /// Durably deletes the clean shutdown file.
@@ -144,11 +140,7 @@ pub fn read_clean_shutdown(disk: &Disk) -> Result<Option<CleanShutdown>, LogErro
 /// # Errors
 /// On an I/O error.
 pub async fn remove_clean_shutdown(disk: &Disk) -> Result<(), LogError> {
-    match disk.remove_file(CLEAN_SHUTDOWN) {
-        Ok(()) => {}
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(LogError::io("remove", CLEAN_SHUTDOWN, error)),
-    }
+    remove_if_present(disk, CLEAN_SHUTDOWN)?;
     disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))
 }
 
@@ -334,27 +326,6 @@ pub async fn quarantine(disk: &Disk, directory: &str) -> Result<String, LogError
     disk.rename(directory, &to).map_err(|error| LogError::io("rename", directory, error))?;
     disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))?;
     Ok(to)
-}
-
-/// Marks the log in `directory` as corrupt, so that the next start validates all of it.
-///
-/// # Errors
-/// On an I/O error.
-pub fn mark_corrupt(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    crate::recovery::mark_corrupt(disk, directory)
-}
-
-/// Marks a log as not recovered after a crash. Until it is recovered, a clean shutdown does not apply to it.
-///
-/// # Errors
-/// On an I/O error.
-pub fn mark_unrecovered(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    crate::recovery::mark_unrecovered(disk, directory)
-}
-
-/// Whether the log was marked as unrecovered and has not been opened since.
-pub fn is_unrecovered(disk: &Disk, directory: &str) -> bool {
-    crate::recovery::is_unrecovered(disk, directory)
 }
 
 /// Returns the topic id in the directory's `partition.metadata`, if it is readable.

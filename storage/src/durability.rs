@@ -134,6 +134,7 @@ pub(crate) struct Durability {
     task_ended: Notify,
 }
 
+#[derive(Default)]
 struct FlushState {
     /// The number of tasks that are running.
     running_tasks: usize,
@@ -180,21 +181,11 @@ impl Durability {
         epochs: &LeaderEpochs,
     ) -> Arc<Self> {
         let state = FlushState {
-            running_tasks: 0,
             recovery_point: recovery_point.min(log_end_offset),
             recovery_point_max: recovery_point,
-            running: BTreeMap::new(),
-            last_task_id: 0,
             epochs: epochs.encode(),
-            epochs_changed: 0,
-            epochs_durable: 0,
-            dir_changed: 0,
-            dir_durable: 0,
-            barrier: 0,
-            truncations: Vec::new(),
-            aux_files: Vec::new(),
-            aux_registered: 0,
             flushed_at: WallMillis(runtime::time::wall_now()),
+            ..FlushState::default()
         };
         Arc::new(Self {
             disk: disk.clone(),

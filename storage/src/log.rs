@@ -43,8 +43,8 @@ use std::{
 
 pub use deletion::DeletedFiles;
 pub use gaps::Gap;
-pub(crate) use reading::read;
 pub use reading::{InvalidSlice, LogSlice};
+pub(crate) use reading::{read, read_valid};
 pub use timestamps::{TimestampAndOffset, TimestampLookup};
 
 /// How the log was last shut down, which determines the recovery that it needs.
@@ -562,8 +562,7 @@ impl Log {
     pub fn close(&mut self) -> Result<SyncTask, LogError> {
         // Aborts a running compaction, whose thread would delay the exit of the process.
         self.truncations.fetch_add(1, Ordering::AcqRel);
-        self.check_online()?;
-        self.durability.check_no_sync_pending()?;
+        self.check_writable()?;
         let disk = self.disk.clone();
         let written = self.active_mut().write_indexes(&disk);
         let indexes = self.offline_on_error(written)?;

@@ -20,9 +20,8 @@ mod scan;
 mod survey;
 mod validation;
 
-pub(crate) use leftovers::{
-    is_unrecovered, mark_corrupt, mark_gaps, mark_truncated, mark_unrecovered, unmark_truncated,
-};
+pub use leftovers::{is_unrecovered, mark_corrupt, mark_unrecovered};
+pub(crate) use leftovers::{mark_gaps, mark_truncated, unmark_truncated};
 pub(crate) use producers::{end_transaction_marker, latest_snapshot, load_producers};
 
 use crate::{
@@ -328,13 +327,8 @@ impl LogLoader {
             self.epochs_from_headers()?;
         }
         if self.segments.is_empty() {
-            self.segments.push(Segment::open(
-                &self.disk,
-                &self.directory,
-                Offset::ZERO,
-                OpenMode::CreateNew,
-                self.now,
-            )?);
+            let segment = Segment::open(&self.disk, &self.directory, Offset::ZERO, OpenMode::CreateNew, self.now)?;
+            self.segments.push(segment);
             self.dir_changed = true;
         }
         let log_end_offset = self.segments.last().map_or(Offset::ZERO, |active| active.end_offset);
@@ -441,11 +435,7 @@ impl LogLoader {
 
     fn read_epochs(&self) -> Result<Option<LeaderEpochs>, LogError> {
         let path = format!("{}/{EPOCHS_FILE}", self.directory);
-        let bytes = match self.disk.read(&path) {
-            Ok(bytes) => bytes,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(LogError::io("read", path, error)),
-        };
+        let Some(bytes) = read_if_present(&self.disk, &path)? else { return Ok(None) };
         match LeaderEpochs::parse(&String::from_utf8_lossy(&bytes)) {
             // Treat an empty file as missing, because it may have lost its contents. If the log has no epochs, the
             // rebuild finds none.
@@ -583,5 +573,14 @@ pub(crate) fn remove_if_present(disk: &Disk, path: &str) -> Result<(), LogError>
         Ok(()) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(LogError::io("remove", path, error)),
+    }
+}
+
+/// Reads a whole file. Returns `None` if it does not exist.
+pub(crate) fn read_if_present(disk: &Disk, path: &str) -> Result<Option<Vec<u8>>, LogError> {
+    match disk.read(path) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(LogError::io("read", path, error)),
     }
 }

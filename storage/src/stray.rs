@@ -43,9 +43,7 @@ impl StrayCopy {
     /// # Errors
     /// On an I/O error, or if the disk is nearly full.
     pub fn append(&mut self, base_offset: Offset, bytes: &[u8]) -> Result<(), LogError> {
-        if crate::directory::is_nearly_full(&self.disk) {
-            return Err(LogError::io("append to", &self.directory, io::ErrorKind::StorageFull.into()));
-        }
+        self.check_space(0)?;
         if self.segments.is_empty() {
             let created = self.disk.create_directory(&self.directory);
             created.map_err(|error| LogError::io("create", &self.directory, error))?;

@@ -19,9 +19,7 @@ impl Admin {
         };
         let deadline = time::now() + self.timeout;
         let response = self.call_with(request, deadline, |remaining| self.cluster.any_connection(remaining)).await?;
-        if let Some(error) = ClientError::from_code(response.error_code, None) {
-            return Err(error);
-        }
+        ClientError::check(response.error_code, None)?;
         let listed = response.config_resources.iter();
         Ok(listed.filter_map(|one| ConfigResource::from_wire(one.resource_type, one.resource_name.as_str())).collect())
     }

@@ -6,8 +6,8 @@
 
 use super::{ATTEMPT_TIMEOUT, Admin, AdminResults, back_off};
 use crate::cluster::ConnectionPurpose;
-use crate::connection::Connection;
 use crate::error::ClientError;
+use crate::wire::text;
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse, Request, StrBytes};
@@ -67,9 +67,9 @@ impl Admin {
             }
             remaining.retain(|group| results.get(group).is_none_or(should_retry));
             if remaining.is_empty() || !back_off(deadline, &mut failures).await {
-                let unavailable = ClientError::from_code(ErrorCode::CoordinatorNotAvailable.code(), None);
+                let unavailable = ClientError::Broker { code: ErrorCode::CoordinatorNotAvailable, message: None };
                 remaining.retain(|group| !results.contains_key(group));
-                results.extend(remaining.into_iter().filter_map(|group| Some((group, Err(unavailable.clone()?)))));
+                results.extend(remaining.into_iter().map(|group| (group, Err(unavailable.clone()))));
                 return results;
             }
             tracing::debug!(groups = remaining.len(), failures, "retrying coordinator lookup");
@@ -142,7 +142,7 @@ impl Admin {
         for chunk in groups.chunks(batch_size) {
             let named: Vec<&str> = chunk.iter().map(String::as_str).collect();
             let timeout = ATTEMPT_TIMEOUT.min(deadline - time::now());
-            let result = send_request(&connection, version, &handler.build_request(&named, version), timeout).await;
+            let result = connection.call_at_or_close(version, &handler.build_request(&named, version), timeout).await;
             let mut parsed = match result {
                 Ok(response) => handler.handle_response(broker, &named, response),
                 Err(error) => named.iter().map(|group| ((*group).to_owned(), Err(error.clone()))).collect(),
@@ -158,16 +158,6 @@ impl Admin {
         }
         results
     }
-}
-
-async fn send_request<R: Request>(
-    connection: &Connection,
-    version: i16,
-    request: &R,
-    timeout: Duration,
-) -> Result<R::Response, ClientError> {
-    let result = connection.submit(version, request, timeout)?.wait().await;
-    result.inspect_err(|error| error.close_on_timeout(connection))
 }
 
 /// Returns whether the request may succeed later or on another coordinator.
@@ -189,16 +179,11 @@ pub(super) fn is_coordinator_error(code: ErrorCode) -> bool {
 /// Returns the coordinator of each group in a response. A response before version 4 covers only the group `requested`.
 fn coordinators(response: &FindCoordinatorResponse, requested: &str) -> Vec<(String, Result<BrokerId, ClientError>)> {
     let parse = |code, message: &Option<StrBytes>, broker| {
-        let error = ClientError::from_code(code, message.as_ref().map(ToString::to_string));
-        error.map_or(Ok(BrokerId::from(broker)), Err)
+        ClientError::check(code, message.as_deref()).map(|()| BrokerId::from(broker))
     };
     if response.coordinators.is_empty() {
         return vec![(requested.to_owned(), parse(response.error_code, &response.error_message, response.node_id))];
     }
     let found = response.coordinators.iter();
     found.map(|one| (one.key.to_string(), parse(one.error_code, &one.error_message, one.node_id))).collect()
-}
-
-pub(super) fn text(value: &str) -> StrBytes {
-    StrBytes::from_string(value.to_owned())
 }

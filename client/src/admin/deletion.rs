@@ -1,13 +1,13 @@
 //! DeleteRecords: advances the log start offset of partitions, with one request per leader.
 
-use super::{ATTEMPT_TIMEOUT, Admin, back_off};
+use super::{ATTEMPT_TIMEOUT, Admin, back_off, metadata_request};
 use crate::PartitionName;
 use crate::error::ClientError;
+use crate::wire::by_topic;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, Offset, PartitionIndex};
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use protocol::messages::metadata_request::MetadataRequestTopic;
-use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, MetadataRequest, topic_name};
+use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use runtime::time::{self, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,10 +65,7 @@ impl Admin {
         deadline: Instant,
     ) -> Result<(BTreeMap<PartitionName, BrokerId>, DeleteRecordsResults), ClientError> {
         let topics: BTreeSet<&str> = partitions.keys().map(|name| &*name.topic).collect();
-        let named = |name: &str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
-        let request = MetadataRequest::default()
-            .with_topics(Some(topics.into_iter().map(named).collect()))
-            .with_allow_auto_topic_creation(false);
+        let request = metadata_request(topics.into_iter());
         let response = self.call(&request, deadline).await?;
         let (mut leaders, mut failed) = (BTreeMap::new(), DeleteRecordsResults::new());
         for name in partitions.keys() {
@@ -109,17 +106,13 @@ fn by_leader(
 }
 
 fn request(offsets: &RecordsToDelete, timeout_ms: i32) -> DeleteRecordsRequest {
-    let mut topics: BTreeMap<&str, Vec<DeleteRecordsPartition>> = BTreeMap::new();
-    for (name, before) in offsets {
-        let partition = DeleteRecordsPartition::default()
-            .with_partition_index(name.partition.0)
-            .with_offset(before.map_or(HIGH_WATERMARK, |offset| offset.0));
-        topics.entry(&name.topic).or_default().push(partition);
-    }
-    let topic = |(name, partitions): (&str, Vec<DeleteRecordsPartition>)| {
-        DeleteRecordsTopic::default().with_name(topic_name(name)).with_partitions(partitions)
-    };
-    DeleteRecordsRequest::default().with_topics(topics.into_iter().map(topic).collect()).with_timeout_ms(timeout_ms)
+    let partitions = offsets.iter().map(|(name, before)| {
+        let offset = before.map_or(HIGH_WATERMARK, |offset| offset.0);
+        (name, DeleteRecordsPartition::default().with_partition_index(name.partition.0).with_offset(offset))
+    });
+    let topics =
+        by_topic(partitions, |name, entries| DeleteRecordsTopic::default().with_name(name).with_partitions(entries));
+    DeleteRecordsRequest::default().with_topics(topics).with_timeout_ms(timeout_ms)
 }
 
 fn parse_results(response: &DeleteRecordsResponse) -> DeleteRecordsResults {

@@ -2,6 +2,7 @@
 
 use super::Admin;
 use crate::error::ClientError;
+use crate::wire::millis_on_wire;
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::{ApiVersionsRequest, StrBytes, UpdateFeaturesRequest};
 use runtime::time;
@@ -29,12 +30,12 @@ impl Admin {
         let request = UpdateFeaturesRequest::default()
             .with_feature_updates(vec![update])
             .with_validate_only(validate_only)
-            .with_timeout_ms(i32::try_from(self.timeout.as_millis()).unwrap_or(i32::MAX));
+            .with_timeout_ms(millis_on_wire(self.timeout));
         let response = self.call(&request, time::now() + self.timeout).await?;
-        let each = response.results.into_iter().map(|result| (result.error_code, result.error_message));
-        let mut outcomes = std::iter::once((response.error_code, response.error_message)).chain(each);
-        let error =
-            outcomes.find_map(|(code, message)| ClientError::from_code(code, message.map(|text| text.to_string())));
-        error.map_or(Ok(()), Err)
+        ClientError::check(response.error_code, response.error_message.as_deref())?;
+        response
+            .results
+            .iter()
+            .try_for_each(|result| ClientError::check(result.error_code, result.error_message.as_deref()))
     }
 }

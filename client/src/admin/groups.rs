@@ -10,9 +10,10 @@ pub use description::{
 };
 pub use offsets::PartitionResults;
 
-use super::coordinators::{AdminApiHandler, CONNECT_TIMEOUT, is_coordinator_error, text};
+use super::coordinators::{AdminApiHandler, CONNECT_TIMEOUT, is_coordinator_error};
 use super::{Admin, AdminResults, back_off};
 use crate::error::ClientError;
+use crate::wire::text;
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::messages::{
@@ -67,9 +68,7 @@ impl Admin {
         for broker in self.describe_cluster().await?.brokers {
             let connect = |remaining: Duration| self.connection_to(broker.broker_id, remaining.min(CONNECT_TIMEOUT));
             let response = self.call_once(&|_| request.clone(), deadline, &connect).await?;
-            if let Some(error) = ClientError::from_code(response.error_code, None) {
-                return Err(error);
-            }
+            ClientError::check(response.error_code, None)?;
             let groups = response.groups.iter().map(GroupListing::from_wire);
             listed.extend(groups.map(|group| (group.group_id.clone(), group)));
         }
@@ -168,7 +167,7 @@ impl AdminApiHandler for DeleteGroupsHandler {
     }
 
     fn handle_response(&self, _broker: BrokerId, _groups: &[&str], response: DeleteGroupsResponse) -> AdminResults<()> {
-        let result = |code| ClientError::from_code(code, None).map_or(Ok(()), Err);
+        let result = |code| ClientError::check(code, None);
         response.results.iter().map(|group| (group.group_id.to_string(), result(group.error_code))).collect()
     }
 }

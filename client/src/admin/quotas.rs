@@ -60,9 +60,7 @@ impl Admin {
             .with_match(name);
         let request = DescribeClientQuotasRequest::default().with_components(vec![component]).with_strict(true);
         let response = self.call(&request, time::now() + self.timeout).await?;
-        match ClientError::from_code(response.error_code, response.error_message.as_ref().map(ToString::to_string)) {
-            Some(error) => Err(error),
-            None => Ok(response.entries.iter().flatten().map(ClientQuota::from_wire).collect()),
-        }
+        ClientError::check(response.error_code, response.error_message.as_deref())?;
+        Ok(response.entries.iter().flatten().map(ClientQuota::from_wire).collect())
     }
 }

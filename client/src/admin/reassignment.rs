@@ -3,12 +3,11 @@
 use super::{Admin, AdminResults};
 use crate::PartitionName;
 use crate::error::ClientError;
+use crate::wire::{by_topic, indexes_by_topic};
 use protocol::ids::BrokerId;
 use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::messages::elect_leaders_request::TopicPartitions;
-use protocol::messages::{
-    AlterPartitionReassignmentsRequest, ElectLeadersRequest, UnregisterBrokerRequest, topic_name,
-};
+use protocol::messages::{AlterPartitionReassignmentsRequest, ElectLeadersRequest, UnregisterBrokerRequest};
 use runtime::time;
 use std::collections::BTreeMap;
 
@@ -34,30 +33,23 @@ impl Admin {
         partitions: &[PartitionName],
     ) -> Result<AdminResults<()>, ClientError> {
         let deadline = time::now() + self.timeout;
-        let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-        for name in partitions {
-            topics.entry(&name.topic).or_default().push(name.partition.0);
-        }
-        let topic = |(name, partitions): (&str, Vec<i32>)| {
-            TopicPartitions::default().with_topic(topic_name(name)).with_partitions(partitions)
-        };
+        let topics = indexes_by_topic(partitions, |name, indexes| {
+            TopicPartitions::default().with_topic(name).with_partitions(indexes)
+        });
         let election_type = match election {
             ElectionType::Preferred => 0,
             ElectionType::Unclean => 1,
         };
         let request = ElectLeadersRequest::default()
             .with_election_type(election_type)
-            .with_topic_partitions(Some(topics.into_iter().map(topic).collect()))
+            .with_topic_partitions(Some(topics))
             .with_timeout_ms(self.attempt_timeout_ms());
         let response = self.call(&request, deadline).await?;
-        if let Some(error) = ClientError::from_code(response.error_code, None) {
-            return Err(error);
-        }
+        ClientError::check(response.error_code, None)?;
         let mut results = AdminResults::new();
         for topic in &response.replica_election_results {
             for result in &topic.partition_result {
-                let message = result.error_message.as_ref().map(ToString::to_string);
-                let outcome = ClientError::from_code(result.error_code, message).map_or(Ok(()), Err);
+                let outcome = ClientError::check(result.error_code, result.error_message.as_deref());
                 results.insert(format!("{}-{}", topic.topic.as_str(), result.partition_id), outcome);
             }
         }
@@ -71,8 +63,7 @@ impl Admin {
     pub async fn unregister_broker(&self, broker_id: BrokerId) -> Result<(), ClientError> {
         let request = UnregisterBrokerRequest::default().with_broker_id(broker_id.into());
         let response = self.call(&request, time::now() + self.timeout).await?;
-        let message = response.error_message.as_ref().map(ToString::to_string);
-        ClientError::from_code(response.error_code, message).map_or(Ok(()), Err)
+        ClientError::check(response.error_code, response.error_message.as_deref())
     }
 
     /// Reassigns partitions to the given replicas, preferred leader first; `None` cancels the ongoing reassignment
@@ -88,28 +79,21 @@ impl Admin {
         targets: &BTreeMap<PartitionName, Option<Vec<BrokerId>>>,
     ) -> Result<AdminResults<()>, ClientError> {
         let deadline = time::now() + self.timeout;
-        let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
-        for (name, replicas) in targets {
+        let partitions = targets.iter().map(|(name, replicas)| {
             let replicas = replicas.as_ref().map(|replicas| replicas.iter().map(|id| (*id).into()).collect());
-            let partition =
-                ReassignablePartition::default().with_partition_index(name.partition.0).with_replicas(replicas);
-            topics.entry(&name.topic).or_default().push(partition);
-        }
-        let topic = |(name, partitions): (&str, Vec<ReassignablePartition>)| {
-            ReassignableTopic::default().with_name(topic_name(name)).with_partitions(partitions)
-        };
+            (name, ReassignablePartition::default().with_partition_index(name.partition.0).with_replicas(replicas))
+        });
+        let topics =
+            by_topic(partitions, |name, entries| ReassignableTopic::default().with_name(name).with_partitions(entries));
         let request = AlterPartitionReassignmentsRequest::default()
-            .with_topics(topics.into_iter().map(topic).collect())
+            .with_topics(topics)
             .with_timeout_ms(self.attempt_timeout_ms());
         let response = self.call(&request, deadline).await?;
-        if let Some(error) = ClientError::from_code(response.error_code, None) {
-            return Err(error);
-        }
+        ClientError::check(response.error_code, None)?;
         let mut results = AdminResults::new();
         for topic in &response.responses {
             for result in &topic.partitions {
-                let message = result.error_message.as_ref().map(ToString::to_string);
-                let outcome = ClientError::from_code(result.error_code, message).map_or(Ok(()), Err);
+                let outcome = ClientError::check(result.error_code, result.error_message.as_deref());
                 results.insert(format!("{}-{}", topic.name.as_str(), result.partition_index), outcome);
             }
         }

@@ -42,13 +42,10 @@ impl Admin {
         let users = user.map(|name| vec![UserName::default().with_name(StrBytes::from_string(name.to_owned()))]);
         let request = DescribeUserScramCredentialsRequest::default().with_users(users);
         let response = self.call(&request, time::now() + self.timeout).await?;
-        let check = |code: i16, message: Option<&StrBytes>| {
-            ClientError::from_code(code, message.map(ToString::to_string)).map_or(Ok(()), Err)
-        };
-        check(response.error_code, response.error_message.as_ref())?;
+        ClientError::check(response.error_code, response.error_message.as_deref())?;
         let mut credentials = BTreeMap::new();
         for result in response.results.iter().filter(|result| result.error_code != ErrorCode::ResourceNotFound.code()) {
-            check(result.error_code, result.error_message.as_ref())?;
+            ClientError::check(result.error_code, result.error_message.as_deref())?;
             let infos = result.credential_infos.iter().map(ScramCredentialInfo::from_wire);
             credentials.insert(result.user.to_string(), infos.collect());
         }

@@ -168,10 +168,7 @@ async fn fetch_from(
             Connection::connect(&address, options).await?
         }
     };
-    let result = connection.call_with_timeout(request, timeout).await;
-    let response = result.inspect_err(|error| error.close_on_timeout(&connection))?;
-    match ClientError::from_code(response.error_code, None) {
-        Some(error) => Err(error),
-        None => Ok(response),
-    }
+    let response = connection.call_or_close(request, timeout).await?;
+    ClientError::check(response.error_code, None)?;
+    Ok(response)
 }

@@ -177,7 +177,7 @@ impl ClusterView {
             Some((known, _)) => known.clone(),
             None => Arc::from(name.as_str()),
         };
-        let code = ErrorCode::from_code(metadata.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let code = ErrorCode::from_wire(metadata.error_code);
         if code != ErrorCode::None {
             self.errors.insert(name, code);
             return;

@@ -42,7 +42,7 @@ pub(super) async fn negotiate(
     let mut version = LATEST_VERSION;
     for correlation_id in [0, 1] {
         let response = request_versions(wire, options, correlation_id, version).await?;
-        let code = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let code = ErrorCode::from_wire(response.error_code);
         if code == ErrorCode::None {
             let range = |min, max| VersionRange { min, max };
             return Ok(response

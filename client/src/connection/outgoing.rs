@@ -70,8 +70,8 @@ impl<W> SendQueue<W> {
         }
         let (mut frames, mut bytes) = (Vec::<RequestFrame>::new(), 0);
         while let Some(frame) = self.queue.front() {
-            // An interrupted write fails all of its frames. A one-way frame must then be incomplete, or its retry would
-            // duplicate it, so it is the last frame of its write.
+            // An interrupted write fails all of its frames. A one-way frame is not retried then, so it ends its write
+            // and takes no later frame with it.
             if frames.last().is_some_and(|last| last.is_one_way || bytes + frame.bytes.len() > WRITE_BYTES_MAX) {
                 break;
             }

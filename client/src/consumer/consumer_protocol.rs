@@ -6,14 +6,15 @@
 
 use super::membership::Generation;
 use crate::PartitionName;
+use crate::wire::indexes_by_topic;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use protocol::ids::PartitionIndex;
 use protocol::messages::consumer_protocol_assignment::TopicPartition as AssignedTopic;
 use protocol::messages::consumer_protocol_subscription::TopicPartition as OwnedTopic;
 use protocol::messages::{
-    ConsumerProtocolAssignment, ConsumerProtocolSubscription, Decodable, Encodable, StrBytes, TopicName, topic_name,
+    ConsumerProtocolAssignment, ConsumerProtocolSubscription, Decodable, Encodable, StrBytes, TopicName,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The highest known version of both messages. Later versions only add fields, so they are decoded as this one.
@@ -50,14 +51,14 @@ pub enum ConsumerProtocolError {
 
 /// Serializes a subscription with sorted topics and partitions, like `ConsumerProtocol.serializeSubscription`.
 pub fn encode_subscription(subscription: &Subscription) -> Bytes {
-    let owned = by_topic(&subscription.owned)
-        .into_iter()
-        .map(|(topic, partitions)| OwnedTopic::default().with_topic(topic).with_partitions(partitions));
+    let owned = indexes_by_topic(&subscription.owned, |name, indexes| {
+        OwnedTopic::default().with_topic(name).with_partitions(indexes)
+    });
     let topics = subscription.topics.iter().map(|topic| StrBytes::from_string(topic.to_string()));
     let message = ConsumerProtocolSubscription::default()
         .with_topics(topics.collect())
         .with_user_data(subscription.user_data.clone())
-        .with_owned_partitions(owned.collect())
+        .with_owned_partitions(owned)
         .with_generation_id(subscription.generation.map_or(Generation::NONE.0, |generation| generation.0))
         .with_rack_id(subscription.rack.as_ref().map(|rack| StrBytes::from_string(rack.to_string())));
     encode_versioned(&message)
@@ -82,10 +83,10 @@ pub fn decode_subscription(bytes: &Bytes) -> Result<Subscription, ConsumerProtoc
 
 /// Serializes an assignment, like `ConsumerProtocol.serializeAssignment`.
 pub fn encode_assignment(partitions: &BTreeSet<PartitionName>) -> Bytes {
-    let topics = by_topic(partitions)
-        .into_iter()
-        .map(|(topic, partitions)| AssignedTopic::default().with_topic(topic).with_partitions(partitions));
-    encode_versioned(&ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect()))
+    let topics = indexes_by_topic(partitions, |name, indexes| {
+        AssignedTopic::default().with_topic(name).with_partitions(indexes)
+    });
+    encode_versioned(&ConsumerProtocolAssignment::default().with_assigned_partitions(topics))
 }
 
 /// Deserializes an assignment of any version. Empty bytes are an empty assignment: the coordinator sends them to a
@@ -101,14 +102,6 @@ pub fn decode_assignment(bytes: &Bytes) -> Result<BTreeSet<PartitionName>, Consu
     let message: ConsumerProtocolAssignment = decode_versioned(bytes)?;
     let topics = message.assigned_partitions.iter();
     Ok(topics.flat_map(|topic| partitions_of(&topic.topic, &topic.partitions)).collect())
-}
-
-fn by_topic(partitions: &BTreeSet<PartitionName>) -> Vec<(TopicName, Vec<i32>)> {
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for partition in partitions {
-        topics.entry(&partition.topic).or_default().push(partition.partition.0);
-    }
-    topics.into_iter().map(|(topic, partitions)| (topic_name(topic), partitions)).collect()
 }
 
 fn partitions_of(topic: &TopicName, partitions: &[i32]) -> Vec<PartitionName> {

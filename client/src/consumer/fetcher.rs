@@ -11,6 +11,7 @@ use super::{BufferedFetch, IsolationLevel, Shared, now};
 use crate::PartitionName;
 use crate::cluster::{BrokerAddress, ConnectionPurpose, Leader};
 use crate::error::ClientError;
+use crate::wire::millis_on_wire;
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, TopicId, WallMillis};
@@ -232,7 +233,7 @@ async fn fetch(
     }
     let request = FetchRequest::default()
         .with_replica_id(CONSUMER_REPLICA_ID)
-        .with_max_wait_ms(i32::try_from(options.fetch_max_wait.as_millis()).unwrap_or(i32::MAX))
+        .with_max_wait_ms(millis_on_wire(options.fetch_max_wait))
         .with_min_bytes(options.fetch_min_bytes)
         .with_max_bytes(options.fetch_max_bytes)
         .with_isolation_level(i8::from(options.isolation_level == IsolationLevel::ReadCommitted))
@@ -241,11 +242,9 @@ async fn fetch(
     let connection = shared.cluster.connection(broker, ConnectionPurpose::Fetch, options.request_timeout).await?;
     let highest = connection.version_of::<FetchRequest>()?;
     let version = if names.contains_key(&TopicId::ZERO) { highest.min(TOPIC_IDS_MIN_VERSION - 1) } else { highest };
-    let pending = connection.submit(version, &request, options.fetch_max_wait + options.request_timeout)?;
-    let response = pending.wait().await.inspect_err(|error| error.close_on_timeout(&connection))?;
-    if let Some(error) = ClientError::from_code(response.error_code, None) {
-        return Err(error);
-    }
+    let timeout = options.fetch_max_wait + options.request_timeout;
+    let response = connection.call_at_or_close(version, &request, timeout).await?;
+    ClientError::check(response.error_code, None)?;
     Ok(by_partition(shared, response, &names))
 }
 

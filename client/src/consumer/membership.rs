@@ -14,6 +14,7 @@ pub mod session;
 use super::assignors::PartitionCounts;
 use crate::PartitionName;
 use crate::retry::Backoff;
+use crate::wire::{millis, millis_on_wire, text};
 use classic::ClassicMembership;
 use consumer_group::ConsumerProtocolMembership;
 use options::{GroupOptions, GroupProtocol};
@@ -21,7 +22,7 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, TopicId};
 use protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, HeartbeatResponse,
-    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, StrBytes, SyncGroupRequest, SyncGroupResponse,
+    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest, SyncGroupResponse,
 };
 use session::MemberSession;
 use std::collections::{BTreeMap, BTreeSet};
@@ -332,16 +333,4 @@ pub fn new(
             Box::new(ConsumerProtocolMembership::new(session, consumer.clone(), member_id()))
         }
     }
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-fn millis_on_wire(duration: Duration) -> i32 {
-    i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }

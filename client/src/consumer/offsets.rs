@@ -5,11 +5,12 @@
 use crate::PartitionName;
 use crate::cluster::{Cluster, ConnectionPurpose, Leader};
 use crate::error::ClientError;
+use crate::wire::by_topic;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{LeaderEpoch, Offset, WallMillis};
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
-use protocol::messages::{ListOffsetsRequest, OffsetForLeaderEpochRequest, WireBrokerId, topic_name};
+use protocol::messages::{ListOffsetsRequest, OffsetForLeaderEpochRequest, WireBrokerId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,26 +45,21 @@ pub(super) async fn list_offsets(
     timeout: Duration,
 ) -> Result<PartitionResponses<ListedOffset>, ClientError> {
     let Some((_, leader, _)) = partitions.first() else { return Ok(BTreeMap::new()) };
-    let mut topics: BTreeMap<Arc<str>, ListOffsetsTopic> = BTreeMap::new();
-    for (partition, leader, timestamp) in partitions {
-        let topic = topics.entry(partition.topic.clone());
-        let topic = topic.or_insert_with(|| ListOffsetsTopic::default().with_name(topic_name(&partition.topic)));
-        topic.partitions.push(
-            ListOffsetsPartition::default()
-                .with_partition_index(partition.partition.0)
-                .with_current_leader_epoch(leader.leader_epoch.0)
-                .with_timestamp(timestamp.0),
-        );
-    }
+    let entries = partitions.iter().map(|(tp, leader, timestamp)| {
+        let entry = ListOffsetsPartition::default()
+            .with_partition_index(tp.partition.0)
+            .with_current_leader_epoch(leader.leader_epoch.0)
+            .with_timestamp(timestamp.0);
+        (tp, entry)
+    });
+    let topics =
+        by_topic(entries, |name, entries| ListOffsetsTopic::default().with_name(name).with_partitions(entries));
     let request = ListOffsetsRequest::default()
         .with_replica_id(CONSUMER_REPLICA_ID)
         .with_isolation_level(i8::from(read_committed))
-        .with_topics(topics.into_values().collect());
+        .with_topics(topics);
     let connection = cluster.connection(leader.broker, ConnectionPurpose::General, timeout).await?;
-    let response = connection
-        .call_with_timeout(&request, timeout)
-        .await
-        .inspect_err(|error| error.close_on_timeout(&connection))?;
+    let response = connection.call_or_close(&request, timeout).await?;
     let mut results = BTreeMap::new();
     for topic in &response.topics {
         let name: Arc<str> = Arc::from(topic.name.as_str());
@@ -88,25 +84,18 @@ pub(super) async fn epoch_end_offsets(
     timeout: Duration,
 ) -> Result<PartitionResponses<Option<(LeaderEpoch, Offset)>>, ClientError> {
     let Some((_, leader, _)) = partitions.first() else { return Ok(BTreeMap::new()) };
-    let mut topics: BTreeMap<Arc<str>, OffsetForLeaderTopic> = BTreeMap::new();
-    for (partition, leader, leader_epoch) in partitions {
-        let topic = topics.entry(partition.topic.clone());
-        let topic = topic.or_insert_with(|| OffsetForLeaderTopic::default().with_topic(topic_name(&partition.topic)));
-        topic.partitions.push(
-            OffsetForLeaderPartition::default()
-                .with_partition(partition.partition.0)
-                .with_current_leader_epoch(leader.leader_epoch.0)
-                .with_leader_epoch(leader_epoch.0),
-        );
-    }
-    let request = OffsetForLeaderEpochRequest::default()
-        .with_replica_id(CONSUMER_REPLICA_ID)
-        .with_topics(topics.into_values().collect());
+    let entries = partitions.iter().map(|(tp, leader, leader_epoch)| {
+        let entry = OffsetForLeaderPartition::default()
+            .with_partition(tp.partition.0)
+            .with_current_leader_epoch(leader.leader_epoch.0)
+            .with_leader_epoch(leader_epoch.0);
+        (tp, entry)
+    });
+    let topics =
+        by_topic(entries, |name, entries| OffsetForLeaderTopic::default().with_topic(name).with_partitions(entries));
+    let request = OffsetForLeaderEpochRequest::default().with_replica_id(CONSUMER_REPLICA_ID).with_topics(topics);
     let connection = cluster.connection(leader.broker, ConnectionPurpose::General, timeout).await?;
-    let response = connection
-        .call_with_timeout(&request, timeout)
-        .await
-        .inspect_err(|error| error.close_on_timeout(&connection))?;
+    let response = connection.call_or_close(&request, timeout).await?;
     let mut results = BTreeMap::new();
     for topic in &response.topics {
         let name: Arc<str> = Arc::from(topic.topic.as_str());

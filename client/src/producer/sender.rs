@@ -5,7 +5,7 @@
 
 use super::accumulator::{LeaderRoute, ReadyRequest};
 use super::batch::ProducerBatch;
-use super::outcome::{AttemptResult, ProduceError, ProduceErrorKind, classify_code, classify_error};
+use super::outcome::{AttemptResult, ProduceError, ProduceErrorKind, RetryAction, classify_code, classify_error};
 use super::sequence::ProducerIdAndEpoch;
 use super::{Acks, Shared, Waiter, millis, now};
 use crate::PartitionName;
@@ -213,7 +213,14 @@ fn handle_response(shared: &Shared, request: ReadyRequest<Waiter>, result: Resul
     let response = match result {
         Ok(response) => response,
         Err(error) => {
-            let attempt = classify_error(error);
+            let mut attempt = classify_error(error);
+            // `acks=0` delivers at most once, and a write that has begun may still reach the broker.
+            if let AttemptResult::Failed(failure) = &mut attempt
+                && failure.may_be_appended
+                && shared.options.acks == Acks::None
+            {
+                failure.action = RetryAction::Fail;
+            }
             complete_attempts(
                 shared,
                 broker,
@@ -338,15 +345,10 @@ async fn init_producer_id(shared: &Shared) -> Result<ProducerIdAndEpoch, ClientE
         .with_transaction_timeout_ms(i32::MAX)
         .with_producer_id(WireProducerId(-1))
         .with_producer_epoch(-1);
-    let result = connection.call_with_timeout(&request, INIT_PRODUCER_ID_TIMEOUT).await;
-    let response = result.inspect_err(|error| error.close_on_timeout(&connection))?;
-    match ClientError::from_code(response.error_code, None) {
-        Some(error) => Err(error),
-        None => Ok(ProducerIdAndEpoch {
-            producer_id: response.producer_id.into(),
-            producer_epoch: protocol::ids::ProducerEpoch(response.producer_epoch),
-        }),
-    }
+    let response = connection.call_or_close(&request, INIT_PRODUCER_ID_TIMEOUT).await?;
+    ClientError::check(response.error_code, None)?;
+    let producer_epoch = protocol::ids::ProducerEpoch(response.producer_epoch);
+    Ok(ProducerIdAndEpoch { producer_id: response.producer_id.into(), producer_epoch })
 }
 
 /// Returns whether an InitProducerId error is permanent, so that a retry cannot succeed.

@@ -273,16 +273,12 @@ fn close_writes_all_records_with_acks_zero() {
 }
 
 #[test]
-fn record_fails_with_acks_zero_when_broker_does_not_read() {
+fn record_fails_without_retry_with_acks_zero_when_broker_does_not_read() {
+    const TIMEOUT: Duration = Duration::from_millis(50);
     run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
-        let options = ProducerOptions {
-            acks: Acks::None,
-            request_bytes: 32 << 20,
-            request_timeout: Duration::from_millis(50),
-            retries_max: 0,
-            ..options()
-        };
+        let options =
+            ProducerOptions { acks: Acks::None, request_bytes: 32 << 20, request_timeout: TIMEOUT, ..options() };
         let producer = Producer::new(cluster.client(), options);
         cluster.inject(api::PRODUCE, [RequestFault::Delay(Duration::from_secs(600))]);
         producer.send(TOPIC, Some(P0), numbered(0)).await.expect("the socket accepts a small request");
@@ -290,7 +286,8 @@ fn record_fails_with_acks_zero_when_broker_does_not_read() {
         // The record exceeds the capacity of any socket buffer.
         let large = ProducerRecord::value(vec![0; 24 << 20]);
         let error = producer.send(TOPIC, Some(P0), large).await.expect_err("the request is not written");
-        assert!(matches!(error.cause, ClientError::Timeout { sent: true, .. }), "{error:?}");
+        assert!(matches!(error.cause, ClientError::Timeout { sent: true, after, .. } if after == TIMEOUT), "{error:?}");
+        assert_eq!(error.kind, ProduceErrorKind::Unknown);
     });
 }
 

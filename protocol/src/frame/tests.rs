@@ -142,23 +142,8 @@ fn unsupported_api_versions_response_decodes_as_version_0() {
     let response = decode_response::<ApiVersionsRequest>(4, frame.slice(LENGTH_BYTES..)).unwrap();
     assert_eq!(response.error_code, ErrorCode::UnsupportedVersion.code());
     assert_eq!(response.api_keys.len(), 1);
-    let api = api::find(api::API_VERSIONS).unwrap();
-    assert_eq!(common_version(api, &response), Some(4));
-}
-
-#[test]
-fn common_version_is_highest_supported_by_both_sides() {
-    let response = |min, max| {
-        let range = crate::messages::api_versions_response::ApiVersion::default();
-        ApiVersionsResponse::default()
-            .with_api_keys(vec![range.with_api_key(api::FETCH.0).with_min_version(min).with_max_version(max)])
-    };
-    let fetch = api::find(api::FETCH).unwrap();
-    assert_eq!(common_version(fetch, &response(0, 30)), Some(18));
-    assert_eq!(common_version(fetch, &response(4, 11)), Some(11));
-    assert_eq!(common_version(fetch, &response(0, 3)), None);
-    assert_eq!(common_version(fetch, &response(19, 30)), None);
-    assert_eq!(common_version(api::find(api::PRODUCE).unwrap(), &response(0, 9)), None);
+    let range = &response.api_keys[0];
+    assert_eq!((range.api_key, range.min_version, range.max_version), (api::API_VERSIONS.0, 0, 4));
 }
 
 #[test]

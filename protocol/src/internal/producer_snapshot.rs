@@ -1,11 +1,11 @@
 //! The RPC with which a follower fetches the producer state that precedes the start of its empty log.
 
-use super::check_version;
+use super::MessageBody;
 use super::wire::{
     end_of_struct, put_bytes, put_string, skip_tagged_fields, string_size, take_bytes, take_string, unsigned_size,
 };
 use crate::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
-use crate::messages::{ByteBuf, ByteBufMut, Decodable, Encodable};
+use crate::messages::{ByteBuf, ByteBufMut};
 use bytes::Bytes;
 
 /// API key 20004, follower to leader: requests the idempotent producer state for the records below an offset.
@@ -30,27 +30,21 @@ pub struct ProducerSnapshotResponse {
     pub snapshot: Bytes,
 }
 
-impl Encodable for ProducerSnapshotRequest {
-    fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        check_version::<Self>(version)?;
+impl MessageBody for ProducerSnapshotRequest {
+    fn write(&self, buf: &mut impl ByteBufMut) {
         put_string(buf, &self.principal);
         buf.put_u128(self.partition.topic_id.0.as_u128());
         buf.put_i32(self.partition.partition.0);
         buf.put_i32(self.current_leader_epoch.0);
         buf.put_i64(self.offset.0);
         end_of_struct(buf);
-        Ok(())
     }
 
-    fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        check_version::<Self>(version)?;
-        Ok(string_size(&self.principal) + 16 + 4 + 4 + 8 + 1)
+    fn size(&self) -> usize {
+        string_size(&self.principal) + 16 + 4 + 4 + 8 + 1
     }
-}
 
-impl Decodable for ProducerSnapshotRequest {
-    fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        check_version::<Self>(version)?;
+    fn read(buf: &mut impl ByteBuf) -> anyhow::Result<Self> {
         let request = Self {
             principal: take_string(buf)?,
             partition: TopicPartition {
@@ -65,24 +59,18 @@ impl Decodable for ProducerSnapshotRequest {
     }
 }
 
-impl Encodable for ProducerSnapshotResponse {
-    fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        check_version::<Self>(version)?;
+impl MessageBody for ProducerSnapshotResponse {
+    fn write(&self, buf: &mut impl ByteBufMut) {
         buf.put_i16(self.error_code);
         put_bytes(buf, &self.snapshot);
         end_of_struct(buf);
-        Ok(())
     }
 
-    fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        check_version::<Self>(version)?;
-        Ok(2 + unsigned_size(self.snapshot.len() + 1) + self.snapshot.len() + 1)
+    fn size(&self) -> usize {
+        2 + unsigned_size(self.snapshot.len() + 1) + self.snapshot.len() + 1
     }
-}
 
-impl Decodable for ProducerSnapshotResponse {
-    fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        check_version::<Self>(version)?;
+    fn read(buf: &mut impl ByteBuf) -> anyhow::Result<Self> {
         let response = Self { error_code: buf.try_get_i16()?, snapshot: take_bytes(buf)? };
         skip_tagged_fields(buf)?;
         Ok(response)

@@ -67,8 +67,7 @@ impl PreviousBatch {
     fn check(&self) -> Result<(), LogError> {
         let Self { stem, file, span, .. } = self;
         let mut reader = BatchReader::new(file.clone(), span.end, HEADER_BYTES);
-        let (header, bytes) = read(reader.batch(span.position), stem, span.position)?
-            .map_err(|reason| corrupt(stem, span.position, reason))?;
+        let (header, bytes) = read_valid(reader.batch(span.position), stem, span.position)?;
         check_crc(&header, bytes).map_err(|error| corrupt(stem, span.position, error))?;
         self.check_base_offset(&header)
     }
@@ -77,8 +76,8 @@ impl PreviousBatch {
     fn check_header(&self) -> Result<(), LogError> {
         let Self { stem, file, span, .. } = self;
         let mut reader = BatchReader::new(file.clone(), span.end, HEADER_BYTES);
-        let header = read(reader.header(span.position), stem, span.position)?;
-        self.check_base_offset(&header.map_err(|reason| corrupt(stem, span.position, reason))?)
+        let header = read_valid(reader.header(span.position), stem, span.position)?;
+        self.check_base_offset(&header)
     }
 
     fn check_base_offset(&self, header: &BatchHeader) -> Result<(), LogError> {
@@ -148,13 +147,13 @@ impl LogSlice {
         let gap_entries = expected.gap_index.entries(&expected.stem, at..end)?;
         let mut offset = self.base_offset;
         while at < end {
-            let header = read(reader.header(at), &expected.stem, at)?.map_err(|reason| corrupt(at, reason))?;
+            let header = read_valid(reader.header(at), &expected.stem, at)?;
             if header.base_offset < offset {
                 return Err(corrupt(at, format!("offset {} where {offset} was expected", header.base_offset)));
             }
             *valid = BatchBoundary { position: at, offset };
             gap_entries.check(&header, at).map_err(|reason| corrupt(at, reason))?;
-            let (_, bytes) = read(reader.batch(at), &expected.stem, at)?.map_err(|reason| corrupt(at, reason))?;
+            let (_, bytes) = read_valid(reader.batch(at), &expected.stem, at)?;
             check_crc(&header, bytes).map_err(|error| corrupt(at, error.to_string()))?;
             if header.last_offset_delta < 0 {
                 return Err(corrupt(at, format!("invalid last offset delta {}", header.last_offset_delta)));
@@ -174,8 +173,7 @@ impl LogSlice {
         }
         let next = if at < expected.end.position {
             let mut following = BatchReader::new(self.slice.file.clone(), expected.end.position, HEADER_BYTES);
-            let header = read(following.header(at), &expected.stem, at)?;
-            header.map_err(|reason| corrupt(at, reason))?.base_offset
+            read_valid(following.header(at), &expected.stem, at)?.base_offset
         } else {
             expected.end.offset
         };
@@ -201,6 +199,11 @@ pub(crate) fn read<T>(result: io::Result<T>, stem: &str, at: u64) -> Result<T, L
         io::ErrorKind::UnexpectedEof => corrupt(stem, at, "unexpected end of file"),
         _ => LogError::io("read", format!("{stem}.log"), error),
     })
+}
+
+/// Like [`read`], for a result of [`BatchReader`]: an invalid batch is corruption too.
+pub(crate) fn read_valid<T>(result: io::Result<Result<T, String>>, stem: &str, at: u64) -> Result<T, LogError> {
+    read(result, stem, at)?.map_err(|reason| corrupt(stem, at, reason))
 }
 
 impl Log {

@@ -239,8 +239,11 @@ impl Log {
         }
         self.producers.remove_transactions_below(offset);
         let partition = self.partition;
-        let kept = self.segments.iter().filter(|segment| segment.end_offset > offset).map(|segment| segment.size);
-        runtime::observe::emit(|| LogEvent::StartAdvanced { partition, to: offset, kept_bytes: kept.sum() });
+        runtime::observe::emit(|| LogEvent::StartAdvanced {
+            partition,
+            to: offset,
+            kept_bytes: self.size_from(offset),
+        });
         self.emit_epochs();
         Ok(())
     }

@@ -32,14 +32,16 @@ const CORRUPT_MARKER: &str = "damaged";
 /// Marker file: the log was not recovered after a crash, so a later clean shutdown does not apply to it.
 const UNRECOVERED_MARKER: &str = "unrecovered";
 
-/// Creates the [`UNRECOVERED_MARKER`] file.
-pub(crate) fn mark_unrecovered(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    let path = format!("{directory}/{UNRECOVERED_MARKER}");
-    disk.open(&path, OpenMode::Create).map(drop).map_err(|error| LogError::io("create", path, error))
+/// Marks a log as not recovered after a crash. Until it is recovered, a clean shutdown does not apply to it.
+///
+/// # Errors
+/// On an I/O error.
+pub fn mark_unrecovered(disk: &Disk, directory: &str) -> Result<(), LogError> {
+    create_marker(disk, directory, UNRECOVERED_MARKER).map(drop)
 }
 
-/// Returns whether the [`UNRECOVERED_MARKER`] file exists.
-pub(crate) fn is_unrecovered(disk: &Disk, directory: &str) -> bool {
+/// Whether the log was marked as unrecovered and has not been opened since.
+pub fn is_unrecovered(disk: &Disk, directory: &str) -> bool {
     disk.exists(&format!("{directory}/{UNRECOVERED_MARKER}"))
 }
 
@@ -54,8 +56,7 @@ const TRUNCATED_MARKER: &str = "truncated";
 
 /// Creates the [`TRUNCATED_MARKER`] file. It needs no fsync: after a power loss, all readable data is durable.
 pub(crate) fn mark_truncated(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    let path = format!("{directory}/{TRUNCATED_MARKER}");
-    disk.open(&path, OpenMode::Create).map(drop).map_err(|error| LogError::io("create", path, error))
+    create_marker(disk, directory, TRUNCATED_MARKER).map(drop)
 }
 
 /// Removes the [`TRUNCATED_MARKER`] file.
@@ -63,10 +64,12 @@ pub(crate) fn unmark_truncated(disk: &Disk, directory: &str) -> Result<(), LogEr
     remove_if_present(disk, &format!("{directory}/{TRUNCATED_MARKER}"))
 }
 
-/// Creates the [`CORRUPT_MARKER`] file, which makes the next startup validate the whole log.
-pub(crate) fn mark_corrupt(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    let path = format!("{directory}/{CORRUPT_MARKER}");
-    disk.open(&path, OpenMode::Create).map(drop).map_err(|error| LogError::io("create", path, error))
+/// Marks the log in `directory` as corrupt, so that the next start validates all of it.
+///
+/// # Errors
+/// On an I/O error.
+pub fn mark_corrupt(disk: &Disk, directory: &str) -> Result<(), LogError> {
+    create_marker(disk, directory, CORRUPT_MARKER).map(drop)
 }
 
 /// Removes the [`CORRUPT_MARKER`] file.
@@ -79,7 +82,11 @@ pub(super) const COMPACTED_BY_KAFKA: &[u8] = b"kafka";
 
 /// Creates the [`COMPACTED_MARKER`] file and returns it for the caller to fsync.
 pub(crate) fn mark_gaps(disk: &Disk, directory: &str) -> Result<File, LogError> {
-    let path = format!("{directory}/{COMPACTED_MARKER}");
+    create_marker(disk, directory, COMPACTED_MARKER)
+}
+
+fn create_marker(disk: &Disk, directory: &str, name: &str) -> Result<File, LogError> {
+    let path = format!("{directory}/{name}");
     disk.open(&path, OpenMode::Create).map_err(|error| LogError::io("create", path, error))
 }
 

@@ -1,5 +1,6 @@
 //! Producer state recovery: loads the latest producer snapshot and replays the batches after it.
 
+use super::read_if_present;
 use crate::{
     error::LogError,
     log::Log,
@@ -11,7 +12,7 @@ use protocol::{
     record_batch::{BatchHeader, records},
 };
 use runtime::disk::OpenMode;
-use std::{collections::BTreeSet, io};
+use std::collections::BTreeSet;
 
 /// The size limit for decoding a control batch, which holds one small record.
 const MARKER_BYTES_MAX: usize = 64 << 10;
@@ -33,11 +34,7 @@ pub(crate) fn end_transaction_marker(batch: &[u8]) -> Option<EndTransactionMarke
 pub(crate) fn latest_snapshot(log: &Log, now: WallMillis) -> Result<Option<ProducerState>, LogError> {
     for offset in log.snapshots.range(..=log.log_end_offset()).rev() {
         let path = format!("{}.snapshot", stem(&log.directory, *offset));
-        let bytes = match log.disk.read(&path) {
-            Ok(bytes) => bytes,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            Err(error) => return Err(LogError::io("read", path, error)),
-        };
+        let Some(bytes) = read_if_present(&log.disk, &path)? else { continue };
         match ProducerState::decode_snapshot(&bytes, *offset, now, log.config.producer_id_expiration_ms) {
             Ok(state) => return Ok(Some(state)),
             Err(error) => {

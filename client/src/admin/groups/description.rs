@@ -207,10 +207,7 @@ impl GroupDescription {
         coordinator: BrokerId,
         group: &describe_groups_response::DescribedGroup,
     ) -> Result<Self, ClientError> {
-        let message = group.error_message.as_ref().map(ToString::to_string);
-        if let Some(error) = ClientError::from_code(group.error_code, message) {
-            return Err(error);
-        }
+        ClientError::check(group.error_code, group.error_message.as_deref())?;
         let state = GroupState::from_name(&group.group_state);
         if state == GroupState::Dead {
             return Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, message: None });
@@ -248,10 +245,7 @@ impl GroupDescription {
         coordinator: BrokerId,
         group: &consumer_group_describe_response::DescribedGroup,
     ) -> Result<Self, ClientError> {
-        let message = group.error_message.as_ref().map(ToString::to_string);
-        if let Some(error) = ClientError::from_code(group.error_code, message) {
-            return Err(error);
-        }
+        ClientError::check(group.error_code, group.error_message.as_deref())?;
         let members = group.members.iter().map(|member| MemberDescription {
             member_id: MemberId::from(member.member_id.as_str()),
             instance_id: member.instance_id.as_ref().map(ToString::to_string),

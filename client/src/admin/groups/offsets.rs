@@ -1,18 +1,18 @@
 //! Lists, alters and deletes the committed offsets of consumer groups.
 
-use super::{AdminApiHandler, AdminResults, is_coordinator_error, text};
+use super::{AdminApiHandler, AdminResults, is_coordinator_error};
 use crate::PartitionName;
 use crate::admin::Admin;
 use crate::consumer::OffsetAndMetadata;
-use crate::consumer::group::offset_commit::OffsetMap;
+use crate::consumer::group::offset_commit::{OffsetMap, commit_topics};
 use crate::error::ClientError;
-use protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex};
-use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use crate::wire::{by_topic, text};
+use protocol::ids::{BrokerId, PartitionIndex};
 use protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::messages::{
     GroupId, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest,
-    OffsetFetchResponse, StrBytes, topic_name,
+    OffsetFetchResponse,
 };
 use runtime::time;
 use std::collections::{BTreeMap, BTreeSet};
@@ -98,7 +98,8 @@ impl AdminApiHandler for ListGroupOffsetsHandler {
             let topics = response.topics.iter();
             let fetched = topics.flat_map(|topic| topic.partitions.iter().map(|one| (topic.name.as_str(), one)));
             let fetched = fetched.map(|(topic, one)| {
-                let committed = committed(one.committed_offset, one.committed_leader_epoch, &one.metadata);
+                let committed =
+                    OffsetAndMetadata::from_wire(one.committed_offset, one.committed_leader_epoch, &one.metadata);
                 (topic, one.partition_index, one.error_code, committed)
             });
             let result = offsets(response.error_code, fetched);
@@ -108,7 +109,8 @@ impl AdminApiHandler for ListGroupOffsetsHandler {
             let topics = group.topics.iter();
             let fetched = topics.flat_map(|topic| topic.partitions.iter().map(|one| (topic.name.as_str(), one)));
             let fetched = fetched.map(|(topic, one)| {
-                let committed = committed(one.committed_offset, one.committed_leader_epoch, &one.metadata);
+                let committed =
+                    OffsetAndMetadata::from_wire(one.committed_offset, one.committed_leader_epoch, &one.metadata);
                 (topic, one.partition_index, one.error_code, committed)
             });
             (group.group_id.to_string(), offsets(group.error_code, fetched))
@@ -117,44 +119,19 @@ impl AdminApiHandler for ListGroupOffsetsHandler {
     }
 }
 
-/// Converts a committed offset from the wire format. Returns `None` if the partition has no committed offset.
-fn committed(offset: i64, leader_epoch: i32, metadata: &Option<StrBytes>) -> Option<OffsetAndMetadata> {
-    (offset >= 0).then(|| OffsetAndMetadata {
-        offset: Offset(offset),
-        leader_epoch: (leader_epoch >= 0).then_some(LeaderEpoch(leader_epoch)),
-        metadata: metadata.as_ref().map(ToString::to_string).unwrap_or_default(),
-    })
-}
-
 fn offsets<'a>(
     code: i16,
     fetched: impl Iterator<Item = (&'a str, i32, i16, Option<OffsetAndMetadata>)>,
 ) -> Result<OffsetMap, ClientError> {
-    if let Some(error) = ClientError::from_code(code, None) {
-        return Err(error);
-    }
+    ClientError::check(code, None)?;
     let mut offsets = OffsetMap::new();
     for (topic, index, code, committed) in fetched {
-        if let Some(error) = ClientError::from_code(code, Some(format!("{topic}-{index}"))) {
-            return Err(error);
-        }
+        ClientError::check(code, Some(&format!("{topic}-{index}")))?;
         if let Some(committed) = committed {
             offsets.insert(PartitionName::new(topic, PartitionIndex(index)), committed);
         }
     }
     Ok(offsets)
-}
-
-/// Groups the partitions by topic, and converts each one with `make`.
-fn by_topic<'a, T, P>(
-    partitions: impl Iterator<Item = (&'a PartitionName, T)>,
-    make: impl Fn(i32, T) -> P,
-) -> BTreeMap<&'a str, Vec<P>> {
-    let mut topics: BTreeMap<&str, Vec<P>> = BTreeMap::new();
-    for (name, value) in partitions {
-        topics.entry(&name.topic).or_default().push(make(name.partition.0, value));
-    }
-    topics
 }
 
 /// Returns the result of each partition. A coordinator error on any partition becomes the error of the whole group.
@@ -183,20 +160,10 @@ impl AdminApiHandler for AlterGroupOffsetsHandler<'_> {
     const BATCHED_MIN_VERSION: i16 = i16::MAX;
 
     fn build_request(&self, groups: &[&str], _version: i16) -> OffsetCommitRequest {
-        let topics = by_topic(self.offsets.iter(), |index, committed| {
-            OffsetCommitRequestPartition::default()
-                .with_partition_index(index)
-                .with_committed_offset(committed.offset.0)
-                .with_committed_leader_epoch(committed.leader_epoch.unwrap_or(LeaderEpoch::UNKNOWN).0)
-                .with_committed_metadata(Some(text(&committed.metadata)))
-        });
-        let topic = |(name, partitions)| {
-            OffsetCommitRequestTopic::default().with_name(topic_name(name)).with_partitions(partitions)
-        };
         OffsetCommitRequest::default()
             .with_group_id(GroupId(text(groups.first().copied().unwrap_or_default())))
             .with_generation_id_or_member_epoch(NO_GENERATION)
-            .with_topics(topics.into_iter().map(topic).collect())
+            .with_topics(commit_topics(self.offsets))
     }
 
     fn handle_response(
@@ -224,15 +191,16 @@ impl AdminApiHandler for DeleteGroupOffsetsHandler<'_> {
     const BATCHED_MIN_VERSION: i16 = i16::MAX;
 
     fn build_request(&self, groups: &[&str], _version: i16) -> OffsetDeleteRequest {
-        let topics = by_topic(self.partitions.iter().map(|name| (name, ())), |index, ()| {
-            OffsetDeleteRequestPartition::default().with_partition_index(index)
+        let partitions = self
+            .partitions
+            .iter()
+            .map(|name| (name, OffsetDeleteRequestPartition::default().with_partition_index(name.partition.0)));
+        let topics = by_topic(partitions, |name, entries| {
+            OffsetDeleteRequestTopic::default().with_name(name).with_partitions(entries)
         });
-        let topic = |(name, partitions)| {
-            OffsetDeleteRequestTopic::default().with_name(topic_name(name)).with_partitions(partitions)
-        };
         OffsetDeleteRequest::default()
             .with_group_id(GroupId(text(groups.first().copied().unwrap_or_default())))
-            .with_topics(topics.into_iter().map(topic).collect())
+            .with_topics(topics)
     }
 
     fn handle_response(
@@ -257,6 +225,7 @@ mod tests {
     use super::*;
     use protocol::error_code::ErrorCode;
     use protocol::frame::encode_request;
+    use protocol::ids::Offset;
     use protocol::messages::Message;
 
     fn assert_encodes_in_every_version<Q: AdminApiHandler>(handler: &Q) {

@@ -41,15 +41,12 @@ pub(super) async fn find(cluster: &Cluster, group_id: &str, timeout: Duration) -
     } else {
         FindCoordinatorRequest::default().with_coordinator_keys(vec![key])
     };
-    let result = connection.submit(version, &request, timeout)?.wait().await;
-    let response = result.inspect_err(|error| error.close_on_timeout(&connection))?;
+    let response = connection.call_at_or_close(version, &request, timeout).await?;
     let (code, message, broker) = match response.coordinators.first() {
         Some(found) => (found.error_code, found.error_message.clone(), found.node_id),
         None => (response.error_code, response.error_message.clone(), response.node_id),
     };
-    if let Some(error) = ClientError::from_code(code, message.map(|message| message.to_string())) {
-        return Err(error);
-    }
+    ClientError::check(code, message.as_deref())?;
     let broker = BrokerId::from(broker);
     if !cluster.view().brokers().contains_key(&broker) {
         cluster.refresh().await?;
@@ -68,7 +65,7 @@ pub(super) async fn send<R: Request>(
 ) -> Result<R::Response, ClientError> {
     let connection = cluster.connection(broker, ConnectionPurpose::General, timeout).await?;
     let version = connection.version_of::<R>()?.min(version_max);
-    connection.submit(version, request, timeout)?.wait().await.inspect_err(|error| error.close_on_timeout(&connection))
+    connection.call_at_or_close(version, request, timeout).await
 }
 
 /// Adapts a LeaveGroup request to a version, which has either a single member id or a list of members.

@@ -194,7 +194,7 @@ async fn send<R: Request>(
 ) -> Result<R::Response, ClientError> {
     let connection =
         shared.cluster.connection(broker, ConnectionPurpose::Group, shared.options.request_timeout).await?;
-    connection.call_with_timeout(request, timeout).await.inspect_err(|error| error.close_on_timeout(&connection))
+    connection.call_or_close(request, timeout).await
 }
 
 fn rebalance_timeout(shared: &Shared) -> Duration {

@@ -8,10 +8,11 @@ use crate::PartitionName;
 use crate::consumer::membership::{ConsumerGroupMetadata, Incarnation, MemberId};
 use crate::consumer::{Consumer, FetchPosition, Shared, now};
 use crate::error::ClientError;
+use crate::wire::{by_topic, millis, text};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{LeaderEpoch, MonotonicMillis, Offset};
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use protocol::messages::{GroupId, OffsetCommitRequest, OffsetCommitResponse, StrBytes, topic_name};
+use protocol::messages::{GroupId, OffsetCommitRequest, OffsetCommitResponse, StrBytes};
 use runtime::{rand, task, time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,6 +31,17 @@ pub struct OffsetAndMetadata {
     pub leader_epoch: Option<LeaderEpoch>,
     /// An application-defined string that is stored with the offset.
     pub metadata: String,
+}
+
+impl OffsetAndMetadata {
+    /// Converts a committed offset from the wire format. Returns `None` if the partition has no committed offset.
+    pub(crate) fn from_wire(offset: i64, leader_epoch: i32, metadata: &Option<StrBytes>) -> Option<Self> {
+        (offset >= 0).then(|| Self {
+            offset: Offset(offset),
+            leader_epoch: (leader_epoch >= 0).then_some(LeaderEpoch(leader_epoch)),
+            metadata: metadata.as_ref().map(ToString::to_string).unwrap_or_default(),
+        })
+    }
 }
 
 impl From<FetchPosition> for OffsetAndMetadata {
@@ -182,7 +194,7 @@ impl Consumer {
 /// Starts an auto-commit if one is due. Returns when the next one is due.
 pub(super) fn maybe_auto_commit(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     let interval = shared.options.group.as_ref()?.auto_commit_interval?;
-    let interval_ms = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX);
+    let interval_ms = millis(interval);
     let now = now();
     let due_at = {
         let mut state = shared.state.lock();
@@ -211,8 +223,7 @@ pub(super) fn maybe_auto_commit(shared: &Arc<Shared>) -> Option<MonotonicMillis>
             tracing::debug!(%error, "offset auto-commit failed");
             if error.is_retriable() {
                 let backoff = shared.options.retry_backoff.after(1, rand::next());
-                commits.due_at =
-                    Some(crate::consumer::now().plus(u64::try_from(backoff.as_millis()).unwrap_or(u64::MAX)));
+                commits.due_at = Some(crate::consumer::now().plus(millis(backoff)));
             }
         }
         drop(state);
@@ -379,26 +390,25 @@ fn sender(group: &super::GroupContext, commit: &Commit) -> Result<ConsumerGroupM
 }
 
 fn request(sender: &ConsumerGroupMetadata, offsets: &OffsetMap) -> OffsetCommitRequest {
-    let text = |text: &str| StrBytes::from_string(text.to_owned());
-    let mut topics: BTreeMap<&str, OffsetCommitRequestTopic> = BTreeMap::new();
-    for (partition, committed) in offsets {
-        let topic = topics.entry(&partition.topic);
-        let topic =
-            topic.or_insert_with(|| OffsetCommitRequestTopic::default().with_name(topic_name(&partition.topic)));
-        topic.partitions.push(
-            OffsetCommitRequestPartition::default()
-                .with_partition_index(partition.partition.0)
-                .with_committed_offset(committed.offset.0)
-                .with_committed_leader_epoch(committed.leader_epoch.unwrap_or(LeaderEpoch::UNKNOWN).0)
-                .with_committed_metadata(Some(text(&committed.metadata))),
-        );
-    }
     OffsetCommitRequest::default()
         .with_group_id(GroupId(text(&sender.group_id)))
         .with_generation_id_or_member_epoch(sender.generation.0)
         .with_member_id(text(&sender.member_id.0))
         .with_group_instance_id(sender.instance_id.as_deref().map(text))
-        .with_topics(topics.into_values().collect())
+        .with_topics(commit_topics(offsets))
+}
+
+/// Converts `offsets` to the topic entries of an OffsetCommit request.
+pub(crate) fn commit_topics(offsets: &OffsetMap) -> Vec<OffsetCommitRequestTopic> {
+    let entries = offsets.iter().map(|(tp, committed)| {
+        let entry = OffsetCommitRequestPartition::default()
+            .with_partition_index(tp.partition.0)
+            .with_committed_offset(committed.offset.0)
+            .with_committed_leader_epoch(committed.leader_epoch.unwrap_or(LeaderEpoch::UNKNOWN).0)
+            .with_committed_metadata(Some(text(&committed.metadata)));
+        (tp, entry)
+    });
+    by_topic(entries, |name, entries| OffsetCommitRequestTopic::default().with_name(name).with_partitions(entries))
 }
 
 fn timeout_error(commit: &Commit) -> CommitError {

@@ -13,12 +13,12 @@ use crate::consumer::offsets::{PartitionResponses, code_of};
 use crate::consumer::positions::{FetchPosition, FetchToken};
 use crate::consumer::{Consumer, Shared, now};
 use crate::error::ClientError;
+use crate::wire::{indexes_by_topic, millis, text};
 use protocol::error_code::ErrorCode;
-use protocol::ids::{LeaderEpoch, Offset};
 use protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
-use protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse, StrBytes, topic_name};
+use protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse, StrBytes};
 use runtime::{rand, time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -106,8 +106,7 @@ pub(in crate::consumer) async fn init_positions(shared: Arc<Shared>, awaiting: V
     };
     {
         let mut state = shared.state.lock();
-        let backoff = shared.options.retry_backoff.after(1, rand::next());
-        let backoff_ms = u64::try_from(backoff.as_millis()).unwrap_or(u64::MAX);
+        let backoff_ms = millis(shared.options.retry_backoff.after(1, rand::next()));
         for (partition, token) in awaiting {
             let code = match results.remove(&partition) {
                 Some(Ok(committed)) => {
@@ -161,8 +160,7 @@ async fn fetch_from(
         let membership = &state.group().membership;
         request(&membership.session().options().group_id, membership.offset_fetch_identity(), version, partitions)
     };
-    let result = connection.submit(version, &request, timeout)?.wait().await;
-    results(result.inspect_err(|error| error.close_on_timeout(&connection))?, version)
+    results(connection.call_at_or_close(version, &request, timeout).await?, version)
 }
 
 fn request(
@@ -171,22 +169,18 @@ fn request(
     version: i16,
     partitions: &BTreeSet<PartitionName>,
 ) -> OffsetFetchRequest {
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for partition in partitions {
-        topics.entry(&partition.topic).or_default().push(partition.partition.0);
-    }
-    let group_id = GroupId(StrBytes::from_string(group_id.to_owned()));
+    let group_id = GroupId(text(group_id));
     let request = OffsetFetchRequest::default().with_require_stable(version >= STABLE_MIN_VERSION);
     if version < BATCHES_MIN_VERSION {
-        let topics = topics.into_iter().map(|(topic, indexes)| {
-            OffsetFetchRequestTopic::default().with_name(topic_name(topic)).with_partition_indexes(indexes)
+        let topics = indexes_by_topic(partitions, |name, indexes| {
+            OffsetFetchRequestTopic::default().with_name(name).with_partition_indexes(indexes)
         });
-        return request.with_group_id(group_id).with_topics(Some(topics.collect()));
+        return request.with_group_id(group_id).with_topics(Some(topics));
     }
-    let topics = topics.into_iter().map(|(topic, indexes)| {
-        OffsetFetchRequestTopics::default().with_name(topic_name(topic)).with_partition_indexes(indexes)
+    let topics = indexes_by_topic(partitions, |name, indexes| {
+        OffsetFetchRequestTopics::default().with_name(name).with_partition_indexes(indexes)
     });
-    let mut group = OffsetFetchRequestGroup::default().with_group_id(group_id).with_topics(Some(topics.collect()));
+    let mut group = OffsetFetchRequestGroup::default().with_group_id(group_id).with_topics(Some(topics));
     if let Some((member_id, member_epoch)) = member.filter(|_| version >= MEMBERS_MIN_VERSION) {
         group.member_id = Some(StrBytes::from_string(member_id.to_string()));
         group.member_epoch = member_epoch.0;
@@ -201,11 +195,7 @@ fn results(
     let mut results = BTreeMap::new();
     let mut insert =
         |topic: &str, index: i32, offset: i64, leader_epoch: i32, metadata: Option<StrBytes>, code: i16| {
-            let committed = (offset >= 0).then(|| OffsetAndMetadata {
-                offset: Offset(offset),
-                leader_epoch: (leader_epoch >= 0).then_some(LeaderEpoch(leader_epoch)),
-                metadata: metadata.map(|metadata| metadata.to_string()).unwrap_or_default(),
-            });
+            let committed = OffsetAndMetadata::from_wire(offset, leader_epoch, &metadata);
             results.insert(PartitionName::new(topic, index.into()), code_of(code).map_or(Ok(committed), Err));
         };
     let code = if version < BATCHES_MIN_VERSION {
@@ -229,19 +219,17 @@ fn results(
         }
         code
     };
-    match ClientError::from_code(code, None) {
-        Some(error) => Err(error),
-        None => Ok(results),
-    }
+    ClientError::check(code, None)?;
+    Ok(results)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use protocol::frame::encode_request;
-    use protocol::ids::PartitionIndex;
-    use protocol::messages::Message;
+    use protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
     use protocol::messages::offset_fetch_response::{OffsetFetchResponsePartition, OffsetFetchResponseTopic};
+    use protocol::messages::{Message, topic_name};
 
     #[test]
     fn offset_fetch_request_encodes_at_every_version() {
