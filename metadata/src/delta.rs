@@ -4,7 +4,7 @@
 //! unknown topic, a stale broker epoch) indicates a bug in the controller or in the metadata log. Continuing would make
 //! this node diverge from the others, so such a record panics, in release builds too.
 
-use crate::image::{BrokerImage, Image, PartitionImage, TopicImage};
+use crate::image::{BrokerImage, Image, PartitionImage, TopicImage, changed_keys};
 use crate::record::{ConfigResource, Record};
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, MetadataOffset, PartitionIndex, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +33,7 @@ impl MetadataChanges {
     /// Compares two images without the records between them, so `new` may come from a snapshot.
     pub fn between(old: &Image, new: &Image) -> Self {
         let mut changes = Self {
-            brokers: new.brokers.changed_since(&old.brokers).into_iter().collect(),
+            brokers: changed_keys(&old.brokers, &new.brokers).into_iter().collect(),
             configs: new.configs.changed_since(&old.configs).into_iter().collect(),
             features: new.features != old.features,
             producer_ids: new.producer_ids != old.producer_ids,
@@ -122,7 +122,7 @@ pub fn apply(image: &mut Image, offset: MetadataOffset, record: &Record) {
         }
         Record::UnregisterBroker { broker_id, broker_epoch } => {
             registration(image, *broker_id, *broker_epoch, record);
-            image.brokers.remove(*broker_id);
+            image.brokers.remove(broker_id);
         }
         Record::Topic { name, topic_id } => {
             assert!(image.topic(*topic_id).is_none(), "topic {topic_id} already exists");
@@ -179,7 +179,7 @@ fn registration<'a>(
     record: &Record,
 ) -> &'a mut BrokerImage {
     let name = record.name();
-    let broker = image.brokers.get_mut(broker_id);
+    let broker = image.brokers.get_mut(&broker_id).map(Arc::make_mut);
     let broker = broker.unwrap_or_else(|| panic!("{name} refers to unregistered broker {broker_id}"));
     assert_eq!(broker.epoch, broker_epoch, "{name} has the wrong broker epoch for broker {broker_id}");
     broker
@@ -215,7 +215,7 @@ fn register_broker(image: &mut Image, offset: MetadataOffset, record: &Record) {
         controlled_shutdown_offset: controlled_shutdown.then_some(shutdown_offset),
         features: features.clone(),
     };
-    image.brokers.insert(*broker_id, broker);
+    image.brokers.insert(*broker_id, Arc::new(broker));
 }
 
 fn create_partition(image: &mut Image, record: &Record) {
@@ -311,11 +311,7 @@ fn change_partition(image: &mut Image, record: &Record) {
         state.leader_recovery_state = *leader_recovery_state;
     }
     if let Some(replicas) = replicas {
-        let directory = |replica: &BrokerId| {
-            let at = state.replicas.iter().position(|before| before == replica);
-            at.and_then(|at| state.directories.get(at).copied()).unwrap_or(DirectoryId::ZERO)
-        };
-        state.directories = replicas.iter().map(directory).collect();
+        state.directories = replicas.iter().map(|replica| state.directory_of(*replica)).collect();
         state.replicas.clone_from(replicas);
     }
     if let Some(adding_replicas) = adding_replicas {

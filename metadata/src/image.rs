@@ -12,7 +12,7 @@ mod producer_ids;
 mod snapshot;
 mod topics;
 
-pub use brokers::{BrokerImage, BrokersImage};
+pub use brokers::BrokerImage;
 pub use configs::ConfigsImage;
 pub use features::{
     FeaturesImage, METADATA_VERSION, METADATA_VERSION_RANGE, UnsupportedMetadataVersion, supported_metadata_versions,
@@ -22,14 +22,16 @@ pub use producer_ids::ProducerIdsImage;
 pub use snapshot::SnapshotError;
 pub use topics::{PartitionImage, TopicImage, TopicsImage};
 
+use imbl::{OrdMap, ordmap::DiffItem};
 use protocol::ids::{BrokerId, DirectoryId, MetadataOffset, TopicId, TopicPartition};
+use std::{ops::Bound, sync::Arc};
 
 /// The cluster metadata after all records before `offset`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Image {
     pub(crate) offset: MetadataOffset,
-    pub(crate) terms: std::sync::Arc<history::ControllerTerms>,
-    pub(crate) brokers: BrokersImage,
+    pub(crate) terms: Arc<history::ControllerTerms>,
+    pub(crate) brokers: OrdMap<BrokerId, Arc<BrokerImage>>,
     pub(crate) topics: TopicsImage,
     /// The dynamic configs.
     pub configs: ConfigsImage,
@@ -47,12 +49,12 @@ impl Image {
 
     /// Returns all registered brokers, including fenced ones, ordered by id.
     pub fn brokers(&self) -> impl Iterator<Item = (BrokerId, &BrokerImage)> {
-        self.brokers.iter()
+        self.brokers.iter().map(|(id, broker)| (*id, &**broker))
     }
 
     /// Returns a broker's registration.
     pub fn broker(&self, broker_id: BrokerId) -> Option<&BrokerImage> {
-        self.brokers.get(broker_id)
+        self.brokers.get(&broker_id).map(Arc::as_ref)
     }
 
     /// Returns whether a broker may be a leader or join an ISR: it is registered, unfenced and not in controlled
@@ -72,27 +74,27 @@ impl Image {
 
     /// Returns all topics, ordered by id.
     pub fn topics(&self) -> impl Iterator<Item = &TopicImage> {
-        self.topics.iter()
+        self.topics.by_id.values()
     }
 
     /// Returns all topics, ordered by name.
     pub fn topics_by_name(&self) -> impl Iterator<Item = &TopicImage> {
-        self.topics.iter_by_name()
+        self.topics.by_name.values().filter_map(|id| self.topic(*id))
     }
 
     /// Looks up a topic by id.
     pub fn topic(&self, topic_id: TopicId) -> Option<&TopicImage> {
-        self.topics.get(topic_id)
+        self.topics.by_id.get(&topic_id)
     }
 
     /// Looks up a topic by name.
     pub fn topic_by_name(&self, name: &str) -> Option<&TopicImage> {
-        self.topics.by_name(name)
+        self.topic(*self.topics.by_name.get(name)?)
     }
 
     /// Returns the topic names from `start` on, in lexicographic order.
     pub fn topic_names_from(&self, start: &str) -> impl Iterator<Item = &str> {
-        self.topics.names_from(start)
+        self.topics.by_name.range::<_, str>((Bound::Included(start), Bound::Unbounded)).map(|(name, _)| &**name)
     }
 
     /// Looks up a partition by topic id and index.
@@ -107,6 +109,17 @@ impl Image {
             topic.partitions().map(move |(partition, state)| (TopicPartition { topic_id, partition }, state))
         })
     }
+}
+
+/// Returns the keys whose entries differ between two maps, in order. The cost depends on the size of the difference,
+/// not of the maps.
+pub(crate) fn changed_keys<K: Ord + Clone, V: PartialEq>(old: &OrdMap<K, V>, new: &OrdMap<K, V>) -> Vec<K> {
+    old.diff(new)
+        .map(|item| match item {
+            DiffItem::Add(key, _) | DiffItem::Remove(key, _) => key.clone(),
+            DiffItem::Update { new: (key, _), .. } => key.clone(),
+        })
+        .collect()
 }
 
 #[cfg(test)]

@@ -185,8 +185,7 @@ fn features(image: &Image, request: &BrokerRegistrationRequest) -> Result<BTreeM
         (feature.name.to_string(), range)
     };
     let features: BTreeMap<String, FeatureRange> = request.features.iter().map(range).collect();
-    let within = |name: &str, range: &FeatureRange| (range.min..=range.max).contains(&level_or_default(image, name));
-    let supported = features.iter().all(|(name, range)| within(name, range));
+    let supported = features.iter().all(|(name, range)| range.contains(level_or_default(image, name)));
     let named = image.features.iter().all(|(name, _)| features.contains_key(name));
     if supported && named { Ok(features) } else { Err(ErrorCode::UnsupportedVersion) }
 }
@@ -400,7 +399,7 @@ fn next_state(
 /// Fences a broker whose session ended, unless it has registered again since.
 #[instrumentation::mutate]
 pub(super) fn fence_registration(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, broker_epoch: BrokerEpoch) {
-    if draft.image().broker(broker_id).is_some_and(|broker| broker.epoch == broker_epoch) {
+    if check_epoch(draft.image(), broker_id, broker_epoch).is_ok() {
         fence(draft, broker_id);
     }
 }

@@ -54,9 +54,7 @@ pub(super) fn update(
         }
     }
     record_term(draft, term_id);
-    if request.validate_only {
-        draft.discard();
-    }
+    draft.discard_if(request.validate_only);
     let results = match version {
         ONE_RESULT_SINCE.. => Vec::new(),
         _ => {

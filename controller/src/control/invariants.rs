@@ -80,7 +80,7 @@ fn isr_and_elr_are_valid(image: &Image, properties: &Properties) {
                 unique.iter().all(|member| replicas.contains(member)),
                 "the ISR or ELR of {tp} contains a non-replica: {state:?}"
             );
-            let has_min_isr = isr.len() >= config.effective_min_isr(replicas.len());
+            let has_min_isr = isr.len() >= config.min_insync_replicas.min(replicas.len());
             assert!(!has_min_isr || elr.is_empty(), "{tp} has an ELR although its ISR has the minimum size: {state:?}");
             assert!(
                 leader.is_none_or(|leader| isr.contains(&leader)),

@@ -11,7 +11,7 @@ mod reassignment;
 mod recovery;
 mod restore;
 
-pub(super) use elections::elect;
+pub(super) use elections::{elect, error_response as election_error_response};
 pub(super) use lost::{mark_replica_lost, remove_offline_from_elr, reset_replica};
 pub(super) use reassignment::{list as list_reassignments, reassign};
 pub(super) use recovery::recover;
@@ -257,6 +257,14 @@ fn change_record(tp: TopicPartition, old: &PartitionImage, new: &PartitionImage)
     })
 }
 
+/// Writes the record that changes `old` into `new`, if they differ.
+#[instrumentation::mutate]
+fn push_change(draft: &mut MetadataDraft<'_>, tp: TopicPartition, old: &PartitionImage, new: &PartitionImage) {
+    if let Some(record) = change_record(tp, old, new) {
+        draft.push(record);
+    }
+}
+
 /// Returns whether a record is an unclean leader election: the leader is from outside the ISR and the ELR of `before`.
 /// Such a record declares that committed records may be lost.
 #[instrumentation::mutate]
@@ -319,9 +327,7 @@ pub(super) fn remove_corrupt(draft: &mut MetadataDraft<'_>, broker_id: BrokerId,
         change.isr.retain(|replica| *replica != broker_id);
         change.unclean = Some(broker_id);
         let tp = TopicPartition { topic_id: topic.id, partition: *partition };
-        if let Some(record) = change_record(tp, state, &change.build()) {
-            draft.push(record);
-        }
+        push_change(draft, tp, state, &change.build());
     }
 }
 
@@ -348,14 +354,16 @@ fn is_electable(image: &Image, state: &PartitionImage, replica: BrokerId) -> boo
     image.is_active(replica) && is_online
 }
 
+/// Returns a partition's state after an online election, with its ELR derived again.
+#[instrumentation::mutate]
+fn recompute(image: &Image, state: &PartitionImage, config: ElectionConfig) -> PartitionImage {
+    ChangeBuilder::new(state, config, &|replica| is_electable(image, state, replica)).build()
+}
+
 /// Runs an election for each leaderless partition (`ReplicationControlManager.handleBrokerUnfenced`).
 #[instrumentation::mutate]
 pub(super) fn elect_missing_leaders(draft: &mut MetadataDraft<'_>) {
-    change_each(
-        draft,
-        |state| state.leader.is_none(),
-        |image, state, config| new_change(config, state, &|replica| is_electable(image, state, replica)).build(),
-    );
+    change_each(draft, |state| state.leader.is_none(), recompute);
 }
 
 /// Moves a bounded number of leaderships back to preferred replicas that are in the ISR
@@ -382,11 +390,7 @@ pub(super) fn balance_leaders(draft: &mut MetadataDraft<'_>) {
 /// Clears the ELRs that a lowered `min.insync.replicas` makes invalid: the high watermark advances without them.
 #[instrumentation::mutate]
 pub(super) fn update_elrs(draft: &mut MetadataDraft<'_>) {
-    change_each(
-        draft,
-        |state| !state.elr.is_empty(),
-        |image, state, config| new_change(config, state, &|replica| is_electable(image, state, replica)).build(),
-    );
+    change_each(draft, |state| !state.elr.is_empty(), recompute);
 }
 
 /// Like [`update_elrs`], for pending config records, so that the ELR invariant holds after every record.
@@ -400,13 +404,7 @@ pub(super) fn update_elrs_before(draft: &mut MetadataDraft<'_>, resource: &Confi
         min_insync_replicas: pending.election_config(topic).min_insync_replicas,
         ..draft.election_config(topic)
     };
-    change_each_with(
-        draft,
-        resource,
-        config_of,
-        |state| !state.elr.is_empty(),
-        |image, state, config| new_change(config, state, &|replica| is_electable(image, state, replica)).build(),
-    );
+    change_each_with(draft, resource, config_of, |state| !state.elr.is_empty(), recompute);
 }
 
 /// Applies `outcome` to each partition that matches `affected`, and writes the changes.
@@ -445,9 +443,7 @@ fn change_each_with(
         for (partition, state) in topic.partitions().filter(|(_, state)| affected(state)) {
             let config = *config.get_or_insert_with(|| config_of(draft, &topic.name));
             let tp = TopicPartition { topic_id: topic.id, partition };
-            if let Some(record) = change_record(tp, state, &outcome(&image, state, config)) {
-                draft.push(record);
-            }
+            push_change(draft, tp, state, &outcome(&image, state, config));
         }
     }
 }
@@ -508,9 +504,7 @@ fn alter_one(
     let mut change = new_change(draft.election_config(&topic.name), state, &acceptable);
     change.isr = isr;
     change.leader_recovery_state = leader_recovery_state;
-    if let Some(record) = change_record(tp, state, &change.build()) {
-        draft.push(record);
-    }
+    push_change(draft, tp, state, &change.build());
     let state = draft.image().partition(tp).expect("a partition change does not remove the partition");
     if state.leader != Some(sender) {
         runtime::reachable!("controller: AlterPartition results in a new leader");

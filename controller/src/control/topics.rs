@@ -22,7 +22,7 @@ use protocol::messages::create_topics_request::{CreatableReplicaAssignment, Crea
 use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::{
-    CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, TopicName,
+    CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, topic_name,
 };
 use protocol::topic_name;
 use std::collections::{BTreeMap, BTreeSet};
@@ -338,7 +338,7 @@ pub(super) fn delete(
         let result = match deleted {
             Ok((name, topic_id)) => {
                 draft.push(Record::RemoveTopic { topic_id });
-                DeletableTopicResult::default().with_name(Some(topic_name_of(&name))).with_topic_id(topic_id.0)
+                DeletableTopicResult::default().with_name(Some(topic_name(&name))).with_topic_id(topic_id.0)
             }
             Err((code, message)) => topic.error_result(code, message),
         };
@@ -397,16 +397,11 @@ impl TopicRef {
             Self::Neither => (None, TopicId::ZERO),
         };
         DeletableTopicResult::default()
-            .with_name(name.map(|name| topic_name_of(name)))
+            .with_name(name.map(|name| topic_name(name)))
             .with_topic_id(topic_id.0)
             .with_error_code(code as i16)
             .with_error_message(Some(error_message::truncated(&message)))
     }
-}
-
-#[instrumentation::mutate]
-fn topic_name_of(name: &str) -> TopicName {
-    protocol::messages::topic_name(name)
 }
 
 /// Returns the request's topics in order. Versions before 6 identify a topic by name, later versions by name or id.

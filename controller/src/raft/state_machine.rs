@@ -234,10 +234,6 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
         Ok(())
     }
 
-    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<MetadataSnapshotBuilder> {
-        Some(self.get_snapshot_builder().await)
-    }
-
     async fn get_snapshot_builder(&mut self) -> MetadataSnapshotBuilder {
         // The calling task also applies the entries, so the image and the position are consistent.
         let meta = {

@@ -150,7 +150,7 @@ impl DecisionBatch {
         queue: &mut RequestQueue,
         now: MonotonicMillis,
     ) -> Self {
-        let mut batch = Self { records: Vec::new(), responses: Vec::new() };
+        let mut batch = Self::default();
         let mut bytes = 0;
         while batch.records.len() < RECORDS_SOFT_MAX && bytes < BYTES_SOFT_MAX {
             let Some(request) = queue.pop() else { break };

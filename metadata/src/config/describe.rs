@@ -104,7 +104,7 @@ pub fn client_metrics(image: &Image, name: &str) -> Vec<DescribedConfig> {
 }
 
 fn candidate(key: &'static ConfigKey, value: Option<&str>, source: ConfigSource) -> Option<ConfigCandidate> {
-    value.map(|value| ConfigCandidate { name: key.name, value: value.to_owned(), raw: value.to_owned(), source })
+    value.map(|value| ConfigCandidate::new(key, value, source))
 }
 
 /// The description of an ignored Kafka key that has no specific documentation.

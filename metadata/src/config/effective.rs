@@ -54,6 +54,13 @@ pub struct ConfigCandidate {
     pub source: ConfigSource,
 }
 
+impl ConfigCandidate {
+    /// Returns the candidate for a value that is set under `key` itself, and so needs no conversion.
+    pub(super) fn new(key: &ConfigKey, value: &str, source: ConfigSource) -> Self {
+        Self { name: key.name, value: value.to_owned(), raw: value.to_owned(), source }
+    }
+}
+
 /// The static and dynamic config sources against which the keys of one broker or topic are resolved.
 #[derive(Clone, Debug)]
 pub struct ConfigLayers<'a> {
@@ -124,12 +131,7 @@ fn broker_candidate(
     source: ConfigSource,
 ) -> Option<ConfigCandidate> {
     let raw = layers.broker_config(source, key)?;
-    key.check(raw).is_ok().then(|| ConfigCandidate {
-        name: key.name,
-        value: raw.to_owned(),
-        raw: raw.to_owned(),
-        source,
-    })
+    key.check(raw).is_ok().then(|| ConfigCandidate::new(key, raw, source))
 }
 
 /// Returns the valid values of a topic key in order of precedence: the topic override, then the values of its broker
@@ -140,8 +142,7 @@ pub fn topic_candidates(layers: &ConfigLayers<'_>, key: &'static ConfigKey) -> V
     let overridden = layers.topic.as_ref().and_then(|topic| layers.dynamic(topic, key.name));
     let is_valid = |value: &str| key.check(value).is_ok();
     if let Some(value) = overridden.filter(|value| is_valid(value)) {
-        let value = value.to_owned();
-        found.push(ConfigCandidate { name: key.name, raw: value.clone(), value, source: ConfigSource::DynamicTopic });
+        found.push(ConfigCandidate::new(key, value, ConfigSource::DynamicTopic));
     }
     for source in BROKER_SOURCES {
         for synonym in keys::synonyms(key.name) {
@@ -154,8 +155,7 @@ pub fn topic_candidates(layers: &ConfigLayers<'_>, key: &'static ConfigKey) -> V
         }
     }
     if let (Some(default), false) = (key.default, found.iter().any(|value| value.source == ConfigSource::Default)) {
-        let value = default.to_owned();
-        found.push(ConfigCandidate { name: key.name, raw: value.clone(), value, source: ConfigSource::Default });
+        found.push(ConfigCandidate::new(key, default, ConfigSource::Default));
     }
     found
 }

@@ -4,7 +4,7 @@
 //! node populates the configuration in ascending order of precedence.
 
 use super::keys::{self, ConfigKey, ConfigScope, ConfigType, KeyTreatment};
-use super::values::{ConfigError, parse_boolean, parse_double, parse_list, parse_long};
+use super::values::{ConfigError, parse_boolean, parse_list, parse_long};
 use protocol::ids::BrokerId;
 use std::{collections::BTreeMap, fmt};
 
@@ -215,12 +215,6 @@ impl Properties {
     pub fn boolean(&self, name: &str) -> bool {
         let text = self.text(name).unwrap_or_else(|| panic!("{name} has neither a value nor a default"));
         parse_boolean(text).unwrap_or_else(|| panic!("{name} is not of type boolean"))
-    }
-
-    /// Returns the value of a double key that has a default.
-    pub fn double(&self, name: &str) -> f64 {
-        let text = self.text(name).unwrap_or_else(|| panic!("{name} has neither a value nor a default"));
-        parse_double(text).unwrap_or_else(|| panic!("{name} is not of type double"))
     }
 
     /// Returns the value of a key as a list, which is empty if the key has no value.

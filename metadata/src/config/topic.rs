@@ -169,11 +169,6 @@ impl TopicConfig {
         Self::from_layers(&ConfigLayers::for_topic(image, properties, topic))
     }
 
-    /// Returns the effective minimum ISR size, like [`ElectionConfig::effective_min_isr`].
-    pub fn effective_min_isr(&self, replicas: usize) -> usize {
-        self.min_insync_replicas.min(replicas)
-    }
-
     fn from_layers(layers: &ConfigLayers<'_>) -> Self {
         let value = Reader { layers };
         let policies = value.text("cleanup.policy");

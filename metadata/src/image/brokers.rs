@@ -1,10 +1,9 @@
 //! Pure. Broker registrations: epochs, listeners, log directories and fencing state.
 
 use crate::record::{Endpoint, FeatureRange};
-use imbl::OrdMap;
-use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, MetadataOffset};
+use protocol::ids::{BrokerEpoch, DirectoryId, IncarnationId, MetadataOffset};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 /// One broker's registration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,38 +39,5 @@ impl BrokerImage {
     /// Returns the endpoint with this listener name.
     pub fn listener(&self, name: &str) -> Option<&Endpoint> {
         self.listeners.iter().find(|listener| listener.name == name)
-    }
-}
-
-/// All registered brokers.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct BrokersImage {
-    by_id: OrdMap<BrokerId, Arc<BrokerImage>>,
-}
-
-impl BrokersImage {
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (BrokerId, &BrokerImage)> {
-        self.by_id.iter().map(|(id, broker)| (*id, &**broker))
-    }
-
-    pub(crate) fn get(&self, broker_id: BrokerId) -> Option<&BrokerImage> {
-        self.by_id.get(&broker_id).map(|broker| &**broker)
-    }
-
-    pub(crate) fn get_mut(&mut self, broker_id: BrokerId) -> Option<&mut BrokerImage> {
-        self.by_id.get_mut(&broker_id).map(Arc::make_mut)
-    }
-
-    pub(crate) fn insert(&mut self, broker_id: BrokerId, broker: BrokerImage) {
-        self.by_id.insert(broker_id, Arc::new(broker));
-    }
-
-    pub(crate) fn remove(&mut self, broker_id: BrokerId) -> bool {
-        self.by_id.remove(&broker_id).is_some()
-    }
-
-    /// Returns the brokers whose registration was added, removed or changed since `old`.
-    pub(crate) fn changed_since(&self, old: &Self) -> Vec<BrokerId> {
-        super::topics::changed_keys(&old.by_id, &self.by_id)
     }
 }

@@ -39,9 +39,9 @@ impl ConfigsImage {
         }
     }
 
-    /// Removes all configs of a resource. Returns whether it had any.
-    pub(crate) fn clear(&mut self, resource: &ConfigResource) -> bool {
-        self.by_resource.remove(resource).is_some()
+    /// Removes all configs of a resource.
+    pub(crate) fn clear(&mut self, resource: &ConfigResource) {
+        self.by_resource.remove(resource);
     }
 
     pub(crate) fn insert(&mut self, resource: ConfigResource, configs: BTreeMap<String, String>) {
@@ -50,6 +50,6 @@ impl ConfigsImage {
 
     /// Returns the resources whose configs changed since `old`.
     pub(crate) fn changed_since(&self, old: &Self) -> Vec<ConfigResource> {
-        super::topics::changed_keys(&old.by_resource, &self.by_resource)
+        super::changed_keys(&old.by_resource, &self.by_resource)
     }
 }

@@ -17,7 +17,7 @@ use super::{BrokerImage, Image, PartitionImage, ProducerIdsImage, TopicImage, hi
 use crate::record::ConfigResource;
 use bytes::Bytes;
 use protocol::ids::{BrokerId, LeaderEpoch, MetadataOffset, PartitionIndex, TopicId, TopicPartition};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The latest snapshot version.
@@ -142,23 +142,11 @@ impl Image {
             return Err(SnapshotError::UnknownVersion { version });
         }
         let malformed = |cause| SnapshotError::Malformed { version, cause };
-        let (body, rest) = postcard::take_from_bytes::<Body>(body).map_err(malformed)?;
-        let (reassignments, rest) = match version {
-            0 => (Vec::new(), rest),
-            _ => postcard::take_from_bytes::<Vec<Reassignment<Vec<BrokerId>>>>(rest).map_err(malformed)?,
-        };
-        let (unclean, rest) = match version {
-            0 | 1 => (Vec::new(), rest),
-            _ => postcard::take_from_bytes::<Vec<(TopicPartition, LeaderEpoch)>>(rest).map_err(malformed)?,
-        };
-        let (terms, rest) = match version {
-            0..=2 => (ControllerTerms::default(), rest),
-            _ => postcard::take_from_bytes(rest).map_err(malformed)?,
-        };
-        let (keeps_legacy_group_hash, rest) = match version {
-            0..=3 => (false, rest),
-            _ => postcard::take_from_bytes(rest).map_err(malformed)?,
-        };
+        let (body, mut rest) = postcard::take_from_bytes::<Body>(body).map_err(malformed)?;
+        let reassignments: Vec<Reassignment<Vec<BrokerId>>> = take_section(&mut rest, version, 1)?;
+        let unclean: Vec<(TopicPartition, LeaderEpoch)> = take_section(&mut rest, version, 2)?;
+        let terms: ControllerTerms = take_section(&mut rest, version, 3)?;
+        let keeps_legacy_group_hash = take_section(&mut rest, version, 4)?;
         if !rest.is_empty() {
             return Err(SnapshotError::TrailingBytes { version, extra: rest.len() });
         }
@@ -193,7 +181,7 @@ impl Body {
     fn into_image(self) -> Image {
         let mut image = Image { offset: self.offset, producer_ids: self.producer_ids, ..Image::default() };
         for (broker_id, broker) in self.brokers {
-            image.brokers.insert(broker_id, broker);
+            image.brokers.insert(broker_id, Arc::new(broker));
         }
         for (topic_id, name, partitions) in self.topics {
             let mut topic = TopicImage::new(topic_id, &name);
@@ -208,6 +196,17 @@ impl Body {
         }
         image
     }
+}
+
+/// Decodes the section that version `since` added, and advances `rest` past it. An older snapshot has the default.
+fn take_section<T: DeserializeOwned + Default>(rest: &mut &[u8], version: u16, since: u16) -> Result<T, SnapshotError> {
+    if version < since {
+        return Ok(T::default());
+    }
+    let (section, after) =
+        postcard::take_from_bytes(rest).map_err(|cause| SnapshotError::Malformed { version, cause })?;
+    *rest = after;
+    Ok(section)
 }
 
 /// Computes the 64-bit FNV-1a hash, which is unseeded and therefore the same on every host.

@@ -1,7 +1,8 @@
 //! Pure. Topics and their partitions: replica assignment, leader, ISR and ELR.
 
+use super::changed_keys;
 use crate::record::LeaderRecoveryState;
-use imbl::{OrdMap, ordmap::DiffItem};
+use imbl::OrdMap;
 use protocol::ids::{BrokerId, DirectoryId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -102,35 +103,13 @@ impl TopicImage {
 /// All topics, indexed by id and by name.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TopicsImage {
-    by_id: OrdMap<TopicId, TopicImage>,
-    by_name: OrdMap<Arc<str>, TopicId>,
+    pub(super) by_id: OrdMap<TopicId, TopicImage>,
+    pub(super) by_name: OrdMap<Arc<str>, TopicId>,
 }
 
 impl TopicsImage {
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &TopicImage> {
-        self.by_id.values()
-    }
-
-    pub(crate) fn iter_by_name(&self) -> impl Iterator<Item = &TopicImage> {
-        self.by_name.values().filter_map(|id| self.by_id.get(id))
-    }
-
-    pub(crate) fn names_from(&self, start: &str) -> impl Iterator<Item = &str> {
-        self.by_name
-            .range::<_, str>((std::ops::Bound::Included(start), std::ops::Bound::Unbounded))
-            .map(|(name, _)| &**name)
-    }
-
-    pub(crate) fn get(&self, id: TopicId) -> Option<&TopicImage> {
-        self.by_id.get(&id)
-    }
-
     pub(crate) fn get_mut(&mut self, id: TopicId) -> Option<&mut TopicImage> {
         self.by_id.get_mut(&id)
-    }
-
-    pub(crate) fn by_name(&self, name: &str) -> Option<&TopicImage> {
-        self.by_id.get(self.by_name.get(name)?)
     }
 
     pub(crate) fn insert(&mut self, topic: TopicImage) {
@@ -148,15 +127,4 @@ impl TopicsImage {
     pub(crate) fn changed_since(&self, old: &Self) -> Vec<TopicId> {
         changed_keys(&old.by_id, &self.by_id)
     }
-}
-
-/// Returns the keys whose entries differ between two maps, in order. The cost depends on the size of the difference,
-/// not of the maps.
-pub(crate) fn changed_keys<K: Ord + Clone, V: PartialEq>(old: &OrdMap<K, V>, new: &OrdMap<K, V>) -> Vec<K> {
-    old.diff(new)
-        .map(|item| match item {
-            DiffItem::Add(key, _) | DiffItem::Remove(key, _) => key.clone(),
-            DiffItem::Update { new: (key, _), .. } => key.clone(),
-        })
-        .collect()
 }

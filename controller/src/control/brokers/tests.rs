@@ -497,6 +497,29 @@ fn empty_replica_is_elected_when_all_disks_were_replaced() {
 }
 
 #[test]
+fn replica_stays_in_elr_when_it_moves_between_online_directories() {
+    let (mut fixture, directories) = two_directories();
+    fixture.topic("orders", &[&[1, 2, 3]], &[("min.insync.replicas", "3")]);
+    fixture.fence(1);
+    let (epoch, topic) = (fixture.epoch(1), fixture.isr_proposal("orders", &[1]).0.topic_id.0);
+    for directory in directories {
+        assert_eq!(assign(&mut fixture, epoch, directory, topic).1, [ErrorCode::None]);
+        assert_eq!(fixture.partition("orders").elr, [BrokerId(1)]);
+    }
+}
+
+#[test]
+fn corrupt_replica_is_not_elected_when_it_is_recreated_without_leader() {
+    let mut fixture = Fixture::with_brokers(&[], 2);
+    fixture.topic("orders", &[&[1, 2]], &[]);
+    assert_eq!(report_lost(&mut fixture), ErrorCode::None);
+    replace_disk(&mut fixture, 2);
+    let (epoch, topic) = (fixture.epoch(1), fixture.isr_proposal("orders", &[1]).0.topic_id.0);
+    assert_eq!(assign(&mut fixture, epoch, Uuid::from_u128(1001), topic).1, [ErrorCode::None]);
+    assert_eq!(fixture.partition("orders").leader, None);
+}
+
+#[test]
 fn unregister_removes_broker_from_isr_and_elr_after_session_expires() {
     let mut fixture = Fixture::with_brokers(&[("min.insync.replicas", "2")], 2);
     fixture.topic("orders", &[&[1, 2]], &[]);
@@ -511,6 +534,13 @@ fn unregister_removes_broker_from_isr_and_elr_after_session_expires() {
     orders-0  leader 1 epoch 0  isr 1
     ");
     assert_eq!(fixture.unregister(2), ErrorCode::BrokerIdNotRegistered);
+}
+
+#[test]
+fn unregister_fails_when_session_has_expired_but_broker_is_not_fenced_yet() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    fixture.wait(TIMEOUT);
+    assert_eq!(fixture.unregister(1), ErrorCode::InvalidRequest);
 }
 
 #[test]

@@ -5,10 +5,7 @@ use crate::control::{ControllerState, MetadataDraft, partitions};
 use protocol::{
     error_code::ErrorCode,
     ids::MonotonicMillis,
-    messages::{
-        ElectLeadersRequest, ElectLeadersResponse,
-        elect_leaders_response::{PartitionResult, ReplicaElectionResult},
-    },
+    messages::{ElectLeadersRequest, ElectLeadersResponse},
 };
 
 /// An ElectLeaders request and the other inputs of its decision.
@@ -39,14 +36,7 @@ impl Operation for ElectLeaders {
     }
 
     fn error_response(&self, code: ErrorCode) -> Self::Response {
-        let failed = |id: &i32| PartitionResult::default().with_partition_id(*id).with_error_code(code.code());
-        let results = self.request.topic_partitions.iter().flatten().map(|topic| {
-            let partitions = topic.partitions.iter().map(failed).collect();
-            ReplicaElectionResult::default().with_topic(topic.topic.clone()).with_partition_result(partitions)
-        });
-        ElectLeadersResponse::default()
-            .with_error_code(if self.version >= 1 { code.code() } else { 0 })
-            .with_replica_election_results(results.collect())
+        partitions::election_error_response(&self.request, self.version, code, "")
     }
 
     fn timeout_ms(&self) -> i32 {

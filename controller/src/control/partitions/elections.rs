@@ -126,7 +126,12 @@ fn elect_one(
 /// Returns a response with the same error at the top level and for every requested partition
 /// (`ElectLeadersRequest.getErrorResponse`). Version 0 has no top-level error code.
 #[instrumentation::mutate]
-fn error_response(request: &ElectLeadersRequest, version: i16, code: ErrorCode, why: &str) -> ElectLeadersResponse {
+pub(in crate::control) fn error_response(
+    request: &ElectLeadersRequest,
+    version: i16,
+    code: ErrorCode,
+    why: &str,
+) -> ElectLeadersResponse {
     let result = |partition: &i32| {
         PartitionResult::default()
             .with_partition_id(*partition)

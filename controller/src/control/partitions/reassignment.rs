@@ -5,7 +5,7 @@
 //! partition of a request succeeds or fails independently. Source: Kafka's
 //! `ReplicationControlManager.alterPartitionReassignments`.
 
-use super::{Election, change_record, is_electable, new_change};
+use super::{Election, is_electable, new_change, push_change};
 use crate::control::configs::ApiError;
 use crate::control::draft::MetadataDraft;
 use crate::control::topics::check_replicas;
@@ -98,7 +98,8 @@ fn reassign_one(
     let outcome = change.build();
     let is_complete = |replica| state.isr.contains(replica) || state.elr.contains(replica);
     // Reject a cancellation if no remaining replica is known to have all committed records
-    // (`PartitionReassignmentRevert.unclean`) or can lead now: the current leader would delete its copy.
+    // (`PartitionReassignmentRevert.unclean`) or can lead now: the current leader would delete its copy. Unlike
+    // Kafka, count the ELR as well as the ISR, because its members have all committed records.
     let ends_leaderless = state.leader.is_some() && outcome.leader.is_none();
     if is_cancelled && (is_clean && !outcome.replicas.iter().any(is_complete) || ends_leaderless) {
         let why = format!(
@@ -107,9 +108,7 @@ fn reassign_one(
         return Err((ErrorCode::InvalidReplicaAssignment, why));
     }
     let tp = TopicPartition { topic_id: topic.id, partition: index };
-    if let Some(record) = change_record(tp, state, &outcome) {
-        draft.push(record);
-    }
+    push_change(draft, tp, state, &outcome);
     Ok(())
 }
 

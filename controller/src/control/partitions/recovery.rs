@@ -27,7 +27,7 @@
 //! - `broker/src/partition/quarantine.rs` and `broker/src/partitions/removal.rs` preserve the records that the elected
 //!   leader may be missing.
 
-use super::{ChangeBuilder, Election, change_record, is_electable};
+use super::{ChangeBuilder, Election, is_electable, push_change};
 use crate::control::brokers::check_epoch;
 use crate::control::draft::MetadataDraft;
 use crate::control::recoveries::{PartitionReports, RecoveryTracker, ReplicaReport};
@@ -80,9 +80,7 @@ pub(super) fn elect(draft: &mut MetadataDraft<'_>, tp: TopicPartition, leader: B
     let acceptable = |replica| is_electable(&image, state, replica);
     let mut change = ChangeBuilder::new(state, draft.election_config(&topic.name), &acceptable);
     change.election = Election::Recovery(leader);
-    if let Some(record) = change_record(tp, state, &change.build()) {
-        draft.push(record);
-    }
+    push_change(draft, tp, state, &change.build());
 }
 
 /// Returns the replica to elect, or `None` while the strategy requires waiting.

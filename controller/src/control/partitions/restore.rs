@@ -5,7 +5,7 @@
 //! may already be in use. The controller therefore clears every ISR and elects the most complete replica
 //! ([`super::recovery`]), in a leader epoch above all used ones. Kafka has no counterpart.
 
-use super::change_record;
+use super::{change_record, push_change};
 use crate::control::draft::MetadataDraft;
 use metadata::image::{Image, PartitionImage};
 use metadata::record::Record;
@@ -58,9 +58,7 @@ pub(in crate::control) fn recover_from_restore(
         let last_known_elr = state.leader.map_or_else(|| state.last_known_elr.clone(), |leader| vec![leader]);
         let unknown =
             PartitionImage { leader: None, isr: Vec::new(), elr: Vec::new(), last_known_elr, ..state.clone() };
-        if let Some(record) = change_record(tp, state, &unknown) {
-            draft.push(record);
-        }
+        push_change(draft, tp, state, &unknown);
         bump_leader_epoch(draft, tp, LeaderEpoch(used.0.saturating_add(LEADER_EPOCH_MARGIN)));
     }
 }

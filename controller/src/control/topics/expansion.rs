@@ -57,9 +57,7 @@ pub(in crate::control) fn expand(
             }
         });
     }
-    if request.validate_only {
-        draft.discard();
-    }
+    draft.discard_if(request.validate_only);
     CreatePartitionsResponse::default().with_results(results)
 }
 

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 fn topic(name: &str, partitions: i32, replication_factor: i16) -> CreatableTopic {
     CreatableTopic::default()
-        .with_name(topic_name_of(name))
+        .with_name(topic_name(name))
         .with_num_partitions(partitions)
         .with_replication_factor(replication_factor)
 }
@@ -180,7 +180,7 @@ fn deletions(fixture: &mut Fixture, request: DeleteTopicsRequest, version: i16) 
 }
 
 fn state(name: Option<&str>, id: u128) -> DeleteTopicState {
-    DeleteTopicState::default().with_name(name.map(topic_name_of)).with_topic_id(Uuid::from_u128(id))
+    DeleteTopicState::default().with_name(name.map(topic_name)).with_topic_id(Uuid::from_u128(id))
 }
 
 #[test]
@@ -189,7 +189,7 @@ fn delete_topics_accepts_name_or_id() {
     for name in ["a", "b", "c", "d", "e"] {
         fixture.topic(name, &[&[1]], &[]);
     }
-    let older = DeleteTopicsRequest::default().with_topic_names(vec![topic_name_of("a"), topic_name_of("gone")]);
+    let older = DeleteTopicsRequest::default().with_topic_names(vec![topic_name("a"), topic_name("gone")]);
     insta::assert_snapshot!(deletions(&mut fixture, older, 5), @"
     a AAAAAAAAAAAAAAAAAAAAAQ NONE
     gone AAAAAAAAAAAAAAAAAAAAAA UNKNOWN_TOPIC_OR_PARTITION This server does not host this topic-partition.
@@ -225,7 +225,7 @@ fn recreated_topic_gets_new_id_and_no_old_configs() {
     let mut fixture = Fixture::with_brokers(&[], 1);
     fixture.topic("orders", &[&[1]], &[("retention.ms", "1000")]);
     let first = fixture.image.topic_by_name("orders").map(|topic| topic.id);
-    deletions(&mut fixture, DeleteTopicsRequest::default().with_topic_names(vec![topic_name_of("orders")]), 5);
+    deletions(&mut fixture, DeleteTopicsRequest::default().with_topic_names(vec![topic_name("orders")]), 5);
     fixture.topic("orders", &[&[1]], &[]);
     let topic = fixture.image.topic_by_name("orders").expect("the topic was recreated");
     assert_ne!(Some(topic.id), first);
@@ -237,7 +237,7 @@ fn recreated_topic_gets_new_id_and_no_old_configs() {
 fn delete_topics_returns_version_specific_error_when_disabled() {
     let mut fixture = Fixture::with_brokers(&[("delete.topic.enable", "false")], 1);
     fixture.topic("orders", &[&[1]], &[]);
-    let request = || DeleteTopicsRequest::default().with_topic_names(vec![topic_name_of("orders")]);
+    let request = || DeleteTopicsRequest::default().with_topic_names(vec![topic_name("orders")]);
     insta::assert_snapshot!(deletions(&mut fixture, request(), 5), @"orders AAAAAAAAAAAAAAAAAAAAAA TOPIC_DELETION_DISABLED Topic deletion is disabled.");
     insta::assert_snapshot!(deletions(&mut fixture, request(), 2), @"orders AAAAAAAAAAAAAAAAAAAAAA INVALID_REQUEST Topic deletion is disabled.");
     assert!(fixture.records.is_empty());
@@ -257,6 +257,6 @@ fn delete_topics_returns_topic_deletion_disabled_since_version_3() {
 
 #[test]
 fn delete_topics_rejects_duplicate_name_when_topic_is_unknown() {
-    let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name_of("gone"); 2]);
+    let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name("gone"); 2]);
     insta::assert_snapshot!(deletions(&mut Fixture::new(&[]), request, 5), @"gone AAAAAAAAAAAAAAAAAAAAAA INVALID_REQUEST Duplicate topic name.");
 }

@@ -74,6 +74,8 @@ fn topic_overrides_take_effect() {
     assert_eq!(config.cleanup_policy, CleanupPolicy { delete: true, compact: true });
     assert_eq!(config.segment_bytes, 512);
     assert_eq!(config.compression_type, CompressionType::Zstd);
+    assert_eq!(config.min_insync_replicas, 2);
+    let config = ElectionConfig::resolve(&image, &Properties::new(), "orders");
     assert_eq!((config.effective_min_isr(3), config.effective_min_isr(1)), (2, 1));
 }
 
