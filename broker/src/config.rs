@@ -59,12 +59,7 @@ impl BrokerConfig {
             return (client.clone(), inter_broker.clone());
         }
         let host = client.bind.rsplit_once(':').map_or(client.bind.as_str(), |(host, _)| host);
-        let ephemeral = ListenerConfig {
-            name: client.name.clone(),
-            bind: format!("{host}:0"),
-            advertised_host: client.advertised_host.clone(),
-            advertised_port: 0,
-        };
+        let ephemeral = ListenerConfig { bind: format!("{host}:0"), advertised_port: 0, ..client.clone() };
         (ListenerConfig { name: CLIENT_LISTENER.to_owned(), ..client.clone() }, ephemeral)
     }
 }

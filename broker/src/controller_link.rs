@@ -152,16 +152,6 @@ impl ControllerLink {
         self
     }
 
-    /// Returns the address of each configured controller.
-    pub fn controllers(&self) -> &BTreeMap<BrokerId, String> {
-        &self.controllers
-    }
-
-    /// Returns the controller that the link is connected to, if any.
-    pub fn active_controller(&self) -> Option<BrokerId> {
-        self.state.lock().active.as_ref().map(|active| active.id)
-    }
-
     /// Returns the round-trip time of the last response from the active controller; zero before the first response.
     pub fn round_trip(&self) -> Duration {
         self.state.lock().round_trip
@@ -357,11 +347,5 @@ impl ControllerLink {
                 None
             }
         }
-    }
-}
-
-impl std::fmt::Debug for ControllerLink {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ControllerLink").field("active", &self.active_controller()).finish_non_exhaustive()
     }
 }

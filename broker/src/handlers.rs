@@ -27,6 +27,7 @@ use crate::{
     partitions::ReplicaManager,
 };
 use ::metadata::config::effective::{ConfigLayers, broker_long};
+use ::metadata::image::Image;
 use auto_creation::AutoTopicCreation;
 use producer_ids::ProducerIdManager;
 use protocol::frame::{FrameError, RequestHead, decode_body};
@@ -35,6 +36,7 @@ use runtime::sync::{Lock, Semaphore};
 use std::{collections::BTreeSet, sync::Arc};
 use topic_configs::TopicConfigCache;
 use tracing::Instrument;
+use view::ClusterView;
 
 /// The rank of the fetch session cache's lock, which is never held together with another lock.
 const SESSIONS_RANK: u8 = 90;
@@ -104,6 +106,11 @@ impl Services {
             auto_creation: AutoTopicCreation::new(),
             config,
         }
+    }
+
+    /// Returns `image` as the clients of the request's listener see it.
+    fn view<'a>(&self, image: &'a Image, context: &'a RequestContext) -> ClusterView<'a> {
+        ClusterView { image, listener: &context.connection.listener, node_id: self.config.node_id }
     }
 
     /// Returns the current value of `max.connections.per.ip`, which is a dynamic configuration.

@@ -231,11 +231,6 @@ impl Broker {
         report::samples(&self.services, all_partitions)
     }
 
-    /// Returns the epoch of the current registration, or `None` until the first one is accepted.
-    pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
-        self.services.lifecycle.broker_epoch()
-    }
-
     /// Waits until the broker serves clients.
     pub async fn ready(&self) {
         // An error means that the broker is stopping and will never be ready.
@@ -338,7 +333,7 @@ async fn serve_when_unfenced(
     let unfenced = async {
         let far_future = time::now() + Duration::from_secs(u64::from(u32::MAX));
         let broker_epoch = lifecycle.registered().await;
-        metadata.wait_for(MetadataOffset(broker_epoch.0).next(), far_future).await;
+        metadata.wait_until(far_future, |image| image.offset() > MetadataOffset(broker_epoch.0)).await;
         lifecycle.set_ready();
         metadata.wait_until(far_future, |image| image.is_active(node_id)).await;
     };

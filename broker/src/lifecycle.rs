@@ -205,7 +205,7 @@ impl BrokerLifecycle {
     ) -> Result<Duration, BrokerFailure> {
         let request = registration.request(previous_broker_epoch);
         Ok(match link.call(&request, time::now() + REQUEST_TIMEOUT).await {
-            Ok(response) => match ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+            Ok(response) => match ErrorCode::from_wire(response.error_code) {
                 ErrorCode::None => {
                     let broker_epoch = BrokerEpoch(response.broker_epoch);
                     tracing::info!(broker_epoch = broker_epoch.0, "broker registered");
@@ -229,7 +229,7 @@ impl BrokerLifecycle {
 
     async fn heartbeat(&self, request: &BrokerHeartbeatRequest, link: &ControllerLink, interval: Duration) -> Duration {
         match link.call(request, time::now() + REQUEST_TIMEOUT).await {
-            Ok(response) => match ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+            Ok(response) => match ErrorCode::from_wire(response.error_code) {
                 ErrorCode::None => {
                     self.update(|state| state.on_heartbeat(response.is_fenced, response.should_shut_down, interval))
                 }

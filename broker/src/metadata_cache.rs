@@ -9,7 +9,9 @@
 
 mod selector;
 
-use crate::{controller_link::ControllerLink, event::ReplicaEvent, failure::BrokerFailure};
+use crate::{
+    controller_link::ControllerLink, event::ReplicaEvent, failure::BrokerFailure, partition::context::monotonic_now,
+};
 use bytes::Bytes;
 use client::{ClientError, Connection, ConnectionOptions};
 use metadata::{
@@ -19,7 +21,7 @@ use metadata::{
 };
 use protocol::{
     error_code::ErrorCode,
-    ids::{BrokerId, MetadataOffset, MonotonicMillis},
+    ids::{BrokerId, MetadataOffset},
     internal::{MetadataFetchRequest, MetadataFetchResponse},
 };
 use runtime::{
@@ -92,11 +94,6 @@ impl MetadataCache {
         let mut images = self.image.subscribe();
         let found = images.wait_for(|image| condition(image));
         matches!(time::timeout_at(deadline, found).await, Ok(Ok(_)))
-    }
-
-    /// Waits until the image contains every record before `offset`. Returns false if the deadline passes first.
-    pub async fn wait_for(&self, offset: MetadataOffset, deadline: Instant) -> bool {
-        self.wait_until(deadline, |image| image.offset() >= offset).await
     }
 
     /// Replaces the image. Panics if the new image is older than the current one.
@@ -203,7 +200,7 @@ impl MetadataCache {
         supported: FeatureRange,
         publish: &mut impl FnMut(&Image, &MetadataChanges),
     ) -> Result<(Option<BrokerId>, bool), MetadataFetchError> {
-        let code = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let code = ErrorCode::from_wire(response.error_code);
         if code != ErrorCode::None {
             return Err(MetadataFetchError::Rejected(code));
         }
@@ -267,10 +264,6 @@ fn from_records(
     let (image, changes) = delta.finish();
     observe::emit(|| ReplicaEvent::MetadataImage { next: image.offset(), digest: image.digest() });
     Ok(Some((image, changes)))
-}
-
-fn monotonic_now() -> MonotonicMillis {
-    MonotonicMillis(time::now().as_millis())
 }
 
 /// Returns the principal that a broker presents to controllers, such as `User:broker-1`.

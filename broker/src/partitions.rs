@@ -424,7 +424,7 @@ impl ReplicaManager {
     fn change_role(&self, partition: &Arc<Partition>, updated: UpdateResult) {
         match updated {
             UpdateResult::Ignored | UpdateResult::StillLeader | UpdateResult::Follows { new_epoch: false, .. } => {}
-            UpdateResult::BehindLog => {
+            UpdateResult::BehindLog | UpdateResult::Follows { new_epoch: true, leader: None, .. } => {
                 self.leader_lost.notify_one();
                 self.send_to_fetchers(FetcherCommand::Stop { partition: partition.id() });
             }
@@ -437,10 +437,6 @@ impl ReplicaManager {
                     election.finish().await;
                     ended.notify_waiters();
                 });
-            }
-            UpdateResult::Follows { new_epoch: true, leader: None, .. } => {
-                self.leader_lost.notify_one();
-                self.send_to_fetchers(FetcherCommand::Stop { partition: partition.id() });
             }
             UpdateResult::Follows { new_epoch: true, leader: Some(leader), leader_epoch } => {
                 self.send_to_fetchers(FetcherCommand::Follow { partition: partition.clone(), leader, leader_epoch });
@@ -551,6 +547,11 @@ impl ReplicaMap {
             HostedPartition::Creating(_) => None,
         })
     }
+
+    /// Returns every replica whose log is open, including those not yet matched to the metadata.
+    fn with_open_log(&self) -> impl Iterator<Item = Arc<Partition>> {
+        self.online().chain(self.unclaimed.values().cloned())
+    }
 }
 
 impl LogDirectory {
@@ -569,16 +570,15 @@ fn update_of(state: &PartitionImage) -> PartitionUpdate<'_> {
     }
 }
 
-/// Returns whether the metadata assigns the broker's replica to the lost directory (KIP-858).
-fn is_lost(state: &PartitionImage, local: BrokerId) -> bool {
-    state.directory_of(local) == DirectoryId::LOST
+/// Returns whether the broker's replica is out of the ISR, and another broker, which has all committed records, is the
+/// leader.
+fn is_out_of_sync(state: &PartitionImage, local: BrokerId) -> bool {
+    state.leader.is_some_and(|leader| leader != local) && !state.isr.contains(&local)
 }
 
-/// Returns whether the replica is lost and out of the ISR, and another broker, which has all committed records, is the
-/// leader.
+/// Returns whether the replica is out of sync, and the metadata assigns it to the lost directory (KIP-858).
 fn is_replaceable(state: &PartitionImage, local: BrokerId) -> bool {
-    let has_other_leader = state.leader.is_some_and(|leader| leader != local);
-    is_lost(state, local) && has_other_leader && !state.isr.contains(&local)
+    state.directory_of(local) == DirectoryId::LOST && is_out_of_sync(state, local)
 }
 
 #[cfg(test)]

@@ -5,11 +5,10 @@
 
 use crate::handlers::Services;
 use crate::metrics::{Counter, ReplicaTraffic};
-use crate::partition::context::monotonic_now;
-use crate::partition::{Partition, ReplicaStatus};
+use crate::partition::{Partition, context::monotonic_now};
 use crate::partitions::ReplicaManager;
 use metadata::image::{Image, PartitionImage};
-use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
+use protocol::ids::BrokerId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -63,7 +62,7 @@ impl Sample {
 /// count.
 pub fn samples(services: &Services, all_partitions: bool) -> Vec<Sample> {
     let image = services.metadata.image();
-    let replicas = replicas(services);
+    let replicas = services.partitions.all();
     let mut samples = requests(services);
     samples.extend(topics(&replicas));
     samples.extend(replica_manager(services.config.node_id, &image, &replicas));
@@ -73,23 +72,6 @@ pub fn samples(services: &Services, all_partitions: bool) -> Vec<Sample> {
         samples.extend(partitions(services.config.node_id, &image, &replicas));
     }
     samples
-}
-
-/// A snapshot of one local replica.
-struct LocalReplica {
-    topic: Arc<str>,
-    partition: PartitionIndex,
-    status: ReplicaStatus,
-    traffic: Arc<ReplicaTraffic>,
-}
-
-fn replicas(services: &Services) -> BTreeMap<TopicPartition, LocalReplica> {
-    let replica = |partition: Arc<Partition>| {
-        let id = partition.id();
-        let (topic, status, traffic) = (partition.topic().clone(), partition.status(), partition.traffic().clone());
-        (id, LocalReplica { topic, partition: id.partition, status, traffic })
-    };
-    services.partitions.all().into_iter().map(replica).collect()
 }
 
 fn requests(services: &Services) -> Vec<Sample> {
@@ -136,12 +118,12 @@ const TOPIC_COUNTS: [TopicCount; 7] = [
     ),
 ];
 
-fn topics(replicas: &BTreeMap<TopicPartition, LocalReplica>) -> Vec<Sample> {
+fn topics(replicas: &[Arc<Partition>]) -> Vec<Sample> {
     let mut samples = Vec::new();
     for (name, help, count) in TOPIC_COUNTS {
         let mut by_topic: BTreeMap<&str, u64> = BTreeMap::new();
-        for replica in replicas.values() {
-            *by_topic.entry(&replica.topic).or_default() += count(&replica.traffic).get();
+        for replica in replicas {
+            *by_topic.entry(replica.topic()).or_default() += count(replica.traffic()).get();
         }
         let topics = by_topic.into_iter().map(|(topic, count)| Sample::counter(name, help, count).with("topic", topic));
         samples.extend(topics);
@@ -149,7 +131,7 @@ fn topics(replicas: &BTreeMap<TopicPartition, LocalReplica>) -> Vec<Sample> {
     samples
 }
 
-fn replica_manager(node_id: BrokerId, image: &Image, replicas: &BTreeMap<TopicPartition, LocalReplica>) -> Vec<Sample> {
+fn replica_manager(node_id: BrokerId, image: &Image, replicas: &[Arc<Partition>]) -> Vec<Sample> {
     let led = || image.partitions().filter(|(_, state)| state.leader == Some(node_id));
     let count = |count: usize| count as f64;
     let without_leader = image.partitions().filter(|(_, state)| state.leader.is_none()).count();
@@ -235,21 +217,20 @@ fn is_under_replicated(state: &PartitionImage) -> bool {
 
 /// Returns the per-partition series: the log size of each local replica, and kafka_exporter's metrics of each partition
 /// that this broker leads.
-fn partitions(node_id: BrokerId, image: &Image, replicas: &BTreeMap<TopicPartition, LocalReplica>) -> Vec<Sample> {
+fn partitions(node_id: BrokerId, image: &Image, replicas: &[Arc<Partition>]) -> Vec<Sample> {
     let mut samples = Vec::new();
-    for (tp, replica) in replicas {
-        let size = Sample::gauge(
-            "kafka_log_log_size",
-            "Total size of a replica's segments, in bytes",
-            replica.status.size as f64,
-        );
-        samples.push(size.with("topic", &replica.topic).with("partition", replica.partition));
-        let Some(state) = image.partition(*tp).filter(|state| state.leader == Some(node_id)) else { continue };
+    for replica in replicas {
+        let (tp, status) = (replica.id(), replica.status());
+        let gauge = |(name, help, value): (&'static str, &'static str, f64)| {
+            Sample::gauge(name, help, value).with("topic", replica.topic()).with("partition", tp.partition)
+        };
+        samples.push(gauge(("kafka_log_log_size", "Total size of a replica's segments, in bytes", status.size as f64)));
+        let Some(state) = image.partition(tp).filter(|state| state.leader == Some(node_id)) else { continue };
         let flag = |holds: bool| f64::from(u8::from(holds));
         let is_preferred = state.replicas.first() == Some(&node_id);
         let gauges: [(&'static str, &'static str, f64); 6] = [
-            ("kafka_topic_partition_current_offset", "High watermark", replica.status.high_watermark.0 as f64),
-            ("kafka_topic_partition_oldest_offset", "Log start offset", replica.status.log_start_offset.0 as f64),
+            ("kafka_topic_partition_current_offset", "High watermark", status.high_watermark.0 as f64),
+            ("kafka_topic_partition_oldest_offset", "Log start offset", status.log_start_offset.0 as f64),
             ("kafka_topic_partition_replicas", "Replicas", state.replicas.len() as f64),
             ("kafka_topic_partition_in_sync_replica", "Number of in-sync replicas", state.isr.len() as f64),
             (
@@ -263,9 +244,7 @@ fn partitions(node_id: BrokerId, image: &Image, replicas: &BTreeMap<TopicPartiti
                 flag(is_under_replicated(state)),
             ),
         ];
-        samples.extend(gauges.map(|(name, help, value)| {
-            Sample::gauge(name, help, value).with("topic", &replica.topic).with("partition", replica.partition)
-        }));
+        samples.extend(gauges.map(gauge));
     }
     samples
 }

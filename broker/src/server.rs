@@ -10,7 +10,7 @@ mod responses;
 
 use crate::{config::ListenerConfig, handlers::Services};
 use budget::RequestBudget;
-use connection::{ConnectionLimits, ServerConnection};
+use connection::ServerConnection;
 use metadata::record::{Endpoint, SecurityProtocol};
 use protocol::api::Plane;
 use requests::{
@@ -53,7 +53,6 @@ pub(crate) struct SocketServer {
 
 struct Shared {
     services: Arc<Services>,
-    limits: ConnectionLimits,
     /// One permit for each client connection that `max.connections` allows.
     slots: Arc<Semaphore>,
     open: Lock<OpenConnections>,
@@ -111,15 +110,10 @@ impl BoundListener {
 impl SocketServer {
     /// Creates a server without listeners.
     pub(crate) fn new(services: Arc<Services>) -> Self {
-        let settings = services.server_config.clone();
+        let connections_max = services.server_config.connections_max;
         let shared = Arc::new(Shared {
             services,
-            limits: ConnectionLimits {
-                request_bytes_max: settings.request_bytes_max,
-                queued_requests_max: settings.queued_requests_max,
-                idle_max: settings.connections_idle_max,
-            },
-            slots: Arc::new(Semaphore::new(settings.connections_max.min(Semaphore::MAX_PERMITS))),
+            slots: Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS))),
             open: Lock::new(RANK, OpenConnections::default()),
             ended: Notify::new(),
         });
@@ -216,7 +210,7 @@ async fn accept_next(
 
 async fn serve(entry: ConnectionEntry, stream: Stream, info: ConnectionInfo, budget: Arc<RequestBudget>) {
     let (peer, listener) = (info.peer, info.listener.clone());
-    let connection = ServerConnection::new(stream, info, entry.shared.services.clone(), &entry.shared.limits, budget);
+    let connection = ServerConnection::new(stream, info, entry.shared.services.clone(), budget);
     let closed = connection.serve(entry.stop.clone()).await;
     tracing::debug!(%peer, listener = &*listener, reason = %closed, "connection closed");
 }

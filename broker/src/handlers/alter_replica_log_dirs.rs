@@ -43,7 +43,7 @@ pub(super) fn handle(
     let response = AlterReplicaLogDirsResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())
         .with_results(results.into_iter().map(result).collect());
-    HandlerResult::Done(context.respond(&response))
+    context.done(&response)
 }
 
 fn start_move(services: &Services, path: &str, topic: &str, partition: PartitionIndex) -> Result<(), ErrorCode> {

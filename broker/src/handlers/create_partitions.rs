@@ -40,9 +40,7 @@ impl ForwardedRequest for CreatePartitionsRequest {
 
     /// Returns a response with `error` for each distinct topic.
     fn error_response(&self, _version: i16, error: ErrorCode) -> CreatePartitionsResponse {
-        let mut names: Vec<_> = self.topics.iter().map(|topic| topic.name.clone()).collect();
-        names.sort();
-        names.dedup();
+        let names: BTreeSet<_> = self.topics.iter().map(|topic| topic.name.clone()).collect();
         let result = |name| {
             CreatePartitionsTopicResult::default()
                 .with_name(name)

@@ -10,6 +10,7 @@ use protocol::{
     ids::TopicId,
     messages::{CreateTopicsRequest, CreateTopicsResponse, create_topics_response::CreatableTopicResult},
 };
+use std::collections::BTreeSet;
 
 impl ForwardedRequest for CreateTopicsRequest {
     fn timeout_ms(&self) -> Option<i32> {
@@ -37,9 +38,7 @@ impl ForwardedRequest for CreateTopicsRequest {
 
     /// Returns a response with `error` for each distinct topic.
     fn error_response(&self, _version: i16, error: ErrorCode) -> CreateTopicsResponse {
-        let mut names: Vec<_> = self.topics.iter().map(|topic| topic.name.clone()).collect();
-        names.sort();
-        names.dedup();
+        let names: BTreeSet<_> = self.topics.iter().map(|topic| topic.name.clone()).collect();
         let result = |name| {
             CreatableTopicResult::default()
                 .with_name(name)

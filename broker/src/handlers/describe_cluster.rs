@@ -3,7 +3,7 @@
 use super::{
     Services,
     context::{HandlerResult, RequestContext},
-    view::{ClusterView, text},
+    view::text,
 };
 use protocol::{
     error_code::ErrorCode,
@@ -38,7 +38,7 @@ pub(super) fn handle(
         return context.done(&response.with_throttle_time_ms(context.throttle_time_ms()));
     }
     let image = services.metadata.image();
-    let view = ClusterView { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
+    let view = services.view(&image, context);
     response.cluster_authorized_operations =
         context.authorized_operations(request.include_cluster_authorized_operations, Resource::Cluster);
     let listed = view.brokers().filter(|(_, broker, _)| !broker.fenced || request.include_fenced_brokers);

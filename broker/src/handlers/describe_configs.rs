@@ -25,11 +25,11 @@ use requests::authorizer::{AclOperation, Resource};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// `ConfigResource.Type`
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
-const BROKER_LOGGER: i8 = 8;
-const CLIENT_METRICS: i8 = 16;
-const GROUP: i8 = 32;
+pub(super) const TOPIC: i8 = 2;
+pub(super) const BROKER: i8 = 4;
+pub(super) const BROKER_LOGGER: i8 = 8;
+pub(super) const CLIENT_METRICS: i8 = 16;
+pub(super) const GROUP: i8 = 32;
 
 /// The memory limit for the config entries of one request, excluding the first description of each topic: enough for
 /// about 20,000 groups. Any name is a valid group or subscription, so the metadata does not bound their number.

@@ -34,7 +34,7 @@ pub(super) fn handle(
     request: DescribeTopicPartitionsRequest,
 ) -> HandlerResult {
     let image = services.metadata.image();
-    let view = ClusterView { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
+    let view = services.view(&image, context);
     let page_max = services.server_config.described_partitions_max;
     let response = describe(context, view, &request, page_max).with_throttle_time_ms(context.throttle_time_ms());
     context.done(&response)

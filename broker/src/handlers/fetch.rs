@@ -8,7 +8,6 @@ use super::{
     context::{HandlerResult, RequestContext, ResponseAction},
     locate::{self, CurrentLeaders, TopicRef},
     new_partitions,
-    view::ClusterView,
 };
 use crate::{
     fetch_sessions::{FetchContext, LastSent, PartitionFetchParams, SessionPartition, SessionTopic},
@@ -438,9 +437,7 @@ impl Fetch {
             return encode(&self.context, empty(&self.context, ErrorCode::InvalidFetchSessionEpoch, 0));
         };
         let image = self.services.metadata.image();
-        let node_id = self.services.config.node_id;
-        let view = ClusterView { image: &image, listener: &self.context.connection.listener, node_id };
-        let mut leaders = CurrentLeaders::new(view);
+        let mut leaders = CurrentLeaders::new(self.services.view(&image, &self.context));
         let mut response = empty(&self.context, ErrorCode::None, results.bytes);
         response.session_id = session_id;
         let mut read = results.partitions.into_iter().zip(sent);
@@ -484,9 +481,7 @@ impl Fetch {
         response.node_endpoints = leaders.endpoints().map(endpoint).collect();
         encode(&self.context, response)
     }
-}
 
-impl Fetch {
     /// Updates the session, and returns its id and which partitions to send. `None` if a later request has advanced it.
     fn update_session(&self, results: &ReadResults) -> Option<(i32, Vec<bool>)> {
         let state = self

@@ -53,7 +53,7 @@ pub(super) fn handle(
 
 fn respond(services: &Services, context: &RequestContext, request: &FindCoordinatorRequest) -> ResponseAction {
     let image = services.metadata.image();
-    let view = ClusterView { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
+    let view = services.view(&image, context);
     let find = |key: &StrBytes| {
         authorize(context, request.key_type, key.as_str()).and_then(|()| find(view, request.key_type, key.as_str()))
     };

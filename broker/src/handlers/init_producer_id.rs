@@ -3,7 +3,6 @@
 use super::{
     Services,
     context::{HandlerResult, RequestContext, ResponseAction},
-    producer_ids::ProducerIdError,
 };
 use protocol::{
     error_code::ErrorCode,
@@ -44,17 +43,8 @@ pub(super) fn handle(
         };
         let allocated_below = services.metadata.image().producer_ids.next_producer_id;
         let id = services.producer_ids.next(&services.controllers, broker_epoch, allocated_below, deadline).await;
-        respond(
-            &context,
-            id.map_err(|error| {
-                tracing::warn!(%error, "producer id allocation failed");
-                match error {
-                    ProducerIdError::NoController(_) | ProducerIdError::Rejected(_) | ProducerIdError::Reused => {
-                        ErrorCode::CoordinatorLoadInProgress
-                    }
-                }
-            }),
-        )
+        let id = id.inspect_err(|error| tracing::warn!(%error, "producer id allocation failed"));
+        respond(&context, id.map_err(|_| ErrorCode::CoordinatorLoadInProgress))
     }))
 }
 

@@ -39,10 +39,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     let topics = shard.topics();
     let pending = shard.execute_write(|groups, clock| groups.leave(&group, leaving, &topics, clock));
     let (services, context) = (services.clone(), context.clone());
-    HandlerResult::Waiting(Box::pin(async move {
-        let left = committed(&services, pending).await;
-        respond(&context, left.and_then(|left| left))
-    }))
+    HandlerResult::Waiting(Box::pin(async move { respond(&context, committed(&services, pending).await.flatten()) }))
 }
 
 fn respond(context: &RequestContext, left: Result<Vec<LeaveResult>, ErrorCode>) -> ResponseAction {

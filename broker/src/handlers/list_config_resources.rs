@@ -3,6 +3,7 @@
 use super::{
     Services,
     context::{HandlerResult, RequestContext},
+    describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
     view::{ClusterView, text},
 };
 use metadata::record;
@@ -14,13 +15,6 @@ use protocol::{
 };
 use requests::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
-
-/// `ConfigResource.Type`
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
-const BROKER_LOGGER: i8 = 8;
-const CLIENT_METRICS: i8 = 16;
-const GROUP: i8 = 32;
 
 /// Returns the resource types that a version supports (`ListConfigResourcesRequest.supportedResourceTypes`).
 fn supported_types(version: i16) -> &'static [i8] {
@@ -36,8 +30,7 @@ pub(super) fn handle(
     request: ListConfigResourcesRequest,
 ) -> HandlerResult {
     let image = services.metadata.image();
-    let listener = &context.connection.listener;
-    let view = ClusterView { image: &image, listener, node_id: services.config.node_id };
+    let view = services.view(&image, context);
     let response = match context.authorize(AclOperation::DescribeConfigs, Resource::Cluster) {
         Ok(()) => build_response(view, context.api_version, &request.resource_types),
         Err(error) => ListConfigResourcesResponse::default().with_error_code(error.code()),

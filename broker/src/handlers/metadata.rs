@@ -5,7 +5,6 @@ mod response;
 use super::{
     Services,
     context::{HandlerResult, RequestContext, ResponseAction},
-    view::ClusterView,
 };
 use protocol::messages::MetadataRequest;
 use response::MetadataResult;
@@ -32,7 +31,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
 
 fn lookup(services: &Services, context: &RequestContext, request: &MetadataRequest) -> MetadataResult {
     let image = services.metadata.image();
-    let view = ClusterView { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
+    let view = services.view(&image, context);
     let auto_create = services.server_config.auto_create_topics && request.allow_auto_topic_creation;
     response::build(context, view, &services.config.cluster_id, request, auto_create)
 }

@@ -12,7 +12,7 @@ use super::{
     context::{HandlerResult, RequestContext, ResponseAction},
     locate::{self, CurrentLeaders, TopicRef},
     new_partitions::{self, LeaderRequest},
-    view::{ClusterView, is_internal, text},
+    view::{is_internal, text},
 };
 use crate::partition::{
     appending::{AckError, Acks, AppendError},
@@ -300,9 +300,7 @@ fn finish(services: &Services, context: &RequestContext, mut response: ProduceRe
     }
     if context.api_version >= CURRENT_LEADER_SINCE && failed.peek().is_some() {
         let image = services.metadata.image();
-        let view =
-            ClusterView { image: &image, listener: &context.connection.listener, node_id: services.config.node_id };
-        let mut leaders = CurrentLeaders::new(view);
+        let mut leaders = CurrentLeaders::new(services.view(&image, context));
         for (topic_id, result) in failed {
             let tp = TopicPartition { topic_id, partition: PartitionIndex(result.index) };
             if let Some((leader, leader_epoch)) = leaders.hint_for(ErrorCode::from_wire(result.error_code), tp) {

@@ -266,7 +266,8 @@ impl FollowerProgress {
     }
 
     /// Returns the lowest log start offset of the leader and its followers on active brokers
-    /// (`Partition.lowWatermarkIfLeader`).
+    /// (`Partition.lowWatermarkIfLeader`). Unlike Kafka, it ignores a follower in controlled shutdown as well as a
+    /// fenced one, so that a rolling restart does not make DeleteRecords time out.
     pub fn low_watermark(&self, log_start_offset: Offset, brokers: &impl BrokerLookup) -> Offset {
         let live = self.followers.iter().filter(|follower| brokers.is_active(follower.broker_id));
         let starts =

@@ -136,10 +136,7 @@ impl ReplicaManager {
             return;
         }
         let mut current = directory.checkpoints.lock().await;
-        let mut next = Checkpoint::default();
-        for partition in self.replicas_in(dir_index) {
-            next.set(partition.topic(), partition.id().partition, partition.status().high_watermark);
-        }
+        let next = checkpoint_of(&self.replicas_in(dir_index), |partition| Some(partition.status().high_watermark));
         let Checkpoints { high_watermarks, unopened, .. } = &mut *current;
         let written = replace(directory, (high_watermarks, unopened), next, checkpoint::HIGH_WATERMARK).await;
         self.fail_on_error(dir_index, written);
@@ -157,12 +154,8 @@ impl ReplicaManager {
         }
         let mut current = directory.checkpoints.lock().await;
         let Checkpoints { recovery_points, unopened, .. } = &mut *current;
-        let mut points = Checkpoint::default();
         let partitions = self.replicas_in(dir_index);
-        for partition in &partitions {
-            let key = (partition.topic(), partition.id().partition);
-            points.set(key.0, key.1, partition.recovery_point());
-        }
+        let points = checkpoint_of(&partitions, |partition| Some(partition.recovery_point()));
         let written = replace(directory, (recovery_points, unopened), points, checkpoint::RECOVERY_POINT).await;
         if written.is_ok() {
             for partition in &partitions {
@@ -185,13 +178,8 @@ impl ReplicaManager {
         if directory.has_failed() {
             return current.log_starts.clone();
         }
-        let mut starts = Checkpoint::default();
-        for partition in self.replicas_in(dir_index) {
-            let start = partition.status().log_start_offset;
-            if start > Offset::ZERO {
-                starts.set(partition.topic(), partition.id().partition, start);
-            }
-        }
+        let start = |partition: &Partition| Some(partition.status().log_start_offset).filter(|at| *at > Offset::ZERO);
+        let starts = checkpoint_of(&self.replicas_in(dir_index), start);
         let Checkpoints { log_starts, unopened, .. } = &mut *current;
         let written = replace(directory, (log_starts, unopened), starts, checkpoint::LOG_START).await;
         let log_starts = log_starts.clone();
@@ -208,12 +196,7 @@ impl ReplicaManager {
             return;
         }
         let mut current = directory.checkpoints.lock().await;
-        let mut cleaned = Checkpoint::default();
-        for partition in self.replicas_in(dir_index) {
-            if let Some(first_dirty) = partition.first_dirty_offset() {
-                cleaned.set(partition.topic(), partition.id().partition, first_dirty);
-            }
-        }
+        let cleaned = checkpoint_of(&self.replicas_in(dir_index), Partition::first_dirty_offset);
         let Checkpoints { first_dirty_offsets: stored, unopened, .. } = &mut *current;
         let written = replace(directory, (stored, unopened), cleaned, checkpoint::CLEANER).await;
         drop(current);
@@ -266,7 +249,7 @@ impl ReplicaManager {
         let partitions: Vec<Arc<Partition>> = {
             let mut replicas = self.replicas.lock();
             replicas.stopped = true;
-            replicas.online().chain(replicas.unclaimed.values().cloned()).collect()
+            replicas.with_open_log().collect()
         };
         partitions.iter().for_each(|partition| partition.stop());
         let closed = join_all(partitions.iter().map(|partition| async {
@@ -304,9 +287,7 @@ impl ReplicaManager {
 
     /// Returns every replica in a log directory, including those not yet matched to the metadata.
     fn replicas_in(&self, dir_index: usize) -> Vec<Arc<Partition>> {
-        let replicas = self.replicas.lock();
-        let all = replicas.online().chain(replicas.unclaimed.values().cloned());
-        all.filter(|partition| partition.directory() == dir_index).collect()
+        self.replicas.lock().with_open_log().filter(|partition| partition.directory() == dir_index).collect()
     }
 
     pub(super) fn fail_on_error(&self, dir_index: usize, written: Result<(), LogError>) {
@@ -323,6 +304,17 @@ impl ReplicaManager {
             self.fail_directory(dir_index);
         }
     }
+}
+
+/// Builds a checkpoint with an entry for each replica for which `offset` returns one.
+fn checkpoint_of(partitions: &[Arc<Partition>], offset: impl Fn(&Partition) -> Option<Offset>) -> Checkpoint {
+    let mut checkpoint = Checkpoint::default();
+    for partition in partitions {
+        if let Some(offset) = offset(partition) {
+            checkpoint.set(partition.topic(), partition.id().partition, offset);
+        }
+    }
+    checkpoint
 }
 
 /// Rewrites a checkpoint file if its contents changed, retaining the entries of logs that could not be opened.

@@ -65,7 +65,7 @@ impl ReplicaManager {
             return;
         }
         loop {
-            let backoff = time::sleep(self.cleaner_backoff());
+            let backoff = time::sleep(Duration::from_millis(self.cleaner_long("log.cleaner.backoff.ms")));
             runtime::select! {
                 () = shutdown.requested() => return,
                 () = backoff => {}
@@ -148,10 +148,6 @@ impl ReplicaManager {
         tracing::info!(partition = %partition.id(), %topic, %from, %to, bytes_read, bytes_written, "log compaction completed");
         self.cleaner.lock().last = Some(CleanerStats { bytes_read, bytes_written, duration: started.elapsed() });
         Ok(())
-    }
-
-    fn cleaner_backoff(&self) -> Duration {
-        Duration::from_millis(self.cleaner_long("log.cleaner.backoff.ms"))
     }
 
     fn cleaner_config(&self) -> CleanerConfig {

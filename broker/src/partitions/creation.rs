@@ -8,7 +8,8 @@
 
 use super::removal::observe_quarantine;
 use super::{
-    ConfigChanges, HostedPartition, LogDirectory, OpenFailure, ReplicaManager, ReplicaMap, log_config, update_of,
+    ConfigChanges, HostedPartition, LogDirectory, OpenFailure, ReplicaManager, ReplicaMap, is_out_of_sync, log_config,
+    update_of,
 };
 use crate::partition::Partition;
 use crate::partition::context::DirAssignment;
@@ -228,12 +229,11 @@ impl ReplicaManager {
     ) -> Result<Option<(Log, usize)>, LogError> {
         let image = self.context.image.get();
         let local = self.context.local;
-        let is_out_of_sync = image
-            .partition(tp)
-            .is_some_and(|state| state.leader.is_some_and(|leader| leader != local) && !state.isr.contains(&local));
-        let is_new = image.partition(tp).is_some_and(|state| state.partition_epoch == PartitionEpoch(0));
+        let state = image.partition(tp);
+        let is_out_of_sync = state.is_some_and(|state| is_out_of_sync(state, local));
+        let is_new = state.is_some_and(|state| state.partition_epoch == PartitionEpoch(0));
         let has_offline_dir = !self.unusable.is_empty() || self.directories.iter().any(LogDirectory::has_failed);
-        let assigned = image.partition(tp).map(|state| state.directory_of(local));
+        let assigned = state.map(|state| state.directory_of(local));
         let is_assigned_here = self.live_directories().any(|(_, directory)| Some(directory.id) == assigned);
         if has_offline_dir && !is_new && !is_out_of_sync && !is_assigned_here {
             // The log may be in an offline directory, and it may be the only copy (`LogManager.getOrCreateLog`).
@@ -241,7 +241,7 @@ impl ReplicaManager {
         }
         // Check for an existing log that could not be opened or belongs to an earlier topic.
         let existing = self.find_log(name).await;
-        let dir_index = existing.unwrap_or_else(|| self.choose_directory(tp, image.partition(tp)));
+        let dir_index = existing.unwrap_or_else(|| self.choose_directory(tp, state));
         let disk = &self.directories[dir_index].disk;
         let config = log_config(&TopicConfig::resolve(&image, &self.properties, topic));
         let permit = self.directories[dir_index].creations.acquire().await;
@@ -304,23 +304,17 @@ impl ReplicaManager {
 
     /// Returns whether a local replica still uses this directory name.
     pub(super) fn is_in_use(&self, name: &str) -> bool {
-        let replicas = self.replicas.lock();
-        replicas
-            .online()
-            .chain(replicas.unclaimed.values().cloned())
-            .any(|partition| partition.directory_name() == name)
+        self.replicas.lock().with_open_log().any(|partition| partition.directory_name() == name)
     }
 
     /// Returns the log directory that the operator requested or the metadata assigns, if it is local and online.
     /// Otherwise returns the one with the fewest replicas (KIP-858).
     fn choose_directory(&self, tp: TopicPartition, state: Option<&PartitionImage>) -> usize {
-        if let Some(preferred) =
-            self.moves.lock().preferred.remove(&tp).filter(|dir_index| !self.directories[*dir_index].has_failed())
-        {
+        let is_online = |dir_index: &usize| !self.directories[*dir_index].has_failed();
+        if let Some(preferred) = self.moves.lock().preferred.remove(&tp).filter(is_online) {
             return preferred;
         }
         let assigned = state.map(|state| state.directory_of(self.context.local));
-        let is_online = |dir_index: &usize| !self.directories[*dir_index].has_failed();
         let named = self.directories.iter().position(|directory| Some(directory.id) == assigned).filter(is_online);
         named.unwrap_or_else(|| self.replicas.lock().assign_least_loaded(tp, self.directories.len(), is_online))
     }

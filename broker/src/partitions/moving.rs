@@ -11,7 +11,7 @@
 //! A crash during the swap leaves one complete log, or two identical ones. If the next start finds two logs, it keeps
 //! the more complete one (`broker/src/partitions/loading.rs`).
 
-use super::{HostedPartition, ReplicaManager};
+use super::ReplicaManager;
 use crate::partition::Partition;
 use crate::partition::context::{DirAssignment, monotonic_now, wall_now};
 use crate::partition::moving::{FreezeGuard, MoveSource};
@@ -51,8 +51,6 @@ pub struct FutureReplica {
     pub topic: Arc<str>,
     /// The index of the moving partition within `topic`.
     pub partition: PartitionIndex,
-    /// The log end offset of the future log.
-    pub end_offset: Offset,
     /// The size of the future log, in bytes.
     pub size: u64,
     /// The number of offsets by which the future log trails the current log.
@@ -162,13 +160,12 @@ impl ReplicaManager {
         };
         let describe = |(tp, progress): (TopicPartition, Arc<MoveProgress>)| {
             let partition = self.get(tp)?;
-            let end_offset = Offset(progress.end_offset.load(Ordering::Relaxed));
+            let end_offset = progress.end_offset.load(Ordering::Relaxed);
             Some(FutureReplica {
                 topic: partition.topic().clone(),
                 partition: tp.partition,
-                end_offset,
                 size: progress.bytes.load(Ordering::Relaxed),
-                lag: (partition.status().log_end_offset.0 - end_offset.0).max(0),
+                lag: (partition.status().log_end_offset.0 - end_offset).max(0),
             })
         };
         moving.into_iter().filter_map(describe).collect()
@@ -367,11 +364,7 @@ impl ReplicaManager {
         let interrupted = std::mem::take(&mut self.moves.lock().interrupted);
         for (topic, partition, to) in interrupted {
             let Some(topic) = image.topic_by_name(&topic) else { continue };
-            let tp = TopicPartition { topic_id: topic.id, partition };
-            let replica = match self.replicas.lock().hosted.get(&tp) {
-                Some(HostedPartition::Online(partition)) => partition.clone(),
-                Some(HostedPartition::Creating(_)) | None => continue,
-            };
+            let Some(replica) = self.get(TopicPartition { topic_id: topic.id, partition }) else { continue };
             self.start_move(replica, to);
         }
     }

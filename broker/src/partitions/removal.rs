@@ -102,12 +102,10 @@ impl ReplicaManager {
     /// Renames a log's directory to a `-stray` name, under which the broker never uses it again.
     pub(super) fn quarantine(&self, number: usize, name: &str) {
         let disk = self.directories[number].disk.clone();
-        let renamed = disk.rename(name, &directory::stray_name(name));
-        if let Err(error) = renamed.or_else(|error| match error.kind() {
-            // An operator has removed the directory.
-            ErrorKind::NotFound => Ok(()),
-            _ => Err(error),
-        }) {
+        // `NotFound` means that an operator has removed the directory.
+        if let Err(error) = disk.rename(name, &directory::stray_name(name))
+            && error.kind() != ErrorKind::NotFound
+        {
             tracing::error!(directory = name, %error, "failed to quarantine log as stray");
             self.fail_directory(number);
             return;

@@ -358,7 +358,7 @@ impl Fetcher {
 
     /// Processes each partition of a response, and waits for the syncs that must precede the next fetch.
     async fn process_response(&mut self, response: FetchResponse) {
-        let error = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let error = ErrorCode::from_wire(response.error_code);
         if !self.session.on_response(error, response.session_id) {
             tracing::debug!(leader = self.leader.0, %error, "leader rejected replica fetch");
             sometimes!(error == ErrorCode::FetchSessionIdNotFound, "a leader has lost a follower's fetch session");
@@ -471,7 +471,7 @@ impl Fetcher {
         let response = connection.call(&request).await.map_err(|_| ErrorCode::NetworkException)?;
         let found = response.topics.first().and_then(|topic| topic.partitions.first());
         let found = found.ok_or(ErrorCode::UnknownServerError)?;
-        match ErrorCode::from_code(found.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+        match ErrorCode::from_wire(found.error_code) {
             ErrorCode::None => Ok(Offset(found.offset)),
             error => Err(error),
         }
@@ -530,7 +530,7 @@ fn leader_data(data: &PartitionData) -> LeaderData<'_> {
 
 /// Applies one partition of a fetch response: appends its records, or truncates on a diverging epoch.
 fn process_partition(partition: &Arc<Partition>, sent: &FollowerPosition, data: &PartitionData) -> FetchStep {
-    match ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+    match ErrorCode::from_wire(data.error_code) {
         ErrorCode::None => {}
         ErrorCode::OffsetOutOfRange => return FetchStep::OutOfRange,
         error => return FetchStep::Retry(error),

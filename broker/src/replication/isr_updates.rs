@@ -156,8 +156,7 @@ impl ProposalResults {
 }
 
 fn results(response: &AlterPartitionResponse) -> ProposalResults {
-    let code = |code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
-    let top_level_error = Some(code(response.error_code)).filter(|code| *code != ErrorCode::None);
+    let top_level_error = Some(ErrorCode::from_wire(response.error_code)).filter(|code| *code != ErrorCode::None);
     let mut by_partition = BTreeMap::new();
     for topic in response.topics.iter().filter(|_| top_level_error.is_none()) {
         for partition in &topic.partitions {
@@ -165,7 +164,7 @@ fn results(response: &AlterPartitionResponse) -> ProposalResults {
                 topic_id: TopicId(topic.topic_id),
                 partition: PartitionIndex(partition.partition_index),
             };
-            let result = match code(partition.error_code) {
+            let result = match ErrorCode::from_wire(partition.error_code) {
                 ErrorCode::None => IsrResponse::Committed {
                     leader_epoch: LeaderEpoch(partition.leader_epoch),
                     partition_epoch: PartitionEpoch(partition.partition_epoch),

@@ -8,7 +8,10 @@ use super::{
     budget::{BudgetShare, OverdraftPermit, RequestBudget},
     responses::{Pipelining, ResponseQueue},
 };
-use crate::handlers::{self, Services};
+use crate::{
+    config::ServerConfig,
+    handlers::{self, Services},
+};
 use bytes::BytesMut;
 use protocol::{
     api::{ApiKey, JOIN_GROUP, PRODUCE, SYNC_GROUP},
@@ -71,13 +74,6 @@ pub(super) enum CloseReason {
     SlowRequest,
     #[error("the broker is shutting down")]
     Stopping,
-}
-
-/// The limits that apply to each connection of a broker.
-pub(super) struct ConnectionLimits {
-    pub(super) request_bytes_max: usize,
-    pub(super) queued_requests_max: usize,
-    pub(super) idle_max: Option<Duration>,
 }
 
 /// The buffers, response queue and timers of one accepted connection.
@@ -153,22 +149,23 @@ impl ServerConnection {
         stream: Stream,
         info: ConnectionInfo,
         services: Arc<Services>,
-        limits: &ConnectionLimits,
         budget: Arc<RequestBudget>,
     ) -> Self {
+        let ServerConfig { connections_idle_max: idle_max, request_bytes_max, queued_requests_max, .. } =
+            services.server_config;
         let (reader, writer) = stream.into_split();
         let active = time::now();
         Self {
             info: Arc::new(info),
             services,
             client_id: None,
-            idle_max: limits.idle_max,
+            idle_max,
             reader,
             writer,
-            frames: FrameReader::new(limits.request_bytes_max),
+            frames: FrameReader::new(request_bytes_max),
             received: BytesMut::new(),
             last_large: None,
-            responses: ResponseQueue::new(limits.queued_requests_max),
+            responses: ResponseQueue::new(queued_requests_max),
             reading: true,
             sending: BytesMut::new(),
             share: budget.share(),
@@ -176,7 +173,7 @@ impl ServerConnection {
             overdraft: None,
             running: None,
             active,
-            timer: time::sleep_until(active + limits.idle_max.unwrap_or(TIMER_INTERVAL)),
+            timer: time::sleep_until(active + idle_max.unwrap_or(TIMER_INTERVAL)),
         }
     }
 
