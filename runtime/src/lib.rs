@@ -43,6 +43,13 @@ pub mod simulation;
 
 pub use instrumentation::{buggify, mutated, reachable, sometimes};
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Locks a mutex, even if a thread panicked while holding it.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 /// Items used by the expansions of this crate's macros; not public API.
 #[doc(hidden)]
 pub mod __private {

@@ -65,14 +65,9 @@ impl FaultTarget {
     }
 }
 
-/// The result of [`Fault::begin`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum BeginResult {
-    /// The fault was injected. Holds its description for the trace.
-    Injected(String),
-    /// The fault was not injected, for this reason: for example, the node was already down.
-    Skipped(&'static str),
-}
+/// The result of [`Fault::begin`]: the fault's description for the trace, or the reason that it was skipped (for
+/// example, the node was already down).
+pub type BeginResult = Result<String, &'static str>;
 
 /// The result of [`Fault::end`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -329,8 +329,8 @@ impl Ledger {
     }
 
     /// Returns the offset below which records were deleted from a partition.
-    pub fn deleted_below(&self, tp: &NamedPartition) -> Offset {
-        self.deleted.get(&tp.by_id()).copied().unwrap_or(Offset::ZERO)
+    pub fn deleted_below(&self, tp: TopicPartition) -> Offset {
+        self.deleted.get(&tp).copied().unwrap_or(Offset::ZERO)
     }
 
     /// Returns the image with this next offset, if it is still kept.

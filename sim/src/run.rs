@@ -6,7 +6,7 @@
 use crate::{
     delivery::DeliveryStats,
     event::{Budget, ClusterEvent},
-    faults::{self, BeginResult, EndResult, Fault, FaultTarget},
+    faults::{self, EndResult, Fault, FaultTarget},
     history::HistoryStats,
     invariants::{RunEnd, Violation},
     logs,
@@ -331,7 +331,6 @@ impl Runner {
     fn execute_step(&mut self, step: &TimelineStep) {
         if let Some(text) = &step.operation {
             let operation = AdminOperation::parse(text).expect("the scenario was validated");
-            observe::emit(|| ClusterEvent::Operation { what: operation.to_string() });
             return workloads::operate(&mut self.cluster, operation);
         }
         if let Some(selector) = &step.restart {
@@ -350,7 +349,7 @@ impl Runner {
         for node in nodes {
             let api = step.api.as_deref().and_then(faults::hold::key);
             let mut fault = (kind.create)(FaultTarget { node, other, strength: step.strength, api });
-            if let BeginResult::Injected(what) = fault.begin(&mut self.cluster) {
+            if let Ok(what) = fault.begin(&mut self.cluster) {
                 let (id, impairs) = (self.cluster.next_fault_id(), fault.impairs(&self.cluster));
                 observe::emit(|| ClusterEvent::FaultBegan { id, kind: kind.name, what, impairs });
                 let ends_at = step.lasts.map(|lasts| now_ns() + lasts.nanos());
@@ -358,7 +357,7 @@ impl Runner {
                 if let Some(condition) = &mut until {
                     // Evaluate the condition now, so that a change counts from the start of the fault and not from the
                     // next poll.
-                    condition.holds(&self.cluster.shared().borrow().checker.ledger);
+                    condition.holds(&self.cluster.ledger());
                 }
                 self.active.push(ActiveFault { id, kind: kind.name, ends_at, until, fault });
             }
@@ -366,16 +365,12 @@ impl Runner {
     }
 
     fn end_faults(&mut self, now: u64) {
-        let shared = self.cluster.shared();
         let has_ended = |active: &mut ActiveFault| {
             let until = active.until.as_mut();
             active.ends_at.is_some_and(|ends_at| ends_at <= now)
-                || until.is_some_and(|condition| condition.holds(&shared.borrow().checker.ledger))
+                || until.is_some_and(|condition| condition.holds(&self.cluster.ledger()))
         };
-        let mut all = std::mem::take(&mut self.active);
-        let ended: Vec<ActiveFault> = all.extract_if(.., has_ended).collect();
-        let active = all;
-        self.active = active;
+        let ended: Vec<ActiveFault> = self.active.extract_if(.., has_ended).collect();
         self.end_all(ended);
     }
 
@@ -518,7 +513,7 @@ impl PendingStep {
     fn is_due(&mut self, since: u64, cluster: &SimCluster) -> bool {
         let is_armed = self.is_armed(since);
         let condition = self.condition.as_mut().filter(|_| is_armed);
-        if condition.is_some_and(|condition| condition.holds(&cluster.shared().borrow().checker.ledger)) {
+        if condition.is_some_and(|condition| condition.holds(&cluster.ledger())) {
             self.condition = None;
             let Some(after) = self.step.after else { return true };
             self.next_at = Some(since + after.nanos());

@@ -2,7 +2,7 @@
 //! runs on a separate host. Its operations and their outcomes are recorded in the client history.
 
 use crate::{
-    event::{ClientEvent, NamedPartition, RecordTag},
+    event::{ClientEvent, ClusterEvent, NamedPartition, RecordTag},
     operations::AdminOperation,
     run::ProgramUnderTest,
     scenario::{Scenario, TimeSpan, TopicSpec, Workload, WorkloadKind},
@@ -332,8 +332,9 @@ impl ClientSpec {
     }
 }
 
-/// Runs a single admin operation on a new client host.
+/// Emits the event of a single admin operation, and runs it on a new client host.
 pub fn operate(world: &mut SimCluster, operation: AdminOperation) {
+    observe::emit(|| ClusterEvent::Operation { what: operation.to_string() });
     let id = world.add_client();
     let cluster = options(world.bootstrap(), Workload::METADATA_AGE);
     world.start_client(id, async move {

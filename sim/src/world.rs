@@ -5,6 +5,7 @@
 
 use crate::{
     event::ClusterEvent,
+    ledger::Ledger,
     recording::{FIRST_CLIENT, Recorder},
     scenario::{ClusterSpec, GROUP_PROPERTIES, Scenario, Workload, WorkloadKind},
 };
@@ -21,7 +22,7 @@ use runtime::{
     sync,
 };
 use std::{
-    cell::RefCell,
+    cell::{Ref, RefCell},
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     rc::Rc,
@@ -79,6 +80,7 @@ struct Host {
 }
 
 /// The hosts, clients, network links and disks of one simulated run, and the faults that currently affect them.
+#[derive(Default)]
 pub struct SimCluster {
     cluster: ClusterSpec,
     hosts: BTreeMap<i32, Host>,
@@ -110,31 +112,8 @@ pub struct SimCluster {
 impl SimCluster {
     /// Creates the scenario's hosts without starting them. Events are passed to `recorder`, if there is one.
     pub fn new(scenario: &Scenario, recorder: Option<Recorder>) -> Self {
-        let cluster = scenario.cluster.clone();
-        let mut world = Self {
-            properties: BTreeMap::new(),
-            hosts: BTreeMap::new(),
-            clients: BTreeMap::new(),
-            restartable: BTreeMap::new(),
-            blocks: BTreeMap::new(),
-            link_delays: BTreeMap::new(),
-            link_losses: BTreeMap::new(),
-            bandwidths: BTreeMap::new(),
-            clogs: BTreeMap::new(),
-            holds: BTreeMap::new(),
-            clock_skews: BTreeMap::new(),
-            slowdowns: BTreeMap::new(),
-            paused_clients: BTreeSet::new(),
-            disks: disks::DiskFaultState::default(),
-            shared: Rc::new(RefCell::new(RunObservers { recorder, ..RunObservers::default() })),
-            violated: Arc::default(),
-            exited: Arc::default(),
-            metadata_changed: Arc::default(),
-            faults_started: 0,
-            removed_voters: BTreeSet::new(),
-            lost: BTreeSet::new(),
-            cluster,
-        };
+        let mut world = Self { cluster: scenario.cluster.clone(), ..Self::default() };
+        world.shared.borrow_mut().recorder = recorder;
         {
             let ledger = &mut world.shared.borrow_mut().checker.ledger;
             let writes = |load: &&Workload| matches!(load.kind, WorkloadKind::Raw | WorkloadKind::Recreate);
@@ -194,6 +173,11 @@ impl SimCluster {
     /// Returns the state that the event subscribers maintain.
     pub fn shared(&self) -> Rc<RefCell<RunObservers>> {
         Rc::clone(&self.shared)
+    }
+
+    /// Borrows the ledger. The borrow must end before the next event is emitted.
+    pub fn ledger(&self) -> Ref<'_, Ledger> {
+        Ref::map(self.shared.borrow(), |shared| &shared.checker.ledger)
     }
 
     /// Returns the signal for the first invariant violation.
@@ -326,7 +310,15 @@ impl SimCluster {
     /// Returns whether the fault budget allows this node to crash or, with `power`, to lose power. See
     /// [`crate::ledger::Ledger::may_crash`].
     pub fn may_crash(&self, id: i32, power: bool) -> bool {
-        self.shared.borrow().checker.ledger.may_crash(BrokerId(id), power, &self.disks.at_risk())
+        self.ledger().may_crash(BrokerId(id), power, &self.disks.at_risk())
+    }
+
+    /// Crashes a node, or returns why not: the fault budget forbids it, or the node is down.
+    pub fn crash_within_budget(&mut self, id: i32, power: bool) -> Result<(), &'static str> {
+        if !self.may_crash(id, power) {
+            return Err("it would exceed the fault budget");
+        }
+        if self.crash(id, power) { Ok(()) } else { Err("the node is already down") }
     }
 
     // ------------------------------------------------------------------------------------------------ node lookup

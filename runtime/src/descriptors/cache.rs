@@ -6,13 +6,14 @@
 //! next sync of such a file must sync the whole file system.
 
 use super::{RemovedFile, is_reserved, limit, reserve, retry_while_busy};
+use crate::lock;
 use std::{
     collections::BTreeMap,
     fs, io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Mutex, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     },
 };
@@ -48,10 +49,6 @@ fn identity(metadata: &fs::Metadata) -> FileIdentity {
 /// Advances the logical clock and returns a value greater than all earlier ones.
 pub(crate) fn tick() -> u64 {
     CLOCK.fetch_add(1, SeqCst) + 1
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl CachedDescriptor {

@@ -2,6 +2,7 @@
 
 use super::{DiskWork, OpenMode, parent};
 use crate::descriptors::{self, CachedDescriptor, retry_while_busy};
+use crate::lock;
 use crate::sync::{AsyncMutex, Semaphore};
 use std::{
     collections::BTreeMap,
@@ -10,7 +11,7 @@ use std::{
     os::unix::fs::FileExt,
     path::PathBuf,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError, Weak,
+        Arc, Mutex, OnceLock, Weak,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -47,7 +48,7 @@ struct SyncHistory {
 impl SyncHistory {
     /// Calls `sync`, unless a sync that started at or after the tick `needed_since` has already succeeded.
     fn sync(history: &Mutex<Self>, needed_since: u64, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        let mut history = history.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut history = lock(history);
         if let Some((kind, error)) = &history.error {
             return Err(io::Error::new(*kind, format!("an earlier sync failed: {error}")));
         }
@@ -145,7 +146,7 @@ impl RealDisk {
     }
 
     fn replacement_lock(&self, path: &str) -> Arc<AsyncMutex<()>> {
-        let mut replacing = self.replacing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut replacing = lock(&self.replacing);
         if replacing.len().is_power_of_two() {
             replacing.retain(|_, lock| lock.strong_count() > 0);
         }
@@ -173,7 +174,7 @@ impl RealFile {
 
     /// Writes at `position`, or appends if it is `None`. Returns the position written.
     pub fn write(&self, data: &[u8], position: Option<u64>) -> io::Result<u64> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = lock(&self.writing);
         let (file, position) = (self.descriptor.get()?, position.unwrap_or_else(|| self.len()));
         retry_while_busy(|| file.write_all_at(data, position))?;
         self.descriptor.set_dirty(true);
@@ -182,7 +183,7 @@ impl RealFile {
     }
 
     pub fn truncate(&self, length: u64) -> io::Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = lock(&self.writing);
         let file = self.descriptor.get()?;
         retry_while_busy(|| file.set_len(length))?;
         self.descriptor.set_dirty(true);

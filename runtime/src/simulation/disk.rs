@@ -19,11 +19,14 @@ use super::{
     ProcessId, between, chance, check_alive, count_fault, draw, earliest_send_time, is_alive, now_ns, prf,
     sleep_until_ns,
 };
-use crate::disk::{DirEntry, DiskSpace, OpenMode};
+use crate::{
+    disk::{DirEntry, DiskSpace, OpenMode},
+    lock,
+};
 use std::{
     collections::{BTreeMap, VecDeque},
     fmt, io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 const EIO: i32 = 5;
@@ -89,10 +92,6 @@ pub struct SimLock {
     disk: SimDisk,
     path: String,
     lock_id: u64,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn os_error(code: i32) -> io::Error {
@@ -175,13 +174,6 @@ impl SimDisk {
                 }
             }
         }
-    }
-
-    /// Erases the disk, which simulates a disk replacement.
-    pub fn wipe(&self) {
-        let mut state = lock(&self.state);
-        state.root = Inode::Directory(Arc::default());
-        state.locks.clear();
     }
 
     /// Corrupts a file at rest. Returns whether the file existed.

@@ -21,14 +21,14 @@ impl Fault for Bridge {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         let others: Vec<i32> = cluster.nodes().into_iter().filter(|id| *id != self.node).collect();
         if others.len() < 2 {
-            return BeginResult::Skipped("there are fewer than three nodes");
+            return Err("there are fewer than three nodes");
         }
         // Alternate the nodes, so that both halves get brokers and dedicated controllers.
         let odd = others.iter().step_by(2);
         let even = || others.iter().skip(1).step_by(2);
         self.cuts = odd.flat_map(|a| even().flat_map(|b| [(*a, *b), (*b, *a)])).collect();
         self.cuts.iter().for_each(|(from, to)| cluster.block(*from, *to));
-        BeginResult::Injected(format!("split the network, with {} as the bridge", self.node))
+        Ok(format!("split the network, with {} as the bridge", self.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

@@ -21,7 +21,7 @@ impl Fault for ClientCut {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         self.cuts = cluster.clients().flat_map(|client| [(client, self.node), (self.node, client)]).collect();
         self.cuts.iter().for_each(|(from, to)| cluster.block(*from, *to));
-        BeginResult::Injected(format!("cut {} from all clients", self.node))
+        Ok(format!("cut {} from all clients", self.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

@@ -22,8 +22,8 @@ impl Fault for ClientKill {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         self.client = cluster.kill_client(self.target.client(cluster), self.target.strength.unwrap_or(1));
         match self.client {
-            Some(client) => BeginResult::Injected(format!("client {} crashes", client - FIRST_CLIENT)),
-            None => BeginResult::Skipped("no client is running"),
+            Some(client) => Ok(format!("client {} crashes", client - FIRST_CLIENT)),
+            None => Err("no client is running"),
         }
     }
 

@@ -22,8 +22,8 @@ impl Fault for ClientPause {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         self.client = cluster.pause_client(self.target.client(cluster), self.target.strength.unwrap_or(1));
         match self.client {
-            Some(client) => BeginResult::Injected(format!("pause client {}", client - crate::recording::FIRST_CLIENT)),
-            None => BeginResult::Skipped("no client is running"),
+            Some(client) => Ok(format!("pause client {}", client - crate::recording::FIRST_CLIENT)),
+            None => Err("no client is running"),
         }
     }
 

@@ -27,7 +27,7 @@ impl ClockJump {
 impl Fault for ClockJump {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         cluster.skew(self.node, (self.offset_ms(), 0));
-        BeginResult::Injected(format!("the wall clock of {} jumps by {} ms", self.node, self.offset_ms()))
+        Ok(format!("the wall clock of {} jumps by {} ms", self.node, self.offset_ms()))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

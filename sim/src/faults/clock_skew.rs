@@ -34,7 +34,7 @@ impl Fault for ClockSkew {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         let rate = self.rate();
         cluster.skew(self.node, (rate * WALL_MS, rate));
-        BeginResult::Injected(format!("clocks of {} off by {rate} ppm", self.node))
+        Ok(format!("clocks of {} off by {rate} ppm", self.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

@@ -21,7 +21,7 @@ impl Fault for Clog {
         let other = cluster.peer(self.target);
         self.target.other = Some(other);
         cluster.clog(self.target.node, other);
-        BeginResult::Injected(format!("clog {} to {other}", self.target.node))
+        Ok(format!("clog {} to {other}", self.target.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

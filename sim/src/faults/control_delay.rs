@@ -28,11 +28,11 @@ impl Fault for ControlDelay {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         let (node, controllers) = (self.node, cluster.dedicated_controllers());
         if controllers.is_empty() || controllers.contains(&node) {
-            return BeginResult::Skipped("it needs a broker and dedicated controllers");
+            return Err("it needs a broker and dedicated controllers");
         }
         self.links = controllers.into_iter().flat_map(|other| [(node, other), (other, node)]).collect();
         self.links.iter().for_each(|(from, to)| cluster.delay_link(*from, *to, Some(self.delay_ms)));
-        BeginResult::Injected(format!("{} ms between {node} and the controllers", self.delay_ms))
+        Ok(format!("{} ms between {node} and the controllers", self.delay_ms))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

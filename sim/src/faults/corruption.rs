@@ -42,10 +42,7 @@ struct Corruption {
 
 impl Fault for Corruption {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        match (self.corrupt)(cluster, self.target.node, self.target.strength.unwrap_or(1)) {
-            Ok(description) => BeginResult::Injected(description),
-            Err(reason) => BeginResult::Skipped(reason),
-        }
+        (self.corrupt)(cluster, self.target.node, self.target.strength.unwrap_or(1))
     }
 
     fn end(&mut self, _cluster: &mut SimCluster) -> EndResult {

@@ -23,14 +23,8 @@ struct CrashLoop {
 
 impl Fault for CrashLoop {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        if !cluster.may_crash(self.node, false) {
-            return BeginResult::Skipped("it would exceed the fault budget");
-        }
-        if cluster.crash(self.node, false) {
-            BeginResult::Injected(format!("kill {} repeatedly", self.node))
-        } else {
-            BeginResult::Skipped("the node is already down")
-        }
+        cluster.crash_within_budget(self.node, false)?;
+        Ok(format!("kill {} repeatedly", self.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

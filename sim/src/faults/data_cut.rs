@@ -24,12 +24,12 @@ impl Fault for DataCut {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         let (node, brokers) = (self.node, cluster.brokers());
         if cluster.dedicated_controllers().is_empty() || !brokers.contains(&node) {
-            return BeginResult::Skipped("it needs a broker and dedicated controllers");
+            return Err("it needs a broker and dedicated controllers");
         }
         let others = brokers.into_iter().filter(|other| *other != node);
         self.cuts = others.flat_map(|other| [(node, other), (other, node)]).collect();
         self.cuts.iter().for_each(|(from, to)| cluster.block(*from, *to));
-        BeginResult::Injected(format!("cut {node} from the other brokers"))
+        Ok(format!("cut {node} from the other brokers"))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

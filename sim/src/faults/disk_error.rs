@@ -12,35 +12,42 @@ use runtime::simulation::disk::DiskFaults;
 pub const KIND: FaultKind = FaultKind {
     name: "disk-error",
     description: "reads and writes fail with EIO, some after a partial write; the strength is the rate per thousand",
-    create: |target| Box::new(DiskError { node: target.node, per_thousand: target.strength.unwrap_or(20) }),
+    create: |target| {
+        let rate = target.strength.unwrap_or(20);
+        Box::new(DiskErrors {
+            node: target.node,
+            selector: DiskSelector::Data,
+            faults: DiskFaults { read_error: rate, append_error: rate, short_write: rate, ..DiskFaults::default() },
+            loses_unsynced: false,
+            description: format!("{rate} of 1000 reads and writes of {} fail", target.node),
+        })
+    },
     strength: Some((1, 100)),
     max_duration_ms: 8000,
 };
 
-struct DiskError {
-    node: i32,
-    per_thousand: u64,
+/// Makes operations on the selected disks of a node fail until the fault ends.
+pub(super) struct DiskErrors {
+    pub node: i32,
+    pub selector: DiskSelector,
+    pub faults: DiskFaults,
+    /// Whether the node loses its unsynced data once an operation has failed.
+    pub loses_unsynced: bool,
+    /// The fault's description for the trace.
+    pub description: String,
 }
 
-impl DiskError {
-    fn faults(&self) -> DiskFaults {
-        let rate = self.per_thousand;
-        DiskFaults { read_error: rate, append_error: rate, short_write: rate, ..DiskFaults::default() }
-    }
-}
-
-impl Fault for DiskError {
+impl Fault for DiskErrors {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        match cluster.start_disk_errors(self.node, DiskSelector::Data, self.faults(), false) {
-            Ok(()) => {
-                BeginResult::Injected(format!("{} of 1000 reads and writes of {} fail", self.per_thousand, self.node))
-            }
-            Err(reason) => BeginResult::Skipped(reason),
+        if self.selector == DiskSelector::LastDirectory && cluster.log_directories(self.node) < 2 {
+            return Err("the node has fewer than two log directories");
         }
+        cluster.start_disk_errors(self.node, self.selector, self.faults, self.loses_unsynced)?;
+        Ok(self.description.clone())
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
-        cluster.stop_disk_errors(self.node, self.faults());
+        cluster.stop_disk_errors(self.node, self.faults);
         EndResult::Done
     }
 

@@ -20,10 +20,8 @@ struct DiskReplaced {
 
 impl Fault for DiskReplaced {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        match cluster.replace_disk(self.node) {
-            Ok(()) => BeginResult::Injected(format!("{} loses its data disk", self.node)),
-            Err(reason) => BeginResult::Skipped(reason),
-        }
+        cluster.replace_disk(self.node)?;
+        Ok(format!("{} loses its data disk", self.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

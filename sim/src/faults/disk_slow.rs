@@ -27,7 +27,7 @@ impl DiskSlow {
 impl Fault for DiskSlow {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         cluster.degrade_disks(self.node, self.faults());
-        BeginResult::Injected(format!("{} of 1000 syncs of {} are slow", self.per_thousand, self.node))
+        Ok(format!("{} of 1000 syncs of {} are slow", self.per_thousand, self.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

@@ -33,7 +33,7 @@ struct DiskStall {
 impl Fault for DiskStall {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         cluster.degrade_disks(self.node, STALLED);
-        BeginResult::Injected(format!("syncs of {} stall", self.node))
+        Ok(format!("syncs of {} stall", self.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

@@ -27,15 +27,15 @@ impl Fault for DisksSwapped {
         let (node, other) = (self.target.node, cluster.peer(self.target));
         self.target.other = Some(other);
         if node == other || ![node, other].iter().all(|id| cluster.log_directories(*id) > 0 && cluster.is_up(*id)) {
-            return BeginResult::Skipped("it needs two running brokers");
+            return Err("it needs two running brokers");
         }
         // The simulator counts an exit caused by the wrong disks as an unclean shutdown.
         if !cluster.may_crash(node, false) || !cluster.may_crash(other, false) {
-            return BeginResult::Skipped("it would exceed the fault budget");
+            return Err("it would exceed the fault budget");
         }
         cluster.stop(node);
         cluster.stop(other);
-        BeginResult::Injected(format!("stop {node} and {other}, to swap their disks"))
+        Ok(format!("stop {node} and {other}, to swap their disks"))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

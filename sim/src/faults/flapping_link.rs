@@ -35,7 +35,7 @@ impl Fault for FlappingLink {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         self.target.other = Some(cluster.peer(self.target));
         self.toggle(cluster);
-        BeginResult::Injected(format!("the link between {} and {} flaps", self.target.node, cluster.peer(self.target)))
+        Ok(format!("the link between {} and {} flaps", self.target.node, cluster.peer(self.target)))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

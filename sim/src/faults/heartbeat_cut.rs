@@ -24,11 +24,11 @@ impl Fault for HeartbeatCut {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         let controllers = cluster.dedicated_controllers();
         if controllers.is_empty() || controllers.contains(&self.node) {
-            return BeginResult::Skipped("it needs a broker and dedicated controllers");
+            return Err("it needs a broker and dedicated controllers");
         }
         self.cuts = controllers.into_iter().map(|controller| (self.node, controller)).collect();
         self.cuts.iter().for_each(|(from, to)| cluster.block(*from, *to));
-        BeginResult::Injected(format!("cut {} to the controllers, one way", self.node))
+        Ok(format!("cut {} to the controllers, one way", self.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

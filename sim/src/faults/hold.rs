@@ -74,7 +74,7 @@ impl Fault for Hold {
             Some(client) => format!("client {}", client - FIRST_CLIENT),
             None => self.target.node.to_string(),
         };
-        BeginResult::Injected(format!("hold {} {direction} of {node} for {delay_ms} ms", name(api)))
+        Ok(format!("hold {} {direction} of {node} for {delay_ms} ms", name(api)))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

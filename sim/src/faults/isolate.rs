@@ -28,7 +28,7 @@ impl Fault for Isolate {
             }
         }
         self.cuts.iter().for_each(|(from, to)| cluster.block(*from, *to));
-        BeginResult::Injected(format!("isolate {}", self.node))
+        Ok(format!("isolate {}", self.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

@@ -7,25 +7,21 @@ use crate::{event::Impairment, world::SimCluster};
 pub const KIND: FaultKind = FaultKind {
     name: "kill",
     description: "the process is killed; the page cache survives",
-    create: |target| Box::new(Kill { node: target.node }),
+    create: |target| Box::new(Crash { node: target.node, power: false }),
     strength: None,
     max_duration_ms: 6_000,
 };
 
-struct Kill {
-    node: i32,
+/// Crashes a node's process, or with `power` its host, and restarts it when the fault ends.
+pub(super) struct Crash {
+    pub node: i32,
+    pub power: bool,
 }
 
-impl Fault for Kill {
+impl Fault for Crash {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        if !cluster.may_crash(self.node, false) {
-            return BeginResult::Skipped("it would exceed the fault budget");
-        }
-        if cluster.crash(self.node, false) {
-            BeginResult::Injected(format!("kill {}", self.node))
-        } else {
-            BeginResult::Skipped("the node is already down")
-        }
+        cluster.crash_within_budget(self.node, self.power)?;
+        Ok(if self.power { format!("power loss on {}", self.node) } else { format!("kill {}", self.node) })
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

@@ -23,7 +23,7 @@ impl Fault for Loss {
         self.target.other = Some(other);
         cluster.drop_packets(self.target.node, other, Some(percent));
         cluster.drop_packets(other, self.target.node, Some(percent));
-        BeginResult::Injected(format!("{percent} % loss between {} and {other}", self.target.node))
+        Ok(format!("{percent} % loss between {} and {other}", self.target.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

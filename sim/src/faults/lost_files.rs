@@ -20,17 +20,9 @@ struct LostFiles {
 
 impl Fault for LostFiles {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        if !cluster.may_crash(self.node, false) {
-            return BeginResult::Skipped("it would exceed the fault budget");
-        }
-        if !cluster.crash(self.node, false) {
-            return BeginResult::Skipped("the node is already down");
-        }
+        cluster.crash_within_budget(self.node, false)?;
         let affected = cluster.lose_files(self.node, self.pick);
-        BeginResult::Injected(format!(
-            "kill {}, and corrupt {affected} of its indexes, snapshots and checkpoints",
-            self.node
-        ))
+        Ok(format!("kill {}, and corrupt {affected} of its indexes, snapshots and checkpoints", self.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

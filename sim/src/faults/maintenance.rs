@@ -111,10 +111,11 @@ impl Maintenance {
 
 impl Fault for Maintenance {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        match (self.copy(cluster), self.is_stopped) {
-            (Ok(()), true) => BeginResult::Injected(format!("stop {} for work on its disks", self.node)),
-            (Ok(()), false) => BeginResult::Injected(format!("back up {}, to restore it later", self.node)),
-            (Err(reason), _) => BeginResult::Skipped(reason),
+        self.copy(cluster)?;
+        if self.is_stopped {
+            Ok(format!("stop {} for work on its disks", self.node))
+        } else {
+            Ok(format!("back up {}, to restore it later", self.node))
         }
     }
 

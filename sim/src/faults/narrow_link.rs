@@ -21,7 +21,7 @@ impl Fault for NarrowLink {
         let (other, kilobytes) = (cluster.peer(self.target), self.target.strength.unwrap_or(20));
         self.target.other = Some(other);
         cluster.limit_bandwidth(self.target.node, other, Some(kilobytes * 1_000));
-        BeginResult::Injected(format!("{kilobytes} KB a second from {} to {other}", self.target.node))
+        Ok(format!("{kilobytes} KB a second from {} to {other}", self.target.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

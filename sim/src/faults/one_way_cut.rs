@@ -21,7 +21,7 @@ impl Fault for OneWayCut {
         let other = cluster.peer(self.target);
         self.target.other = Some(other);
         cluster.block(self.target.node, other);
-        BeginResult::Injected(format!("cut {} to {other}, one way", self.target.node))
+        Ok(format!("cut {} to {other}, one way", self.target.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

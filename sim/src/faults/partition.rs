@@ -22,7 +22,7 @@ impl Fault for Partition {
         self.target.other = Some(other);
         cluster.block(self.target.node, other);
         cluster.block(other, self.target.node);
-        BeginResult::Injected(format!("cut {} from {other}", self.target.node))
+        Ok(format!("cut {} from {other}", self.target.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

@@ -18,11 +18,7 @@ struct Pause {
 
 impl Fault for Pause {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        if cluster.pause(self.node) {
-            BeginResult::Injected(format!("pause {}", self.node))
-        } else {
-            BeginResult::Skipped("the node is not running")
-        }
+        if cluster.pause(self.node) { Ok(format!("pause {}", self.node)) } else { Err("the node is not running") }
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

@@ -54,12 +54,12 @@ struct VotersChanged {
 impl Fault for VotersChanged {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         if !cluster.may_change_voter(self.node) {
-            return BeginResult::Skipped("the node is not a controller or is the only one, or a voter is catching up");
+            return Err("the node is not a controller or is the only one, or a voter is catching up");
         }
         for id in cluster.nodes() {
             cluster.stop(id);
         }
-        BeginResult::Injected(format!("stop all, to change whether {} votes", self.node))
+        Ok(format!("stop all, to change whether {} votes", self.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
@@ -87,7 +87,7 @@ struct Restore {
 impl Fault for Restore {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         self.backup = Some(cluster.back_up_quorum());
-        BeginResult::Injected("back up all controllers, to restore them later".into())
+        Ok("back up all controllers, to restore them later".into())
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

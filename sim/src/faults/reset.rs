@@ -22,7 +22,7 @@ impl Fault for Reset {
         let other = cluster.peer(self.target);
         self.target.other = Some(other);
         cluster.reset(self.target.node, other);
-        BeginResult::Injected(format!("connections between {} and {other} are reset", self.target.node))
+        Ok(format!("connections between {} and {other} are reset", self.target.node))
     }
 
     fn end(&mut self, _cluster: &mut SimCluster) -> EndResult {

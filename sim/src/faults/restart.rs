@@ -18,11 +18,7 @@ struct Restart {
 
 impl Fault for Restart {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        if cluster.stop(self.node) {
-            BeginResult::Injected(format!("stop {}", self.node))
-        } else {
-            BeginResult::Skipped("the node is not running")
-        }
+        if cluster.stop(self.node) { Ok(format!("stop {}", self.node)) } else { Err("the node is not running") }
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

@@ -20,7 +20,7 @@ struct SlowCpu {
 impl Fault for SlowCpu {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         cluster.slow_down(self.node, Some(self.factor));
-        BeginResult::Injected(format!("{} is {} times as slow", self.node, self.factor))
+        Ok(format!("{} is {} times as slow", self.node, self.factor))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

@@ -21,7 +21,7 @@ impl Fault for SlowLink {
         let (other, delay_ms) = (cluster.peer(self.target), self.target.strength.unwrap_or(200));
         self.target.other = Some(other);
         cluster.delay_link(self.target.node, other, Some(delay_ms));
-        BeginResult::Injected(format!("{delay_ms} ms from {} to {other}", self.target.node))
+        Ok(format!("{delay_ms} ms from {} to {other}", self.target.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {

@@ -5,47 +5,24 @@
 //! writing them. A broker must therefore never retry a failed fsync, and the node loses the data that was not on the
 //! device.
 
-use super::{BeginResult, EndResult, Fault, FaultKind};
-use crate::{
-    event::Impairment,
-    world::{DiskSelector, SimCluster},
-};
+use super::{FaultKind, disk_error::DiskErrors};
+use crate::world::DiskSelector;
 use runtime::simulation::disk::DiskFaults;
 
 /// The `sync-fails` fault. By default every fsync of the data disks fails.
 pub const KIND: FaultKind = FaultKind {
     name: "sync-fails",
     description: "syncs fail with EIO and drop the dirty pages; the strength is the rate per thousand",
-    create: |target| Box::new(SyncFails { node: target.node, per_thousand: target.strength.unwrap_or(1000) }),
+    create: |target| {
+        let rate = target.strength.unwrap_or(1000);
+        Box::new(DiskErrors {
+            node: target.node,
+            selector: DiskSelector::Data,
+            faults: DiskFaults { sync_error: rate, ..DiskFaults::default() },
+            loses_unsynced: true,
+            description: format!("{rate} of 1000 syncs of {} fail", target.node),
+        })
+    },
     strength: Some((50, 1_000)),
     max_duration_ms: 8000,
 };
-
-struct SyncFails {
-    node: i32,
-    per_thousand: u64,
-}
-
-impl SyncFails {
-    fn faults(&self) -> DiskFaults {
-        DiskFaults { sync_error: self.per_thousand, ..DiskFaults::default() }
-    }
-}
-
-impl Fault for SyncFails {
-    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        match cluster.start_disk_errors(self.node, DiskSelector::Data, self.faults(), true) {
-            Ok(()) => BeginResult::Injected(format!("{} of 1000 syncs of {} fail", self.per_thousand, self.node)),
-            Err(reason) => BeginResult::Skipped(reason),
-        }
-    }
-
-    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
-        cluster.stop_disk_errors(self.node, self.faults());
-        EndResult::Done
-    }
-
-    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
-        Impairment::Nodes(vec![self.node])
-    }
-}

@@ -30,8 +30,10 @@ impl Invariant for AckedRecordsAreDurable {
         // Records removed by deletion (`deletion_is_allowed`) or by compaction (`compaction_keeps_latest_value`) do not
         // count as lost.
         let mut lost = missing.filter(|(_, partition, offset)| match offset {
-            Some(offset) => *offset >= ledger.deleted_below(partition) && !ledger.is_removed(partition, *offset),
-            None => ledger.deleted_below(partition) == Offset::ZERO && !ledger.is_any_removed(partition),
+            Some(offset) => {
+                *offset >= ledger.deleted_below(partition.by_id()) && !ledger.is_removed(partition, *offset)
+            }
+            None => ledger.deleted_below(partition.by_id()) == Offset::ZERO && !ledger.is_any_removed(partition),
         });
         let Some((tag, partition, offset)) = lost.next() else { return Ok(()) };
         let lost = 1 + lost.count();

@@ -56,7 +56,7 @@ pub struct CommittedCopiesSurvive {
 /// Returns whether a replica has an intact copy of a committed batch.
 fn has_batch(ledger: &Ledger, broker: BrokerId, tp: TopicPartition, batch: &Batch) -> bool {
     let held = ledger.replica(broker, tp).and_then(|replica| replica.log.at(batch.base_offset));
-    let is_corrupt = ledger.corrupt_offsets(broker, tp).any(|corrupt| corrupt == batch.base_offset);
+    let is_corrupt = ledger.is_corrupt_at(broker, tp, batch.base_offset);
     held.is_some_and(|held| held.crc == batch.crc && held.leader_epoch == batch.leader_epoch) && !is_corrupt
 }
 
@@ -65,7 +65,7 @@ fn has_batch(ledger: &Ledger, broker: BrokerId, tp: TopicPartition, batch: &Batc
 fn has_under_corrupt_epoch(ledger: &Ledger, broker: BrokerId, tp: TopicPartition, batch: &Batch) -> bool {
     let held = ledger.replica(broker, tp).and_then(|replica| replica.log.at(batch.base_offset));
     held.is_some_and(|held| held.crc == batch.crc && held.leader_epoch != batch.leader_epoch)
-        && ledger.corrupt_offsets(broker, tp).any(|corrupt| corrupt == batch.base_offset)
+        && ledger.is_corrupt_at(broker, tp, batch.base_offset)
 }
 
 /// Returns the committed batches that a replica has at or after `from`, excluding those removed by deletion or
@@ -77,8 +77,7 @@ fn committed_batches(
     from: Offset,
 ) -> impl Iterator<Item = Batch> {
     let kept = ledger.committed.get(&tp).map(|committed| committed.log.between(from.max(deleted), Offset(i64::MAX)));
-    let is_compacted =
-        move |batch: &&Batch| ledger.cleaned(tp).is_some_and(|cleaned| cleaned.is_batch_removed(batch.base_offset));
+    let is_compacted = move |batch: &&Batch| ledger.is_compacted_away(tp, batch);
     let kept =
         kept.into_iter().flatten().filter(move |batch| !is_compacted(batch) && has_batch(ledger, broker, tp, batch));
     kept.copied()
@@ -87,7 +86,7 @@ fn committed_batches(
 impl CommittedCopiesSurvive {
     /// Returns the offset below which the current records have been deleted, taking reused offsets into account.
     fn deleted(&self, ledger: &Ledger, tp: TopicPartition) -> Offset {
-        let deleted = ledger.deleted.get(&tp).copied().unwrap_or(Offset::ZERO);
+        let deleted = ledger.deleted_below(tp);
         self.reused_from.get(&tp).map_or(deleted, |reused| deleted.min(*reused))
     }
 

@@ -174,7 +174,7 @@ impl CompactionKeepsLatestValue {
         to: Offset,
         batches: &[CleanedBatch],
     ) -> Result<(), String> {
-        let committed = ledger.committed.get(&tp).map_or(Offset::ZERO, |committed| committed.true_high_watermark);
+        let committed = ledger.true_high_watermark(tp);
         if to > committed {
             return Err(format!("{tp}: broker {broker} compacts up to {to}, past committed offset {committed}"));
         }
@@ -187,7 +187,7 @@ impl CompactionKeepsLatestValue {
         let name = NamedPartition { topic: topic.name.clone(), topic_id: tp.topic_id, partition: tp.partition };
         let Some(partition) = self.partitions.get(&name) else { return Ok(()) };
         for offset in batches.iter().flat_map(|batch| &batch.removed) {
-            let Some(known) = partition.records.get(offset).filter(|_| *offset >= ledger.deleted_below(&name)) else {
+            let Some(known) = partition.records.get(offset).filter(|_| *offset >= ledger.deleted_below(tp)) else {
                 continue;
             };
             let RecordKey { key, is_tombstone } = known.keyed;
@@ -216,12 +216,12 @@ impl CompactionKeepsLatestValue {
         name: &NamedPartition,
         partition: &PartitionHistory,
     ) -> Result<(), String> {
-        let deleted = ledger.deleted_below(name);
+        let deleted = ledger.deleted_below(name.by_id());
         let mut keys: BTreeMap<u32, Vec<(Offset, KnownRecord)>> = BTreeMap::new();
         for (offset, known) in partition.records.range(deleted..) {
             keys.entry(known.keyed.key).or_default().push((*offset, *known));
         }
-        let end = ledger.committed.get(&name.by_id()).map_or(Offset::ZERO, |committed| committed.true_high_watermark);
+        let end = ledger.true_high_watermark(name.by_id());
         for (key, records) in keys {
             let Some(((last, known), earlier)) = records.split_last() else { continue };
             // The client history alone does not show which offsets existed.

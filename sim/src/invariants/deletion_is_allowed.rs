@@ -104,7 +104,7 @@ impl DeletionIsAllowed {
         tp: TopicPartition,
         (to, kept_bytes): (Offset, u64),
     ) -> Result<(), String> {
-        let committed = ledger.committed.get(&tp).map_or(Offset::ZERO, |committed| committed.true_high_watermark);
+        let committed = ledger.true_high_watermark(tp);
         if to > committed {
             return Err(format!(
                 "{tp}: broker {broker} deletes up to {to}, but offsets from {committed} on are not committed"
@@ -329,9 +329,7 @@ impl Invariant for DeletionIsAllowed {
             AnyEvent::Log(LogEvent::StartAdvanced { partition, to, kept_bytes }) => {
                 self.check_start_advanced(ledger, broker, *partition, (*to, *kept_bytes))
             }
-            AnyEvent::Log(LogEvent::Restarted { partition, at })
-                if *at > ledger.deleted.get(partition).copied().unwrap_or(Offset::ZERO) =>
-            {
+            AnyEvent::Log(LogEvent::Restarted { partition, at }) if *at > ledger.deleted_below(*partition) => {
                 Err(format!("{partition}: broker {broker} resets its log to {at}, but no replica deleted that far"))
             }
             AnyEvent::Log(LogEvent::Restarted { partition, .. } | LogEvent::Deleted { partition }) => {

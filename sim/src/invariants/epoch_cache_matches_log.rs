@@ -82,7 +82,7 @@ impl Invariant for EpochCacheMatchesLog {
         let cached: Vec<_> = entries.iter().map(|entry| (entry.leader_epoch, entry.start_offset)).collect();
         // A newly opened log starts at its first segment until its log start offset is loaded; the epoch cache is
         // already trimmed.
-        let deleted = ledger.deleted.get(partition).copied().unwrap_or(Offset::ZERO);
+        let deleted = ledger.deleted_below(*partition);
         let first_start = cached.first().map_or(replica.log_end_offset, |(_, start)| *start);
         let first = Some(first_start).filter(|start| *start <= deleted);
         let start = replica.log_start_offset.max(first.unwrap_or(Offset::ZERO));
@@ -92,9 +92,7 @@ impl Invariant for EpochCacheMatchesLog {
         }
         // An epoch may start with batches that compaction removed, at offsets where the ledger has only another
         // leader's batches.
-        let is_removed = |batch: &Batch| {
-            ledger.cleaned(*partition).is_some_and(|cleaned| cleaned.is_batch_removed(batch.base_offset))
-        };
+        let is_removed = |batch: &Batch| ledger.is_compacted_away(*partition, batch);
         for (epoch, start) in &mut expected {
             let earlier = cached.iter().find(|(cached, earlier)| cached == epoch && *earlier < *start);
             if let Some((_, earlier)) =

@@ -32,7 +32,7 @@ impl Invariant for FollowerHighWatermarkIsCommitted {
             return Ok(());
         };
         let broker = observed.broker;
-        let committed = ledger.committed.get(partition).map_or(Offset::ZERO, |committed| committed.true_high_watermark);
+        let committed = ledger.true_high_watermark(*partition);
         // A log that was reset starts at its leader's log start offset, which is committed even if no high watermark
         // event showed it.
         let start = ledger.replica(broker, *partition).map_or(Offset::ZERO, |replica| replica.log_start_offset);

@@ -79,9 +79,7 @@ impl Invariant for FollowerLogIsLeaderPrefix {
                 for batch in local.log.between(from, to) {
                     let same = |held: &Batch| held.crc == batch.crc && held.leader_epoch == batch.leader_epoch;
                     // The leader may be missing a batch that compaction removed completely.
-                    let is_removed = || {
-                        ledger.cleaned(*partition).is_some_and(|cleaned| cleaned.is_batch_removed(batch.base_offset))
-                    };
+                    let is_removed = || ledger.is_compacted_away(*partition, batch);
                     if !leader.log.at(batch.base_offset).map_or_else(is_removed, same) {
                         return Err(format!(
                             "{partition}: follower {follower} appends up to {to} and has batch {:08x} of leader \

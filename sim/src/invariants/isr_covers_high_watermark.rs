@@ -8,7 +8,7 @@ use crate::{
 };
 use broker::event::ReplicaEvent;
 use metadata::record::Record;
-use protocol::ids::{BrokerId, Offset, TopicPartition};
+use protocol::ids::{BrokerId, TopicPartition};
 
 /// Detects ISR and ELR members that are missing committed records.
 pub struct IsrCoversHighWatermark;
@@ -25,7 +25,7 @@ impl IsrCoversHighWatermark {
         for candidate in candidates.into_iter().filter(|candidate| ledger.is_current(*candidate)).collect::<Vec<_>>() {
             if ledger.replica(candidate, partition).is_none() {
                 // A replica needs no log if the partition is empty or all of its records were deleted.
-                if to <= ledger.deleted.get(&partition).copied().unwrap_or(Offset::ZERO) {
+                if to <= ledger.deleted_below(partition) {
                     continue;
                 }
                 return Err(format!(

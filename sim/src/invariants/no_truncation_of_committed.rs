@@ -49,7 +49,7 @@ fn is_hole(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset:
     let is_committed =
         ledger.committed.get(&partition).is_some_and(|committed| committed.log.containing(offset).is_some());
     let has = ledger.replica(broker, partition).is_some_and(|replica| replica.log.containing(offset).is_some());
-    let is_corrupt = ledger.corrupt_offsets(broker, partition).any(|corrupt| corrupt == offset);
+    let is_corrupt = ledger.is_corrupt_at(broker, partition, offset);
     is_committed && (!has || is_corrupt) && is_ineligible(ledger, broker, partition)
 }
 
@@ -74,9 +74,7 @@ impl Invariant for NoTruncationOfCommitted {
         let (partition, to) = match observed.event {
             AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => (partition, *to),
             // A reset discards the whole log, which is allowed only for records that another replica has deleted.
-            AnyEvent::Log(LogEvent::Restarted { partition, .. }) => {
-                (partition, ledger.deleted.get(partition).copied().unwrap_or(Offset::ZERO))
-            }
+            AnyEvent::Log(LogEvent::Restarted { partition, .. }) => (partition, ledger.deleted_below(*partition)),
             _ => return Ok(()),
         };
         let (Some(committed), Some(replica)) =

@@ -43,7 +43,8 @@ impl Invariant for PollsInOrder {
         }
         let last = self.last.insert((*reader, from.clone()), *offset);
         let expected = last.map_or(Offset::ZERO, |last| last.plus(1));
-        let is_removed = |skipped: Offset| skipped < ledger.deleted_below(from) || ledger.is_removed(from, skipped);
+        let is_removed =
+            |skipped: Offset| skipped < ledger.deleted_below(from.by_id()) || ledger.is_removed(from, skipped);
         if *offset >= expected && (expected.0..offset.0).all(|skipped| is_removed(Offset(skipped))) {
             return Ok(());
         }

@@ -74,7 +74,7 @@ impl Invariant for RecoveryKeepsSynced {
         let removed_corrupt = self.removed_corrupt.remove(&(observed.broker, *partition)).unwrap_or_default();
         let Some(replica) = ledger.replica(observed.broker, *partition) else { return Ok(()) };
         let broker = observed.broker;
-        let deleted = ledger.deleted.get(partition).copied().unwrap_or(Offset::ZERO);
+        let deleted = ledger.deleted_below(*partition);
         let start = replica.log_start_offset.max(deleted);
         if *log_start_offset > start {
             return Err(format!(

@@ -44,11 +44,10 @@ impl TruncatedDataIsQuarantined {
         let (Some(committed), Some(replica)) = (self.committed.get(&tp), ledger.replica(broker, tp)) else {
             return Ok(());
         };
-        let deleted = ledger.deleted.get(&tp).copied().unwrap_or(Offset::ZERO);
+        let deleted = ledger.deleted_below(tp);
         let is_quarantined =
             |batch: &Batch| self.quarantined.get(&(broker, tp)).is_some_and(|from| *from <= batch.base_offset);
-        let is_corrupt =
-            |id: BrokerId, batch: &Batch| ledger.corrupt_offsets(id, tp).any(|corrupt| corrupt == batch.base_offset);
+        let is_corrupt = |id: BrokerId, batch: &Batch| ledger.is_corrupt_at(id, tp, batch.base_offset);
         let in_sync = state.isr.iter().copied().filter(|replica| to.is_none() && *replica != broker);
         let others: BTreeSet<BrokerId> = in_sync.chain([leader]).collect();
         let held = |id: &BrokerId, batch: &Batch| ledger.replica(*id, tp)?.log.at(batch.base_offset).copied();

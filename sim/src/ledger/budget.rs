@@ -155,6 +155,11 @@ impl Ledger {
         self.corrupt_offsets(broker, partition).find(|offset| !is_intact(offset))
     }
 
+    /// Returns whether a corrupt batch with this base offset is still on the replica's disk.
+    pub fn is_corrupt_at(&self, broker: BrokerId, partition: TopicPartition, base_offset: Offset) -> bool {
+        self.corrupt_offsets(broker, partition).any(|corrupt| corrupt == base_offset)
+    }
+
     /// Returns whether a replica was corrupted and has not been re-replicated since.
     pub fn is_corrupt(&self, broker: BrokerId, partition: TopicPartition) -> bool {
         self.corruption.contains_key(&(broker, partition))

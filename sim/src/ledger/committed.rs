@@ -30,6 +30,11 @@ impl CommittedLog {
 }
 
 impl Ledger {
+    /// Returns the highest high watermark that any leader of the partition has set.
+    pub fn true_high_watermark(&self, tp: TopicPartition) -> Offset {
+        self.committed.get(&tp).map_or(Offset::ZERO, |committed| committed.true_high_watermark)
+    }
+
     /// Commits the leader's batches below `to`, its new high watermark.
     pub(super) fn commit(&mut self, leader: BrokerId, partition: TopicPartition, to: Offset) {
         if self.budget == Budget::Beyond {

@@ -95,9 +95,14 @@ impl Ledger {
         self.cleaned.get(&partition)
     }
 
+    /// Returns whether log compaction removed the batch from any replica.
+    pub fn is_compacted_away(&self, tp: TopicPartition, batch: &Batch) -> bool {
+        self.cleaned(tp).is_some_and(|cleaned| cleaned.is_batch_removed(batch.base_offset))
+    }
+
     /// Returns whether `[from, to)` contains a committed record that no replica has deleted or compacted away.
     pub fn has_records(&self, tp: TopicPartition, from: Offset, to: Offset) -> bool {
-        let from = from.max(self.deleted.get(&tp).copied().unwrap_or(Offset::ZERO));
+        let from = from.max(self.deleted_below(tp));
         let Some(log) = self.committed.get(&tp).map(|committed| &committed.log) else { return false };
         let is_removed = |offset| self.cleaned.get(&tp).is_some_and(|cleaned| cleaned.removed.contains(&offset));
         let batches = log.containing(from).into_iter().chain(log.between(from.plus(1), to));

@@ -128,8 +128,7 @@ impl GroupLogs {
 impl Ledger {
     /// Returns the offset below which the records of a group are committed.
     pub fn group_high_watermark(&self, group: &str) -> Offset {
-        let log = self.groups.partition_for(group).and_then(|log| self.committed.get(&log));
-        log.map_or(Offset::ZERO, |committed| committed.true_high_watermark)
+        self.groups.partition_for(group).map_or(Offset::ZERO, |log| self.true_high_watermark(log))
     }
 
     /// Returns the latest committed generation of a classic group.

@@ -78,7 +78,7 @@ impl Ledger {
             return None;
         }
         let mut read = self.reads.read.get_mut(group)?.remove(tp).unwrap_or_default();
-        read.skip(self.deleted_below(tp), |offset| self.is_removed(tp, offset));
+        read.skip(self.deleted_below(tp.by_id()), |offset| self.is_removed(tp, offset));
         let below = read.below;
         self.reads.read.get_mut(group)?.insert(tp.clone(), read);
         Some(below)

@@ -84,7 +84,7 @@ impl Runner {
     }
 
     fn is_required_by_min_isr(&self, node: i32) -> bool {
-        self.cluster.shared().borrow().checker.ledger.is_required_by_min_isr(BrokerId(node))
+        self.cluster.ledger().is_required_by_min_isr(BrokerId(node))
     }
 
     /// Waits until the cluster has recovered.
@@ -136,9 +136,7 @@ impl Runner {
 
     /// Returns the end offset of each partition's committed log.
     fn committed_ends(&self) -> BTreeMap<TopicPartition, Offset> {
-        let shared = self.cluster.shared();
-        let committed = &shared.borrow().checker.ledger.committed;
-        committed.iter().map(|(tp, committed)| (*tp, committed.log.end())).collect()
+        self.cluster.ledger().committed.iter().map(|(tp, committed)| (*tp, committed.log.end())).collect()
     }
 
     /// Describes a client that makes no progress, if there is one. On a topic without a live producer, consumers must
@@ -271,9 +269,8 @@ impl Runner {
     /// Requests an unclean election for each leaderless partition without a live ISR member, as an operator would, and
     /// accepts the data loss.
     fn elect_unclean_leaders(&mut self) {
-        let shared = self.cluster.shared();
         let operations: Vec<AdminOperation> = {
-            let ledger = &shared.borrow().checker.ledger;
+            let ledger = self.cluster.ledger();
             let partitions =
                 ledger.image.topics().flat_map(|topic| topic.partitions().map(move |entry| (topic, entry)));
             // If an ISR member is running, the controller must elect it without help.
@@ -286,7 +283,6 @@ impl Runner {
                 .collect()
         };
         for operation in operations {
-            emit(|| ClusterEvent::Operation { what: operation.to_string() });
             workloads::operate(&mut self.cluster, operation);
         }
     }
@@ -294,20 +290,10 @@ impl Runner {
     /// Removes leftover throttles. A `throttle` workload ends by removing its throttle, but an earlier request that
     /// timed out may arrive later and set it again.
     fn remove_late_throttles(&mut self) {
-        let shared = self.cluster.shared();
         for workload in self.scenario.workloads.iter().filter(|workload| workload.kind == WorkloadKind::Throttle) {
             let topic = ConfigResource::Topic(workload.topic.clone());
-            if shared
-                .borrow()
-                .checker
-                .ledger
-                .image
-                .configs
-                .get(&topic, "leader.replication.throttled.replicas")
-                .is_some()
-            {
+            if self.cluster.ledger().image.configs.get(&topic, "leader.replication.throttled.replicas").is_some() {
                 let operation = AdminOperation::Throttle(workload.topic.clone(), None);
-                emit(|| ClusterEvent::Operation { what: operation.to_string() });
                 workloads::operate(&mut self.cluster, operation);
             }
         }
@@ -316,9 +302,7 @@ impl Runner {
     /// Returns why the cluster has not recovered, based on the committed metadata and on how much of it each node has
     /// applied.
     fn unhealthy_reason(&self) -> Option<String> {
-        let shared = self.cluster.shared();
-        let shared = shared.borrow();
-        let ledger = &shared.checker.ledger;
+        let ledger = self.cluster.ledger();
         for topic in ledger.image.topics() {
             for (partition, state) in topic.partitions() {
                 let isr: BTreeSet<_> = state.isr.iter().collect();
@@ -352,8 +336,7 @@ impl Runner {
 
     /// Returns the partitions with corrupt data that no other replica can replace.
     fn lost_partitions(&self) -> Vec<PartitionName> {
-        let shared = self.cluster.shared();
-        let ledger = &shared.borrow().checker.ledger;
+        let ledger = self.cluster.ledger();
         let topics =
             ledger.image.topics().flat_map(|topic| topic.partitions().map(move |(partition, _)| (topic, partition)));
         let is_lost = |topic_id, partition| ledger.has_permanent_loss(TopicPartition { topic_id, partition });

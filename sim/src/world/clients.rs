@@ -32,12 +32,7 @@ impl SimCluster {
     /// Crashes the host of a running client: `wanted`, or else one that `pick` selects. Returns its id, or `None` if no
     /// client is eligible.
     pub fn kill_client(&mut self, wanted: Option<i32>, pick: u64) -> Option<i32> {
-        let eligible = |id: &i32| !self.paused_clients.contains(id) && simulation::is_running(self.node(*id));
-        let all: Vec<i32> = self.restartable.keys().copied().filter(eligible).collect();
-        let id = match wanted {
-            Some(id) => all.contains(&id).then_some(id)?,
-            None => *all.get(pick as usize % all.len().max(1))?,
-        };
+        let id = self.choose_client(self.restartable.keys().copied(), wanted, pick)?;
         simulation::crash(self.node(id), CrashKind::Power);
         self.restartable[&id].on_killed();
         Some(id)
@@ -59,15 +54,20 @@ impl SimCluster {
     /// Pauses a running client that is not paused yet: `wanted`, or else one that `pick` selects. Returns its id, or
     /// `None` if no client is eligible.
     pub fn pause_client(&mut self, wanted: Option<i32>, pick: u64) -> Option<i32> {
-        let eligible = |id: &i32| !self.paused_clients.contains(id) && simulation::is_running(self.node(*id));
-        let all: Vec<i32> = self.clients().filter(eligible).collect();
-        let id = match wanted {
-            Some(id) => all.contains(&id).then_some(id)?,
-            None => *all.get(pick as usize % all.len().max(1))?,
-        };
+        let id = self.choose_client(self.clients(), wanted, pick)?;
         self.paused_clients.insert(id);
         simulation::pause(self.node(id));
         Some(id)
+    }
+
+    /// Chooses one of `clients` that is running and not paused: `wanted`, or else one that `pick` selects.
+    fn choose_client(&self, clients: impl Iterator<Item = i32>, wanted: Option<i32>, pick: u64) -> Option<i32> {
+        let eligible = |id: &i32| !self.paused_clients.contains(id) && simulation::is_running(self.node(*id));
+        let all: Vec<i32> = clients.filter(eligible).collect();
+        match wanted {
+            Some(id) => all.contains(&id).then_some(id),
+            None => all.get(pick as usize % all.len().max(1)).copied(),
+        }
     }
 
     /// Resumes a paused client.

@@ -4,7 +4,7 @@
 use super::SimCluster;
 use crate::event::ClusterEvent;
 use protocol::{
-    ids::{BrokerId, Offset, PartitionIndex, TopicPartition},
+    ids::{BrokerId, Offset, TopicPartition},
     record_batch::{BatchHeader, batches, check_crc},
 };
 use runtime::{
@@ -138,8 +138,6 @@ impl SimCluster {
     }
 
     fn segments(&self, id: i32, disk: &SimDisk, kind: SegmentKind) -> Vec<Candidate> {
-        let shared = self.shared.borrow();
-        let ledger = &shared.checker.ledger;
         let at_risk = self.disks.at_risk();
         let files = disk.files();
         let segments: Vec<(&str, &str)> =
@@ -148,13 +146,9 @@ impl SimCluster {
         let is_last = |at: usize| segments.get(at + 1).is_none_or(|next| next.0 != segments[at].0);
         let wanted = (0..segments.len()).filter(|at| is_last(*at) == (kind == SegmentKind::Active));
         let found = wanted.map(|at| segments[at]).filter_map(|(directory, segment)| {
-            let (topic, partition) = directory.rsplit_once('-')?;
-            let topic_id = ledger.image.topic_by_name(topic)?.id;
-            let tp = TopicPartition { topic_id, partition: PartitionIndex(partition.parse().ok()?) };
-            let metadata = disk.written(&format!("{directory}/partition.metadata"))?;
-            let has_topic_id = String::from_utf8_lossy(&metadata).contains(&topic_id.to_string());
+            let tp = self.partition_in(disk, directory)?;
             let path = format!("{directory}/{segment}.log");
-            let allowed = has_topic_id && ledger.may_corrupt(BrokerId(id), tp, &at_risk);
+            let allowed = self.ledger().may_corrupt(BrokerId(id), tp, &at_risk);
             allowed.then(|| Candidate { disk: disk.clone(), name: directory.to_owned(), tp, path })
         });
         found.collect()

@@ -144,17 +144,18 @@ impl SimCluster {
     /// Returns the partitions that have a log in the given log directory of a broker.
     fn partitions_on(&self, id: i32, number: usize) -> Vec<TopicPartition> {
         let disk = &self.hosts[&id].log_disks[number];
-        let image = &self.shared.borrow().checker.ledger.image;
         let files = disk.files();
         let directories = files.iter().filter_map(|path| path.strip_suffix("/partition.metadata"));
-        let found = directories.filter_map(|directory| {
-            let (topic, partition) = directory.rsplit_once('-')?;
-            let topic_id = image.topic_by_name(topic)?.id;
-            let metadata = disk.written(&format!("{directory}/partition.metadata"))?;
-            let has_topic_id = String::from_utf8_lossy(&metadata).contains(&topic_id.to_string());
-            let partition = PartitionIndex(partition.parse().ok()?);
-            has_topic_id.then_some(TopicPartition { topic_id, partition })
-        });
-        found.collect()
+        directories.filter_map(|directory| self.partition_in(disk, directory)).collect()
+    }
+
+    /// Returns the partition whose log is in this directory, unless the log belongs to a deleted topic.
+    pub(super) fn partition_in(&self, disk: &disk::SimDisk, directory: &str) -> Option<TopicPartition> {
+        let (topic, partition) = directory.rsplit_once('-')?;
+        let topic_id = self.ledger().image.topic_by_name(topic)?.id;
+        let metadata = disk.written(&format!("{directory}/partition.metadata"))?;
+        let has_topic_id = String::from_utf8_lossy(&metadata).contains(&topic_id.to_string());
+        let partition = PartitionIndex(partition.parse().ok()?);
+        has_topic_id.then_some(TopicPartition { topic_id, partition })
     }
 }
