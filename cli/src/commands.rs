@@ -3,9 +3,13 @@
 use crate::{
     logging::{self, LogFormat, LogOptions},
     output::CliError,
+    properties::split_list,
 };
 use clap::{Parser, Subcommand};
-use client::cluster::ClusterOptions;
+use client::{
+    admin::Admin,
+    cluster::{Cluster, ClusterOptions},
+};
 use std::process::ExitCode;
 
 mod cluster;
@@ -69,6 +73,11 @@ enum Command {
 pub const SERVER_LOG_FILTER: &str = "warn,openraft=error";
 /// The timeout of an admin request.
 pub const ADMIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
+
+/// Creates an admin client with the default timeout. The caller must be inside the runtime.
+fn admin_client(options: ClusterOptions) -> Admin {
+    Admin::new(Cluster::new(options), ADMIN_TIMEOUT)
+}
 
 /// Returns the version string, which also shows whether this binary includes the simulator.
 fn version() -> &'static str {
@@ -157,7 +166,7 @@ impl BootstrapArgs {
             Some(servers) => Some(servers),
             None => profile::current_bootstrap()?,
         };
-        Ok(split_addresses(&configured.unwrap_or_else(|| BOOTSTRAP_DEFAULT.to_owned())))
+        Ok(split_list(configured.as_deref().unwrap_or(BOOTSTRAP_DEFAULT)).map(String::from).collect())
     }
 
     /// Returns the client options for the bootstrap servers. No connection is opened yet.
@@ -167,10 +176,6 @@ impl BootstrapArgs {
     pub fn options(&self) -> Result<ClusterOptions, CliError> {
         Ok(ClusterOptions::new(self.servers()?))
     }
-}
-
-fn split_addresses(text: &str) -> Vec<String> {
-    text.split(',').map(str::trim).filter(|server| !server.is_empty()).map(String::from).collect()
 }
 
 /// Parses a duration such as `300ms`, `10s` or `2m`.
@@ -194,7 +199,7 @@ mod tests {
 
     #[test]
     fn bootstrap_addresses_are_split_at_commas_and_trimmed() {
-        assert_eq!(split_addresses(" a:1,, b:2 "), ["a:1", "b:2"]);
+        assert_eq!(split_list(" a:1,, b:2 ").collect::<Vec<_>>(), ["a:1", "b:2"]);
     }
 
     #[test]

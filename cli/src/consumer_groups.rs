@@ -50,6 +50,12 @@ impl ConsumerGroupService {
         }
     }
 
+    /// Returns the ids of all consumer groups.
+    pub async fn group_ids(&self) -> Result<BTreeSet<String>, ClientError> {
+        let listed = self.admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await?;
+        Ok(listed.into_iter().filter(|group| group.is_consumer_group()).map(|group| group.group_id).collect())
+    }
+
     /// Returns every partition of these topics, and whether it has a leader. Unknown topics are skipped.
     async fn partitions_of(&self, topics: BTreeSet<&str>) -> Result<BTreeMap<PartitionName, bool>, ClientError> {
         let topics: Vec<String> = topics.into_iter().map(String::from).collect();

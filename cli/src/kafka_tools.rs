@@ -132,18 +132,20 @@ struct ToolClientConfig {
 }
 
 impl ToolClientConfig {
-    /// Reads `--bootstrap-server` and the file that `config_option` names.
-    fn new(options: &ToolOptions, config_option: &str) -> Result<Self, CliError> {
-        let servers = options.get("--bootstrap-server");
-        let servers = servers.ok_or_else(|| CliError::new("--bootstrap-server must be specified"))?;
-        let servers = servers.split(',').map(str::trim).filter(|server| !server.is_empty());
-        let mut config = Self { cluster: ClusterOptions::new(servers), timeout: ADMIN_TIMEOUT };
-        if let Some(file) = options.get(config_option) {
-            for (key, value) in properties::read(Path::new(file))? {
-                config.set(&key, &value)?;
-            }
+    /// Reads `--bootstrap-server` and the file that `--command-config` names.
+    fn new(options: &ToolOptions) -> Result<Self, CliError> {
+        let mut config = Self::bootstrap_only(options)?;
+        for (key, value) in read_properties(options, "--command-config")? {
+            config.set(&key, &value)?;
         }
         Ok(config)
+    }
+
+    /// Reads only `--bootstrap-server`, for a tool that has client properties of its own.
+    fn bootstrap_only(options: &ToolOptions) -> Result<Self, CliError> {
+        let servers = options.get("--bootstrap-server");
+        let servers = servers.ok_or_else(|| CliError::new("--bootstrap-server must be specified"))?;
+        Ok(Self { cluster: ClusterOptions::new(properties::split_list(servers)), timeout: ADMIN_TIMEOUT })
     }
 
     fn set(&mut self, key: &str, value: &str) -> Result<(), CliError> {
@@ -164,6 +166,18 @@ impl ToolClientConfig {
     fn admin(&self) -> Admin {
         Admin::new(Cluster::new(self.cluster.clone()), self.timeout)
     }
+}
+
+/// Returns the properties in the file that `option` names, or none if the option is absent.
+fn read_properties(options: &ToolOptions, option: &str) -> Result<Vec<(String, String)>, CliError> {
+    options.get(option).map_or(Ok(Vec::new()), |file| properties::read(Path::new(file)))
+}
+
+/// Returns the properties in the file of the option `file`, followed by the `KEY=VALUE` values of the option `pair`.
+fn all_properties(options: &ToolOptions, file: &str, pair: &str) -> Result<Vec<(String, String)>, CliError> {
+    let mut all = read_properties(options, file)?;
+    all.extend(options.pairs(pair).map(|(key, value)| (key.to_owned(), value.to_owned())));
+    Ok(all)
 }
 
 fn milliseconds(key: &str, value: &str) -> Result<Duration, CliError> {

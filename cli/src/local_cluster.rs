@@ -203,14 +203,7 @@ impl LocalCluster {
             }
             return Ok(cluster);
         }
-        let nodes = size.nodes(base_port).map_err(|_| CliError::usage("the highest port would exceed 65535"))?;
-        let cluster = Self { cluster_id: random_cluster_id(), nodes, folder: canonical(folder)? };
-        for node in &cluster.nodes {
-            let disk = Disk::real(cluster.node_folder(node.id))?;
-            disk.write_atomically("server.properties", node.properties(&cluster).as_bytes()).await?;
-        }
-        Disk::real(folder)?.write_atomically(STATE_FILE, &serde_json::to_vec_pretty(&cluster)?).await?;
-        Ok(cluster)
+        Self::create(folder, size, base_port, 0, "").await
     }
 
     /// Creates a cluster whose nodes listen behind a proxy, in an empty directory. `properties` override the generated
@@ -225,12 +218,23 @@ impl LocalCluster {
         base_port: u16,
         properties: &std::collections::BTreeMap<String, String>,
     ) -> Result<Self, CliError> {
-        let mut nodes = size.nodes(base_port).map_err(|_| CliError::usage("the highest port would exceed 65535"))?;
-        nodes.iter_mut().for_each(|node| node.behind = PROXY_PORT_OFFSET);
-        let cluster = Self { cluster_id: random_cluster_id(), nodes, folder: canonical(folder)? };
         let overrides: String = properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
+        Self::create(folder, size, base_port, PROXY_PORT_OFFSET, &overrides).await
+    }
+
+    /// Writes the files of a new cluster. The lines of `extra` are appended to each node's properties.
+    async fn create(
+        folder: &Path,
+        size: ClusterSize,
+        base_port: u16,
+        behind: u16,
+        extra: &str,
+    ) -> Result<Self, CliError> {
+        let mut nodes = size.nodes(base_port).map_err(|_| CliError::usage("the highest port would exceed 65535"))?;
+        nodes.iter_mut().for_each(|node| node.behind = behind);
+        let cluster = Self { cluster_id: random_cluster_id(), nodes, folder: canonical(folder)? };
         for node in &cluster.nodes {
-            let text = node.properties(&cluster) + &overrides;
+            let text = node.properties(&cluster) + extra;
             Disk::real(cluster.node_folder(node.id))?.write_atomically("server.properties", text.as_bytes()).await?;
         }
         Disk::real(folder)?.write_atomically(STATE_FILE, &serde_json::to_vec_pretty(&cluster)?).await?;

@@ -14,6 +14,7 @@ use crate::{
     logging::{self, announce},
     output::CliError,
     procfs,
+    properties::split_list,
 };
 use broker::{Broker, BrokerConfig, BrokerFailure, ListenerConfig};
 use controller::{Controller, ControllerConfig};
@@ -429,8 +430,7 @@ fn name_variables(properties: &Properties, failure: CliError) -> CliError {
 }
 
 fn log_directories(list: Option<&str>) -> Result<Vec<PathBuf>, CliError> {
-    let names = list.unwrap_or("/tmp/kafka-logs").split(',').map(str::trim);
-    let directories: Vec<PathBuf> = names.filter(|name| !name.is_empty()).map(PathBuf::from).collect();
+    let directories: Vec<PathBuf> = split_list(list.unwrap_or("/tmp/kafka-logs")).map(PathBuf::from).collect();
     if directories.is_empty() {
         return Err(invalid("log.dirs", "is empty: specify a directory, such as /var/lib/gregor"));
     }
@@ -442,7 +442,7 @@ fn invalid(key: &str, reason: &str) -> CliError {
 }
 
 fn names(list: Option<&str>) -> BTreeSet<String> {
-    list.unwrap_or_default().split(',').map(str::trim).filter(|name| !name.is_empty()).map(String::from).collect()
+    split_list(list.unwrap_or_default()).map(String::from).collect()
 }
 
 fn is_wildcard(host: &str) -> bool {
@@ -462,7 +462,7 @@ fn endpoints(key: &str, text: &str) -> Result<Vec<Endpoint>, CliError> {
         let host = host.trim_start_matches('[').trim_end_matches(']');
         Ok(Endpoint { name: name.to_uppercase(), host: host.into(), port: port.parse().map_err(|_| bad())? })
     };
-    text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(endpoint).collect()
+    split_list(text).map(endpoint).collect()
 }
 
 /// Rejects TLS and SASL listeners, which are not supported.

@@ -106,38 +106,32 @@ pub fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
     text
 }
 
-/// Prints rows as a table, or as a JSON list of objects with the headings in lower case.
-pub fn print_rows(format: OutputFormat, headings: &[&str], rows: &[Vec<String>]) -> Result<(), CliError> {
-    match format {
-        OutputFormat::Table => print!("{}", table(headings, rows)),
-        OutputFormat::Json => {
-            let key = |heading: &&str| heading.to_lowercase().replace(' ', "_");
-            let object = |row: &Vec<String>| -> serde_json::Map<String, serde_json::Value> {
-                headings.iter().map(key).zip(row.iter().map(|cell| serde_json::Value::from(cell.as_str()))).collect()
-            };
-            print_json(&rows.iter().map(object).collect::<Vec<_>>())?;
-        }
-    }
-    Ok(())
-}
-
-/// Prints typed rows as a table, or as a JSON list of objects with the headings in lower case. A missing value is a
-/// dash in the table and null in JSON, and numbers remain JSON numbers.
-pub fn print_values(format: OutputFormat, headings: &[&str], rows: &[Vec<Value>]) -> Result<(), CliError> {
+/// Prints rows of strings or JSON values as a table, or as a JSON list of objects with the headings in lower case. A
+/// missing value is a dash in the table and null in JSON, and numbers remain JSON numbers.
+pub fn print_rows<T: Clone + Into<Value>>(
+    format: OutputFormat,
+    headings: &[&str],
+    rows: &[Vec<T>],
+) -> Result<(), CliError> {
+    let rows = rows.iter().map(|row| row.iter().cloned().map(Into::<Value>::into));
     match format {
         OutputFormat::Table => {
-            let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(cell).collect()).collect();
+            let rows: Vec<Vec<String>> = rows.map(|row| row.map(|value| cell(&value)).collect()).collect();
             print!("{}", table(headings, &rows));
             Ok(())
         }
         OutputFormat::Json => {
             let key = |heading: &&str| heading.to_lowercase().replace(['-', ' '], "_");
-            let object = |row: &Vec<Value>| -> serde_json::Map<String, Value> {
-                headings.iter().map(key).zip(row.iter().cloned()).collect()
-            };
-            print_json(&rows.iter().map(object).collect::<Vec<_>>())
+            let objects: Vec<serde_json::Map<String, Value>> =
+                rows.map(|row| headings.iter().map(key).zip(row).collect()).collect();
+            print_json(&objects)
         }
     }
+}
+
+/// Formats items as a comma-separated list without spaces.
+pub fn comma_list<T: ToString>(items: &[T]) -> String {
+    items.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
 /// Formats a value as a table cell. A map of lists becomes `orders:0,1;payments:2`.

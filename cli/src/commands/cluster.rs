@@ -6,7 +6,7 @@ mod proxy;
 mod run;
 mod upgrade;
 
-use super::topic::describe_partitions;
+use super::{admin_client, topic::describe_partitions};
 use crate::{
     local_cluster::{ClusterSize, LocalCluster, LocalNode},
     output::{self, CliError, OutputFormat},
@@ -14,7 +14,7 @@ use crate::{
 use clap::Subcommand;
 use client::{
     admin::{Admin, PartitionDescription},
-    cluster::{Cluster, ClusterOptions},
+    cluster::ClusterOptions,
 };
 use runtime::task::block_on_real;
 use std::{path::PathBuf, process::ExitCode, time::Duration};
@@ -177,8 +177,7 @@ async fn start_quietly(cluster: &LocalCluster) -> Result<(), CliError> {
 async fn wait_for_discovery(cluster: &LocalCluster) -> Result<(), CliError> {
     let deadline = runtime::time::now() + DISCOVERY_TIMEOUT;
     for node in cluster.brokers() {
-        let options = ClusterOptions::new([format!("localhost:{}", node.kafka_port)]);
-        let admin = Admin::new(Cluster::new(options), super::ADMIN_TIMEOUT);
+        let admin = admin_client(ClusterOptions::new([format!("localhost:{}", node.kafka_port)]));
         loop {
             let described = admin.describe_cluster().await?;
             if described.cluster_id != cluster.cluster_id {
@@ -213,7 +212,7 @@ async fn restart(cluster: &LocalCluster, node: i32) -> Result<(), CliError> {
 /// Rolling restart, dedicated controllers first. After each node it waits for an active controller and a full ISR on
 /// every partition, so that no partition loses more than one replica at a time.
 async fn rolling_restart(cluster: &LocalCluster) -> Result<(), CliError> {
-    let admin = Admin::new(Cluster::new(ClusterOptions::new(cluster.bootstrap())), super::ADMIN_TIMEOUT);
+    let admin = admin_client(ClusterOptions::new(cluster.bootstrap()));
     let dedicated = cluster.controllers().filter(|node| !node.is_broker());
     let (nodes, started_at) = (dedicated.chain(cluster.brokers()).collect::<Vec<_>>(), runtime::time::now());
     for (index, node) in nodes.iter().enumerate() {
@@ -321,7 +320,7 @@ async fn status(cluster: &LocalCluster, format: OutputFormat) -> Result<(), CliE
         .map(|node| format!("localhost:{}", node.kafka_port))
         .collect();
     if format == OutputFormat::Table && !running.is_empty() {
-        let admin = Admin::new(Cluster::new(ClusterOptions::new(running)), super::ADMIN_TIMEOUT);
+        let admin = admin_client(ClusterOptions::new(running));
         println!();
         describe_partitions(&admin, &[], format).await?;
     }

@@ -1,13 +1,13 @@
 //! `gregor config`: describes and alters the dynamic configuration of topics and brokers, and shows the configuration
 //! that a node would start with.
 
-use super::{BootstrapArgs, server};
+use super::{BootstrapArgs, admin_client, server};
 use crate::environment;
 use crate::output::{self, CliError, OutputFormat};
 use clap::Subcommand;
 use client::{
     admin::{Admin, AlterConfigOp, AlterConfigOps, ConfigEntry, ConfigResource},
-    cluster::{Cluster, ClusterOptions},
+    cluster::ClusterOptions,
 };
 use metadata::config::{
     Properties, PropertyOrigin,
@@ -170,7 +170,7 @@ fn with_admin<T>(
     options: ClusterOptions,
     action: impl AsyncFnOnce(&Admin) -> Result<T, CliError>,
 ) -> Result<T, CliError> {
-    block_on_real(async { action(&Admin::new(Cluster::new(options), super::ADMIN_TIMEOUT)).await })
+    block_on_real(async { action(&admin_client(options)).await })
 }
 
 fn parse_change(text: &str) -> Result<(String, AlterConfigOp), CliError> {

@@ -124,7 +124,7 @@ async fn list(
             ]
         })
         .collect();
-    output::print_values(format, &["GROUP", "TYPE", "PROTOCOL-TYPE", "STATE"], &rows)
+    output::print_rows(format, &["GROUP", "TYPE", "PROTOCOL-TYPE", "STATE"], &rows)
 }
 
 /// Converts a coordinator's error for one group into a one-line message.

@@ -1,6 +1,6 @@
 //! Advice for offline partitions: why a partition has no leader, and what an operator can do about it.
 
-use super::topic::broker_list;
+use crate::output::comma_list;
 use client::admin::PartitionDescription;
 
 /// Returns one line of advice, or `None` if the partition has a leader.
@@ -14,7 +14,7 @@ pub fn advise(topic: &str, partition: &PartitionDescription) -> Option<String> {
     if !eligible.is_empty() {
         return Some(format!(
             "{prefix}: waiting for an eligible leader replica: start one of these brokers: {}",
-            broker_list(eligible)
+            comma_list(eligible)
         ));
     }
     let elect = format!(
@@ -28,7 +28,7 @@ pub fn advise(topic: &str, partition: &PartitionDescription) -> Option<String> {
         false => format!(
             "{prefix} and no eligible leader replica: waiting for the offline replicas on brokers {}. Start \
              them, or to accept possible data loss, {elect}",
-            broker_list(offline)
+            comma_list(offline)
         ),
     })
 }

@@ -131,19 +131,12 @@ fn restart_when_space_is_available(
 ) -> Result<ExitCode, CliError> {
     let (path, required_mib) = (directory.display(), RESTART_FREE_BYTES >> 20);
     let releases = |directory: &PathBuf| release_reserve(&Disk::real(directory).ok()?).ok();
-    if directories.iter().filter_map(releases).any(|released| released) {
-        announce(
-            Level::ERROR,
-            &format!("{stop_reason}; {path} is full: releasing the reserved disk space to restart the node"),
-        );
+    let action = if directories.iter().filter_map(releases).any(|released| released) {
+        "releasing the reserved disk space to restart the node".to_owned()
     } else {
-        announce(
-            Level::ERROR,
-            &format!(
-                "{stop_reason}; {path} is full: waiting for {required_mib} MiB of free disk space before restarting"
-            ),
-        );
-    }
+        format!("waiting for {required_mib} MiB of free disk space before restarting")
+    };
+    announce(Level::ERROR, &format!("{stop_reason}; {path} is full: {action}"));
     let terminated = block_on_real(async {
         loop {
             runtime::select! {

@@ -1,14 +1,13 @@
 //! `gregor topic`: topic administration, covering the common uses of `kafka-topics`.
 
-use super::{BootstrapArgs, leaderless};
-use crate::output::{self, CliError, OutputFormat};
+use super::{BootstrapArgs, admin_client, leaderless};
+use crate::output::{self, CliError, OutputFormat, comma_list};
 use clap::Subcommand;
 use client::{
     PartitionName,
     admin::{Admin, NewTopic},
-    cluster::Cluster,
 };
-use protocol::ids::{BrokerId, Offset, PartitionIndex};
+use protocol::ids::{Offset, PartitionIndex};
 use runtime::task::block_on_real;
 use std::{collections::BTreeMap, process::ExitCode};
 
@@ -86,7 +85,7 @@ impl TopicArgs {
     /// Runs the selected `gregor topic` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
         block_on_real(async move {
-            let admin = Admin::new(Cluster::new(self.bootstrap.options()?), super::ADMIN_TIMEOUT);
+            let admin = admin_client(self.bootstrap.options()?);
             match self.command {
                 Command::Create { name, partitions, replicas, configs } => {
                     let configs: BTreeMap<String, String> = configs.into_iter().collect();
@@ -148,17 +147,12 @@ pub async fn describe_partitions(admin: &Admin, names: &[String], format: Output
                 partition.partition.to_string(),
                 partition.leader.map_or_else(|| "none".into(), |leader| leader.to_string()),
                 partition.leader_epoch.to_string(),
-                broker_list(&partition.replicas),
-                broker_list(&partition.isr),
+                comma_list(&partition.replicas),
+                comma_list(&partition.isr),
             ]);
         }
     }
     output::print_rows(format, &["TOPIC", "PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR"], &rows)?;
     advice.iter().for_each(|line| eprintln!("gregor: {line}"));
     Ok(())
-}
-
-/// Formats broker IDs as a comma-separated list.
-pub fn broker_list(brokers: &[BrokerId]) -> String {
-    brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }

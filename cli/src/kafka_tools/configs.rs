@@ -5,8 +5,9 @@ mod quotas;
 use super::{
     BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, action, broker_message, check_invalid_args,
     options::{OptionSpec, ToolOptions},
+    read_properties,
 };
-use crate::{output::CliError, properties};
+use crate::{output::CliError, properties::split_list};
 use client::{
     ClientError,
     admin::{Admin, AlterConfigOp, AlterConfigOps, ConfigEntry, ConfigResource, QuotaMatch},
@@ -15,7 +16,6 @@ use protocol::{error_code::ErrorCode, ids::BrokerId};
 use runtime::task::block_on_real;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::Path,
     process::ExitCode,
 };
 
@@ -203,7 +203,7 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
     let command = action(options, &["--describe", "--alter"], "--describe, --alter")?;
     check_invalid_args(options, command, RULES)?;
     let entity = Entity::new(options)?;
-    let settings = ToolClientConfig::new(options, "--command-config")?;
+    let settings = ToolClientConfig::new(options)?;
     let changes = if command == "--alter" { changes(options)? } else { AlterConfigOps::new() };
     block_on_real(async {
         let admin = settings.admin();
@@ -215,22 +215,16 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn command_error(error: &ClientError) -> CliError {
-    CliError::new(format!("Error while executing config command: {}", broker_message(error)))
+fn command_error(error: ClientError) -> CliError {
+    CliError::new(format!("Error while executing config command: {}", broker_message(&error)))
 }
 
 /// Collects the changes from `--add-config-file`, `--add-config` and `--delete-config`.
 fn changes(options: &ToolOptions) -> Result<AlterConfigOps, CliError> {
-    let mut changes = AlterConfigOps::new();
-    if let Some(file) = options.get("--add-config-file") {
-        let pairs = properties::read(Path::new(file))?;
-        changes.extend(pairs.into_iter().map(|(key, value)| (key, AlterConfigOp::Set(value))));
-    }
-    for (key, value) in options.get("--add-config").map(parse_added_configs).transpose()?.unwrap_or_default() {
-        changes.insert(key, AlterConfigOp::Set(value));
-    }
-    let deleted = options.get("--delete-config").unwrap_or_default().split(',').map(str::trim);
-    for key in deleted.filter(|key| !key.is_empty()) {
+    let mut added = read_properties(options, "--add-config-file")?;
+    added.extend(parse_added_configs(options.get("--add-config").unwrap_or_default())?);
+    let mut changes: AlterConfigOps = added.into_iter().map(|(key, value)| (key, AlterConfigOp::Set(value))).collect();
+    for key in split_list(options.get("--delete-config").unwrap_or_default()) {
         if changes.insert(key.to_owned(), AlterConfigOp::Delete).is_some() {
             return Err(CliError::new(format!("{key} is both added and deleted")));
         }
@@ -283,8 +277,8 @@ async fn alter(admin: &Admin, entity: Entity, changes: AlterConfigOps) -> Result
         )));
     };
     let results = admin.incremental_alter_configs(&BTreeMap::from([(resource, changes)]), false).await;
-    for result in results.map_err(|error| command_error(&error))?.into_values() {
-        result.map_err(|error| command_error(&error))?;
+    for result in results.map_err(command_error)?.into_values() {
+        result.map_err(command_error)?;
     }
     let default = if entity == Entity::BrokerDefaults { "default " } else { "" };
     println!("Completed updating {default}config for {}.", entity.display_name());
@@ -294,11 +288,11 @@ async fn alter(admin: &Admin, entity: Entity, changes: AlterConfigOps) -> Result
 async fn describe(admin: &Admin, entity: Entity, all: bool) -> Result<(), CliError> {
     let entities: Vec<Entity> = match entity {
         Entity::Topics => {
-            let listed = admin.list_topics().await.map_err(|error| command_error(&error))?;
+            let listed = admin.list_topics().await.map_err(command_error)?;
             listed.into_iter().map(|topic| Entity::Topic(topic.name)).collect()
         }
         Entity::Brokers => {
-            let cluster = admin.describe_cluster().await.map_err(|error| command_error(&error))?;
+            let cluster = admin.describe_cluster().await.map_err(command_error)?;
             let brokers = cluster.brokers.into_iter().map(|broker| Entity::Broker(broker.broker_id));
             brokers.chain([Entity::BrokerDefaults]).collect()
         }
@@ -320,9 +314,9 @@ async fn describe(admin: &Admin, entity: Entity, all: bool) -> Result<(), CliErr
 
 /// Returns the ids of all groups that exist or have dynamic configs.
 async fn group_ids(admin: &Admin) -> Result<BTreeSet<String>, CliError> {
-    let listed = admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await.map_err(|error| command_error(&error))?;
+    let listed = admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await.map_err(command_error)?;
     let mut ids: BTreeSet<String> = listed.into_iter().map(|group| group.group_id).collect();
-    for resource in admin.list_config_resources().await.map_err(|error| command_error(&error))? {
+    for resource in admin.list_config_resources().await.map_err(command_error)? {
         if let ConfigResource::Group(id) = resource {
             ids.insert(id);
         }
@@ -332,7 +326,7 @@ async fn group_ids(admin: &Admin) -> Result<BTreeSet<String>, CliError> {
 
 async fn subscription_names(admin: &Admin) -> Result<BTreeSet<String>, CliError> {
     let mut names = BTreeSet::new();
-    for resource in admin.list_config_resources().await.map_err(|error| command_error(&error))? {
+    for resource in admin.list_config_resources().await.map_err(command_error)? {
         if let ConfigResource::ClientMetrics(name) = resource {
             names.insert(name);
         }
@@ -358,7 +352,7 @@ async fn is_reported_missing(admin: &Admin, entity: &Entity) -> Result<bool, Cli
 async fn describe_one(admin: &Admin, entity: &Entity, all: bool) -> Result<(), CliError> {
     // Without --all, only dynamic configs are printed.
     let (resource, source) = entity.resource().expect("`describe` passes single resources");
-    let mut described = admin.describe_configs(&[resource]).await.map_err(|error| command_error(&error))?;
+    let mut described = admin.describe_configs(&[resource]).await.map_err(command_error)?;
     let entries = match described.pop().map(|description| description.entries) {
         Some(Ok(entries)) => entries,
         Some(Err(error)) => {
@@ -366,7 +360,7 @@ async fn describe_one(admin: &Admin, entity: &Entity, all: bool) -> Result<(), C
                 println!("The topic '{name}' doesn't exist and doesn't have dynamic config.");
                 return Ok(());
             }
-            return Err(command_error(&error));
+            return Err(command_error(error));
         }
         None => {
             return Err(CliError::new(format!(

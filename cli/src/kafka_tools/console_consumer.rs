@@ -6,13 +6,12 @@
 mod formatter;
 
 use super::{
-    BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER,
+    BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, all_properties,
     options::{OptionSpec, ToolOptions},
 };
 use crate::{
     committer::OffsetCommitter,
     output::{BROKEN_PIPE, CliError, stdout_error},
-    properties,
 };
 use client::{
     PartitionName,
@@ -30,7 +29,6 @@ use runtime::{
 };
 use std::{
     io::{self, BufWriter, Write},
-    path::Path,
     process::ExitCode,
     time::Duration,
 };
@@ -119,7 +117,7 @@ enum StartPosition {
 impl ConsumerConfig {
     fn new(options: &ToolOptions) -> Result<Self, CliError> {
         let mut config = Self {
-            client: ToolClientConfig::new(options, "")?,
+            client: ToolClientConfig::bootstrap_only(options)?,
             consumer: ConsumerOptions::default(),
             topic: options.required("--topic")?.to_owned(),
             partition: options.number("--partition")?,
@@ -138,13 +136,8 @@ impl ConsumerConfig {
                 .map(Duration::from_millis),
             formatter: formatter(options)?,
         };
-        if let Some(file) = options.get("--command-config") {
-            for (key, value) in properties::read(Path::new(file))? {
-                config.set(&key, &value)?;
-            }
-        }
-        for (key, value) in options.pairs("--command-property") {
-            config.set(key, value)?;
+        for (key, value) in all_properties(options, "--command-config", "--command-property")? {
+            config.set(&key, &value)?;
         }
         if let Some(level) = options.get("--isolation-level") {
             config.set("isolation.level", level)?;
@@ -234,13 +227,8 @@ fn start_position(options: &ToolOptions) -> Result<StartPosition, CliError> {
 
 fn formatter(options: &ToolOptions) -> Result<MessageFormatter, CliError> {
     let mut formatter = MessageFormatter::default();
-    if let Some(file) = options.get("--formatter-config") {
-        for (key, value) in properties::read(Path::new(file))? {
-            formatter.set(&key, &value)?;
-        }
-    }
-    for (key, value) in options.pairs("--formatter-property") {
-        formatter.set(key, value)?;
+    for (key, value) in all_properties(options, "--formatter-config", "--formatter-property")? {
+        formatter.set(&key, &value)?;
     }
     for (option, key) in [("--key-deserializer", "key.deserializer"), ("--value-deserializer", "value.deserializer")] {
         if let Some(class) = options.get(option) {
@@ -254,7 +242,11 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
     let config = ConsumerConfig::new(options)?;
     block_on_real(async {
         let mut consumed = 0;
-        let result = read_all(&config, &mut consumed).await;
+        let cluster = Cluster::new(config.client.cluster.clone());
+        let result = match &config.group {
+            Some(group) => read_in_group(&config, group, cluster, &mut consumed).await,
+            None => read_partitions(&config, cluster, &mut consumed).await,
+        };
         eprintln!("Processed a total of {consumed} messages");
         match result {
             // The reader closed the pipe, which is not an error.
@@ -263,14 +255,6 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
         }
     })?;
     Ok(ExitCode::SUCCESS)
-}
-
-async fn read_all(config: &ConsumerConfig, consumed: &mut u64) -> Result<(), CliError> {
-    let cluster = Cluster::new(config.client.cluster.clone());
-    match &config.group {
-        Some(group) => read_in_group(config, group, cluster, consumed).await,
-        None => read_partitions(config, cluster, consumed).await,
-    }
 }
 
 async fn read_in_group(

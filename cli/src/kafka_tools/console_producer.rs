@@ -3,20 +3,19 @@
 mod line_reader;
 
 use super::{
-    BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, milliseconds,
+    BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, all_properties, milliseconds,
     options::{OptionError, OptionSpec, ToolOptions},
 };
-use crate::{deliveries::DeliveryReporter, output::CliError, properties};
+use crate::{deliveries::DeliveryReporter, output::CliError};
 use client::{
     cluster::Cluster,
     producer::{Acks, ProduceError, Producer, ProducerOptions, RecordMetadata},
 };
-use line_reader::{LineReader, LineReaderError};
+use line_reader::LineReader;
 use protocol::compression::Compression;
 use runtime::task::block_on_real;
 use std::{
     io::{BufRead, IsTerminal, Write},
-    path::Path,
     process::ExitCode,
     sync::{
         Arc,
@@ -90,16 +89,11 @@ impl ProducerConfig {
     /// Applies `--command-config`, then `--command-property`, then the other options. A later value overrides an
     /// earlier one.
     fn new(options: &ToolOptions) -> Result<Self, CliError> {
-        let mut client = ToolClientConfig::new(options, "")?;
+        let mut client = ToolClientConfig::bootstrap_only(options)?;
         client.cluster.allow_auto_topic_creation = true;
         let mut config = Self { client, producer: ProducerOptions::default() };
-        if let Some(file) = options.get("--command-config") {
-            for (key, value) in properties::read(Path::new(file))? {
-                config.set(&key, &value)?;
-            }
-        }
-        for (key, value) in options.pairs("--command-property") {
-            config.set(key, value)?;
+        for (key, value) in all_properties(options, "--command-config", "--command-property")? {
+            config.set(&key, &value)?;
         }
         for (option, key) in PROPERTIES {
             if let Some(value) = options.get(option) {
@@ -150,14 +144,8 @@ fn number<T: std::str::FromStr>(key: &str, value: &str) -> Result<T, CliError> {
 }
 
 fn compression(value: &str) -> Result<Compression, CliError> {
-    match value {
-        "none" => Ok(Compression::None),
-        "gzip" => Ok(Compression::Gzip),
-        "snappy" => Ok(Compression::Snappy),
-        "lz4" => Ok(Compression::Lz4),
-        "zstd" => Ok(Compression::Zstd),
-        other => Err(CliError::new(format!("invalid compression type '{other}': use none, gzip, snappy, lz4 or zstd"))),
-    }
+    let invalid = || CliError::new(format!("invalid compression type '{value}': use none, gzip, snappy, lz4 or zstd"));
+    Compression::from_name(value).ok_or_else(invalid)
 }
 
 fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
@@ -206,14 +194,8 @@ fn prompt(is_terminal: bool) -> std::io::Result<()> {
 
 fn line_reader(options: &ToolOptions) -> Result<LineReader, CliError> {
     let mut line_reader = LineReader::default();
-    let mut set = |key: &str, value: &str| -> Result<(), LineReaderError> { line_reader.set(key, value) };
-    if let Some(file) = options.get("--reader-config") {
-        for (key, value) in properties::read(Path::new(file))? {
-            set(&key, &value)?;
-        }
-    }
-    for (key, value) in options.pairs("--reader-property") {
-        set(key, value)?;
+    for (key, value) in all_properties(options, "--reader-config", "--reader-property")? {
+        line_reader.set(&key, &value)?;
     }
     Ok(line_reader)
 }

@@ -125,7 +125,7 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
         println!("{}", validate_regex(pattern));
         return Ok(ExitCode::SUCCESS);
     }
-    let mut settings = ToolClientConfig::new(options, "--command-config")?;
+    let mut settings = ToolClientConfig::new(options)?;
     if let Some(timeout) = options.get("--timeout") {
         settings.timeout = milliseconds("--timeout", timeout)?;
     }
@@ -200,6 +200,16 @@ fn format_row(cells: &[&str], widths: &[usize]) -> String {
     padded.map(|(cell, width)| format!("{cell:<width$}")).collect::<Vec<_>>().join(" ")
 }
 
+/// Formats a blank line, the headings and the rows, with each cell padded to its column's width.
+fn format_table(headings: &[&str], widths: &[usize], rows: &[Vec<String>]) -> String {
+    let mut text = format!("\n{}\n", format_row(headings, widths));
+    for row in rows {
+        let cells: Vec<&str> = row.iter().map(String::as_str).collect();
+        text += &format!("{}\n", format_row(&cells, widths));
+    }
+    text
+}
+
 /// Returns the width of the longest cell, or `min` if that is larger.
 fn column_width<'a>(cells: impl IntoIterator<Item = &'a str>, min: usize) -> usize {
     cells.into_iter().map(|cell| cell.chars().count()).max().unwrap_or(0).max(min)
@@ -210,9 +220,7 @@ async fn selected_groups(groups: &ConsumerGroupService, options: &ToolOptions) -
     if !options.has("--all-groups") {
         return Ok(options.all("--group").map(String::from).collect());
     }
-    let listed =
-        groups.admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await.map_err(|error| client_error(&error))?;
-    Ok(listed.into_iter().filter(|group| group.is_consumer_group()).map(|group| group.group_id).collect())
+    groups.group_ids().await.map_err(|error| client_error(&error))
 }
 
 /// Parses an option's comma-separated list. Returns an empty set if there is no list, and an error for an unknown name.

@@ -77,7 +77,7 @@ impl PartitionFilter {
 }
 
 fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
-    let settings = ToolClientConfig::new(options, "--command-config")?;
+    let settings = ToolClientConfig::new(options)?;
     if options.has("--topic-partitions") && (options.has("--topic") || options.has("--partitions")) {
         return Err(command_error("--topic-partitions cannot be used with --topic or --partitions"));
     }

@@ -5,7 +5,7 @@ use super::{
     check_invalid_args,
     options::{OptionError, OptionSpec, ToolOptions},
 };
-use crate::output::CliError;
+use crate::output::{CliError, comma_list};
 use client::{
     ClientError,
     admin::{Admin, ConfigEntry, ConfigResource, NewTopic, PartitionDescription, TopicDescription},
@@ -91,7 +91,7 @@ const ERROR_PREFIX: &str = "Error while executing topic command : ";
 const DEFAULT_SOURCE: i8 = 5;
 
 fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
-    let settings = ToolClientConfig::new(options, "--command-config")?;
+    let settings = ToolClientConfig::new(options)?;
     let command = action(options, &ACTIONS, "--list, --describe, --create, --alter or --delete")?;
     check_invalid_args(options, command, RULES)?;
     block_on_real(async {
@@ -107,14 +107,14 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn command_error(error: &ClientError) -> CliError {
-    CliError::new(format!("{ERROR_PREFIX}{}", broker_message(error)))
+fn command_error(error: ClientError) -> CliError {
+    CliError::new(format!("{ERROR_PREFIX}{}", broker_message(&error)))
 }
 
 /// Returns the topics that match `--topic`. No match is an error, except with `--if-exists` or `--list`.
 async fn selected_topics(admin: &Admin, options: &ToolOptions) -> Result<Vec<String>, CliError> {
     let filter = TopicFilter::new(options.get("--topic"), options.has("--exclude-internal"))?;
-    let topics = filter.topics(admin).await.map_err(|error| command_error(&error))?;
+    let topics = filter.topics(admin).await.map_err(command_error)?;
     match options.get("--topic") {
         Some(name) if topics.is_empty() && !options.has("--if-exists") && !options.has("--list") => {
             Err(CliError::new(format!("{ERROR_PREFIX}Topic '{name}' does not exist as expected")))
@@ -157,11 +157,11 @@ async fn create(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
         assignments,
         configs,
     };
-    for (name, result) in admin.create_topics(&[topic], false).await.map_err(|error| command_error(&error))? {
+    for (name, result) in admin.create_topics(&[topic], false).await.map_err(command_error)? {
         match result {
             Ok(_) => println!("Created topic {name}."),
             Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) && options.has("--if-not-exists") => {}
-            Err(error) => return Err(command_error(&error)),
+            Err(error) => return Err(command_error(error)),
         }
     }
     Ok(())
@@ -185,8 +185,8 @@ async fn alter(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
     if counts.is_empty() {
         return Ok(());
     }
-    for result in admin.create_partitions(&counts, false).await.map_err(|error| command_error(&error))?.into_values() {
-        result.map_err(|error| command_error(&error))?;
+    for result in admin.create_partitions(&counts, false).await.map_err(command_error)?.into_values() {
+        result.map_err(command_error)?;
     }
     Ok(())
 }
@@ -197,8 +197,8 @@ async fn delete(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
     if topics.is_empty() {
         return Ok(());
     }
-    for result in admin.delete_topics(&topics).await.map_err(|error| command_error(&error))?.into_values() {
-        result.map_err(|error| command_error(&error))?;
+    for result in admin.delete_topics(&topics).await.map_err(command_error)?.into_values() {
+        result.map_err(command_error)?;
     }
     Ok(())
 }
@@ -206,7 +206,7 @@ async fn delete(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
 async fn describe(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
     let topics = match options.get("--topic-id") {
         Some(id) => {
-            let listed = admin.list_topics().await.map_err(|error| command_error(&error))?;
+            let listed = admin.list_topics().await.map_err(command_error)?;
             let named = listed.into_iter().find(|topic| topic.topic_id.to_string() == id).map(|topic| topic.name);
             if named.is_none() && !options.has("--if-exists") {
                 return Err(CliError::new(format!("{ERROR_PREFIX}TopicId '{id}' does not exist as expected")));
@@ -219,9 +219,9 @@ async fn describe(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> 
         return Ok(());
     }
     let resources: Vec<ConfigResource> = topics.iter().cloned().map(ConfigResource::Topic).collect();
-    let described = admin.describe_topics(&topics).await.map_err(|error| command_error(&error))?;
+    let described = admin.describe_topics(&topics).await.map_err(command_error)?;
     let mut configs = BTreeMap::new();
-    for description in admin.describe_configs(&resources).await.map_err(|error| command_error(&error))? {
+    for description in admin.describe_configs(&resources).await.map_err(command_error)? {
         if let (ConfigResource::Topic(name), Ok(entries)) = (description.resource, description.entries) {
             configs.insert(name, entries);
         }
@@ -232,7 +232,7 @@ async fn describe(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> 
             Ok(topic) => print!("{}", filter.text(&name, &topic, configs.get(&name))),
             // The topic was deleted after it was listed.
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
-            Err(error) => return Err(command_error(&error)),
+            Err(error) => return Err(command_error(error)),
         }
     }
     Ok(())
@@ -305,14 +305,13 @@ impl DescribeFilter {
 }
 
 fn partition_line(name: &str, partition: &PartitionDescription) -> String {
-    let list = |brokers: &[BrokerId]| brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    let eligible = |brokers: &Option<Vec<BrokerId>>| brokers.as_deref().map_or("N/A".to_owned(), list);
+    let eligible = |brokers: &Option<Vec<BrokerId>>| brokers.as_deref().map_or("N/A".to_owned(), comma_list);
     format!(
         "\tTopic: {name}\tPartition: {}\tLeader: {}\tReplicas: {}\tIsr: {}\tElr: {}\tLastKnownElr: {}\n",
         partition.partition,
         partition.leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
-        list(&partition.replicas),
-        list(&partition.isr),
+        comma_list(&partition.replicas),
+        comma_list(&partition.isr),
         eligible(&partition.eligible_leader_replicas),
         eligible(&partition.last_known_eligible_leader_replicas),
     )

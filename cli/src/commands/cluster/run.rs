@@ -28,8 +28,7 @@ use sim::{
     invariants::{InvariantChecker, RunEnd, Violation},
     observed::{AnyEvent, ObservedEvent},
     operations::AdminOperation,
-    scenario::RecordRemoval,
-    scenario::{GROUP_PROPERTIES, Scenario, TimeSpan, TimelineStep},
+    scenario::{GROUP_PROPERTIES, RecordRemoval, Scenario, TimelineStep},
     workloads::{self, ClientHosts, WorkloadClient},
 };
 use std::{
@@ -164,12 +163,10 @@ impl ClusterRunArgs {
         match self.output {
             OutputFormat::Table => {
                 println!("      {history}");
-                println!(
-                    "{}",
-                    failed.as_deref().map_or("the client history satisfies all invariants".into(), |message| format!(
-                        "FAIL {message}"
-                    ))
-                );
+                match failed {
+                    Some(message) => println!("FAIL {message}"),
+                    None => println!("the client history satisfies all invariants"),
+                }
             }
             OutputFormat::Json => print_json(&serde_json::json!({
                 "scenario": self.scenario,
@@ -187,9 +184,8 @@ impl ClusterRunArgs {
 
 /// Rejects a scenario that uses a fault which only the simulator can inject.
 fn check_faults_supported(scenario: &Scenario) -> Result<(), CliError> {
-    let faults = scenario.timeline.iter().filter_map(|step| step.fault.as_deref());
-    let unsupported: Vec<&str> = faults.filter(|fault| !SUPPORTED_FAULTS.contains(fault)).collect();
-    match unsupported.first() {
+    let mut faults = scenario.timeline.iter().filter_map(|step| step.fault.as_deref());
+    match faults.find(|fault| !SUPPORTED_FAULTS.contains(fault)) {
         Some(fault) => Err(CliError::usage(format!(
             "fault '{fault}' is not supported on real processes (supported: {}): use `gregor sim run`",
             SUPPORTED_FAULTS.join(", ")
@@ -288,10 +284,7 @@ impl ScenarioRunner {
                     step.when = None;
                 }
                 if next.is_some_and(|at| at <= self.started_at.elapsed()) {
-                    *next = match step.every {
-                        Some(every) => Some(self.started_at.elapsed() + every.0),
-                        None => Some(Duration::MAX),
-                    };
+                    *next = Some(step.every.map_or(Duration::MAX, |every| self.started_at.elapsed() + every.0));
                     self.execute_step(step).await?;
                 }
             }
@@ -453,7 +446,7 @@ impl ScenarioRunner {
 
     fn print_event(&self, kind: &str, detail: &str) {
         if self.prints_events {
-            let seconds = TimeSpan(self.started_at.elapsed()).0.as_secs();
+            let seconds = self.started_at.elapsed().as_secs();
             println!("{}", format!("{seconds:>4}s  {kind:<11} {detail}").trim_end());
         }
     }

@@ -1,14 +1,11 @@
 //! `gregor cluster upgrade`: finalizes `metadata.version`, the last step of a rolling upgrade (KIP-778).
 
 use crate::{
-    commands::{ADMIN_TIMEOUT, BootstrapArgs},
+    commands::{BootstrapArgs, admin_client},
     local_cluster::LocalCluster,
     output::{self, CliError, OutputFormat},
 };
-use client::{
-    admin::Admin,
-    cluster::{Cluster, ClusterOptions},
-};
+use client::cluster::ClusterOptions;
 use metadata::image::METADATA_VERSION;
 use std::path::Path;
 
@@ -41,7 +38,7 @@ impl UpgradeArgs {
             Some(dir) => ClusterOptions::new(LocalCluster::open(dir)?.bootstrap()),
             None => self.bootstrap.options()?,
         };
-        let admin = Admin::new(Cluster::new(options), ADMIN_TIMEOUT);
+        let admin = admin_client(options);
         let from = admin.finalized_level(METADATA_VERSION).await?;
         admin.upgrade_feature(METADATA_VERSION, self.to, self.dry_run).await?;
         let result = match (from == self.to, self.dry_run) {

@@ -48,13 +48,7 @@ type GroupDescriptions = BTreeMap<String, GroupDescription>;
 impl DescribeGroupsArgs {
     /// Prints the groups that could be described, and fails if any could not.
     pub async fn run(self, groups: &ConsumerGroupService, format: OutputFormat) -> Result<(), CliError> {
-        let names: BTreeSet<String> = match self.all {
-            true => {
-                let listed = groups.admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await?;
-                listed.into_iter().filter(|group| group.is_consumer_group()).map(|group| group.group_id).collect()
-            }
-            false => self.names.into_iter().collect(),
-        };
+        let names = if self.all { groups.group_ids().await? } else { self.names.into_iter().collect() };
         let (mut described, mut failures) = (GroupDescriptions::new(), Vec::new());
         for (group, outcome) in groups.admin.describe_groups(&names).await {
             match outcome {
@@ -107,7 +101,7 @@ async fn print_lags(
         "HOST",
         "CLIENT-ID",
     ];
-    output::print_values(format, &headings, &rows)
+    output::print_rows(format, &headings, &rows)
 }
 
 fn row(group: &str, lag: &PartitionLag, age: Option<&Duration>) -> Vec<Value> {
@@ -164,7 +158,7 @@ fn print_members(described: &GroupDescriptions, format: OutputFormat) -> Result<
         "ASSIGNMENT",
         "TARGET-ASSIGNMENT",
     ];
-    output::print_values(format, &headings, &rows)
+    output::print_rows(format, &headings, &rows)
 }
 
 async fn print_states(
@@ -204,7 +198,7 @@ async fn print_states(
         "COORDINATOR",
         "COORDINATOR-ADDRESS",
     ];
-    output::print_values(format, &headings, &rows)
+    output::print_rows(format, &headings, &rows)
 }
 
 #[cfg(test)]

@@ -125,11 +125,7 @@ impl ResetOffsetsArgs {
             groups.commit_plan(&self.group, &plan).await?;
         }
         let rows: Vec<Vec<Value>> = plan.iter().map(|reset| row(&self.group, reset)).collect();
-        output::print_values(
-            format,
-            &["GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "NEW-OFFSET", "REMARK"],
-            &rows,
-        )?;
+        output::print_rows(format, &["GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "NEW-OFFSET", "REMARK"], &rows)?;
         if !self.execute {
             eprintln!("dry run: no offsets were changed; add --execute to apply this plan");
         }

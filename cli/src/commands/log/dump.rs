@@ -16,7 +16,7 @@ use std::{
 };
 
 /// The maximum decompressed size of one batch, in bytes.
-const BATCH_BYTES_MAX: usize = 100 << 20;
+pub const BATCH_BYTES_MAX: usize = 100 << 20;
 /// The bytes that a batch's length field does not count: the base offset and the length itself.
 const LOG_OVERHEAD: usize = 12;
 /// The attribute bit that marks the base timestamp as a delete horizon (KAFKA-8522).
@@ -226,7 +226,7 @@ fn batch_line(header: &BatchHeader, position: u64, is_valid: bool) -> String {
         header.max_timestamp.0,
         header.size(),
         header.magic,
-        codec_name(header.compression()),
+        header.compression().map_or("unknown", Compression::name),
         header.crc,
     )
 }
@@ -243,17 +243,6 @@ fn timestamp_name(kind: TimestampType) -> &'static str {
     match kind {
         TimestampType::CreateTime => "CreateTime",
         TimestampType::LogAppendTime => "LogAppendTime",
-    }
-}
-
-fn codec_name(codec: Option<Compression>) -> &'static str {
-    match codec {
-        Some(Compression::None) => "none",
-        Some(Compression::Gzip) => "gzip",
-        Some(Compression::Snappy) => "snappy",
-        Some(Compression::Lz4) => "lz4",
-        Some(Compression::Zstd) => "zstd",
-        None => "unknown",
     }
 }
 

@@ -1,6 +1,6 @@
 //! Prints and verifies the indexes and producer snapshots of a segment, as `kafka-dump-log` does.
 
-use super::dump::{DumpProblems, SegmentFiles, batch_at};
+use super::dump::{BATCH_BYTES_MAX, DumpProblems, SegmentFiles, batch_at};
 use protocol::{
     ids::{Offset, WallMillis},
     record_batch::{BatchHeader, records},
@@ -12,8 +12,6 @@ use storage::ProducerState;
 const OFFSET_ENTRY_BYTES: usize = 8;
 const TIME_ENTRY_BYTES: usize = 12;
 const ABORTED_ENTRY_BYTES: usize = 34;
-/// The maximum decompressed size of one batch, in bytes.
-const BATCH_BYTES_MAX: usize = 100 << 20;
 
 /// How an index is checked and printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,13 +3,13 @@
 //! This module writes the XML itself, because `quick-junit` would add five crates to the build to save about 25 lines,
 //! and `quick-xml` alone passes on the control characters that XML forbids.
 
+use super::sweep::has_failed;
 use sim::{driver::JobResult, token::ReplayToken};
 use std::fmt::Write;
 
 /// Returns a test suite with one test case per run.
 pub fn xml(suite: &str, results: &[JobResult], seconds: f64) -> String {
-    let has_failed = |done: &&JobResult| done.outcome.failure.is_some() || done.other_hash.is_some();
-    let (tests, failures) = (results.len(), results.iter().filter(has_failed).count());
+    let (tests, failures) = (results.len(), results.iter().filter(|done| has_failed(done)).count());
     let mut text = format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites>\n<testsuite name=\"gregor sim {}\" tests=\"{tests}\" failures=\"{failures}\" errors=\"0\" time=\"{seconds:.3}\">\n",
         escaped(suite)

@@ -194,21 +194,11 @@ fn map_for_bisect(bisect: bool, result: Result<ExitCode, CliError>) -> Result<Ex
 
 /// Expands scenario names, groups and files into one job per seed.
 fn select_jobs(names: &[String], seeds: Option<u64>) -> Result<Vec<SimJob>, CliError> {
-    let mut sources: Vec<String> = Vec::new();
+    let builtin = || SCENARIOS.iter().map(|(full, _)| full.to_string());
+    let mut sources: Vec<String> = if names.is_empty() { builtin().collect() } else { Vec::new() };
     for name in names {
-        let in_group: Vec<String> = SCENARIOS
-            .iter()
-            .map(|(full, _)| full.to_string())
-            .filter(|full| full.starts_with(&format!("{name}/")))
-            .collect();
-        if in_group.is_empty() {
-            sources.push(name.clone());
-        } else {
-            sources.extend(in_group);
-        }
-    }
-    if names.is_empty() {
-        sources.extend(SCENARIOS.iter().map(|(full, _)| full.to_string()));
+        let in_group: Vec<String> = builtin().filter(|full| full.starts_with(&format!("{name}/"))).collect();
+        sources.extend(if in_group.is_empty() { vec![name.clone()] } else { in_group });
     }
     let mut jobs = Vec::new();
     for source in sources {

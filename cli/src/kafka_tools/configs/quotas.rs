@@ -7,7 +7,7 @@ use client::admin::{Admin, ClientQuota, QuotaMatch};
 /// Prints the quotas, and for users the SCRAM credentials
 /// (`ConfigCommand.describeClientQuotaAndUserScramCredentialConfigs`).
 pub(super) async fn describe(admin: &Admin, entity_type: &str, selected: &QuotaMatch) -> Result<(), CliError> {
-    for quota in admin.describe_client_quotas(entity_type, selected).await.map_err(|error| command_error(&error))? {
+    for quota in admin.describe_client_quotas(entity_type, selected).await.map_err(command_error)? {
         println!("{}", format_quota(&quota));
     }
     let user = match (entity_type, selected) {
@@ -15,9 +15,7 @@ pub(super) async fn describe(admin: &Admin, entity_type: &str, selected: &QuotaM
         ("user", QuotaMatch::Any) => None,
         _ => return Ok(()),
     };
-    for (user, credentials) in
-        admin.describe_user_scram_credentials(user).await.map_err(|error| command_error(&error))?
-    {
+    for (user, credentials) in admin.describe_user_scram_credentials(user).await.map_err(command_error)? {
         let formatted: Vec<String> = credentials
             .iter()
             .map(|credential| format!("{}=iterations={}", credential.mechanism, credential.iterations))

@@ -1,10 +1,10 @@
 //! `kafka-consumer-groups --describe`: prints the offsets, members or state of groups in Kafka's table layout.
 
-use super::{COLUMN_MIN, MISSING, client_error, column_width, format_row, selected_groups};
+use super::{COLUMN_MIN, MISSING, client_error, column_width, format_table, selected_groups};
 use crate::{
     consumer_groups::{ConsumerGroupService, PartitionLag, by_topic},
     kafka_tools::options::ToolOptions,
-    output::CliError,
+    output::{CliError, comma_list},
 };
 use client::{
     PartitionName,
@@ -55,16 +55,6 @@ fn or_missing<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())
 }
 
-/// Formats a blank line, the headings and the rows, with each cell padded to its column's width.
-fn table(headings: &[&str], widths: &[usize], rows: &[Vec<String>]) -> String {
-    let mut text = format!("\n{}\n", format_row(headings, widths));
-    for row in rows {
-        let cells: Vec<&str> = row.iter().map(String::as_str).collect();
-        text += &format!("{}\n", format_row(&cells, widths));
-    }
-    text
-}
-
 /// Returns the width of column `at`: that of its longest cell, and at least `min`.
 fn width_of(rows: &[Vec<String>], at: usize, min: usize) -> usize {
     column_width(rows.iter().map(|row| row[at].as_str()), min)
@@ -110,15 +100,12 @@ fn offsets(group: &str, rows: &[PartitionLag], is_verbose: bool) -> String {
         width_of(&rows, at, COLUMN_MIN),
         width_of(&rows, at + 1, COLUMN_MIN),
     ]);
-    table(&headings, &widths, &rows)
+    format_table(&headings, &widths, &rows)
 }
 
 /// Formats an assignment as `orders:0,1;payments:2`, or as a dash if it is empty.
 fn assignment(partitions: &BTreeSet<PartitionName>) -> String {
-    let topic = |(topic, indexes): (&str, Vec<i32>)| {
-        let indexes: Vec<String> = indexes.iter().map(ToString::to_string).collect();
-        format!("{topic}:{}", indexes.join(","))
-    };
+    let topic = |(topic, indexes): (&str, Vec<i32>)| format!("{topic}:{}", comma_list(&indexes));
     let topics: Vec<String> = by_topic(partitions).into_iter().map(topic).collect();
     if topics.is_empty() { MISSING.to_owned() } else { topics.join(";") }
 }
@@ -161,7 +148,7 @@ fn members(group: &str, members: &[MemberDescription], description: &GroupDescri
     };
     let widths: Vec<usize> =
         headings.iter().enumerate().map(|(at, heading)| width_of(&rows, at, min(heading))).collect();
-    table(&headings, &widths, &rows)
+    format_table(&headings, &widths, &rows)
 }
 
 fn state(group: &str, description: &GroupDescription, cluster: &ClusterDescription, is_verbose: bool) -> String {
@@ -179,7 +166,7 @@ fn state(group: &str, description: &GroupDescription, cluster: &ClusterDescripti
     }
     row.push(description.members.len().to_string());
     headings.push("#MEMBERS");
-    table(&headings, &widths, &[row])
+    format_table(&headings, &widths, &[row])
 }
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
 //! `kafka-consumer-groups --reset-offsets`: plans, commits and prints an offset reset.
 
-use super::{COLUMN_MIN, client_error, column_width, command_error, format_row, selected_groups, topics};
+use super::{COLUMN_MIN, client_error, column_width, command_error, format_table, selected_groups, topics};
 use crate::{
     consumer_groups::{
         ConsumerGroupService, OffsetAdjustment, PartitionReset, ResetError, ResetScope, ResetTarget, iso8601,
         parse_plan,
     },
     kafka_tools::{broker_message, options::ToolOptions},
-    output::CliError,
+    output::{CliError, comma_list},
     properties,
 };
 use protocol::ids::{Offset, WallMillis};
@@ -139,14 +139,12 @@ fn target(options: &ToolOptions, option: &str, group: &str) -> Result<ResetTarge
 }
 
 fn reset_error(error: &ResetError) -> CliError {
-    let listed =
-        |partitions: &[client::PartitionName]| partitions.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     match error {
         ResetError::UnknownPartitions(absent) => {
-            command_error(&format!("The partitions \"{}\" do not exist", listed(absent)))
+            command_error(&format!("The partitions \"{}\" do not exist", comma_list(absent)))
         }
         ResetError::NoLeaders(leaderless) => {
-            command_error(&format!("The partitions \"{}\" have no leader", listed(leaderless)))
+            command_error(&format!("The partitions \"{}\" have no leader", comma_list(leaderless)))
         }
         ResetError::NoOffsetToShift(partition) => command_error(&format!(
             "Cannot shift offset for partition {partition} since there is no current committed offset"
@@ -178,20 +176,19 @@ fn print_warning(reset: &PartitionReset) {
 }
 
 fn table(resets: &[(String, Vec<PartitionReset>)]) -> String {
+    if resets.is_empty() {
+        return "\n".to_owned();
+    }
     let topic_names = resets.iter().flat_map(|(_, plan)| plan.iter().map(|reset| &*reset.partition.topic));
     let widths =
         [column_width(resets.iter().map(|(group, _)| &**group), COLUMN_MIN), column_width(topic_names, COLUMN_MIN), 10];
-    let mut text = match resets.is_empty() {
-        true => String::new(),
-        false => format!("\n{}", format_row(&["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"], &widths)),
-    };
+    let mut rows = Vec::new();
     for (group, plan) in resets {
-        for reset in plan {
-            let (index, to) = (reset.partition.partition.to_string(), reset.new_offset.to_string());
-            text += &format!("\n{}", format_row(&[group, &reset.partition.topic, &index, &to], &widths));
+        for PartitionReset { partition: tp, new_offset, .. } in plan {
+            rows.push(vec![group.clone(), tp.topic.to_string(), tp.partition.to_string(), new_offset.to_string()]);
         }
     }
-    text + "\n"
+    format_table(&["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"], &widths, &rows)
 }
 
 fn csv(resets: &[(String, Vec<PartitionReset>)], is_single: bool) -> String {
