@@ -206,6 +206,19 @@ async fn wait<T>(
     }
 }
 
+/// Classifies the failure of a whole request.
+fn classify_request_error(error: ClientError, acks: Acks) -> AttemptResult {
+    let mut attempt = classify_error(error);
+    // `acks=0` delivers at most once, and a write that has begun may still reach the broker.
+    if let AttemptResult::Failed(failure) = &mut attempt
+        && failure.may_be_appended
+        && acks == Acks::None
+    {
+        failure.action = RetryAction::Fail;
+    }
+    attempt
+}
+
 /// Classifies the result of each batch in the response, applies leader hints, and passes the results to the
 /// accumulator.
 fn handle_response(shared: &Shared, request: ReadyRequest<Waiter>, result: Result<ProduceResponse, ClientError>) {
@@ -213,14 +226,7 @@ fn handle_response(shared: &Shared, request: ReadyRequest<Waiter>, result: Resul
     let response = match result {
         Ok(response) => response,
         Err(error) => {
-            let mut attempt = classify_error(error);
-            // `acks=0` delivers at most once, and a write that has begun may still reach the broker.
-            if let AttemptResult::Failed(failure) = &mut attempt
-                && failure.may_be_appended
-                && shared.options.acks == Acks::None
-            {
-                failure.action = RetryAction::Fail;
-            }
+            let attempt = classify_request_error(error, shared.options.acks);
             complete_attempts(
                 shared,
                 broker,
