@@ -43,8 +43,8 @@ image: ## Build the container image gregor
 cluster: release ## Start three local nodes with data under ./gregor-data; Ctrl-C stops them
 	target/gregor cluster start -n 3 --foreground
 
-# The tests run every seed of every scenario once: `make scenarios` runs them twice. Tests of real sockets and processes
-# mostly wait, so two tests share a core.
+# The tests run the first seed of every scenario: `make scenarios` runs all seeds, twice. Tests of real sockets and
+# processes mostly wait, so two tests share a core.
 test: export RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 test: ## Run all tests that need only Rust: unit, property, golden, tidy, real cluster, scenarios, determinism
 	$(CARGO) test --profile ci --workspace --quiet

@@ -1,4 +1,5 @@
-//! Runs every seed of every checked-in scenario, and compares the event log of its first seed with a snapshot.
+//! Runs the first seed of every checked-in scenario, and compares its event log with a snapshot. `make scenarios` runs
+//! all seeds.
 
 #![cfg(madsim)]
 
@@ -27,10 +28,6 @@ fn scenarios_pass_and_event_logs_match_snapshots() {
             let seed = scenario.seeds[0];
             let outcome = run::run(&scenario, seed, RunOptions::default());
             assert!(outcome.failure.is_none(), "{name}: {:?}", outcome.failure);
-            for other in &scenario.seeds[1..] {
-                let failure = run::run(&scenario, *other, RunOptions::default()).failure;
-                assert!(failure.is_none(), "{name}, seed {other}: {failure:?}");
-            }
             let event_log = format!("{name}  seed {seed}\n{}", outcome.event_log.join("\n"));
             event_logs.lock().expect("the lock is not poisoned").insert(name, event_log);
         }
