@@ -57,13 +57,13 @@ expect_no_match() {
 }
 
 # run_checks NAME COMMAND..: runs a program that prints its own `ok    CHECK` and `FAIL  CHECK: reason` lines, and
-# counts them. A nonzero exit code, or output without any result, counts as one more failure.
+# counts them. Indented lines are remarks. A nonzero exit code, or output without any result, is one more failure.
 run_checks() {
   local name=$1 code ok bad
   shift
   "$@" >"$work/out" 2>"$work/errors"
   code=$?
-  grep -E '^(ok    |FAIL  )' "$work/out" | cut -c1-600
+  grep -E '^(ok    |FAIL  |      )' "$work/out" | cut -c1-600
   ok=$(grep -c '^ok    ' "$work/out")
   bad=$(grep -c '^FAIL  ' "$work/out")
   passed=$((passed + ok))

@@ -3,7 +3,7 @@
 //!
 //! It loads a shard when this broker becomes the partition's leader (`loading`), runs the shard's operations and timers
 //! (`shard`), and closes it when the leader epoch ends. What a shard stores is up to its [`CoordinatorShard`]; the
-//! group coordinator is one.
+//! group coordinator and the transaction coordinator each have one.
 
 mod loading;
 mod shard;
@@ -11,7 +11,7 @@ mod shard;
 mod tests;
 
 pub use loading::ShardLoadError;
-pub use shard::{Shard, UncommittedResult};
+pub use shard::{Shard, TransactionalShard, UncommittedResult};
 
 use crate::partitions::ReplicaManager;
 use bytes::Bytes;
@@ -201,4 +201,9 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     pub fn shard(&self, partition: PartitionIndex) -> Option<Arc<Shard<S>>> {
         self.shards.lock().get(&partition).cloned()
     }
+}
+
+/// Returns Java's `String.hashCode`, from which Kafka derives the partition of a group or a transactional id.
+pub(crate) fn java_hash(key: &str) -> i32 {
+    key.encode_utf16().fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }

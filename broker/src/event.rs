@@ -1,6 +1,12 @@
 //! The events that a broker and its replicas emit for observers such as the simulator's trace and invariants.
 
-use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, TopicPartition};
+mod offsets;
+
+pub use offsets::OffsetsAction;
+
+use protocol::ids::{
+    BrokerEpoch, BrokerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, ProducerId, TopicPartition,
+};
 use runtime::observe::{Digest, Event};
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -45,6 +51,8 @@ pub enum ReplicaEvent {
         isr: BTreeSet<BrokerId>,
         /// The log end offset when the replica became the leader.
         leader_epoch_start_offset: Offset,
+        /// The producer state at the log end offset.
+        producers: Vec<(ProducerId, storage::producer_state::ProducerEntry)>,
         /// The initial high watermark, which may be stale.
         high_watermark: Offset,
     },
@@ -157,6 +165,19 @@ pub enum ReplicaEvent {
         /// Whether this replica is the leader.
         leading: bool,
     },
+    /// A replica served a `read_committed` fetch.
+    ReadCommitted {
+        /// The fetched partition.
+        partition: TopicPartition,
+        /// From the fetch offset to the end of the last batch that is returned. Empty if none is.
+        offsets: std::ops::Range<Offset>,
+        /// The high watermark that the last stable offset was computed from.
+        high_watermark: Offset,
+        /// The last stable offset in the response.
+        last_stable_offset: Offset,
+        /// The aborted transactions in the response: the producer id and the first offset of each.
+        aborted: Vec<(ProducerId, Offset)>,
+    },
     /// A follower truncated its log at the point where it diverges from the leader's.
     Diverged {
         /// The partition whose local log was truncated.
@@ -194,7 +215,7 @@ pub enum ReplicaEvent {
         /// The group state that was rebuilt from the log.
         recorded: Arc<groups::shard::ReplayedState>,
     },
-    /// The group coordinator appended a batch of records.
+    /// The group coordinator appended a batch of records outside a transaction.
     GroupsWritten {
         /// The `__consumer_offsets` partition.
         partition: TopicPartition,
@@ -206,6 +227,15 @@ pub enum ReplicaEvent {
         end: Offset,
         /// The records in the batch.
         records: Arc<[groups::record::Record]>,
+    },
+    /// The group coordinator wrote or read offsets in a shard that has seen a transaction.
+    GroupOffsets {
+        /// The `__consumer_offsets` partition.
+        partition: TopicPartition,
+        /// The leader epoch of the shard.
+        leader_epoch: LeaderEpoch,
+        /// What the shard did.
+        action: OffsetsAction,
     },
     /// This broker stopped serving the replica.
     Stopped {
@@ -231,12 +261,14 @@ impl Event for ReplicaEvent {
             Self::Acknowledged { .. } => "acknowledged",
             Self::OutOfRange { .. } => "out-of-range",
             Self::MetadataImage { .. } => "metadata-image",
+            Self::ReadCommitted { .. } => "read-committed",
             Self::Diverged { .. } => "diverged",
             Self::Quarantined { .. } => "quarantined",
             Self::CorruptionFound { .. } => "corruption-detected",
             Self::CorruptBatch { .. } => "corrupt-batch",
             Self::CoordinatorLoaded { .. } => "coordinator-loaded",
             Self::GroupsWritten { .. } => "groups-written",
+            Self::GroupOffsets { action, .. } => action.kind(),
             Self::Stopped { .. } => "stopped",
         }
     }
@@ -285,9 +317,7 @@ impl Event for ReplicaEvent {
             }
             Self::Acknowledged { partition, leader_epoch, base_offset, last_offset, acks, .. } => {
                 partition_and_epoch(into, partition, *leader_epoch);
-                into.i64(base_offset.0);
-                into.i64(last_offset.0);
-                into.i64(i64::from(*acks));
+                [base_offset.0, last_offset.0, i64::from(*acks)].into_iter().for_each(|number| into.i64(number));
             }
             Self::Diverged { partition, leader_epoch, truncated_to: offset }
             | Self::CoordinatorLoaded { partition, leader_epoch, end: offset, .. } => {
@@ -298,9 +328,11 @@ impl Event for ReplicaEvent {
                 partition_and_epoch(into, partition, *leader_epoch);
                 group_records(into, *base_offset, records);
             }
+            Self::GroupOffsets { action, .. } => action.digest(into),
             Self::ProduceDelayed { partition, required: offset, .. }
             | Self::ProduceDelayEnded { partition, required: offset }
             | Self::Quarantined { partition, from: offset }
+            | Self::ReadCommitted { partition, last_stable_offset: offset, .. }
             | Self::OutOfRange { partition, offset, .. } => {
                 partition_and_epoch(into, partition, LeaderEpoch::UNKNOWN);
                 into.i64(offset.0);

@@ -2,17 +2,17 @@
 //!
 //! It maps a group to its shard, and passes metadata changes to the groups. The `groups` crate holds the group logic;
 //! [`crate::coordinator`] loads the shards, appends the records and releases the responses. Called by the group API
-//! handlers and on metadata updates.
+//! handlers, for transaction markers, and on metadata updates.
 
 mod shard;
 mod timeouts;
-mod topic_regex;
+pub(crate) mod topic_regex;
 mod topics;
 mod transactions;
 
 pub use protocol::topic_name::OFFSETS_TOPIC;
 
-use crate::coordinator::{CoordinatorRuntime, Shard};
+use crate::coordinator::{CoordinatorRuntime, Shard, java_hash};
 use crate::partitions::ReplicaManager;
 use groups::{
     assignors::Assignor,
@@ -172,7 +172,7 @@ impl GroupCoordinator {
 /// Returns the `__consumer_offsets` partition of a group: the non-negative Java hash of the group id, modulo the
 /// partition count (`GroupCoordinatorService.partitionFor`, `Utils.abs`).
 pub fn partition_for(image: &Image, group: &str, partitions: usize) -> PartitionIndex {
-    let hash = group.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
+    let hash = java_hash(group);
     let count = i32::try_from(partitions).expect("the partition count fits an i32").max(1);
     let unsigned =
         if image.features.has_legacy_group_hash() { hash & i32::MAX } else { hash.checked_abs().unwrap_or(0) };

@@ -25,6 +25,11 @@ use crate::{
     metadata_cache::MetadataCache,
     metrics::BrokerMetrics,
     partitions::ReplicaManager,
+    transaction_coordinator::{
+        TransactionCoordinator,
+        markers::{MarkerSender, MarkerWriter},
+        verification::TransactionVerifier,
+    },
 };
 use ::metadata::config::effective::{ConfigLayers, broker_long};
 use ::metadata::image::Image;
@@ -53,6 +58,12 @@ pub struct Services {
     pub partitions: Arc<ReplicaManager>,
     /// The group coordinator.
     pub coordinator: Arc<GroupCoordinator>,
+    /// The transaction coordinator.
+    pub transactions: Arc<TransactionCoordinator>,
+    /// Appends transaction markers to the partitions that this broker leads.
+    pub marker_writer: MarkerWriter,
+    /// Checks with its coordinator that a transaction includes a partition, before the first append.
+    pub verifier: TransactionVerifier,
     /// The link to the active controller for the broker's own requests.
     pub controllers: Arc<ControllerLink>,
     /// A separate link for forwarded client requests, which may be large.
@@ -85,16 +96,21 @@ impl Services {
         forwarding: Arc<ControllerLink>,
         lifecycle: BrokerLifecycle,
     ) -> Self {
-        let server_config = ServerConfig::new(&config.properties);
+        let (node_id, properties) = (config.node_id, &config.properties);
+        let (server_config, metadata) = (ServerConfig::new(properties), MetadataCache::new());
+        let coordinator =
+            Arc::new(GroupCoordinator::new(node_id, CoordinatorConfig::new(properties), partitions.clone()));
+        let marker_writer = MarkerWriter::new(partitions.clone(), coordinator.clone());
+        let markers = MarkerSender::new(&config, metadata.clone(), marker_writer.clone());
+        let transactions = TransactionCoordinator::new(node_id, properties, partitions.clone(), markers);
         Self {
             fetch_sessions: Lock::new(SESSIONS_RANK, FetchSessionCache::new(server_config.fetch_session_slots)),
             server_config,
-            metadata: MetadataCache::new(),
-            coordinator: Arc::new(GroupCoordinator::new(
-                config.node_id,
-                CoordinatorConfig::new(&config.properties),
-                partitions.clone(),
-            )),
+            verifier: TransactionVerifier::new(&config, metadata.clone(), transactions.clone()),
+            metadata,
+            coordinator,
+            transactions,
+            marker_writer,
             partitions,
             controllers,
             forwarding,

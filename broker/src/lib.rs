@@ -18,6 +18,7 @@ pub mod partitions;
 pub mod replication;
 pub mod report;
 pub mod throttle;
+pub mod transaction_coordinator;
 
 mod failure;
 mod handlers;
@@ -34,7 +35,8 @@ use handlers::Services;
 use lifecycle::{BrokerLifecycle, RegistrationInfo};
 use metadata::config::PropertyOrigin;
 use metadata::delta::MetadataChanges;
-use metadata::image::{Image, METADATA_VERSION, supported_metadata_versions};
+use metadata::image::{Image, supported_features, supported_metadata_versions};
+use metadata::record::FeatureRange;
 use metadata_cache::MetadataSource;
 use partitions::{LoadedReplicas, ReplicaManager, ReplicaManagerConfig};
 use protocol::{
@@ -52,7 +54,7 @@ use runtime::{
     time,
 };
 use server::{BoundListener, SocketServer};
-use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 /// How long a controlled shutdown waits for the controller to move leaderships before the broker stops anyway.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
@@ -266,6 +268,7 @@ impl Broker {
             // A panic has already been logged, and leaves nothing to stop.
             let _ = task.await;
         }
+        services.transactions.stop();
         services.coordinator.stop();
         self.stop_heartbeats.request();
         let _ = self.heartbeats.await;
@@ -306,11 +309,12 @@ async fn heartbeats(
         .await
 }
 
-/// Follows the metadata log, and applies each change to the replicas and the group coordinator.
+/// Follows the metadata log, and applies each change to the replicas and the coordinators.
 async fn follow_metadata(services: Arc<Services>, source: MetadataSource, stop: Shutdown) -> Result<(), BrokerFailure> {
     let apply_changes = |image: &Image, changes: &MetadataChanges| {
         services.partitions.apply(image, changes);
         services.coordinator.apply(image, changes);
+        services.transactions.apply(image, changes);
     };
     let followed = services.metadata.follow(source, apply_changes, stop).await;
     if matches!(followed, Err(BrokerFailure::MetadataDiverged(_))) {
@@ -367,7 +371,9 @@ fn registration(
         cluster_id: config.cluster_id.clone(),
         incarnation_id,
         listeners: vec![inter_broker.endpoint().clone(), client.endpoint().clone()],
-        features: BTreeMap::from([(METADATA_VERSION.to_owned(), supported_metadata_versions(&config.properties))]),
+        features: supported_features(supported_metadata_versions(&config.properties))
+            .map(|feature| (feature.name.to_owned(), FeatureRange { min: feature.min, max: feature.max }))
+            .into(),
         rack: config.rack.clone(),
         directories: partitions.online_directories(),
         corrupt_logs: Vec::new(),

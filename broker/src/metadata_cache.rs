@@ -41,9 +41,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// The maximum bytes of records per fetch.
 const BYTES_MAX: i32 = 4 << 20;
 
-/// The latest metadata image that this broker has applied.
+/// The latest metadata image that this broker has applied. Clones share it.
+#[derive(Clone)]
 pub struct MetadataCache {
-    image: watch::Sender<Arc<Image>>,
+    image: Arc<watch::Sender<Arc<Image>>>,
 }
 
 /// The controllers to fetch metadata from, and the identity of the fetching broker.
@@ -81,7 +82,7 @@ enum MetadataFetchError {
 impl MetadataCache {
     /// Creates a cache with an empty image.
     pub fn new() -> Self {
-        Self { image: watch::channel(Arc::default()).0 }
+        Self { image: Arc::new(watch::channel(Arc::default()).0) }
     }
 
     /// Returns the latest image.

@@ -49,6 +49,17 @@ pub struct ReplicaTraffic {
     pub failed_fetches: Counter,
 }
 
+/// The counters of a leader's questions to transaction coordinators (Kafka's `AddPartitionsToTxnManager`).
+#[derive(Debug, Default)]
+pub struct VerificationMetrics {
+    /// Completed verifications, each of which covers the new partitions of one request.
+    pub count: Counter,
+    /// Their total duration in microseconds.
+    pub micros: Counter,
+    /// Partitions that were not verified.
+    pub failures: Counter,
+}
+
 /// The broker-wide counters, which belong to no partition.
 #[derive(Debug)]
 pub struct BrokerMetrics {

@@ -24,6 +24,7 @@ mod quarantine;
 pub mod rejection;
 pub mod replicating;
 pub mod state;
+pub mod transactions;
 
 use crate::event::ReplicaEvent;
 use crate::metrics::ReplicaTraffic;
@@ -91,6 +92,7 @@ struct Replica {
     quarantine: quarantine::QuarantineState,
     /// The last leader epoch in which this log was a prefix of the leader's.
     agreed_epoch: Option<LeaderEpoch>,
+    transactions: transactions::LeaderTransactions,
 }
 
 /// The effect of a metadata update on the replica's role.
@@ -146,7 +148,7 @@ impl Partition {
         id: TopicPartition,
         topic: Arc<str>,
         directory: usize,
-        log: Log,
+        mut log: Log,
         checkpoint: Option<Offset>,
         context: Arc<ReplicaContext>,
     ) -> Arc<Self> {
@@ -156,6 +158,7 @@ impl Partition {
         let clamped = initial_high_watermark(checkpoint, start, log.complete_end_offset());
         let high_watermark = mutated!("S02", clamped, checkpoint);
         sometimes!(checkpoint > end, "checkpointed high watermark exceeds the recovered log end offset");
+        log.release_transactions(high_watermark);
         let state = PartitionState::new(context.local, context.lag_max, (start, end), high_watermark);
         let low_watermark_moved = Arc::default();
         let replica = Replica {
@@ -175,6 +178,7 @@ impl Partition {
             flush_ended: Arc::default(),
             is_truncating: false,
             agreed_epoch: None,
+            transactions: transactions::LeaderTransactions::default(),
             quarantine: quarantine::QuarantineState::default(),
         };
         let directory = AtomicUsize::new(directory);
@@ -450,6 +454,7 @@ impl Partition {
 
     /// Fails all delayed produces at the end of a leader epoch, even if their batches are in the log (Redpanda #3003).
     fn step_down(&self, replica: &mut LockGuard<'_, Replica>) {
+        replica.transactions.step_down();
         let has_produces = replica.purgatory.has_produces();
         sometimes!(has_produces, "a produce with acks=all waited when its leader stepped down");
         replica.complete_delayed(if mutated!("Z10", false, has_produces) { Ok(()) } else { Err(AckError::NotLeader) });
@@ -491,6 +496,7 @@ impl Partition {
             effective_min_isr: state.effective_min_isr(),
         });
         let high_watermark = state.high_watermark();
+        replica.log.release_transactions(high_watermark);
         if state.is_leader() {
             replica.purgatory.complete_produces(high_watermark, state.may_acknowledge());
         }
@@ -556,6 +562,7 @@ impl PendingElection {
             leader_epoch_start_offset: state
                 .follower_progress()
                 .map_or(state.log_end_offset(), isr::FollowerProgress::epoch_start),
+            producers: replica.log.producers().iter().map(|(id, entry)| (id, *entry)).collect(),
             high_watermark,
         });
         partition.apply_effects(&mut replica, effects);

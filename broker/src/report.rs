@@ -66,6 +66,7 @@ pub fn samples(services: &Services, all_partitions: bool) -> Vec<Sample> {
     let mut samples = requests(services);
     samples.extend(topics(&replicas));
     samples.extend(replica_manager(services.config.node_id, &image, &replicas));
+    samples.extend(transactions(services, &replicas));
     samples.extend(cleaner(&services.partitions));
     samples.extend(strays(&services.partitions));
     if all_partitions || image.partitions().count() <= PARTITION_SAMPLES_MAX {
@@ -162,6 +163,43 @@ fn replica_manager(node_id: BrokerId, image: &Image, replicas: &[Arc<Partition>]
     ]
 }
 
+/// Returns the metrics of this broker as a transaction coordinator, and as the leader of partitions in transactions.
+fn transactions(services: &Services, replicas: &[Arc<Partition>]) -> Vec<Sample> {
+    let verification = services.verifier.metrics();
+    let mut samples = vec![
+        Sample::gauge(
+            "kafka_server_replicamanager_partitionswithlatetransactionscount",
+            "Partitions led by this broker with a transaction that is open for longer than transaction.max.timeout.ms",
+            replicas.iter().filter(|replica| replica.has_late_transaction()).count() as f64,
+        ),
+        Sample::gauge(
+            "gregor_transaction_markers_pending",
+            "Markers of decided transactions that partition leaders have not acknowledged yet",
+            services.transactions.markers().queue_size() as f64,
+        ),
+        Sample::counter(
+            "kafka_server_addpartitionstotxnmanager_verificationfailurerate_count",
+            "Partitions that a transaction coordinator did not verify or add",
+            verification.failures.get(),
+        ),
+        Sample::counter(
+            "kafka_server_addpartitionstotxnmanager_verificationtimems_count",
+            "Verifications with a transaction coordinator",
+            verification.count.get(),
+        ),
+        Sample::counter(
+            "kafka_server_addpartitionstotxnmanager_verificationtimems_sum",
+            "Total duration of the verifications with a transaction coordinator, in milliseconds",
+            verification.micros.get() / 1_000,
+        ),
+    ];
+    samples.extend(services.transactions.counts().map(|(state, count)| {
+        let help = "Transactional ids that this broker coordinates, by state";
+        Sample::gauge("gregor_transactions", help, count as f64).with("state", state)
+    }));
+    samples
+}
+
 /// Returns the log cleaner metrics, under the JMX names of `LogCleaner` and `LogCleanerManager`. The metrics of a
 /// single compaction describe the last completed one, and are absent until then.
 pub(crate) fn cleaner(partitions: &ReplicaManager) -> Vec<Sample> {
@@ -228,7 +266,12 @@ fn partitions(node_id: BrokerId, image: &Image, replicas: &[Arc<Partition>]) -> 
         let Some(state) = image.partition(tp).filter(|state| state.leader == Some(node_id)) else { continue };
         let flag = |holds: bool| f64::from(u8::from(holds));
         let is_preferred = state.replicas.first() == Some(&node_id);
-        let gauges: [(&'static str, &'static str, f64); 6] = [
+        let gauges: [(&'static str, &'static str, f64); 7] = [
+            (
+                "kafka_cluster_partition_laststableoffsetlag",
+                "Offsets between the last stable offset and the high watermark",
+                replica.last_stable_offset_lag() as f64,
+            ),
             ("kafka_topic_partition_current_offset", "High watermark", status.high_watermark.0 as f64),
             ("kafka_topic_partition_oldest_offset", "Log start offset", status.log_start_offset.0 as f64),
             ("kafka_topic_partition_replicas", "Replicas", state.replicas.len() as f64),

@@ -30,6 +30,7 @@ mod sim;
 pub mod storage;
 mod test;
 mod topic;
+mod transaction;
 mod verify;
 
 /// A Kafka-compatible broker with a deterministic simulator: run a whole cluster from one seed, and replay it.
@@ -58,6 +59,7 @@ enum Command {
     Produce(produce::ProduceArgs),
     Consume(consume::ConsumeArgs),
     Group(group::GroupArgs),
+    Transaction(transaction::TransactionArgs),
     Verify(verify::VerifyArgs),
     Log(log::LogArgs),
     Sim(sim::SimArgs),
@@ -130,6 +132,7 @@ pub fn run(arguments: Cli) -> Result<ExitCode, CliError> {
         Some(Command::Produce(command)) => command.run(),
         Some(Command::Consume(command)) => command.run(),
         Some(Command::Group(command)) => command.run(),
+        Some(Command::Transaction(command)) => command.run(),
         Some(Command::Verify(command)) => command.run(),
         Some(Command::Log(command)) => command.run(),
         Some(Command::Sim(command)) => command.run(),

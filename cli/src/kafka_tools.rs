@@ -15,6 +15,7 @@ mod server_start;
 mod server_stop;
 mod storage;
 mod topics;
+mod transactions;
 
 use crate::{commands::ADMIN_TIMEOUT, logging::LogOptions, output::CliError, properties};
 use client::{
@@ -47,6 +48,7 @@ const TOOLS: &[&Tool] = &[
     &console_producer::TOOL,
     &console_consumer::TOOL,
     &consumer_groups::TOOL,
+    &transactions::TOOL,
     &get_offsets::TOOL,
     &server_start::TOOL,
     &server_stop::TOOL,

@@ -111,6 +111,7 @@ impl LocalNode {
              inter.broker.listener.name=REPLICATION\ncontroller.listener.names=CONTROLLER\n\
              controller.quorum.voters={}\nlog.dirs={}\ngregor.http.listener=127.0.0.1:{http_port}\n\
              default.replication.factor={replicas}\nmin.insync.replicas={min_isr}\n\
+             transaction.state.log.replication.factor={replicas}\ntransaction.state.log.min.isr={min_isr}\n\
              offsets.topic.replication.factor={replicas}\ngroup.initial.rebalance.delay.ms=0\n",
             listeners.join(","),
             voters.join(","),

@@ -11,6 +11,7 @@ mod kafka_tools;
 mod local_cluster;
 mod logging;
 mod node;
+mod open_transactions;
 mod output;
 mod procfs;
 mod properties;

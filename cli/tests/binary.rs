@@ -28,6 +28,7 @@ fn help_has_examples_for_every_command() {
         "produce",
         "consume",
         "group",
+        "transaction",
         "verify",
         "log",
         "sim",

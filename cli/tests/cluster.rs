@@ -33,6 +33,10 @@ mod mutation;
 mod process;
 #[path = "cluster/readme.rs"]
 mod readme;
+#[path = "cluster/transactions.rs"]
+mod transactions;
+#[path = "cluster/verify_transactions.rs"]
+mod verify_transactions;
 #[path = "cluster/versions.rs"]
 mod versions;
 

@@ -22,10 +22,35 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("requests", &["protocol", "metadata", "runtime"]),
     ("controller", &["protocol", "metadata", "client", "requests", "runtime", "instrumentation"]),
     ("groups", &["protocol", "instrumentation"]),
-    ("broker", &["protocol", "metadata", "storage", "groups", "client", "requests", "runtime", "instrumentation"]),
+    ("transactions", &["protocol", "instrumentation"]),
+    (
+        "broker",
+        &[
+            "protocol",
+            "metadata",
+            "storage",
+            "groups",
+            "transactions",
+            "client",
+            "requests",
+            "runtime",
+            "instrumentation",
+        ],
+    ),
     (
         "sim",
-        &["protocol", "metadata", "storage", "groups", "client", "controller", "broker", "runtime", "instrumentation"],
+        &[
+            "protocol",
+            "metadata",
+            "storage",
+            "groups",
+            "transactions",
+            "client",
+            "controller",
+            "broker",
+            "runtime",
+            "instrumentation",
+        ],
     ),
 ];
 
@@ -50,6 +75,7 @@ const BROKER_LAYERS: &[(&str, u32)] = &[
     ("replication", 3),
     ("coordinator", 3),
     ("group_coordinator", 3),
+    ("transaction_coordinator", 3),
     ("partitions", 2),
     ("partition", 1),
     ("controller_link", 1),
@@ -77,7 +103,8 @@ const IMPURE: &[&str] = &[
 ];
 
 /// The directories whose pure files have automatic mutants.
-const MUTATED: &[&str] = &["broker/src/partition/", "broker/src/replication/", "controller/src/", "groups/src/"];
+const MUTATED: &[&str] =
+    &["broker/src/partition/", "broker/src/replication/", "controller/src/", "groups/src/", "transactions/src/"];
 
 /// Words that stand in for a standard term or hide the actor of a sentence. CONTRIBUTING.md has the glossary.
 const BANNED_WORDS: &[&str] = &[

@@ -212,7 +212,7 @@ impl RebalanceListener for AssignmentRecorder {
         consumer: &'a Consumer,
         partitions: &'a BTreeSet<PartitionName>,
     ) -> ListenerFuture<'a> {
-        let generation = consumer.group_metadata().expect("the consumer has a group").generation;
+        let generation = consumer.membership().expect("the consumer has a group").generation;
         self.table.lock().insert(self.member, (generation, time::now(), partitions.clone()));
         Box::pin(ready(()))
     }

@@ -1,4 +1,4 @@
-//! The admin client: manages topics, configuration and consumer groups, and describes the cluster.
+//! The admin client: manages topics, configuration, consumer groups and transactions, and describes the cluster.
 //!
 //! A request goes to any broker, which forwards it to the controller if necessary, or to the specific broker that it
 //! concerns. Retriable failures are retried, possibly on another broker, until the timeout. The admin client keeps no
@@ -10,9 +10,11 @@ mod deletion;
 mod description;
 mod features;
 mod groups;
+mod leaders;
 mod quotas;
 mod reassignment;
 mod scram;
+mod transactions;
 mod unread;
 
 pub use description::{
@@ -23,9 +25,11 @@ pub use groups::{
     DescribedMemberEpoch, GroupDescription, GroupEpoch, GroupListing, GroupState, GroupType, MemberDescription,
     PartitionResults,
 };
+pub use leaders::LeaderResults;
 pub use quotas::{ClientQuota, QuotaMatch};
 pub use reassignment::ElectionType;
 pub use scram::ScramCredentialInfo;
+pub use transactions::{ProducerDescription, TransactionDescription, TransactionFilter, TransactionListing};
 
 use crate::cluster::{Cluster, ConnectionPurpose};
 use crate::connection::Connection;

@@ -3,6 +3,7 @@
 //! Metadata is refreshed on demand, when a connection closes, and periodically; the response updates the
 //! [`ClusterView`]. This module never retries a caller's request: the caller is notified of the change and retries.
 
+pub(crate) mod coordinator;
 mod pool;
 mod refresh;
 pub mod view;

@@ -5,6 +5,7 @@
 //! retries to the caller. Brokers and controllers use connections directly, for replication, Raft and metadata.
 
 mod handshake;
+mod injected;
 mod outgoing;
 
 use crate::error::{ClientError, CloseCause};
@@ -398,6 +399,11 @@ impl Shared {
         bytes[CORRELATION_AT..CORRELATION_AT + 4].copy_from_slice(&correlation_id.to_be_bytes());
         state.waiting.insert(correlation_id, (R::KEY, sender));
         let frame = RequestFrame { correlation_id, bytes: bytes.freeze(), is_one_way };
+        if self.sends_late(R::KEY, &frame.bytes) {
+            drop(state);
+            self.close(CloseCause::Unresponsive);
+            return Ok(correlation_id);
+        }
         match injected_delay(HoldPoint::Outbound, || Some(R::KEY)) {
             None => state.outgoing.push(frame),
             Some(delay) => drop(task::spawn(self.clone().queue_later(frame, delay))),
@@ -424,14 +430,6 @@ impl Shared {
         if let Err(cause) = self.complete(frame) {
             self.close(CloseCause::Protocol(cause));
         }
-    }
-
-    /// Returns the delay that the simulator injects for this response, if any.
-    fn response_delay(&self, frame: &Bytes) -> Option<Duration> {
-        injected_delay(HoldPoint::Inbound, || {
-            let correlation_id = response_correlation_id(frame).ok()?;
-            self.state.lock().waiting.get(&correlation_id).map(|(key, _)| *key)
-        })
     }
 
     /// Removes the caller that waits for `correlation_id`, and dequeues its request. Returns true if the request was

@@ -2,13 +2,15 @@
 //! scripted fault injection.
 //!
 //! All brokers share one log per partition, so a leader change loses no records unless the test truncates the log. The
-//! brokers enforce only the rules that a client relies on: leadership, leader epochs and sequence numbers.
+//! brokers enforce only the rules that a client relies on: leadership, leader epochs, sequence numbers and
+//! transactions.
 
 mod consumer_group;
 mod group;
 mod group_admin;
 mod handlers;
 mod partition;
+mod transactions;
 
 pub(crate) use group_admin::GROUP;
 pub(crate) use partition::FakePartition;
@@ -71,6 +73,7 @@ struct State {
     versions_max: BTreeMap<ApiKey, Option<i16>>,
     producer_ids: i64,
     group: group::FakeGroup,
+    transactions: transactions::FakeTransactions,
     /// The number of upcoming all-topics metadata responses that omit [`TOPIC`], to simulate stale metadata.
     stale_listings: u32,
     /// The topics created by CreateTopics, with their partition counts.
@@ -95,6 +98,7 @@ impl FakeCluster {
             versions_max: BTreeMap::new(),
             producer_ids: 1000,
             group: group::FakeGroup::new(),
+            transactions: transactions::FakeTransactions::new(),
             stale_listings: 0,
             created: BTreeMap::new(),
         };

@@ -1,11 +1,11 @@
 //! A Kafka client: a producer, a consumer and an admin client, built on the connection that brokers and controllers
 //! also use.
 //!
-//! The client persists nothing and does not depend on broker internals. Kafka's client logic (sequence numbers, fetch
-//! positions, group membership, metadata staleness) is in pure state machines: [`producer::accumulator`],
-//! [`producer::sequence`], [`consumer::positions`], [`consumer::membership`], [`consumer::assignors`],
-//! [`cluster::view`], [`retry`]. A thin I/O layer on `runtime` drives them, so the same client runs over real sockets
-//! and in a simulated node.
+//! The client persists nothing and does not depend on broker internals. Kafka's client logic (sequence numbers,
+//! transactions, fetch positions, group membership, metadata staleness) is in pure state machines:
+//! [`producer::accumulator`], [`producer::sequence`], the manager of [`producer::transactions`],
+//! [`consumer::positions`], [`consumer::membership`], [`consumer::assignors`], [`cluster::view`], [`retry`]. A thin I/O
+//! layer on `runtime` drives them, so the same client runs over real sockets and in a simulated node.
 
 pub mod admin;
 mod call;
@@ -28,7 +28,10 @@ pub use consumer::{
     OffsetAndMetadata, RebalanceListener,
 };
 pub use error::{ClientError, CloseCause};
-pub use producer::{Acks, ProduceError, Producer, ProducerOptions, ProducerRecord, RecordMetadata};
+pub use producer::{
+    Acks, ProduceError, Producer, ProducerOptions, ProducerRecord, RecordMetadata, TransactionError,
+    TransactionIdentity, TransactionMisuse, TransactionOperation, UnansweredRequests,
+};
 pub use retry::Backoff;
 
 use protocol::ids::{MonotonicMillis, PartitionIndex};

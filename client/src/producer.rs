@@ -2,7 +2,8 @@
 //! appended.
 //!
 //! One task sends the requests that the state machine in [`accumulator`] plans, and one task per request waits for its
-//! response. The state machines make all decisions on retries and sequence numbers.
+//! response. The state machines make all decisions on retries and sequence numbers. A producer with a transactional id
+//! sends records only within [`transactions`].
 
 pub mod accumulator;
 pub mod batch;
@@ -10,8 +11,12 @@ pub mod outcome;
 pub mod partitioner;
 mod sender;
 pub mod sequence;
+pub mod transactions;
 
 pub use outcome::{ProduceError, ProduceErrorKind, RecordMetadata};
+pub use transactions::{
+    TransactionError, TransactionIdentity, TransactionMisuse, TransactionOperation, UnansweredRequests,
+};
 
 use crate::cluster::Cluster;
 use crate::error::ClientError;
@@ -26,6 +31,7 @@ use protocol::compression::Compression;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{PartitionIndex, WallMillis};
 use protocol::record_batch::RecordHeader;
+use protocol::transaction::TransactionVersion;
 use runtime::sync::{Lock, Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use runtime::{rand, task, time};
 use std::collections::BTreeMap;
@@ -34,6 +40,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use transactions::TransactionManager;
 
 /// The rank of the producer lock. The cluster lock and a connection's lock may be taken while it is held.
 const RANK: u8 = 70;
@@ -93,8 +100,17 @@ pub struct ProducerOptions {
     pub in_flight_max: usize,
     /// The maximum total bytes of incomplete records; further sends wait (`buffer.memory`).
     pub buffer_bytes: usize,
-    /// The maximum time that a send waits for metadata, and for buffer memory (`max.block.ms`).
+    /// The maximum time that a send waits for metadata and for buffer memory, and that a transaction method waits for
+    /// its result (`max.block.ms`).
     pub block_max: Duration,
+    /// The id that makes the producer transactional, and by which it fences its predecessors (`transactional.id`). It
+    /// implies [`Acks::All`] and idempotence.
+    pub transactional_id: Option<String>,
+    /// The age at which the coordinator aborts an open transaction (`transaction.timeout.ms`).
+    pub transaction_timeout: Duration,
+    /// The newest transaction protocol to use if the cluster's `transaction.version` allows it. Below `V2`, the
+    /// producer uses TV1, as librdkafka does.
+    pub transaction_version_max: TransactionVersion,
 }
 
 impl Default for ProducerOptions {
@@ -113,6 +129,9 @@ impl Default for ProducerOptions {
             in_flight_max: 5,
             buffer_bytes: 32 << 20,
             block_max: Duration::from_secs(60),
+            transactional_id: None,
+            transaction_timeout: Duration::from_secs(60),
+            transaction_version_max: TransactionVersion::LATEST,
         }
     }
 }
@@ -132,6 +151,7 @@ impl ProducerOptions {
             retries_max: self.retries_max,
             in_flight_max,
             idempotent,
+            transactional: self.transactional_id.is_some(),
             compression: self.compression,
         }
     }
@@ -183,7 +203,7 @@ struct Shared {
     buffer: Arc<Semaphore>,
     /// Wakes the sender task when a batch may be ready to send.
     wake: Notify,
-    /// Notified when a batch completes.
+    /// Notified when a batch completes or the transaction state changes.
     progress: Notify,
     /// Notified once, when the producer stops.
     closing: Notify,
@@ -196,6 +216,8 @@ struct State {
     acquiring: bool,
     /// The reason why the producer accepts no more records.
     stopped: Option<ClientError>,
+    /// `None` without a transactional id.
+    transactions: Option<Box<TransactionManager>>,
 }
 
 /// The result channel of one record, and the buffer memory that the record holds until it completes.
@@ -224,10 +246,14 @@ impl Future for FutureRecordMetadata {
 
 impl Producer {
     /// Creates a producer and starts its sender task.
-    pub fn new(cluster: Cluster, options: ProducerOptions) -> Self {
+    pub fn new(cluster: Cluster, mut options: ProducerOptions) -> Self {
+        let transactions = options.transactional_id.is_some().then(|| {
+            (options.acks, options.idempotent) = (Acks::All, true);
+            Box::new(TransactionManager::new(millis(options.transaction_timeout), options.transaction_version_max))
+        });
         let capacity = options.buffer_bytes.min(Semaphore::MAX_PERMITS);
         let batches = RecordAccumulator::new(options.accumulator_config());
-        let state = State { batches, sticky: BTreeMap::new(), acquiring: false, stopped: None };
+        let state = State { batches, sticky: BTreeMap::new(), acquiring: false, stopped: None, transactions };
         let shared = Arc::new(Shared {
             cluster,
             options,
@@ -238,6 +264,9 @@ impl Producer {
             closing: Notify::new(),
         });
         task::spawn(sender::run(shared.clone()));
+        if shared.options.transactional_id.is_some() {
+            task::spawn(transactions::run(shared.clone()));
+        }
         Self { handle: Arc::new(Handle { shared }) }
     }
 
@@ -259,7 +288,8 @@ impl Producer {
     ///
     /// # Errors
     /// Always of kind [`ProduceErrorKind::Rejected`]: the topic or partition is unknown, the record is too large, the
-    /// buffer stayed full, or the producer is closed.
+    /// buffer stayed full, or the producer is closed. A transactional producer also needs an open transaction in which
+    /// no send has failed, and each of these errors prevents its commit.
     pub async fn enqueue(
         &self,
         topic: &str,
@@ -267,18 +297,31 @@ impl Producer {
         record: ProducerRecord,
     ) -> Result<FutureRecordMetadata, ProduceError> {
         let shared = &self.handle.shared;
-        shared.check_open().map_err(ProduceError::rejected)?;
-        let partition = shared.partition_of(topic, partition, &record).await.map_err(ProduceError::rejected)?;
+        let transaction = shared.start_send().map_err(ProduceError::rejected)?;
+        let reject = |cause| {
+            if let Some(number) = transaction {
+                shared.update_transaction(|manager| manager.on_enqueue_failed(number, &cause));
+            }
+            ProduceError::rejected(cause)
+        };
+        let partition = shared.partition_of(topic, partition, &record).await.map_err(reject)?;
         let bytes = record.parts().bytes_max();
-        let buffer_permit = shared.buffer_permit(bytes).await.map_err(ProduceError::rejected)?;
+        let buffer_permit = shared.buffer_permit(bytes).await.map_err(reject)?;
         let (sender, receiver) = oneshot::channel();
         let waiter = Waiter { sender, _permit: buffer_permit };
         let mut state = shared.state.lock();
         if let Some(error) = &state.stopped {
             return Err(ProduceError::rejected(error.clone()));
         }
+        let is_new_partition = match state.transactions.as_mut().zip(transaction) {
+            Some((manager, number)) => manager.add_record(number, &partition).map_err(ProduceError::rejected)?,
+            None => false,
+        };
         let should_wake = state.batches.append(&partition, record.parts(), waiter, now());
         drop(state);
+        if is_new_partition {
+            shared.progress.notify_waiters();
+        }
         if should_wake {
             shared.wake.notify_one();
         }
@@ -337,8 +380,11 @@ impl ProducerRecord {
 }
 
 impl Shared {
-    fn check_open(&self) -> Result<(), ClientError> {
-        self.state.lock().stopped.clone().map_or(Ok(()), Err)
+    /// Checks that the producer accepts records. Returns the number of the open transaction, if it is transactional.
+    fn start_send(&self) -> Result<Option<u64>, ClientError> {
+        let mut state = self.state.lock();
+        state.stopped.clone().map_or(Ok(()), Err)?;
+        state.transactions.as_mut().map(|manager| manager.start_send()).transpose()
     }
 
     /// Waits for the topic's metadata, and selects the partition for a record.
@@ -428,11 +474,18 @@ impl Shared {
         let finished = {
             let mut state = self.state.lock();
             state.stopped.get_or_insert(ClientError::Stopped);
+            if let Some(manager) = &mut state.transactions {
+                manager.fail(ClientError::Stopped);
+            }
             state.batches.fail_waiting(&ClientError::Stopped)
         };
         self.complete_batches(finished);
-        self.closing.notify_waiters();
+        if self.options.transactional_id.is_some() {
+            self.progress.notify_waiters();
+        }
+        // A task that starts too late for the notification finds the buffer closed.
         self.buffer.close();
+        self.closing.notify_waiters();
     }
 }
 

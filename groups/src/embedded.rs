@@ -8,12 +8,10 @@
 use crate::{
     consumer::Topics,
     ids::TopicName,
-    record::{
-        RecordError, TopicPartitions,
-        wire::{RecordReader, RecordWriter},
-    },
+    record::{RecordError, TopicPartitions},
 };
 use bytes::{BufMut, Bytes};
+use protocol::coordinator::wire::{RecordReader, RecordWriter};
 use protocol::ids::PartitionIndex;
 use std::collections::BTreeSet;
 

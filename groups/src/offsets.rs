@@ -1,4 +1,4 @@
-//! Pure. Committed offsets: storage, offset retention and deletion.
+//! Pure. Committed and pending offsets: storage, offset retention and deletion.
 //!
 //! This module holds the replayed offset records. The group decides whether a member may commit. Source: Kafka's
 //! `OffsetMetadataManager`, `OffsetExpirationConditionImpl`.
@@ -6,15 +6,28 @@
 //! An offset is deleted with its topic. **Limitation:** an offset that Kafka wrote, or that was committed with its own
 //! retention time, has no topic id. It is deleted only if its shard is loaded when the topic is deleted.
 
+mod map;
+mod pending;
+
+pub use pending::PendingOffsets;
+
 use crate::{
     ids::{GroupId, TopicName},
     record::{CommittedOffset, Record},
 };
-use protocol::ids::{PartitionIndex, TopicId, WallMillis};
+use instrumentation::{mutated, sometimes};
+use map::OffsetMap;
+use protocol::{
+    ids::{PartitionIndex, ProducerId, TopicId, WallMillis},
+    transaction::TransactionResult,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The committed offsets of one group.
 pub type GroupOffsets = BTreeMap<TopicName, BTreeMap<PartitionIndex, CommittedOffset>>;
+
+/// The key of an offset record.
+pub type OffsetKey = (GroupId, TopicName, PartitionIndex);
 
 /// When the retention period of a group's offsets starts (KIP-211).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,15 +40,17 @@ pub enum ExpirationCondition {
     Since(WallMillis),
 }
 
-/// The committed offsets of all groups of one `__consumer_offsets` partition.
+/// The committed and the pending offsets of all groups of one `__consumer_offsets` partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OffsetStore {
-    groups: BTreeMap<GroupId, GroupOffsets>,
+    committed: OffsetMap<CommittedOffset>,
+    pending: PendingOffsets,
 }
 
 #[instrumentation::mutate]
 impl OffsetStore {
-    /// Applies an offset record. A tombstone for an absent offset is ignored.
+    /// Applies an offset record outside a transaction. It also replaces the pending offsets with its key. A tombstone
+    /// for an absent offset is ignored.
     pub fn apply(
         &mut self,
         group: &GroupId,
@@ -43,76 +58,104 @@ impl OffsetStore {
         partition: PartitionIndex,
         value: Option<&CommittedOffset>,
     ) {
-        let Some(value) = value else { return self.remove(group, topic, partition) };
-        if !self.groups.contains_key(group) {
-            self.groups.insert(group.clone(), GroupOffsets::new());
+        if mutated!("T11", true, value.is_none()) {
+            self.pending.replace(group, topic, partition);
         }
-        let topics = self.groups.get_mut(group).expect("inserted above");
-        if !topics.contains_key(topic) {
-            topics.insert(topic.clone(), BTreeMap::new());
+        match value {
+            Some(value) => self.committed.insert(group, topic, partition, value.clone()),
+            None => drop(self.committed.remove(group, topic, partition)),
         }
-        topics.get_mut(topic).expect("inserted above").insert(partition, value.clone());
     }
 
-    fn remove(&mut self, group: &GroupId, topic: &TopicName, partition: PartitionIndex) {
-        let Some(topics) = self.groups.get_mut(group) else { return };
-        if let Some(partitions) = topics.get_mut(topic) {
-            partitions.remove(&partition);
-            if partitions.is_empty() {
-                topics.remove(topic);
+    /// Applies an offset record of a transaction. The offset is pending until [`Self::end_transaction`].
+    pub fn apply_transactional(&mut self, producer: ProducerId, key: OffsetKey, value: CommittedOffset) {
+        self.pending.add(producer, key, value);
+    }
+
+    /// Commits or drops the pending offsets of a producer, and returns their keys.
+    pub fn end_transaction(&mut self, producer: ProducerId, result: TransactionResult) -> Vec<OffsetKey> {
+        let mut keys = Vec::new();
+        for ((group, topic, partition), value) in self.pending.end(producer, result) {
+            if let Some(value) = value {
+                self.committed.insert(&group, &topic, partition, value);
             }
+            keys.push((group, topic, partition));
         }
-        if topics.is_empty() {
-            self.groups.remove(group);
-        }
+        keys
     }
 
     /// Returns all committed offsets of a group; `None` if it has none.
     pub fn for_group(&self, group: &str) -> Option<&GroupOffsets> {
-        self.groups.get(group)
+        self.committed.groups().get(group)
     }
 
     /// Returns the group's committed offset for a partition.
     pub fn get(&self, group: &str, topic: &str, partition: PartitionIndex) -> Option<&CommittedOffset> {
-        self.groups.get(group)?.get(topic)?.get(&partition)
+        self.committed.get(group, topic, partition)
     }
 
-    /// Returns the groups that have committed offsets.
+    /// Returns the pending offsets.
+    pub fn pending(&self) -> &PendingOffsets {
+        &self.pending
+    }
+
+    /// Returns the group's committed offset for a partition, or else its first pending offset.
+    pub fn oldest(&self, group: &str, topic: &str, partition: PartitionIndex) -> Option<&CommittedOffset> {
+        let pending = || self.pending.get(group, topic, partition).next().map(|(_, value)| value);
+        self.get(group, topic, partition).or_else(pending)
+    }
+
+    /// Returns whether a group has committed or pending offsets.
+    pub fn has_group(&self, group: &str) -> bool {
+        self.for_group(group).is_some() || self.pending.has_group(group)
+    }
+
+    /// Returns each group that has committed or pending offsets, once.
     pub fn groups(&self) -> impl Iterator<Item = &GroupId> {
-        self.groups.keys()
+        let only_pending = self.pending.groups().filter(|group| self.for_group(group).is_none());
+        self.committed.groups().keys().chain(only_pending)
     }
 
-    /// Returns tombstones for all offsets of a group.
+    /// Returns each partition for which a group has an offset, with the one that [`Self::oldest`] returns.
+    fn entries<'a>(
+        &'a self,
+        group: &'a str,
+    ) -> impl Iterator<Item = (&'a TopicName, PartitionIndex, &'a CommittedOffset)> {
+        let only_pending =
+            self.pending.partitions(group).filter(move |(topic, at)| self.get(group, topic, *at).is_none());
+        let only_pending =
+            only_pending.filter_map(move |(topic, at)| Some((topic, at, self.oldest(group, topic, at)?)));
+        self.committed.entries(group).chain(only_pending)
+    }
+
+    /// Returns tombstones for all committed and pending offsets of a group.
     pub fn group_tombstones(&self, group: &str) -> Vec<Record> {
-        let Some((group, topics)) = self.groups.get_key_value(group) else { return Vec::new() };
-        let keys = topics.iter().flat_map(|(topic, partitions)| partitions.keys().map(move |at| (topic, *at)));
-        keys.map(|(topic, partition)| tombstone(group, topic, partition)).collect()
+        let id = GroupId::from(group);
+        self.entries(group).map(|(topic, partition, _)| tombstone(&id, topic, partition)).collect()
     }
 
-    /// Returns tombstones for the offsets of deleted topics (`OffsetMetadataManager.onPartitionsDeleted`). `current_id`
-    /// returns the id of the topic that now has a given name. An offset without a topic id is deleted if its topic is
-    /// in `deleted`.
+    /// Returns tombstones for the committed and pending offsets of deleted topics
+    /// (`OffsetMetadataManager.onPartitionsDeleted`). `current_id` returns the id of the topic that now has a given
+    /// name. An offset without a topic id is deleted if its topic is in `deleted`.
     pub fn topic_tombstones(
         &self,
         deleted: &BTreeSet<TopicName>,
         current_id: impl Fn(&TopicName) -> Option<TopicId>,
     ) -> Vec<Record> {
         let mut records = Vec::new();
-        for (group, topics) in &self.groups {
-            for (topic, partitions) in topics {
-                let current = current_id(topic);
-                for (partition, committed) in partitions {
-                    if committed.topic_id.map_or_else(|| deleted.contains(topic), |id| Some(id) != current) {
-                        records.push(tombstone(group, topic, *partition));
-                    }
+        for group in self.groups() {
+            for (topic, partition, oldest) in self.entries(group) {
+                if oldest.topic_id.map_or_else(|| deleted.contains(topic), |id| Some(id) != current_id(topic)) {
+                    records.push(tombstone(group, topic, partition));
                 }
             }
         }
         records
     }
 
-    /// Returns tombstones for a group's expired offsets, and whether all its offsets expired. Offsets of subscribed
-    /// topics never expire (`OffsetMetadataManager.cleanupExpiredOffsets`).
+    /// Returns tombstones for a group's expired offsets, and whether they leave it without any. Offsets of subscribed
+    /// topics never expire. Nor does one with a pending offset, which its tombstone would delete too
+    /// (`OffsetMetadataManager.cleanupExpiredOffsets`).
     pub fn expired_tombstones(
         &self,
         group: &str,
@@ -120,12 +163,15 @@ impl OffsetStore {
         subscribes_to: impl Fn(&str) -> bool,
         (now, retention_ms): (WallMillis, i64),
     ) -> (Vec<Record>, bool) {
-        let Some((group, topics)) = self.groups.get_key_value(group) else { return (Vec::new(), true) };
-        let (mut records, mut all) = (Vec::new(), true);
+        let has_pending = mutated!("T10", self.pending.has_group(group), false);
+        sometimes!(has_pending, "offset retention checks a group with pending offsets");
+        let (mut records, mut all) = (Vec::new(), !has_pending);
+        let Some((group, topics)) = self.committed.groups().get_key_value(group) else { return (records, all) };
         for (topic, partitions) in topics {
             let is_subscribed = subscribes_to(topic);
             for (partition, committed) in partitions {
-                if !is_subscribed && is_expired(committed, condition, now, retention_ms) {
+                let is_pending = has_pending && self.pending.contains(group, topic, *partition);
+                if !is_subscribed && !is_pending && is_expired(committed, condition, now, retention_ms) {
                     records.push(tombstone(group, topic, *partition));
                 } else {
                     all = false;

@@ -9,9 +9,8 @@ use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis};
 use std::collections::{BTreeMap, BTreeSet};
 
 mod codec;
-pub(crate) mod wire;
 
-pub use codec::RecordError;
+pub use protocol::coordinator::wire::RecordError;
 
 /// A set of partitions, grouped by topic id.
 pub type TopicPartitions = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;

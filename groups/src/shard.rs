@@ -12,6 +12,7 @@ mod offset_commit;
 mod replayed;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 pub use crate::classic::{
     ClassicGroupDescription, DelayedResponse, JoinRequest, LeaveResult, MemberIdentity, SyncRequest,
@@ -348,7 +349,7 @@ impl GroupShard {
         self.groups.get(group).and_then(Group::classic).map(ClassicGroup::describe)
     }
 
-    /// Handles DeleteGroups for one group: tombstones the group and all its committed offsets.
+    /// Handles DeleteGroups for one group: tombstones the group and all its committed and pending offsets.
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`.
@@ -471,12 +472,11 @@ impl GroupShard {
         self.groups.entry(group.clone()).or_insert_with(new)
     }
 
-    /// Drops a classic group that never had a member and has no offsets, so that rejected joins do not leak groups.
+    /// Drops a classic group that never had a member and has no offsets, so that rejected joins and aborted
+    /// transactions do not leak groups.
     fn drop_if_unused(&mut self, group: &GroupId) {
         let unused = |found: &ClassicGroup| found.is_simple() && found.generation() == Generation(0);
-        if self.groups.get(group).and_then(Group::classic).is_some_and(unused)
-            && self.offsets.for_group(group).is_none()
-        {
+        if self.groups.get(group).and_then(Group::classic).is_some_and(unused) && !self.offsets.has_group(group) {
             self.groups.remove(group);
             self.schedule(group);
         }

@@ -95,6 +95,7 @@ func (k kafkaGo) admin(topic string) []check {
 		{"produce to the topic", func() error { return k.write(topic, "none", 60) }},
 		{"list offsets", a.offsets},
 		{"fetch", a.fetch},
+		{"init producer id", a.initProducerID},
 		{"elect leaders", a.elect},
 		{"alter and list partition reassignments", a.reassign},
 		{"delete topic", a.delete},
@@ -197,6 +198,17 @@ func (a kafkaGoAdmin) fetch() error {
 		return err
 	}
 	return errors.Join(response.Error, expectEqual(response.HighWatermark, 20))
+}
+
+// initProducerID retries, because the first lookup of a coordinator creates __transaction_state.
+func (a kafkaGoAdmin) initProducerID() error {
+	return waitUntil(func() (bool, error) {
+		response, err := a.client.InitProducerID(a.ctx, &kafka.InitProducerIDRequest{TransactionalID: a.topic, TransactionTimeoutMs: 60000})
+		if err != nil {
+			return false, err
+		}
+		return response.Producer != nil && response.Producer.ProducerID >= 0, response.Error
+	})
 }
 
 func (a kafkaGoAdmin) elect() error {

@@ -93,6 +93,11 @@ func main() {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
+	case "transact":
+		if err := transact(name, boot, args[1:]); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
 	case "new-topics":
 		writeToNewTopics(boot, number(args[1]))
 	case "resume":

@@ -116,6 +116,7 @@ public final class Client {
                 }
             }
             case "member" -> member(args[2], args[3], args[4], args[5]);
+            case "transact" -> new Session(args[2], args[3], args[4], args.length > 5 ? args[5] : null).run();
             case "admin" -> new AdminChecks(args[2], "admin-java").run();
             default -> throw new IllegalArgumentException(args[1]);
         }

@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+import threading
 import time
 
 import aiokafka
@@ -65,6 +66,55 @@ def member(boot, topic, group, protocol, leave, print_record):
         await consumer.stop()
 
     asyncio.run(run())
+
+
+class Session:
+    """The consumer assigns its partitions manually, because aiokafka has no fencing by generation (KIP-447)."""
+
+    def __init__(self, boot, name, timeout_ms, source=None):
+        self.name, self.source = name, source
+        loop = asyncio.new_event_loop()
+        threading.Thread(target=loop.run_forever, daemon=True).start()
+        self.run = lambda coroutine: asyncio.run_coroutine_threadsafe(coroutine, loop).result()
+        self.run(self.start(boot, int(timeout_ms)))
+
+    async def start(self, boot, timeout_ms):
+        self.producer = aiokafka.AIOKafkaProducer(bootstrap_servers=boot, transactional_id=self.name, transaction_timeout_ms=timeout_ms)
+        await self.producer.start()
+        if self.source:
+            self.consumer = aiokafka.AIOKafkaConsumer(bootstrap_servers=boot, group_id=self.name, enable_auto_commit=False,
+                                                      auto_offset_reset="earliest", isolation_level="read_committed")
+            await self.consumer.start()
+            self.consumer.assign([TopicPartition(self.source, partition) for partition in range(records.PARTITIONS)])
+
+    def begin(self):
+        self.run(self.producer.begin_transaction())
+
+    def send(self, topic, *values):
+        async def send_all():
+            await asyncio.gather(*[await self.producer.send(topic, value.encode(), partition=partition) for partition, value in values])
+
+        self.run(send_all())
+
+    def poll(self, count):
+        polled = self.run(self.consumer.getmany(timeout_ms=1000, max_records=int(count))).values()
+        return [(message.partition, message.offset, message.value) for messages in polled for message in messages]
+
+    def offsets(self, *offsets):
+        positions = {TopicPartition(self.source, partition): offset for partition, offset in offsets}
+        self.run(self.producer.send_offsets_to_transaction(positions, self.name))
+
+    def commit(self):
+        self.run(self.producer.commit_transaction())
+
+    def abort(self):
+        async def rewind():
+            for partition in self.consumer.assignment():
+                self.consumer.seek(partition, await self.consumer.committed(partition) or 0)
+
+        self.run(self.producer.abort_transaction())
+        if self.source:
+            self.run(rewind())
 
 
 async def offset(boot, topic, lookup):

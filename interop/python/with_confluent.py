@@ -90,6 +90,46 @@ def member(boot, topic, group, protocol, leave, print_record):
     consumer.close()
 
 
+class Session:
+    """The consumer is a member of the group, so the group coordinator checks its generation (KIP-447)."""
+
+    def __init__(self, boot, name, timeout_ms, source=None):
+        self.source = source
+        self.producer = confluent_kafka.Producer({"bootstrap.servers": boot, "transactional.id": name,
+                                                  "transaction.timeout.ms": timeout_ms, "reconnect.backoff.max.ms": 1000})
+        self.producer.init_transactions(60)
+        self.begin, self.commit = self.producer.begin_transaction, self.producer.commit_transaction
+        if source:
+            self.consumer = confluent_kafka.Consumer({
+                "bootstrap.servers": boot, "group.id": name, "isolation.level": "read_committed", "enable.auto.commit": False,
+                "auto.offset.reset": "earliest", "session.timeout.ms": 6000, "heartbeat.interval.ms": 500,
+                "reconnect.backoff.max.ms": 1000,
+            })
+            self.consumer.subscribe([source])
+
+    def send(self, topic, *values):
+        failed = []
+        for partition, value in values:
+            self.producer.produce(topic, value, partition=partition, on_delivery=lambda error, _: error and failed.append(error))
+        self.producer.flush()
+        if failed:
+            raise confluent_kafka.KafkaException(failed[0])
+
+    def poll(self, count):
+        messages = self.consumer.consume(int(count), 1)
+        self.group = self.consumer.consumer_group_metadata()
+        return [(message.partition(), message.offset(), message.value()) for message in messages if not message.error()]
+
+    def offsets(self, *offsets):
+        self.producer.send_offsets_to_transaction([TopicPartition(self.source, *offset) for offset in offsets], self.group)
+
+    def abort(self):
+        self.producer.abort_transaction()
+        if self.source:
+            for committed in self.consumer.committed(self.consumer.assignment()):
+                self.consumer.seek(TopicPartition(self.source, committed.partition, max(committed.offset, 0)))
+
+
 def one(futures):
     (future,) = futures.values()
     return future.result(30)

@@ -56,6 +56,39 @@ def member(boot, topic, group, protocol, leave, print_record):
     consumer.close()
 
 
+class Session:
+    """The consumer assigns its partitions manually, because it can lose the assignment of a group (see `member`)."""
+
+    def __init__(self, boot, name, timeout_ms, source=None):
+        self.name, self.source = name, source
+        common = {"bootstrap_servers": boot.split(","), "reconnect_backoff_max_ms": 1000}
+        self.producer = kafka.KafkaProducer(**common, transactional_id=name, transaction_timeout_ms=int(timeout_ms))
+        self.producer.init_transactions()
+        self.begin, self.commit = self.producer.begin_transaction, self.producer.commit_transaction
+        if source:
+            self.consumer = kafka.KafkaConsumer(**common, group_id=name, enable_auto_commit=False,
+                                                auto_offset_reset="earliest", isolation_level="read_committed")
+            self.consumer.assign([TopicPartition(source, partition) for partition in range(records.PARTITIONS)])
+
+    def send(self, topic, *values):
+        for sent in [self.producer.send(topic, value.encode(), partition=partition) for partition, value in values]:
+            sent.get()
+
+    def poll(self, count):
+        polled = self.consumer.poll(1000, max_records=int(count)).values()
+        return [(message.partition, message.offset, message.value) for messages in polled for message in messages]
+
+    def offsets(self, *offsets):
+        positions = {TopicPartition(self.source, partition): kafka.OffsetAndMetadata(offset, "", -1) for partition, offset in offsets}
+        self.producer.send_offsets_to_transaction(positions, self.name)
+
+    def abort(self):
+        self.producer.abort_transaction()
+        if self.source:
+            for partition in self.consumer.assignment():
+                self.consumer.seek(partition, self.consumer.committed(partition) or 0)
+
+
 def admin_checks(boot, topic):
     client = KafkaAdminClient(bootstrap_servers=boot.split(","))
     resource = ConfigResource(ConfigResourceType.TOPIC, topic)

@@ -15,7 +15,8 @@ mod topics;
 pub use brokers::BrokerImage;
 pub use configs::ConfigsImage;
 pub use features::{
-    FeaturesImage, METADATA_VERSION, METADATA_VERSION_RANGE, UnsupportedMetadataVersion, supported_metadata_versions,
+    FeaturesImage, METADATA_VERSION, METADATA_VERSION_RANGE, UnsupportedMetadataVersion, supported_features,
+    supported_metadata_versions,
 };
 pub use history::MetadataHistory;
 pub use producer_ids::ProducerIdsImage;
@@ -55,6 +56,14 @@ impl Image {
     /// Returns a broker's registration.
     pub fn broker(&self, broker_id: BrokerId) -> Option<&BrokerImage> {
         self.brokers.get(&broker_id).map(Arc::as_ref)
+    }
+
+    /// Returns whether every registered broker supports transactions. During a rolling upgrade from a build without
+    /// them, an old broker could not write markers, and would not index the aborted transactions that it replicates.
+    pub fn supports_transactions(&self) -> bool {
+        let feature = protocol::transaction::TRANSACTION_VERSION;
+        self.features.level(feature).is_some()
+            || self.brokers().all(|(_, broker)| broker.features.contains_key(feature))
     }
 
     /// Returns whether a broker may be a leader or join an ISR: it is registered, unfenced and not in controlled

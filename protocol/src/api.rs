@@ -173,6 +173,11 @@ api_table! {
     DELETE_RECORDS = 21 DeleteRecordsRequest 0..=2 CLIENT, broker delete_records;
     INIT_PRODUCER_ID = 22 InitProducerIdRequest 0..=5 CLIENT, broker init_producer_id;
     OFFSET_FOR_LEADER_EPOCH = 23 OffsetForLeaderEpochRequest 2..=4 BROKERS, broker offset_for_leader_epoch;
+    ADD_PARTITIONS_TO_TXN = 24 AddPartitionsToTxnRequest 0..=5 BROKERS, broker add_partitions_to_txn;
+    ADD_OFFSETS_TO_TXN = 25 AddOffsetsToTxnRequest 0..=4 CLIENT, broker add_offsets_to_txn;
+    END_TXN = 26 EndTxnRequest 0..=5 CLIENT, broker end_txn;
+    WRITE_TXN_MARKERS = 27 WriteTxnMarkersRequest 1..=1 BROKERS, broker write_txn_markers;
+    TXN_OFFSET_COMMIT = 28 TxnOffsetCommitRequest 0..=5 CLIENT, broker txn_offset_commit;
     DESCRIBE_ACLS = 29 DescribeAclsRequest 1..=3 CLIENT, broker describe_acls;
     CREATE_ACLS = 30 CreateAclsRequest 1..=3 CLIENT, broker create_acls;
     DELETE_ACLS = 31 DeleteAclsRequest 1..=3 CLIENT, broker delete_acls;
@@ -202,6 +207,7 @@ api_table! {
     BROKER_REGISTRATION = 62 BrokerRegistrationRequest 0..=4 CONTROLLER, operation broker_registration;
     BROKER_HEARTBEAT = 63 BrokerHeartbeatRequest 0..=1 CONTROLLER, operation broker_heartbeat;
     UNREGISTER_BROKER = 64 UnregisterBrokerRequest 0..=0 CLIENT, forwarded unregister_broker;
+    DESCRIBE_TRANSACTIONS = 65 DescribeTransactionsRequest 0..=0 CLIENT, broker describe_transactions;
     LIST_TRANSACTIONS = 66 ListTransactionsRequest 0..=2 CLIENT, broker list_transactions;
     ALLOCATE_PRODUCER_IDS = 67 AllocateProducerIdsRequest 0..=0 CONTROLLER, operation allocate_producer_ids;
     CONSUMER_GROUP_HEARTBEAT = 68 ConsumerGroupHeartbeatRequest 0..=1 CLIENT, broker consumer_group_heartbeat;

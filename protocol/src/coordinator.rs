@@ -1,6 +1,8 @@
 //! Pure. The types that a coordinator's state machine exchanges with the broker's coordinator runtime: the time goes
 //! in, and records and responses come out. Source: Kafka's `CoordinatorResult`.
 
+pub mod wire;
+
 use crate::ids::{MonotonicMillis, WallMillis};
 
 /// The time of a coordinator operation, on each clock that a shard uses.

@@ -61,6 +61,11 @@ number!(
     ProducerEpoch(i16)
 );
 number!(
+    /// The leader epoch of the `__transaction_state` partition in which a transaction coordinator acts. Partitions
+    /// reject the markers of an older one.
+    CoordinatorEpoch(i32)
+);
+number!(
     /// The sequence number of a record, per producer and partition. It wraps to zero after 2^31-1.
     Sequence(i32)
 );
@@ -138,6 +143,11 @@ impl ProducerId {
 impl ProducerEpoch {
     /// The producer epoch of batches that are neither idempotent nor transactional.
     pub const NONE: Self = Self(-1);
+}
+
+impl CoordinatorEpoch {
+    /// The value before a partition has seen a marker of the producer.
+    pub const UNKNOWN: Self = Self(-1);
 }
 
 impl Sequence {

@@ -18,6 +18,7 @@ mod envelope;
 mod log_extent;
 mod producer_snapshot;
 mod registration;
+mod transactions;
 mod wire;
 
 pub use clean_shutdown::CleanShutdownProof;
@@ -25,6 +26,9 @@ pub use envelope::{deny_envelope, open_envelope};
 pub use log_extent::{EPOCHS_MAX, LogExtent};
 pub use producer_snapshot::{ProducerSnapshotRequest, ProducerSnapshotResponse};
 pub use registration::{MetadataCheckpoint, MetadataPosition, heartbeat_age, with_heartbeat_age};
+pub use transactions::{
+    marker_decision, marker_leader_epoch, verified_topic_id, with_decision, with_leader_epochs, with_verified_topic_id,
+};
 use wire::{
     end_of_struct, put_bytes, put_count, put_string, put_tagged_u64, skip_tagged_fields, string_size, tagged_u64_size,
     take_bytes, take_count, take_string, take_tagged_u64, unsigned_size,

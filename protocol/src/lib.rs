@@ -15,3 +15,4 @@ pub mod internal;
 pub mod messages;
 pub mod record_batch;
 pub mod topic_name;
+pub mod transaction;

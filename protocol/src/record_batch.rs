@@ -16,6 +16,7 @@
 
 mod builder;
 mod compaction;
+mod marker;
 mod partitioner;
 mod recompression;
 mod records;
@@ -24,6 +25,7 @@ pub mod varint;
 
 pub use builder::BatchBuilder;
 pub use compaction::{DecompressedBatch, empty_batch};
+pub use marker::EndTransactionMarker;
 pub use partitioner::{murmur2, partition_for_key};
 pub use recompression::recompress;
 pub use records::{Record, RecordHeader, RecordView, RecordViews, records};

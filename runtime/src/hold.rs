@@ -11,6 +11,8 @@ pub enum HoldPoint {
     Outbound,
     /// After the node receives the message.
     Inbound,
+    /// On a connection that the sender has given up, so that the message arrives after its retry.
+    Abandoned,
 }
 
 /// Returns the injected delay for a message on the current node. Outside a simulation, returns `None` without calling

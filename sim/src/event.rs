@@ -4,11 +4,13 @@
 mod disk;
 mod member;
 mod raw;
+mod transaction;
 
 pub use client::PartitionName;
 pub use disk::DiskChange;
 pub use member::{CommitValue, GroupMember, MemberAction, MemberEvent};
 pub use raw::{BadBatch, RawReply, RawRequest};
+pub use transaction::{TransactionAction, TransactionEvent, TransactionName};
 
 use crate::stable_keys;
 use protocol::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
@@ -217,6 +219,8 @@ pub enum ClientEvent {
 impl ClientEvent {
     /// The reader id of the final drain, which reads every partition after all faults are healed.
     pub const DRAIN: u32 = u32::MAX;
+    /// The reader id of the final read with `read_committed`, which follows the drain if the run has transactions.
+    pub const COMMITTED_DRAIN: u32 = u32::MAX - 1;
     /// The first reader id of consumer group members, which start from their group's committed offsets.
     pub const FIRST_MEMBER: u32 = 1 << 24;
     /// The number of reader ids reserved per group member: each incarnation gets a new one.

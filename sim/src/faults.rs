@@ -125,6 +125,7 @@ pub fn all() -> &'static [FaultKind] {
         clock_skew::KIND,
         hold::REQUESTS,
         hold::RESPONSES,
+        hold::LATE,
         sync_fails::KIND,
         disk_full::KIND,
         disk_error::KIND,

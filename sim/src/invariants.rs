@@ -9,28 +9,36 @@ use crate::{
 };
 use std::fmt;
 
+mod aborted_transactions_are_listed;
 mod acked_records_are_durable;
 mod acknowledged_is_replicated;
 mod active_offsets_do_not_expire;
 mod bad_requests_are_rejected;
 mod commits_are_fenced;
 mod committed_copies_survive;
+mod committed_records_are_not_skipped;
+mod committed_transactions_are_durable;
 mod compaction_keeps_latest_value;
+mod compaction_keeps_markers;
 mod coordinator_state_matches_log;
 mod corruption_is_never_served;
 mod crashed_replica_is_ineligible;
+mod decisions_are_stable;
 mod delayed_produces_complete;
 mod deletion_is_allowed;
 mod epoch_cache_matches_log;
 mod epochs_advance;
 mod failure_is_final;
 mod fenced_broker_is_not_leader;
+mod fenced_epochs_do_not_append;
+mod fenced_producers_do_not_commit;
 #[cfg(test)]
 pub(crate) mod fixture;
 mod flushed_before_visible;
 mod follower_high_watermark_is_committed;
 mod follower_log_is_leader_prefix;
 mod generations_advance;
+mod group_offsets_advance;
 mod groups_keep_their_partition;
 mod groups_skip_nothing;
 mod high_watermark_is_covered;
@@ -39,10 +47,14 @@ mod isr_expansion_needs_recent_fetch;
 mod leader_has_directory;
 mod leader_is_complete;
 mod log_matches_topic_id;
+mod lone_producer_never_fails;
+mod markers_end_one_transaction;
 mod maximal_isr_is_superset;
 mod members_are_admitted;
 mod metadata_prefixes_agree;
+mod no_circular_information_flow;
 mod no_false_corruption_reports;
+mod no_hanging_transactions;
 mod no_truncation_of_committed;
 mod node_runs_until_stopped;
 mod offset_commits_are_durable;
@@ -53,14 +65,20 @@ mod one_leader_per_epoch;
 mod one_offset_per_value;
 mod one_owner;
 mod one_value_per_offset;
+mod only_committed_transactions_are_read;
 mod only_dead_brokers_unregister;
 mod out_of_range_is_justified;
+mod pipeline_is_exactly_once;
 mod polls_in_order;
 mod prefixes_agree;
 mod processed_once;
+mod producer_epochs_advance;
+mod producer_ids_are_unique;
 mod producer_sequence;
+mod producer_state_matches_log;
 mod progress_under_minority_fault;
 mod reads_are_committed;
+mod reads_are_stable;
 mod reads_were_sent;
 mod real_time_order;
 mod reassignment_ends_in_sync;
@@ -68,7 +86,14 @@ mod recovery_keeps_synced;
 mod rejected_records_are_never_read;
 mod send_order;
 mod served_metadata_is_committed;
+mod served_offsets_match_log;
 mod settles;
+mod stable_offsets_are_decided;
+mod transaction_property;
+mod transaction_state_matches_log;
+mod transaction_transitions_are_legal;
+mod transactions_are_atomic;
+mod transactions_end;
 mod truncated_data_is_quarantined;
 mod truncation_converges;
 mod unclean_election_is_declared;
@@ -161,6 +186,10 @@ impl fmt::Display for Violation {
 
 /// Returns a new instance of every invariant.
 pub fn all() -> Vec<Box<dyn Invariant>> {
+    [about_replication(), about_transactions(), about_storage_groups_and_liveness()].into_iter().flatten().collect()
+}
+
+fn about_replication() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::new(metadata_prefixes_agree::MetadataPrefixesAgree::default()),
         Box::new(epochs_advance::EpochsAdvance::default()),
@@ -190,6 +219,38 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(one_offset_per_value::OneOffsetPerValue),
         Box::new(send_order::SendOrder::default()),
         Box::new(real_time_order::RealTimeOrder::default()),
+    ]
+}
+
+fn about_transactions() -> Vec<Box<dyn Invariant>> {
+    vec![
+        Box::new(reads_are_stable::ReadsAreStable),
+        Box::new(aborted_transactions_are_listed::AbortedTransactionsAreListed),
+        Box::new(producer_state_matches_log::ProducerStateMatchesLog),
+        Box::new(producer_ids_are_unique::ProducerIdsAreUnique::default()),
+        Box::new(fenced_epochs_do_not_append::FencedEpochsDoNotAppend::default()),
+        Box::new(markers_end_one_transaction::MarkersEndOneTransaction::default()),
+        Box::new(decisions_are_stable::DecisionsAreStable::default()),
+        Box::new(transaction_transitions_are_legal::TransactionTransitionsAreLegal::default()),
+        Box::new(no_hanging_transactions::NoHangingTransactions),
+        Box::new(transaction_state_matches_log::TransactionStateMatchesLog),
+        Box::new(compaction_keeps_markers::CompactionKeepsMarkers::default()),
+        Box::new(transactions_end::TransactionsEnd::default()),
+        Box::new(transactions_are_atomic::INVARIANT),
+        Box::new(committed_transactions_are_durable::INVARIANT),
+        Box::new(only_committed_transactions_are_read::INVARIANT),
+        Box::new(committed_records_are_not_skipped::INVARIANT),
+        Box::new(fenced_producers_do_not_commit::INVARIANT),
+        Box::new(no_circular_information_flow::INVARIANT),
+        Box::new(pipeline_is_exactly_once::INVARIANT),
+        Box::new(group_offsets_advance::INVARIANT),
+        Box::new(producer_epochs_advance::INVARIANT),
+        Box::new(lone_producer_never_fails::INVARIANT),
+    ]
+}
+
+fn about_storage_groups_and_liveness() -> Vec<Box<dyn Invariant>> {
+    vec![
         Box::new(producer_sequence::ProducerSequence::default()),
         Box::new(recovery_keeps_synced::RecoveryKeepsSynced::default()),
         Box::new(served_metadata_is_committed::ServedMetadataIsCommitted::default()),
@@ -201,6 +262,8 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(groups_keep_their_partition::GroupsKeepTheirPartition::default()),
         Box::new(offsets_belong_to_topic::OffsetsBelongToTopic::default()),
         Box::new(offset_commits_are_durable::OffsetCommitsAreDurable::default()),
+        Box::new(served_offsets_match_log::ServedOffsetsMatchLog),
+        Box::new(stable_offsets_are_decided::StableOffsetsAreDecided),
         Box::new(active_offsets_do_not_expire::ActiveOffsetsDoNotExpire::default()),
         Box::new(commits_are_fenced::CommitsAreFenced::default()),
         Box::new(one_owner::OneOwner::default()),
@@ -248,7 +311,7 @@ impl Default for InvariantChecker {
 }
 
 /// The invariants that need only the client history, and so apply to any cluster.
-const HISTORY_ONLY: [&str; 10] = [
+const HISTORY_ONLY: [&str; 20] = [
     "acked_records_are_durable",
     "one_value_per_offset",
     "one_offset_per_value",
@@ -259,10 +322,27 @@ const HISTORY_ONLY: [&str; 10] = [
     "rejected_records_are_never_read",
     "compaction_keeps_latest_value",
     "settles",
+    "transactions_are_atomic",
+    "committed_transactions_are_durable",
+    "only_committed_transactions_are_read",
+    "committed_records_are_not_skipped",
+    "fenced_producers_do_not_commit",
+    "no_circular_information_flow",
+    "pipeline_is_exactly_once",
+    "group_offsets_advance",
+    "producer_epochs_advance",
+    "lone_producer_never_fails",
 ];
 
 /// The subset of `HISTORY_ONLY` that holds only if brokers remove no records without the clients' knowledge.
-const NEEDS_FULL_LOG: [&str; 2] = ["acked_records_are_durable", "polls_in_order"];
+const NEEDS_FULL_LOG: [&str; 6] = [
+    "acked_records_are_durable",
+    "polls_in_order",
+    "transactions_are_atomic",
+    "committed_transactions_are_durable",
+    "committed_records_are_not_skipped",
+    "pipeline_is_exactly_once",
+];
 
 /// The invariants that hold even beyond the fault budget: data may be lost, but the data that is served must be
 /// correct.

@@ -6,7 +6,8 @@
 use crate::event::{Budget, ClusterEvent, DiskChange, NamedPartition, PartitionName};
 use crate::observed::{AnyEvent, ObservedEvent};
 use crate::operations::AdminOperation;
-use crate::sorted_map::{SortedMap, count_below};
+use crate::sorted_map::SortedMap;
+use crate::transaction_history::TransactionHistory;
 use broker::event::ReplicaEvent;
 use metadata::{
     delta,
@@ -14,107 +15,34 @@ use metadata::{
     record::{ConfigResource, Record},
 };
 use protocol::ids::{
-    BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, MetadataOffset, Offset, PartitionIndex, ProducerEpoch, ProducerId,
-    Sequence, TopicId, TopicPartition,
+    BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, MetadataOffset, Offset, PartitionIndex, TopicId, TopicPartition,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
 mod agreement;
+mod batches;
 mod budget;
+mod client_transactions;
 mod committed;
 mod compaction;
+mod coordinators;
 mod disks;
 mod groups;
 mod logs;
 mod quorum;
 mod reads;
 mod sent;
+mod transactions;
 
 pub use agreement::LogDivergence;
+pub use batches::{Batch, Batches};
 pub use committed::CommittedLog;
 pub use compaction::CompactionHistory;
-pub use groups::GroupLogs;
+pub use coordinators::{TransactionLogs, TransactionTransition, is_in_progress};
+pub use groups::{BatchContents, GroupLogs, LoggedOffset};
 pub use reads::GroupReads;
 pub use sent::{SentRecord, SentRecords};
-
-/// The header fields of one record batch in a replica's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Batch {
-    /// The offset of the first record.
-    pub base_offset: Offset,
-    /// The offset of the last record.
-    pub last_offset: Offset,
-    /// The partition leader epoch in the header.
-    pub leader_epoch: LeaderEpoch,
-    /// The CRC-32C, which identifies the contents of the batch.
-    pub crc: u32,
-    /// The id of the producer that wrote the batch.
-    pub producer_id: ProducerId,
-    /// The epoch of that producer.
-    pub producer_epoch: ProducerEpoch,
-    /// The sequence number of the first record.
-    pub base_sequence: Sequence,
-}
-
-impl Batch {
-    /// Returns the offset after the last record.
-    pub fn end(&self) -> Offset {
-        self.last_offset.plus(1)
-    }
-}
-
-/// A sequence of batches in offset order.
-#[derive(Clone, Debug, Default)]
-pub struct Batches {
-    batches: Vec<Batch>,
-}
-
-impl Batches {
-    /// Returns all batches in offset order.
-    pub fn all(&self) -> &[Batch] {
-        &self.batches
-    }
-
-    /// Returns the offset after the last batch, or zero if there are no batches.
-    pub fn end(&self) -> Offset {
-        self.batches.last().map_or(Offset::ZERO, Batch::end)
-    }
-
-    /// Returns the batch with this base offset.
-    pub fn at(&self, base_offset: Offset) -> Option<&Batch> {
-        self.batches.get(self.count_below(base_offset)).filter(|batch| batch.base_offset == base_offset)
-    }
-
-    /// Returns the batch that contains this offset.
-    pub fn containing(&self, offset: Offset) -> Option<&Batch> {
-        let batch = self.batches.get(count_below(&self.batches, |batch| batch.last_offset < offset))?;
-        (batch.base_offset <= offset).then_some(batch)
-    }
-
-    /// Returns the batches whose base offset is in `[from, to)`.
-    pub fn between(&self, from: Offset, to: Offset) -> &[Batch] {
-        let (first, end) = (self.count_below(from), self.count_below(to));
-        &self.batches[first.min(end)..end]
-    }
-
-    fn count_below(&self, offset: Offset) -> usize {
-        count_below(&self.batches, |batch| batch.base_offset < offset)
-    }
-
-    fn push(&mut self, batch: Batch) {
-        self.batches.push(batch);
-    }
-
-    fn remove(&mut self, from: Offset, to: Offset) {
-        let (first, end) = (self.count_below(from), self.count_below(to));
-        self.batches.drain(first..end.max(first));
-    }
-
-    fn truncate(&mut self, to: Offset) {
-        let keep = count_below(&self.batches, |batch| batch.end() <= to);
-        self.batches.truncate(keep);
-    }
-}
+pub use transactions::{PartitionTransaction, PartitionTransactions, Visibility};
 
 /// The state of one replica, reconstructed from its events.
 #[derive(Clone, Debug, Default)]
@@ -235,10 +163,14 @@ pub struct Ledger {
     pub newly_committed: Vec<(TopicPartition, Batch)>,
     /// The client history of every produced record.
     pub sent: SentRecords,
+    /// The transactions as their clients saw them.
+    pub client_transactions: TransactionHistory,
     /// The CRC of the first batch that any replica appended, by partition, leader epoch and base offset.
     written_crcs: BTreeMap<TopicPartition, SortedMap<(LeaderEpoch, Offset), u32>>,
     /// The records that group coordinators wrote.
     pub groups: GroupLogs,
+    /// The records that transaction coordinators wrote.
+    pub transactions: TransactionLogs,
     /// The records that group members have read.
     reads: GroupReads,
     /// The ids of all topics that have had each name.
@@ -263,11 +195,13 @@ impl Ledger {
     pub fn apply(&mut self, observed: &ObservedEvent<'_>) {
         self.now = observed.at;
         self.newly_committed.clear();
+        self.transactions.newly_committed.clear();
         self.new_record = None;
         self.track_metadata_offset(observed);
         match observed.event {
             AnyEvent::Log(event) => self.log_event(observed.broker, event),
             AnyEvent::Replica(event) => self.replica_event(observed.broker, event),
+            AnyEvent::Coordinator(event) => self.coordinator_event(observed.broker, event),
             AnyEvent::Controller(event) => self.controller_event(observed.broker, event),
             AnyEvent::Simulator(event) => self.world_event(event),
             AnyEvent::Client(event) => {
@@ -275,7 +209,9 @@ impl Ledger {
                 self.reads.client_event(event);
             }
             AnyEvent::Member(event) => self.reads.member_event(event),
+            AnyEvent::Transaction(_) => {}
         }
+        self.observe_client_transactions(observed.event);
     }
 
     /// Returns the broker's replica of a partition, if it hosts one.
@@ -358,7 +294,7 @@ impl Ledger {
             ReplicaEvent::Registered { broker_epoch } => {
                 self.nodes.entry(broker).or_default().broker_epoch = Some(*broker_epoch);
             }
-            ReplicaEvent::GroupsWritten { .. } => self.groups.observe(event),
+            ReplicaEvent::GroupsWritten { .. } | ReplicaEvent::GroupOffsets { .. } => self.groups.observe(event),
             ReplicaEvent::MetadataApplied { offset, record } => self.broker_applied(broker, *offset, record),
             ReplicaEvent::MetadataSnapshot { next, .. } | ReplicaEvent::MetadataImage { next, .. } => {
                 self.nodes.entry(broker).or_default().applied = *next;
@@ -410,6 +346,7 @@ impl Ledger {
             }
             ReplicaEvent::Stopped { partition } => self.replica_mut(broker, *partition).leading = None,
             ReplicaEvent::OutOfRange { .. }
+            | ReplicaEvent::ReadCommitted { .. }
             | ReplicaEvent::ProduceDelayed { .. }
             | ReplicaEvent::ProduceDelayEnded { .. }
             | ReplicaEvent::Acknowledged { .. }

@@ -7,6 +7,7 @@
 
 #![cfg_attr(not(madsim), allow(unused))]
 
+pub mod clients;
 #[cfg(madsim)]
 pub mod coverage;
 pub mod delivery;
@@ -45,6 +46,7 @@ pub mod swarm;
 pub mod timeline;
 #[cfg(madsim)]
 pub mod token;
+pub mod transaction_history;
 #[cfg(madsim)]
 pub mod when;
 #[cfg(madsim)]

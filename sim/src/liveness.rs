@@ -1,9 +1,9 @@
 //! Pure. Tracks client liveness after the faults have ended: which producers had a new record acknowledged in which
-//! partition, which groups processed one, and which standalone consumers read one. Nothing is restarted for a stuck
-//! client, so that the check detects it.
+//! partition, which groups processed one, which standalone consumers read one, and which clients committed a new
+//! transaction. Nothing is restarted for a stuck client, so that the check detects it.
 
 use crate::{
-    event::{ClientEvent, MemberEvent, RecordTag},
+    event::{ClientEvent, MemberEvent, RecordTag, TransactionAction, TransactionEvent},
     observed::AnyEvent,
 };
 use protocol::ids::{Offset, TopicPartition};
@@ -28,18 +28,28 @@ pub struct ClientLiveness {
     read: BTreeSet<(u32, TopicPartition)>,
     /// Each reader's position in each partition. It is kept across checks.
     positions: BTreeMap<(u32, TopicPartition), Offset>,
+    /// The writers that use transactions, with the group of each one that is in a pipeline. It is kept across checks.
+    transactional: BTreeMap<u32, Option<Arc<str>>>,
+    /// The writers whose current transaction has a new record.
+    writing: BTreeSet<u32>,
+    /// The writers that have committed a transaction with a new record.
+    committed: BTreeSet<u32>,
 }
 
 impl ClientLiveness {
     /// Starts a new check: only records sent from now on count as progress.
     pub fn begin(&mut self) {
-        let Self { groups, pending, positions, .. } = std::mem::take(self);
-        *self = Self { groups, old_pending: pending.clone(), pending, positions, ..Self::default() };
+        let Self { groups, pending, positions, transactional, .. } = std::mem::take(self);
+        *self = Self { groups, old_pending: pending.clone(), pending, positions, transactional, ..Self::default() };
     }
 
     /// Updates the tracked progress from a client or group member event.
     pub fn observe(&mut self, fact: &AnyEvent<'_>) {
         match fact {
+            AnyEvent::Transaction(event) => self.transaction_event(event),
+            AnyEvent::Client(ClientEvent::SendInvoked { tag, .. }) if self.transactional.contains_key(&tag.writer) => {
+                self.writing.insert(tag.writer);
+            }
             AnyEvent::Client(ClientEvent::SendInvoked { to, tag, .. }) => {
                 drop(self.pending.insert(*tag, to.topic.clone()))
             }
@@ -74,6 +84,28 @@ impl ClientLiveness {
             }
             _ => {}
         }
+    }
+
+    fn transaction_event(&mut self, TransactionEvent { client, action }: &TransactionEvent) {
+        match action {
+            TransactionAction::InitInvoked { .. } => drop(self.transactional.entry(*client).or_default()),
+            TransactionAction::ReadsCommitted { group: Some(group), .. } => {
+                self.transactional.insert(*client, Some(group.clone()));
+            }
+            TransactionAction::Began { .. } => drop(self.writing.remove(client)),
+            TransactionAction::Committed => self.committed.extend(self.writing.take(client)),
+            _ => {}
+        }
+    }
+
+    /// Returns whether this client has committed a transaction with a new record.
+    pub fn has_committed(&self, writer: u32) -> bool {
+        self.committed.contains(&writer)
+    }
+
+    /// Returns whether a member of this pipeline has committed a transaction with a new record.
+    pub fn has_pipeline_committed(&self, group: &str) -> bool {
+        self.committed.iter().any(|writer| self.transactional[writer].as_deref() == Some(group))
     }
 
     fn is_new(&self, tag: RecordTag) -> bool {
@@ -114,6 +146,23 @@ mod tests {
         event::MemberAction,
         invariants::fixture::{member, named_partition, orders, tag},
     };
+
+    #[test]
+    fn liveness_counts_only_commits_with_new_record() {
+        let mut liveness = ClientLiveness::default();
+        let act = |liveness: &mut ClientLiveness, action| {
+            liveness.observe(&AnyEvent::Transaction(&TransactionEvent { client: 1, action }));
+        };
+        let sent = ClientEvent::SendInvoked { to: named_partition(), tag: tag(1), safe: true, keyed: None };
+        act(&mut liveness, TransactionAction::ReadsCommitted { reader: 9, group: Some("pipeline".into()) });
+        liveness.observe(&AnyEvent::Client(&sent));
+        liveness.begin();
+        act(&mut liveness, TransactionAction::Committed);
+        assert!(!liveness.has_committed(1) && liveness.stuck_record(|_| true).is_none());
+        liveness.observe(&AnyEvent::Client(&sent));
+        act(&mut liveness, TransactionAction::Committed);
+        assert!(liveness.has_committed(1) && liveness.has_pipeline_committed("pipeline"));
+    }
 
     #[test]
     fn liveness_counts_only_records_sent_after_check_started() {

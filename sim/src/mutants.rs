@@ -8,6 +8,7 @@
 pub mod auto;
 mod historic;
 mod likely;
+mod transactions;
 
 /// A bug that can be injected to test the simulator.
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +29,7 @@ pub struct Mutant {
 
 /// Returns all mutants.
 pub fn all() -> impl Iterator<Item = &'static Mutant> {
-    historic::ALL.iter().chain(likely::ALL)
+    historic::ALL.iter().chain(transactions::ALL).chain(likely::ALL)
 }
 
 /// Returns the mutant with this id or name.

@@ -1,6 +1,6 @@
 //! Pure. An event with its time and node, in the form that invariants and the timeline receive.
 
-use crate::event::{ClientEvent, ClusterEvent, MemberEvent};
+use crate::event::{ClientEvent, ClusterEvent, MemberEvent, TransactionEvent};
 use broker::event::ReplicaEvent;
 use controller::event::ControllerEvent;
 use protocol::ids::BrokerId;
@@ -13,12 +13,16 @@ pub enum AnyEvent<'a> {
     Log(&'a LogEvent),
     /// An event from a broker.
     Replica(&'a ReplicaEvent),
+    /// An event from a transaction coordinator. It counts as a broker's event.
+    Coordinator(&'a broker::transaction_coordinator::event::TransactionEvent),
     /// An event from a controller.
     Controller(&'a ControllerEvent),
     /// A client's request or its result.
     Client(&'a ClientEvent),
     /// An action of a group member, or a response that it received.
     Member(&'a MemberEvent),
+    /// An operation of a transactional client, or its result.
+    Transaction(&'a TransactionEvent),
     /// An action of the simulator, such as a fault.
     Simulator(&'a ClusterEvent),
 }
@@ -57,11 +61,21 @@ impl EventKinds {
     pub const MEMBER: Self = Self(1 << 5);
     /// Faults, operator actions and node lifecycle changes.
     pub const SIMULATOR: Self = Self(1 << 6);
+    /// Operations of transactional clients.
+    pub const TRANSACTION: Self = Self(1 << 7);
     /// The number of kinds.
-    pub const COUNT: usize = 7;
+    pub const COUNT: usize = 8;
     /// Each single kind, in bit order.
-    pub const EACH: [Self; Self::COUNT] =
-        [Self::LOG, Self::REPLICA, Self::FETCHES, Self::CONTROLLER, Self::CLIENT, Self::MEMBER, Self::SIMULATOR];
+    pub const EACH: [Self; Self::COUNT] = [
+        Self::LOG,
+        Self::REPLICA,
+        Self::FETCHES,
+        Self::CONTROLLER,
+        Self::CLIENT,
+        Self::MEMBER,
+        Self::SIMULATOR,
+        Self::TRANSACTION,
+    ];
     /// The set of all kinds.
     pub const ALL: Self = Self(u8::MAX);
 
@@ -90,10 +104,11 @@ impl AnyEvent<'_> {
         match self {
             Self::Log(_) => EventKinds::LOG,
             Self::Replica(ReplicaEvent::FollowerFetched { .. }) => EventKinds::FETCHES,
-            Self::Replica(_) => EventKinds::REPLICA,
+            Self::Replica(_) | Self::Coordinator(_) => EventKinds::REPLICA,
             Self::Controller(_) => EventKinds::CONTROLLER,
             Self::Client(_) => EventKinds::CLIENT,
             Self::Member(_) => EventKinds::MEMBER,
+            Self::Transaction(_) => EventKinds::TRANSACTION,
             Self::Simulator(_) => EventKinds::SIMULATOR,
         }
     }

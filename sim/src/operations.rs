@@ -1,6 +1,7 @@
 //! Admin operations on a running cluster, in scenario syntax: `elect orders-0`, `elect orders-0 uncleanly`, `reassign
 //! orders-0 to 1,2,4`, `cancel orders-0`, `grow orders to 5`, `throttle orders to 2000`, `unthrottle orders`, `set
-//! orders min.insync.replicas=2`, `delete orders-0 to 40`, `delete orders-0`, `unregister 3`, `finalize 28`.
+//! orders min.insync.replicas=2`, `delete orders-0 to 40`, `delete orders-0`, `unregister 3`, `finalize 28`,
+//! `finalize transaction.version=2`.
 //!
 //! Each operation is one call of gregor's admin client. This module does not check the result; the invariants check its
 //! effects.
@@ -11,6 +12,7 @@ use client::{
     admin::{Admin, AlterConfigOp, AlterConfigOps, ConfigResource, ElectionType},
     cluster::Cluster,
 };
+use metadata::image::METADATA_VERSION;
 use protocol::ids::{BrokerId, Offset, PartitionIndex};
 use runtime::observe;
 use std::{collections::BTreeMap, fmt, time::Duration};
@@ -39,8 +41,8 @@ pub enum AdminOperation {
     Delete(PartitionName, Option<Offset>),
     /// Unregisters a broker, unless it is running.
     Unregister(BrokerId),
-    /// Finalizes this `metadata.version` level, if all nodes support it.
-    Finalize(i16),
+    /// Finalizes this level of a feature, if all nodes support it. The default feature is `metadata.version`.
+    Finalize(String, i16),
 }
 
 impl AdminOperation {
@@ -53,7 +55,8 @@ impl AdminOperation {
             format!(
                 "'{text}' is not an operation: write it as 'elect orders-0', 'elect orders-0 uncleanly', 'reassign orders-0 to 1,2,4', 'cancel orders-0', \
                  'grow orders to 5', 'throttle orders to 2000', 'unthrottle orders', \
-                 'set orders min.insync.replicas=2', 'delete orders-0 to 40', 'delete orders-0', 'unregister 3' or 'finalize 28'"
+                 'set orders min.insync.replicas=2', 'delete orders-0 to 40', 'delete orders-0', 'unregister 3', \
+                 'finalize 28' or 'finalize transaction.version=2'"
             )
         };
         let words: Vec<&str> = text.split_whitespace().collect();
@@ -65,7 +68,10 @@ impl AdminOperation {
             ["elect", tp] => partition(tp).map(Self::Elect),
             ["elect", tp, "uncleanly"] => partition(tp).map(Self::ElectUncleanly),
             ["unregister", id] => id.parse().ok().map(|id| Self::Unregister(BrokerId(id))),
-            ["finalize", level] => level.parse().ok().map(Self::Finalize),
+            ["finalize", level] => {
+                let (feature, level) = level.split_once('=').unwrap_or((METADATA_VERSION, level));
+                level.parse().ok().map(|level| Self::Finalize(feature.into(), level))
+            }
             ["cancel", tp] => partition(tp).map(Self::Cancel),
             ["grow", topic, "to", count] => count.parse().ok().map(|count| Self::Grow((*topic).into(), count)),
             ["throttle", topic, "to", rate] => {
@@ -115,9 +121,7 @@ impl AdminOperation {
             }
             Self::Throttle(topic, bytes_per_s) => throttle(admin, topic, *bytes_per_s).await,
             Self::Delete(name, before) => delete(admin, name, *before).await,
-            Self::Finalize(level) => {
-                admin.upgrade_feature(metadata::image::METADATA_VERSION, *level, false).await.is_ok()
-            }
+            Self::Finalize(feature, level) => admin.upgrade_features(&[(feature, *level)], false).await.is_ok(),
             Self::Unregister(broker_id) => admin.unregister_broker(*broker_id).await.is_ok(),
         }
     }
@@ -168,7 +172,8 @@ impl fmt::Display for AdminOperation {
                 write!(f, "set {topic}")?;
                 configs.iter().try_for_each(|(key, value)| write!(f, " {key}={value}"))
             }
-            Self::Finalize(level) => write!(f, "finalize {level}"),
+            Self::Finalize(feature, level) if feature == METADATA_VERSION => write!(f, "finalize {level}"),
+            Self::Finalize(feature, level) => write!(f, "finalize {feature}={level}"),
             Self::Unregister(broker_id) => write!(f, "unregister {broker_id}"),
             Self::Delete(name, None) => write!(f, "delete {name}"),
             Self::Delete(name, Some(before)) => write!(f, "delete {name} to {before}"),
@@ -195,6 +200,7 @@ mod tests {
             "delete orders-0",
             "unregister 3",
             "finalize 28",
+            "finalize transaction.version=2",
         ] {
             assert_eq!(AdminOperation::parse(words).expect("the operation parses").to_string(), words);
         }

@@ -281,8 +281,7 @@ impl Runner {
 
     /// Executes the timeline until it ends or an invariant is violated.
     async fn run_timeline(&mut self) {
-        let (violated, ended, changed) =
-            (self.cluster.violated(), self.cluster.exited(), self.cluster.metadata_changed());
+        let (violated, ended, changed) = (self.cluster.violated(), self.cluster.exited(), self.cluster.changed());
         let mut steps: Vec<PendingStep> = self.scenario.timeline.iter().map(PendingStep::new).collect();
         let ends_at = self.began_at + self.scenario.lasts.nanos();
         loop {
@@ -450,10 +449,7 @@ impl Runner {
             event_log: shared.timeline.lines().to_vec(),
             faults,
             leader_changes,
-            history: match shared.delivery.is_empty() {
-                true => shared.history.to_string(),
-                false => format!("{}  {}", shared.history, shared.delivery),
-            },
+            history: shared.summary(),
             acknowledged: shared.history.acknowledged,
             just_true: self.just_true.clone(),
             ..RunOutcome::default()

@@ -13,8 +13,10 @@ use std::{
 };
 
 mod removal;
+mod transactions;
 
 pub use removal::RecordRemoval;
+pub use transactions::{Isolation, TransactionProtocol, TransactionSpec};
 
 /// The contents of a scenario file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -85,6 +87,11 @@ pub const GROUP_PROPERTIES: [(&str, &str); 5] = [
 ];
 
 impl Scenario {
+    /// Returns the topic with this name.
+    pub fn topic(&self, name: &str) -> Option<&TopicSpec> {
+        self.topics.iter().find(|topic| topic.name == name)
+    }
+
     /// Returns whether an admin operation may change the replicas of a partition or its `min.insync.replicas`.
     pub fn changes_replicas(&self) -> bool {
         use WorkloadKind::{Grow, Reassign, Reconfigure, Recreate};
@@ -214,6 +221,12 @@ pub struct Workload {
     /// coordinator evaluates it under KIP-848; each member evaluates it under the classic protocol.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pattern: Option<String>,
+    /// The `isolation.level` of the consumers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub isolation: Isolation,
+    /// The transactions of `transact` and `pipeline` clients.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub transactions: TransactionSpec,
 }
 
 impl Workload {
@@ -222,7 +235,8 @@ impl Workload {
 
     /// Returns the id of the group that the clients join.
     pub fn group(&self) -> String {
-        format!("readers-of-{}", self.topic)
+        let role = if self.kind == WorkloadKind::Pipeline { "pipeline" } else { "readers" };
+        format!("{role}-of-{}", self.topic)
     }
 }
 
@@ -254,6 +268,10 @@ pub enum WorkloadKind {
     Reread,
     /// Consumes as a group member, commits offsets, leaves and rejoins.
     Group,
+    /// Writes to several partitions in transactions, commits or aborts them, and reads in between.
+    Transact,
+    /// Consumes as a group member, and writes each record's output and the group's offsets in one transaction.
+    Pipeline,
     /// Uses raw connections: sends malformed or incomplete requests and leaves responses unread.
     Raw,
     /// Repeatedly deletes and recreates the topic, and produces to it while it exists.
@@ -275,6 +293,7 @@ impl WorkloadKind {
     pub fn is_operator(self) -> bool {
         match self {
             Self::Produce | Self::Consume | Self::Reread | Self::Group | Self::Raw => false,
+            Self::Transact | Self::Pipeline => false,
             Self::Recreate | Self::Reassign | Self::Reconfigure | Self::DeleteRecords | Self::Grow | Self::Throttle => {
                 true
             }
@@ -526,12 +545,10 @@ impl Scenario {
         for (name, value) in self.cluster.properties.iter().chain(per_node.flat_map(|(_, own)| own)) {
             properties.set(name, value, metadata::config::PropertyOrigin::File).map_err(|error| error.to_string())?;
         }
-        for workload in &self.workloads {
-            if !self.topics.iter().any(|topic| topic.name == workload.topic) {
-                return Err(format!("a workload uses topic '{}', which the scenario does not define", workload.topic));
-            }
+        if let Some(topic) = self.workloads.iter().flat_map(Workload::topics).find(|name| self.topic(name).is_none()) {
+            return Err(format!("a workload uses topic '{topic}', which the scenario does not define"));
         }
-        Ok(())
+        self.workloads.iter().try_for_each(|workload| self.check_transactions(workload))
     }
 }
 
@@ -540,7 +557,7 @@ impl TimelineStep {
     fn check_client(&self) -> Result<(), String> {
         let names_client = self.node.as_deref().is_some_and(|node| node.starts_with("client "));
         match &self.fault {
-            Some(fault) if names_client && !fault.starts_with("client-") && !fault.starts_with("hold-") => {
+            Some(fault) if names_client && !fault.starts_with("client-") && !hold::needs_api(fault) => {
                 Err(format!("fault '{fault}' cannot target a client"))
             }
             _ => Ok(()),
@@ -549,12 +566,12 @@ impl TimelineStep {
 
     /// Checks that a single-message fault names a known API, and that no other step names one.
     fn check_api(&self) -> Result<(), String> {
-        let held = self.fault.as_deref().is_some_and(|fault| fault.starts_with("hold-"));
+        let held = self.fault.as_deref().is_some_and(hold::needs_api);
         match &self.api {
             Some(api) if held && hold::key(api).is_some() => Ok(()),
             Some(api) if held => Err(format!("unknown API '{api}'")),
-            None if held => Err("a 'hold-' fault requires 'api'".into()),
-            Some(_) => Err("'api' is valid only for a 'hold-' fault".into()),
+            None if held => Err("a 'hold-' or 'late-' fault requires 'api'".into()),
+            Some(_) => Err("'api' is valid only for a 'hold-' or 'late-' fault".into()),
             None => Ok(()),
         }
     }

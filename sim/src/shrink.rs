@@ -113,7 +113,7 @@ fn fewer_clients(base: &Scenario) -> Vec<Scenario> {
     };
     for (at, workload) in base.workloads.iter().enumerate() {
         with(at, &|workload| workload.clients = 1);
-        if workload.kind == WorkloadKind::Produce {
+        if matches!(workload.kind, WorkloadKind::Produce | WorkloadKind::Transact) {
             match workload.records {
                 None => RECORDS.iter().for_each(|most| with(at, &|workload| workload.records = Some(*most))),
                 Some(most) => {
@@ -141,7 +141,7 @@ fn smaller_cluster(base: &Scenario) -> Vec<Scenario> {
     for at in 1..base.topics.len() {
         with(&|one| {
             let removed = one.topics.remove(at).name;
-            one.workloads.retain(|workload| workload.topic != removed);
+            one.workloads.retain(|workload| workload.topics().all(|topic| *topic != removed));
         });
     }
     with(&|one| one.cluster.properties.clear());

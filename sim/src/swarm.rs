@@ -22,6 +22,7 @@ mod clients;
 mod conditional;
 mod draws;
 mod sparse;
+mod transactions;
 mod variation;
 
 /// The duration of the fault injection phase, in milliseconds.
@@ -53,7 +54,8 @@ const VARIED_EVERY: u64 = 8;
 /// be dangerous.
 pub fn scenario(seed: u64) -> Scenario {
     let draws = KeyedRng { seed };
-    let mut scenario = match draws.draw("varied", 0).is_multiple_of(VARIED_EVERY) {
+    let is_varied = draws.draw("varied", 0).is_multiple_of(VARIED_EVERY);
+    let mut scenario = match is_varied {
         true => variation::scenario(&draws),
         false => {
             let mut scenario = drawn(&draws);
@@ -64,6 +66,9 @@ pub fn scenario(seed: u64) -> Scenario {
         }
     };
     changes::add(&draws, &mut scenario);
+    if !is_varied {
+        transactions::add(&draws, &mut scenario);
+    }
     scenario
 }
 
@@ -94,6 +99,8 @@ fn drawn(draws: &KeyedRng) -> Scenario {
         metadata_age: None,
         fetch_min_bytes: None,
         pattern: None,
+        isolation: Default::default(),
+        transactions: Default::default(),
     }];
     if draws.chance("consume", 0, 50) {
         workloads.push(Workload { kind: WorkloadKind::Consume, clients: 1, ..workloads[0].clone() });
@@ -194,6 +201,8 @@ pub fn benchmark(seed: u64) -> Scenario {
         metadata_age: None,
         fetch_min_bytes: None,
         pattern: None,
+        isolation: Default::default(),
+        transactions: Default::default(),
     };
     let orders = TopicSpec {
         name: "orders".into(),
@@ -325,8 +334,9 @@ fn has_group(workloads: &[Workload]) -> bool {
 
 fn timeline(draws: &KeyedRng, brokers: i32, has_group: bool) -> Vec<TimelineStep> {
     let any_broker = |what, step| draws.between(what, step, 1, brokers as u64).to_string();
-    // Client crashes are drawn separately.
-    let kinds = faults::all().iter().filter(|kind| kind.name != faults::client_kill::KIND.name);
+    // Client crashes and late requests are drawn separately.
+    let kinds =
+        faults::all().iter().filter(|kind| ![faults::client_kill::KIND.name, hold::LATE.name].contains(&kind.name));
     let kinds = kinds.filter(|kind| !changes::draws(kind.name));
     let mut on: Vec<_> = kinds.filter(|kind| draws.chance(kind.name, ON, 50)).collect();
     // A run without a leader failover tests little.

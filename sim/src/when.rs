@@ -1,8 +1,12 @@
 //! Pure. Conditions on the cluster state that a timeline step can wait for: `high_watermark(orders-0) >= 400`,
-//! `leader_epoch(orders-0) >= 3`, `isr(orders-0) <= 2`.
+//! `leader_epoch(orders-0) >= 3`, `isr(orders-0) <= 2`, `transaction_records(PrepareCommit) changes`.
 
 use crate::ledger::Ledger;
-use protocol::ids::{PartitionIndex, TopicPartition};
+use protocol::{
+    ids::{PartitionIndex, TopicPartition},
+    transaction::TRANSACTION_STATE_TOPIC,
+};
+use transactions::metadata::TransactionState;
 
 /// The partition property that a condition tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,6 +15,8 @@ enum Measure {
     LeaderEpoch,
     Isr,
     PartitionEpoch,
+    /// The number of records with this state that have been appended to any partition of `__transaction_state`.
+    TransactionRecords(TransactionState),
 }
 
 /// The test that a condition applies to the property's value.
@@ -33,6 +39,7 @@ impl Measure {
             Self::LeaderEpoch => i64::from(state.leader_epoch.0),
             Self::Isr => state.isr.len() as i64,
             Self::PartitionEpoch => i64::from(state.partition_epoch.0),
+            Self::TransactionRecords(state) => ledger.transactions.count(state) as i64,
         })
     }
 }
@@ -68,6 +75,11 @@ impl StepCondition {
             _ => return Err(invalid()),
         };
         let (measure, place) = what.strip_suffix(')').and_then(|what| what.split_once('(')).ok_or_else(invalid)?;
+        if measure == "transaction_records" {
+            let state = TransactionState::ALL.into_iter().find(|state| state.name() == place).ok_or_else(invalid)?;
+            let (measure, topic) = (Measure::TransactionRecords(state), TRANSACTION_STATE_TOPIC.into());
+            return Ok(Self { measure, topic, partition: PartitionIndex(0), comparison, first: None });
+        }
         let (topic, partition) = place.rsplit_once('-').ok_or_else(invalid)?;
         Ok(Self {
             measure: match measure {
@@ -106,7 +118,7 @@ impl StepCondition {
             Measure::HighWatermark => high_watermark,
             Measure::LeaderEpoch => i64::from(leader_epoch),
             Measure::Isr => in_sync as i64,
-            Measure::PartitionEpoch => 0,
+            Measure::PartitionEpoch | Measure::TransactionRecords(_) => 0,
         })
     }
 
@@ -150,6 +162,8 @@ mod tests {
             StepCondition::parse("partition_epoch(orders-0) changes")
                 .is_ok_and(|condition| condition.waits_for_change())
         );
+        assert!(StepCondition::parse("transaction_records(PrepareCommit) changes").is_ok());
+        assert!(StepCondition::parse("transaction_records(Dead) changes").is_err());
         for invalid in ["", "high_watermark >= 4", "lag(orders-0) >= 4", "isr(orders) <= 2", "isr(orders-0) = 2"] {
             assert!(StepCondition::parse(invalid).is_err(), "{invalid}");
         }

@@ -2,22 +2,20 @@
 //! runs on a separate host. Its operations and their outcomes are recorded in the client history.
 
 use crate::{
-    event::{ClientEvent, ClusterEvent, NamedPartition, RecordTag},
+    clients::{PendingOperations, emit_polled, emit_transaction, on_poll_error, with_topic_id},
+    event::{ClusterEvent, TransactionAction},
     operations::AdminOperation,
     run::ProgramUnderTest,
-    scenario::{Scenario, TimeSpan, TopicSpec, Workload, WorkloadKind},
+    scenario::{Isolation, Scenario, TimeSpan, TopicSpec, Workload, WorkloadKind},
     world::SimCluster,
 };
 use client::{
-    ClientError, ConsumerRecord, PartitionName,
+    ClientError, PartitionName,
     admin::{Admin, NewTopic},
     cluster::{Cluster, ClusterOptions},
-    consumer::{Consumer, ConsumerError, PositionError},
+    consumer::{ConsumerOptions, GroupOptions, IsolationLevel},
 };
-use protocol::{
-    error_code::ErrorCode,
-    ids::{PartitionIndex, TopicId},
-};
+use protocol::{error_code::ErrorCode, ids::PartitionIndex};
 use runtime::{
     observe,
     simulation::{now_ns, sleep_until_ns},
@@ -42,8 +40,8 @@ mod produce;
 mod raw;
 mod recreate;
 mod reread;
+mod transactions;
 
-use process::PendingOperations;
 pub use process::WorkloadClient;
 
 const TICK_NS: u64 = 100_000_000;
@@ -79,10 +77,13 @@ impl ClientHosts for SimCluster {
 pub struct RunningClients {
     stop: ShutdownTrigger,
     operators: ShutdownTrigger,
+    pipelines: ShutdownTrigger,
     groups: ShutdownTrigger,
     done: Vec<oneshot::Receiver<()>>,
     /// The completion channels of the admin clients.
     operators_done: Vec<oneshot::Receiver<()>>,
+    /// The completion channels of the pipeline members.
+    processors: Vec<oneshot::Receiver<()>>,
     /// The completion channels of the consumer group members.
     members: Vec<oneshot::Receiver<()>>,
     application: Option<oneshot::Receiver<Result<(), String>>>,
@@ -90,12 +91,27 @@ pub struct RunningClients {
     writers: Vec<(Arc<AtomicU32>, String)>,
     /// The standalone consumers that tail a topic: the number of each one's current process, and its topic.
     readers: Vec<(Arc<AtomicU32>, String)>,
+    /// The `transact` clients that run until the end: the number of each one's current process, and its topic.
+    transactors: Vec<(Arc<AtomicU32>, String)>,
 }
 
 impl RunningClients {
     /// Signals that the faults have ended: admin clients stop, and group members no longer leave their group.
     pub fn stop_operators(&self) {
         self.operators.request();
+    }
+
+    /// Returns the cell for the number of a client's current process, and keeps it if the client must make progress.
+    fn track(&mut self, workload: &Workload, is_rival: bool) -> Arc<AtomicU32> {
+        let current = Arc::new(AtomicU32::new(0));
+        let entry = (current.clone(), workload.topic.clone());
+        match workload.kind {
+            WorkloadKind::Produce if workload.records.is_none() => self.writers.push(entry),
+            WorkloadKind::Transact if workload.records.is_none() && !is_rival => self.transactors.push(entry),
+            WorkloadKind::Consume => self.readers.push(entry),
+            _ => {}
+        }
+        current
     }
 
     /// Returns the writer id and topic of each producer without a record limit.
@@ -106,6 +122,11 @@ impl RunningClients {
     /// Returns the reader id and topic of each standalone consumer that tails a topic.
     pub fn readers(&self) -> Vec<(u32, &str)> {
         numbered(&self.readers)
+    }
+
+    /// Returns the writer id and topic of each `transact` client that runs until the end.
+    pub fn transactors(&self) -> Vec<(u32, &str)> {
+        numbered(&self.transactors)
     }
 
     /// Waits until all admin clients have stopped. Their last request may still be in flight.
@@ -128,8 +149,9 @@ impl RunningClients {
         self.application = Some(result);
     }
 
-    /// Stops all clients and waits for them: producers complete their pending sends, then group members read to the end
-    /// of the log. An application under test is not signalled, and must exit on its own.
+    /// Stops all clients and waits for them: producers complete their pending sends and transactions, then pipelines
+    /// process the rest of their input, then group members read to the end of the log. An application under test is not
+    /// signalled, and must exit on its own.
     ///
     /// # Errors
     /// Returns the error of the application under test.
@@ -142,6 +164,10 @@ impl RunningClients {
         }
         // Records sent with acks=0 may still be in flight.
         time::sleep(IN_FLIGHT_MAX).await;
+        self.pipelines.request();
+        for done in self.processors {
+            let _ = done.await;
+        }
         self.groups.request();
         for done in self.members {
             let _ = done.await;
@@ -222,46 +248,50 @@ pub async fn create_topics(cluster: Cluster, scenario: &Scenario) {
 
 /// Starts the clients of all of the scenario's workloads.
 pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClients {
-    let (stop, stopping) = sync::shutdown();
-    let (operators, healed) = sync::shutdown();
-    let (groups, writes_done) = sync::shutdown();
-    let (mut writers, mut readers) = (Vec::new(), Vec::new());
-    let (mut all_done, mut operators_done, mut members) = (Vec::new(), Vec::new(), Vec::new());
+    let [(stop, stopping), (operators, healed), (pipelines, input_done), (groups, writes_done)] =
+        std::array::from_fn(|_| sync::shutdown());
+    let mut running = RunningClients {
+        stop,
+        operators,
+        pipelines,
+        groups,
+        done: Vec::new(),
+        operators_done: Vec::new(),
+        processors: Vec::new(),
+        members: Vec::new(),
+        application: None,
+        writers: Vec::new(),
+        readers: Vec::new(),
+        transactors: Vec::new(),
+    };
     let numbers = Arc::new(AtomicU32::new(1));
-    for workload in &scenario.workloads {
-        let topic =
-            scenario.topics.iter().find(|topic| topic.name == workload.topic).expect("the scenario was validated");
+    for (index, workload) in scenario.workloads.iter().enumerate() {
+        let topic = scenario.topic(&workload.topic).expect("the scenario was validated");
         let progress = member::new_progress(&topic.name, hosts.bootstrap());
-        for _ in 0..workload.clients {
-            let stopping = match workload.kind {
-                WorkloadKind::Group => writes_done.clone(),
-                kind if kind.is_operator() => healed.clone(),
-                _ => stopping.clone(),
+        for client in 0..workload.clients {
+            // Clients with one transactional id could fence each other for ever, so only the first outlasts the faults.
+            let is_rival = workload.transactions.shares_id && client > 0;
+            let (stopping, completions) = match workload.kind {
+                WorkloadKind::Group => (&writes_done, &mut running.members),
+                WorkloadKind::Pipeline => (&input_done, &mut running.processors),
+                WorkloadKind::Transact if is_rival => (&healed, &mut running.done),
+                kind if kind.is_operator() => (&healed, &mut running.operators_done),
+                _ => (&stopping, &mut running.done),
             };
             let (done, is_done) = oneshot::channel();
-            match workload.kind {
-                WorkloadKind::Group => members.push(is_done),
-                kind if kind.is_operator() => operators_done.push(is_done),
-                _ => all_done.push(is_done),
-            }
+            completions.push(is_done);
             let spec = ClientSpec {
                 workload: workload.clone(),
                 topic: topic.clone(),
+                transactional: transactions::TransactionalClient::new(scenario, index, client),
                 progress: progress.clone(),
                 brokers: scenario.cluster.brokers,
                 pending: PendingOperations::default(),
                 instance: Arc::default(),
                 healed: healed.clone(),
-                stopping,
+                stopping: stopping.clone(),
             };
-            let current = Arc::new(AtomicU32::new(0));
-            match workload.kind {
-                WorkloadKind::Produce if workload.records.is_none() => {
-                    writers.push((current.clone(), workload.topic.clone()));
-                }
-                WorkloadKind::Consume => readers.push((current.clone(), workload.topic.clone())),
-                _ => {}
-            }
+            let current = running.track(workload, is_rival);
             let (numbers, bootstrap) = (numbers.clone(), hosts.bootstrap());
             // Shared by all of the client's processes: the one that finishes reports completion, a killed one does not.
             let done = Arc::new(Lock::new(DONE_RANK, Some(done)));
@@ -279,17 +309,7 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
             }));
         }
     }
-    RunningClients {
-        stop,
-        operators,
-        groups,
-        done: all_done,
-        operators_done,
-        members,
-        application: None,
-        writers,
-        readers,
-    }
+    running
 }
 
 /// The workload and shared state with which each process of a client starts.
@@ -297,6 +317,7 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
 struct ClientSpec {
     workload: Workload,
     topic: TopicSpec,
+    transactional: transactions::TransactionalClient,
     progress: member::SharedProgress,
     brokers: i32,
     pending: PendingOperations,
@@ -309,7 +330,7 @@ struct ClientSpec {
 impl ClientSpec {
     /// Runs the workload. `number` is the process's unique writer or reader id.
     async fn run(self, cluster: Cluster, number: u32) {
-        let Self { workload, topic, progress, brokers, pending, instance, healed, stopping } = self;
+        let Self { workload, topic, transactional, progress, brokers, pending, instance, healed, stopping } = self;
         let partitions = topic.partitions;
         match workload.kind {
             WorkloadKind::Produce => produce::run(cluster, &workload, partitions, (number, pending), stopping).await,
@@ -318,6 +339,9 @@ impl ClientSpec {
             WorkloadKind::Group => {
                 let identity = member::MemberIdentity { number, instance, pending };
                 member::run(cluster, &workload, progress, identity, (healed, stopping)).await;
+            }
+            WorkloadKind::Transact | WorkloadKind::Pipeline => {
+                Box::pin(transactional.run(cluster, &workload, (number, pending), (healed, stopping))).await;
             }
             WorkloadKind::Reread => reread::run(cluster, &workload, partitions, number, stopping).await,
             WorkloadKind::Raw => raw::run(cluster, &workload, partitions, stopping).await,
@@ -358,7 +382,8 @@ pub fn drain(
     };
     let (names, partitions) = to_drain(scenario, partitions_of);
     let lost = lost.to_vec();
-    run_client(world, |cluster| drain::run(cluster, names, partitions, lost))
+    let reads_committed = scenario.has_transactions() && shared.borrow().checker.ledger.guarantees_transactions();
+    run_client(world, move |cluster| drain::run(cluster, names, partitions, lost, reads_committed))
 }
 
 /// Sends a Metadata request to each running broker, from a new client whose only bootstrap address is that broker.
@@ -395,7 +420,7 @@ pub fn probe_brokers(world: &mut SimCluster) -> impl Future<Output = Result<(), 
 /// Fails if retention cannot be disabled or a record cannot be produced. Reads are retried indefinitely.
 pub async fn drain_with(cluster: Cluster, scenario: &Scenario) -> Result<(), String> {
     let (names, partitions) = to_drain(scenario, |topic| topic.partitions);
-    drain::run(cluster, names, partitions, Vec::new()).await
+    drain::run(cluster, names, partitions, Vec::new(), scenario.has_transactions()).await
 }
 
 /// Returns the topics that have retention configured, and all partitions that must exist at the end of the run.
@@ -440,37 +465,16 @@ fn options(bootstrap: Vec<String>, metadata_age: TimeSpan) -> ClusterOptions {
     ClusterOptions { metadata_age_max: metadata_age.0, ..ClusterOptions::new(bootstrap) }
 }
 
-/// Adds the topic id from the client's current metadata to a partition name. The id is zero if the topic is unknown.
-fn with_topic_id(cluster: &Cluster, name: PartitionName) -> NamedPartition {
-    let topic_id = cluster.cached_topic(&name.topic).map_or(TopicId::ZERO, |topic| topic.topic_id);
-    NamedPartition::new(name, topic_id)
-}
-
-/// Handles a failed poll, and backs off before the next one. After a log truncation the consumer seeks to the
-/// divergence point, as an application would. A corrupt batch is recorded in the history.
-async fn on_poll_error(cluster: &Cluster, consumer: &Consumer, error: &ConsumerError) {
-    if let ConsumerError::Position { partition, cause: PositionError::Truncated { diverges_at, .. } } = error {
-        match diverges_at {
-            Some((_, offset)) => consumer.seek(partition, *offset),
-            None => consumer.seek_to_beginning(partition),
-        };
-    }
-    if let ConsumerError::CorruptBatch { partition, offset, .. } = error {
-        let from = with_topic_id(cluster, partition.clone());
-        observe::emit(|| ClientEvent::PolledCorrupt { from, offset: *offset });
-    }
-    time::sleep(Duration::from_millis(200)).await;
-}
-
-/// The record header that carries the tag of a tombstone, which has no value.
-const TAG_HEADER: &str = "tag";
-
-fn emit_polled(record: &ConsumerRecord, reader: u32) {
-    let in_header = || record.headers.iter().find(|header| header.key == TAG_HEADER)?.value.as_deref();
-    let (offset, tag) = (record.offset, record.value.as_deref().or_else(in_header).and_then(RecordTag::from_value));
-    let from = NamedPartition { topic: record.topic.clone(), topic_id: record.topic_id, partition: record.partition };
-    observe::emit(|| match tag {
-        Some(tag) => ClientEvent::Polled { from, offset, tag, reader },
-        None => ClientEvent::PolledForeign { from, offset, reader },
-    });
+/// Returns the configuration of a workload's consumer, and records in the history if it uses `read_committed`.
+fn consumer_options(workload: &Workload, reader: u32, group: Option<GroupOptions>) -> ConsumerOptions {
+    let isolation_level = match workload.isolation {
+        Isolation::ReadUncommitted => IsolationLevel::ReadUncommitted,
+        Isolation::ReadCommitted => {
+            let group = group.as_ref().map(|group| group.group_id.clone());
+            emit_transaction(reader, TransactionAction::ReadsCommitted { reader, group });
+            IsolationLevel::ReadCommitted
+        }
+    };
+    let fetch_min_bytes = workload.fetch_min_bytes.unwrap_or(1);
+    ConsumerOptions { isolation_level, fetch_min_bytes, group, ..ConsumerOptions::default() }
 }

@@ -102,7 +102,7 @@ pub struct SimCluster {
     shared: Rc<RefCell<RunObservers>>,
     violated: Arc<sync::Notify>,
     exited: Arc<sync::Notify>,
-    metadata_changed: Arc<sync::Notify>,
+    changed: Arc<sync::Notify>,
     faults_started: u32,
     /// The controllers that have been removed from `controller.quorum.voters`.
     removed_voters: BTreeSet<i32>,
@@ -190,22 +190,23 @@ impl SimCluster {
         Arc::clone(&self.exited)
     }
 
-    /// Returns the signal that the controllers have committed a metadata change.
-    pub fn metadata_changed(&self) -> Arc<sync::Notify> {
-        Arc::clone(&self.metadata_changed)
+    /// Returns the signal that the controllers have committed a metadata change, or that a transaction coordinator has
+    /// written a record.
+    pub fn changed(&self) -> Arc<sync::Notify> {
+        Arc::clone(&self.changed)
     }
 
     fn subscribe(&self) {
-        let (shared, violated, metadata_changed) =
-            (Rc::clone(&self.shared), Arc::clone(&self.violated), Arc::clone(&self.metadata_changed));
+        let (shared, violated, changed) =
+            (Rc::clone(&self.shared), Arc::clone(&self.violated), Arc::clone(&self.changed));
         simulation::subscribe(Box::new(move |envelope, event| {
             let mut shared = shared.borrow_mut();
             let outcome = shared.observe(envelope, event);
             if outcome.is_violation {
                 violated.notify_one();
             }
-            if outcome.is_new_metadata {
-                metadata_changed.notify_one();
+            if outcome.is_change {
+                changed.notify_one();
             }
         }));
     }
@@ -372,8 +373,9 @@ impl SimCluster {
     }
 
     /// Resolves a scenario's node selector to node ids. A selector is an id, `all`, `leader of TOPIC-PARTITION`,
-    /// `active controller`, `majority of controllers`, `replica N of TOPIC-PARTITION` (in assignment order; 1 is the
-    /// preferred leader), or `client N` (in workload order, from 1).
+    /// `active controller`, `majority of controllers`, `transaction coordinator` (the one that wrote last), `replica N
+    /// of TOPIC-PARTITION` (in assignment order; 1 is the preferred leader), or `client N` (in workload order, from
+    /// 1).
     ///
     /// # Errors
     /// Fails if the selector currently matches no node.
@@ -392,6 +394,10 @@ impl SimCluster {
             "active controller" => {
                 let active = shared.timeline.active_controller();
                 active.map(|id| vec![id]).ok_or_else(|| "no controller is active".into())
+            }
+            "transaction coordinator" => {
+                let last = shared.checker.ledger.transactions.last_writer;
+                last.map(|id| vec![id.0]).ok_or_else(|| "no transaction coordinator has written a record".into())
             }
             "majority of controllers" => {
                 let all = self.hosts.iter().filter(|(_, host)| host.is_controller);
@@ -519,12 +525,17 @@ fn cluster_id() -> String {
 /// properties override both.
 fn properties(cluster: &ClusterSpec, id: i32) -> Properties {
     let replicas = cluster.brokers.min(3).to_string();
+    let min_isr = if cluster.brokers < 3 { "1" } else { "2" };
     let defaults = [
-        // Replicate `__consumer_offsets` like the other topics.
+        // Replicate the internal topics like the other topics.
         ("offsets.topic.num.partitions", OFFSETS_PARTITIONS),
         ("offsets.topic.replication.factor", replicas.as_str()),
+        ("transaction.state.log.num.partitions", "2"),
+        ("transaction.state.log.replication.factor", replicas.as_str()),
+        ("transaction.state.log.min.isr", min_isr),
         // Use small segments, so that log compaction starts early in a run.
         ("offsets.topic.segment.bytes", "4096"),
+        ("transaction.state.log.segment.bytes", "4096"),
         ("log.cleaner.backoff.ms", "700"),
         ("log.cleaner.min.cleanable.ratio", "0.1"),
         ("broker.session.timeout.ms", "3000"),

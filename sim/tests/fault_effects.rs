@@ -60,7 +60,7 @@ fn every_fault_kind_changes_node_or_client_events() {
             // At full strength, packet loss makes a connection back off, as TCP does, for longer than the cluster may
             // take to recover.
             strength: kind.strength.map(|(least, most)| (most / 2).max(least)),
-            api: kind.name.starts_with("hold-").then(|| hold::APIS[1].into()),
+            api: hold::needs_api(kind.name).then(|| hold::APIS[1].into()),
             ..TimelineStep::default()
         };
         let (outcome, with) = node_events(&Scenario { timeline: vec![step], ..fault_free.clone() });

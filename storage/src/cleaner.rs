@@ -40,19 +40,20 @@ use crate::{
     durability::{Durability, SyncPlan},
     error::LogError,
     event::CleanedBatch,
-    gap_index::{GAP_INDEX, GapEntries, GapIndex},
+    gap_index::{GapEntries, GapIndex},
     leader_epochs::LeaderEpochs,
     log::read_valid,
-    producer_state::EndTransactionMarker,
+    producer_state::{AbortedTransaction, ProducerState},
     recovery,
-    segment::{HeaderIterator, Segment, corrupt, stem},
+    segment::{HeaderIterator, Segment, corrupt, stem, suffixes},
+    transaction_index::TransactionIndex,
 };
 use filter::{FilterResult, RecordFilter, StoredBatch};
 use offset_map::OffsetMap;
 use policy::{CleanableRange, CleanerSegmentInfo};
 use protocol::{
     ids::{Offset, WallMillis},
-    record_batch::{BatchHeader, DecompressedBatch, check_crc},
+    record_batch::{BatchHeader, DecompressedBatch, EndTransactionMarker, check_crc},
 };
 use runtime::disk::{Disk, File};
 use std::{
@@ -109,6 +110,8 @@ pub(crate) struct SourceSegment {
     pub file: File,
     pub stem: Arc<str>,
     pub gap_index: GapIndex,
+    /// The index of a closed segment with aborted transactions.
+    pub transaction_index: Option<TransactionIndex>,
 }
 
 /// One compaction of one log, from its first segment up to the first uncleanable offset.
@@ -123,6 +126,8 @@ pub struct LogCompaction {
     pub(crate) filter: RecordFilter,
     /// All segments, including the active one at its size when the compaction began.
     pub(crate) sources: Vec<SourceSegment>,
+    /// The offsets of the producer snapshots below the first uncleanable offset.
+    pub(crate) snapshots: Vec<Offset>,
     pub(crate) segment_infos: Vec<CleanerSegmentInfo>,
     pub(crate) log: LogIdentity,
     /// Whether to collect the offsets of removed records for observers.
@@ -213,7 +218,24 @@ impl LogCompaction {
         let closed = &self.segment_infos[..self.segment_infos.len() - 1];
         let count = closed.partition_point(|segment| segment.base_offset < end);
         let groups = policy::groups(&closed[..count], self.cleanable.first_uncleanable, &self.config).into();
-        Ok(CompactionPlan { map, transactions: aborted.tracker_from(Offset::ZERO), groups, next: 0 })
+        let mut transactions = aborted.tracker_from(Offset::ZERO);
+        if aborted.has_markers() {
+            self.retain_markers_for_snapshots(&mut transactions)?;
+        }
+        Ok(CompactionPlan { map, transactions, groups, next: 0 })
+    }
+
+    /// Retains the marker of each transaction that is open in a producer snapshot, even if it has no records left.
+    /// Kafka does not, so its replay from that snapshot, after a truncation, leaves the transaction open for ever.
+    fn retain_markers_for_snapshots(&self, transactions: &mut CleanedTransactions) -> Result<(), LogError> {
+        for &offset in &self.snapshots {
+            let snapshot =
+                recovery::read_snapshot((&self.disk, &self.directory), offset, &self.config, self.filter.now)?;
+            for open in snapshot.iter().flat_map(ProducerState::open_transactions) {
+                transactions.retain_next_marker(offset, open.producer.id);
+            }
+        }
+        Ok(())
     }
 
     /// Returns the first dirty offset that the log will have once all cleaned segments are swapped in. It is below the
@@ -278,9 +300,14 @@ impl LogCompaction {
                 return Ok(false);
             }
             self.log.check()?;
-            if header.is_control() {
-                transactions.on_control(&header, recovery::end_transaction_marker(bytes));
-            } else if !transactions.on_data(&header) && header.last_offset() >= first_dirty {
+            let has_keys = if header.is_control() {
+                transactions.on_control(&header, EndTransactionMarker::from_batch(bytes));
+                // Mutant Z17: markers are deduplicated by their keys (KAFKA-14055).
+                runtime::mutated!("Z17", false, true)
+            } else {
+                !transactions.on_data(&header)
+            };
+            if has_keys && header.last_offset() >= first_dirty {
                 // A record that consumers cannot read must not replace one that they can.
                 let unpacked =
                     DecompressedBatch::decompress_and_validate(bytes, DECOMPRESSED_BYTES_MAX).inspect_err(|error| {
@@ -345,10 +372,10 @@ impl LogCompaction {
         // became durable.
         let last_non_empty = group.iter().rposition(|source| source.size > 0);
         for (at, source) in group.iter().enumerate() {
-            let mut batches = self.batches(source)?;
+            let (mut batches, aborted) = (self.batches(source)?, source.aborted_transactions()?);
             while let Some(Batch { header, bytes, is_last }) = batches.next()? {
                 self.log.check()?;
-                let marker = if header.is_control() { recovery::end_transaction_marker(bytes) } else { None };
+                let marker = if header.is_control() { EndTransactionMarker::from_batch(bytes) } else { None };
                 let is_last = is_last && last_non_empty == Some(at);
                 let starts_epoch = self.epochs.starts_epoch(header.base_offset);
                 let stored = StoredBatch { header: &header, bytes, marker, is_last, starts_epoch };
@@ -365,7 +392,7 @@ impl LogCompaction {
                     FilterResult::Rewrite(kept) => &kept[..],
                     FilterResult::Delete => &[],
                 };
-                output.append(kept)?;
+                output.append(kept, &aborted)?;
                 if self.is_observed && result != FilterResult::Retain {
                     observed.push(CleanedBatch::of(&header, kept, removed));
                 }
@@ -436,8 +463,8 @@ impl CleanedSegment {
 
     /// Deletes the files of a cleaned segment that will not be swapped in.
     pub(crate) fn discard(&self) -> Result<(), LogError> {
-        let files = ["log", "index", "timeindex", GAP_INDEX].map(|suffix| self.segment.path(suffix) + CLEANED_SUFFIX);
-        files.iter().try_for_each(|path| recovery::remove_if_present(&self.disk, path))
+        let mut files = suffixes().map(|suffix| self.segment.path(suffix) + CLEANED_SUFFIX);
+        files.try_for_each(|path| recovery::remove_if_present(&self.disk, &path))
     }
 
     /// Returns the size of the cleaned segment in bytes.
@@ -456,10 +483,14 @@ impl SourceSegment {
         HeaderIterator::new(self.file.clone(), self.stem.clone(), 0, self.size)
     }
 
+    fn aborted_transactions(&self) -> Result<Vec<AbortedTransaction>, LogError> {
+        self.transaction_index.as_ref().map_or(Ok(Vec::new()), |index| index.entries(&self.stem))
+    }
+
     fn marker_at(&self, position: u64) -> Result<Option<EndTransactionMarker>, LogError> {
         let mut reader = BatchReader::new(self.file.clone(), self.size, 0);
         let (_, bytes) = read_valid(reader.batch(position), &self.stem, position)?;
-        Ok(recovery::end_transaction_marker(bytes))
+        Ok(EndTransactionMarker::from_batch(bytes))
     }
 }
 
@@ -514,14 +545,20 @@ struct SegmentWriter<'a> {
 }
 
 impl SegmentWriter<'_> {
-    /// Appends one batch. An empty slice is ignored.
-    fn append(&mut self, batch: &[u8]) -> Result<(), LogError> {
+    /// Appends one batch; an empty slice is ignored. `aborted` is the transaction index of the batch's old segment. An
+    /// entry stays as long as its marker's record, because a consumer skips the producer's batches up to that record.
+    fn append(&mut self, batch: &[u8], aborted: &[AbortedTransaction]) -> Result<(), LogError> {
         if batch.is_empty() {
             return Ok(());
         }
         let header =
             BatchHeader::parse(batch).map_err(|error| corrupt(self.segment.stem(), self.segment.size, error))?;
         self.segment.index_batch(&header, self.config.index_interval_bytes);
+        if header.record_count > 0
+            && let Ok(at) = aborted.binary_search_by_key(&header.last_offset(), |entry| entry.last_offset)
+        {
+            self.segment.transaction_index.append(aborted[at]);
+        }
         self.pending.extend_from_slice(batch);
         if self.pending.len() >= self.limit { self.write() } else { Ok(()) }
     }

@@ -3,7 +3,7 @@
 use crate::leader_epochs::EpochEntry;
 use protocol::{
     ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition},
-    record_batch::BatchHeader,
+    record_batch::{BatchHeader, EndTransactionMarker},
 };
 use runtime::observe::{Digest, Event};
 
@@ -14,6 +14,27 @@ pub enum AppendOrigin {
     Leader,
     /// A follower append of batches fetched from the leader.
     Follower,
+}
+
+/// The part that a batch has in a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BatchKind {
+    /// Records outside any transaction.
+    Plain,
+    /// Records of a transaction.
+    Transactional,
+    /// A control batch, with its marker unless compaction removed it or only the header was read.
+    Control(Option<EndTransactionMarker>),
+}
+
+impl BatchKind {
+    pub(crate) fn of(header: &BatchHeader, marker: Option<EndTransactionMarker>) -> Self {
+        match (header.is_control(), header.is_transactional()) {
+            (true, _) => Self::Control(marker),
+            (false, true) => Self::Transactional,
+            (false, false) => Self::Plain,
+        }
+    }
 }
 
 /// A batch that compaction rewrote or removed.
@@ -78,6 +99,8 @@ pub enum LogEvent {
         producer_epoch: ProducerEpoch,
         /// Sequence of the first record.
         base_sequence: Sequence,
+        /// The batch's part in a transaction.
+        kind: BatchKind,
     },
     /// One batch was written to the log.
     Appended {
@@ -97,6 +120,8 @@ pub enum LogEvent {
         producer_epoch: ProducerEpoch,
         /// Sequence of the first record.
         base_sequence: Sequence,
+        /// The batch's part in a transaction.
+        kind: BatchKind,
         /// Leader or follower append.
         origin: AppendOrigin,
     },

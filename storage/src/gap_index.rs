@@ -144,6 +144,11 @@ impl GapIndex {
         self.stored.is_some()
     }
 
+    /// Returns the checksum of the position, base offset, leader epoch and CRC of the segment's last batch.
+    pub fn last_batch_checksum(&self) -> Option<u32> {
+        self.last.as_ref().map(PlacedBatch::checksum)
+    }
+
     /// Returns the size of the in-memory entries, in bytes.
     pub fn bytes_in_memory(&self) -> u64 {
         (self.entries.len() * ENTRY_BYTES) as u64
@@ -237,14 +242,14 @@ impl GapIndex {
     pub fn store(&mut self, disk: &Disk, path: &str) -> Result<Option<File>, LogError> {
         let file = self.write(disk, path)?;
         let count = self.entries.len();
-        *self = Self { stored: file.clone().map(|file| (file, count)), ..Self::default() };
+        *self = Self { stored: file.clone().map(|file| (file, count)), last: self.last, ..Self::default() };
         Ok(file)
     }
 }
 
 /// Whether the error means that the file was truncated or deleted. A deletion is detected when the descriptor is
 /// reopened.
-fn is_lost(error: &io::Error) -> bool {
+pub(crate) fn is_lost(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound)
         || runtime::descriptors::is_removed_file(error)
 }

@@ -1,9 +1,10 @@
 //! Log storage: one partition's log on disk, in Kafka's file formats.
 //!
 //! A [`log::Log`] appends, reads, truncates, rolls and recovers one partition's records. It treats a batch as a 61-byte
-//! header and opaque bytes. Only the [`cleaner`] and lookups by timestamp decode records, without the log's lock. The
-//! log makes no replication decisions (leadership, high watermark): the broker does, and calls it under the partition's
-//! lock. An fsync is returned as a future, which is created under that lock and awaited outside it.
+//! header and opaque bytes. Apart from transaction markers, only the [`cleaner`] and lookups by timestamp decode
+//! records, without the log's lock. The log makes no replication decisions (leadership, high watermark): the broker
+//! does, and calls it under the partition's lock. An fsync is returned as a future, which is created under that lock
+//! and awaited outside it.
 
 mod batch_reader;
 mod durability;
@@ -15,6 +16,7 @@ mod retention;
 mod segment;
 mod stray;
 mod time_index;
+mod transaction_index;
 
 pub mod checkpoint;
 pub mod cleaner;
@@ -33,5 +35,5 @@ pub use durability::SyncTask;
 pub use error::{AppendError, LogError, ReadError};
 pub use leader_epochs::{EpochEndOffset, EpochEntry, LeaderEpochs};
 pub use log::{DeletedFiles, Gap, Log, LogAppendInfo, LogSlice, RecoveryMode};
-pub use producer_state::ProducerState;
+pub use producer_state::{AbortedTransaction, ProducerState};
 pub use stray::StrayCopy;

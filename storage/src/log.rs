@@ -1,7 +1,7 @@
 //! One partition's log: append, read, truncate, roll.
 //!
-//! The log does not decode records, returns each fsync as a [`SyncTask`] instead of waiting for it, and has no
-//! replication logic. The broker calls it under the partition's lock.
+//! The log decodes no records but transaction markers, returns each fsync as a [`SyncTask`] instead of waiting for it,
+//! and has no replication logic. The broker calls it under the partition's lock.
 //!
 //! **Failure.** After a failed write or fsync the on-disk state is unknown. The log goes offline immediately, and
 //! rejects all changes until it is reopened.
@@ -10,28 +10,27 @@
 //! segment that contains the checkpointed recovery point, and assumes that closed segments are durable below that
 //! offset. A segment is therefore rolled only once that assumption holds, which matters after a truncation.
 
+mod appending;
 mod compaction;
 mod deletion;
 mod flushing;
 mod gaps;
 mod reading;
 mod timestamps;
+mod transactions;
 mod truncation;
 
 use crate::{
     config::LogConfig,
     durability::{Durability, SyncPlan, SyncTask},
-    error::{AppendError, LogError},
-    event::{AppendOrigin, LogEvent},
+    error::LogError,
+    event::LogEvent,
     leader_epochs::{EpochEndOffset, EpochEntry, LeaderEpochs},
-    producer_state::{AppendDecision, ProducerState},
+    producer_state::ProducerState,
     recovery,
     segment::{Segment, stem},
 };
-use protocol::{
-    ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition, WallMillis},
-    record_batch::{BatchHeader, TimestampType, patch, patch_log_append_time},
-};
+use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition, WallMillis};
 use runtime::disk::{Disk, OpenMode};
 use std::{
     collections::BTreeSet,
@@ -224,12 +223,6 @@ impl Log {
         self.segments.len()
     }
 
-    /// Returns the read limit for read_committed consumers: the high watermark, or the first offset of the earliest
-    /// transaction that is open or whose marker is not below the high watermark.
-    pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
-        self.producers.last_stable_offset(high_watermark)
-    }
-
     /// Returns the producer state as of the log end offset.
     pub fn producers(&self) -> &ProducerState {
         &self.producers
@@ -274,209 +267,14 @@ impl Log {
         result
     }
 
-    /// Appends validated batches from a producer: assigns offsets and the leader epoch in place, and writes them in one
-    /// call. A duplicate of a batch in the log appends nothing.
-    ///
-    /// `headers` are the headers of `batches`, in order, and their sizes must add up to its length.
-    ///
-    /// # Errors
-    /// `Producer` if an idempotent producer is fenced or out of sequence; `TooLarge`; `Log` on an I/O error, which
-    /// takes the log offline. In every case no batch is appended.
-    ///
-    /// # Panics
-    /// If `leader_epoch` is lower than the log's latest epoch: a stale leader must not append.
-    pub fn append_as_leader(
-        &mut self,
-        batches: &mut [u8],
-        headers: &[BatchHeader],
-        leader_epoch: LeaderEpoch,
-        now: WallMillis,
-    ) -> Result<LogAppendInfo, AppendError> {
-        self.check_writable()?;
-        debug_assert_eq!(
-            headers.iter().map(BatchHeader::size).sum::<usize>(),
-            batches.len(),
-            "the headers match the batches"
-        );
-        assert!(self.latest_epoch() <= Some(leader_epoch), "{:?} <= {leader_epoch}", self.latest_epoch());
-        if let AppendDecision::Duplicate(original) = self.producers.check(headers)? {
-            runtime::reachable!("the log detected a duplicate batch");
-            return Ok(LogAppendInfo {
-                base_offset: original.first_offset(),
-                last_offset: original.last_offset,
-                log_append_time: self.log_append_time(original.timestamp),
-                log_start_offset: self.log_start_offset,
-                duplicate: true,
-            });
-        }
-        self.check_fits(batches.len())?;
-        let base_offset = self.log_end_offset();
-        let log_append_time = self.log_append_time(now);
-        let (mut offset, mut rest, mut largest) = (base_offset, &mut *batches, WallMillis(-1));
-        for header in headers {
-            let (batch, after) = rest.split_at_mut(header.size());
-            patch(batch, offset, leader_epoch);
-            if let Some(now) = log_append_time {
-                patch_log_append_time(batch, now);
-            }
-            offset = offset.plus(i64::from(header.last_offset_delta) + 1);
-            largest = largest.max(log_append_time.unwrap_or(header.max_timestamp));
-            rest = after;
-        }
-        let last_offset = offset.plus(-1);
-        self.roll_if_full(batches.len(), last_offset, largest, now)?;
-        let adopted = self.adopt_epoch(leader_epoch, base_offset);
-        self.write(batches, offset)?;
-        let mut at = 0;
-        for header in headers {
-            let patched = BatchHeader::parse(&batches[at..]).expect("a patched header remains valid");
-            self.on_batch_written(&patched, &batches[at..], AppendOrigin::Leader);
-            at += header.size();
-        }
-        if adopted {
-            self.emit_epochs();
-        }
-        Ok(LogAppendInfo {
-            base_offset,
-            last_offset,
-            log_append_time,
-            log_start_offset: self.log_start_offset,
-            duplicate: false,
-        })
-    }
-
-    /// Validates and appends the leader's batches, keeping their offsets and epochs. Ignores a partial last batch.
-    ///
-    /// # Errors
-    /// `Invalid` if a batch is corrupt or does not start at the log end offset, `LeaderEpochDecreased` or `TooLarge`,
-    /// in which cases nothing is appended. `Log` on an I/O error, which takes the log offline.
-    pub fn append_as_follower(&mut self, batches: &[u8]) -> Result<LogAppendInfo, AppendError> {
-        self.check_writable()?;
-        let now = WallMillis(runtime::time::wall_now());
-        let base_offset = self.log_end_offset();
-        let headers = self.validate_fetched(batches)?;
-        let mut last_epoch = self.epochs.epoch_for(base_offset.plus(-1));
-        for header in &headers {
-            if let Some(last) = last_epoch.filter(|last| header.leader_epoch < *last) {
-                return Err(AppendError::LeaderEpochDecreased { last, got: header.leader_epoch });
-            }
-            last_epoch = Some(header.leader_epoch);
-        }
-        let (mut at, mut adopted) = (0, false);
-        let mut rest = &headers[..];
-        let mut end = self.log_end_offset();
-        while let Some(first) = rest.first() {
-            match self.roll_if_full(first.size(), first.last_offset(), first.max_timestamp, now) {
-                // The next fetch returns the remaining batches.
-                Err(LogError::SyncPending { .. }) if at > 0 => break,
-                rolled => rolled?,
-            }
-            let room = self.config.segment_bytes.saturating_sub(self.active().size);
-            let (count, size) = batches_that_fit(rest, room);
-            let written = &batches[at..at + size];
-            for header in &rest[..count] {
-                // If the leader lost records, their epoch is unknown. The new epoch starts at the beginning of the gap,
-                // so that a follower of this log truncates any records of an earlier epoch that it has there.
-                let start = if self.config.compacts { header.base_offset } else { end };
-                adopted |= self.adopt_epoch(header.leader_epoch, start);
-                end = header.next_offset();
-            }
-            self.write(written, rest[count - 1].last_offset().plus(1))?;
-            let mut within = 0;
-            for header in &rest[..count] {
-                self.on_batch_written(header, &written[within..], AppendOrigin::Follower);
-                within += header.size();
-            }
-            rest = &rest[count..];
-            at += size;
-        }
-        if adopted {
-            self.emit_epochs();
-        }
-        Ok(LogAppendInfo {
-            base_offset,
-            last_offset: self.log_end_offset().plus(-1),
-            log_append_time: None,
-            log_start_offset: self.log_start_offset,
-            duplicate: false,
-        })
-    }
-
     fn check_writable(&self) -> Result<(), LogError> {
         self.check_online()?;
         self.durability.check_no_sync_pending()
     }
 
-    fn check_fits(&self, size: usize) -> Result<(), AppendError> {
-        let limit = self.config.segment_bytes;
-        if size as u64 > limit { Err(AppendError::TooLarge { size, limit }) } else { Ok(()) }
-    }
-
-    fn log_append_time(&self, time: WallMillis) -> Option<WallMillis> {
-        match self.config.message_timestamp_type {
-            TimestampType::CreateTime => None,
-            TimestampType::LogAppendTime => Some(time),
-        }
-    }
-
-    /// Returns whether the epoch is new. If so, call [`Self::emit_epochs`] once its batches are recorded.
-    fn adopt_epoch(&mut self, leader_epoch: LeaderEpoch, start_offset: Offset) -> bool {
-        let is_new = leader_epoch.0 >= 0 && self.epochs.assign(leader_epoch, start_offset);
-        if is_new {
-            self.durability.set_epochs(&self.epochs);
-        }
-        is_new
-    }
-
     pub(crate) fn emit_epochs(&self) {
         let partition = self.partition;
         runtime::observe::emit(|| LogEvent::Epochs { partition, entries: self.epochs.entries().to_vec() });
-    }
-
-    /// Writes batches that end at offset `end` to the active segment. Any failure takes the log offline.
-    fn write(&self, bytes: &[u8], end: Offset) -> Result<(), LogError> {
-        let active = self.active();
-        let position = active.file.append(bytes).map_err(|error| LogError::io("append to", active.path("log"), error));
-        let position = position.inspect_err(|error| self.durability.fail(error, end))?;
-        assert_eq!(position, active.size, "{} ends with its last batch", active.path("log"));
-        Ok(())
-    }
-
-    /// Updates the indexes and the producer state for a batch that was written.
-    fn on_batch_written(&mut self, header: &BatchHeader, batch: &[u8], origin: AppendOrigin) {
-        let interval_bytes = self.config.index_interval_bytes;
-        self.active_mut().index_batch(header, interval_bytes);
-        let marker = if header.is_control() { recovery::end_transaction_marker(batch) } else { None };
-        self.producers.apply(header, marker);
-        let partition = self.partition;
-        runtime::observe::emit(|| LogEvent::Appended {
-            partition,
-            base_offset: header.base_offset,
-            last_offset: header.last_offset(),
-            leader_epoch: header.leader_epoch,
-            crc: header.crc,
-            producer_id: header.producer_id,
-            producer_epoch: header.producer_epoch,
-            base_sequence: header.base_sequence,
-            origin,
-        });
-    }
-
-    fn roll_if_full(
-        &mut self,
-        size: usize,
-        last_offset: Offset,
-        largest: WallMillis,
-        now: WallMillis,
-    ) -> Result<(), LogError> {
-        let full = self.active().should_roll(&self.config, size as u64, last_offset, largest, now);
-        if (full || runtime::buggify!("roll before an append"))
-            && !self.roll(now)?
-            && self.active().exceeds_hard_limit(&self.config, size as u64, last_offset)
-        {
-            return Err(LogError::SyncPending { directory: self.directory.clone() });
-        }
-        Ok(())
     }
 
     /// Rolls a segment at the log end offset and writes a producer snapshot. Returns `false` without rolling:
@@ -580,16 +378,4 @@ impl Log {
             SyncPlan { files, aux_files: true, epochs: true, dir: true, target, is_last: true, ..SyncPlan::default() };
         Ok(self.durability.task(plan))
     }
-}
-
-/// Returns the count and total size of the leading batches that fit into `room` bytes, but at least one batch.
-fn batches_that_fit(headers: &[BatchHeader], room: u64) -> (usize, usize) {
-    let (mut count, mut size) = (0, 0);
-    for header in headers {
-        if count > 0 && (size + header.size()) as u64 > room {
-            break;
-        }
-        (count, size) = (count + 1, size + header.size());
-    }
-    (count, size)
 }

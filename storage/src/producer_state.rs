@@ -14,8 +14,9 @@ pub use snapshot::SnapshotError;
 
 use protocol::{
     error_code::ErrorCode,
-    ids::{Offset, ProducerEpoch, ProducerId, Sequence, WallMillis},
-    record_batch::BatchHeader,
+    ids::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMillis},
+    record_batch::{BatchHeader, EndTransactionMarker},
+    transaction::{ProducerIdAndEpoch, TransactionVersion},
 };
 use std::collections::BTreeMap;
 
@@ -23,22 +24,39 @@ use std::collections::BTreeMap;
 /// may have in flight (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
 pub const BATCHES_RETAINED: usize = 5;
 
-/// The leader epoch of the transaction coordinator that wrote a marker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct CoordinatorEpoch(pub i32);
-
-impl CoordinatorEpoch {
-    /// The value before any marker is seen.
-    pub const UNKNOWN: Self = Self(-1);
+/// The writer of the batches that a leader appends, and the transaction protocol that it speaks. It determines which
+/// rules apply (Kafka's `AppendOrigin`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AppendSource {
+    /// A producer. Its epoch and sequence numbers are checked, and duplicates are detected.
+    Client(TransactionVersion),
+    /// A coordinator, with markers or a group's offsets, or an administrator who aborts a transaction. These batches
+    /// have no sequence numbers, so only their epochs are checked.
+    Coordinator(TransactionVersion),
 }
 
-/// The decoded COMMIT or ABORT marker of a control batch.
+/// A transaction that has records in the partition, and no marker yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EndTransactionMarker {
-    /// `true` for COMMIT, `false` for ABORT.
-    pub committed: bool,
-    /// The epoch of the coordinator that wrote the marker.
-    pub coordinator_epoch: CoordinatorEpoch,
+pub struct OpenTransaction {
+    /// The producer, in the latest epoch in which it wrote.
+    pub producer: ProducerIdAndEpoch,
+    /// The offset of the transaction's first record.
+    pub first_offset: Offset,
+    /// The largest timestamp of the transaction's last batch.
+    pub last_timestamp: WallMillis,
+}
+
+/// A transaction whose records `read_committed` consumers skip: an entry of the transaction index (`AbortedTxn`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AbortedTransaction {
+    /// The producer that wrote the records.
+    pub producer_id: ProducerId,
+    /// The offset of the transaction's first record.
+    pub first_offset: Offset,
+    /// The offset of its ABORT marker.
+    pub last_offset: Offset,
+    /// The offset below which all transactions were complete after that marker.
+    pub last_stable_offset: Offset,
 }
 
 /// The sequence numbers and offsets of an appended batch, retained for duplicate detection.
@@ -186,15 +204,26 @@ pub enum ProducerError {
         /// The batch's producer id.
         producer_id: ProducerId,
     },
+    /// `TRANSACTION_COORDINATOR_FENCED`: a newer coordinator has written a marker for this producer.
+    #[error("marker for producer {producer_id} has coordinator epoch {coordinator_epoch} after epoch {current}")]
+    CoordinatorFenced {
+        /// The marker's producer id.
+        producer_id: ProducerId,
+        /// The marker's coordinator epoch.
+        coordinator_epoch: CoordinatorEpoch,
+        /// The coordinator epoch of the producer's last marker.
+        current: CoordinatorEpoch,
+    },
 }
 
 impl ProducerError {
-    /// Returns the error code for the produce response.
+    /// Returns the error code for the Produce or WriteTxnMarkers response.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             Self::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
             Self::InvalidTransactionState { .. } => ErrorCode::InvalidTxnState,
+            Self::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
         }
     }
 }
@@ -224,11 +253,47 @@ pub struct ProducerState {
 #[derive(Clone, Copy)]
 struct PendingState {
     producer_epoch: ProducerEpoch,
+    coordinator_epoch: CoordinatorEpoch,
     last_sequence: Sequence,
     in_transaction: bool,
     /// Whether the producer had no state before this append. Its state may have expired, so any sequence number is
     /// accepted (KIP-360).
     unknown: bool,
+}
+
+impl PendingState {
+    fn after(self, header: &BatchHeader, marker: Option<EndTransactionMarker>) -> Self {
+        let keeps_sequence = header.is_control() && header.producer_epoch == self.producer_epoch;
+        Self {
+            producer_epoch: header.producer_epoch,
+            coordinator_epoch: marker.map_or(self.coordinator_epoch, |marker| marker.coordinator_epoch),
+            last_sequence: if keeps_sequence { self.last_sequence } else { header.last_sequence() },
+            in_transaction: header.is_transactional() && !header.is_control(),
+            unknown: self.unknown,
+        }
+    }
+
+    /// Checks the epochs of a marker. Under TV2 the end of a transaction bumps the producer epoch, so a marker in the
+    /// epoch of an open transaction is a late copy of the previous one (KIP-1228). Without an open transaction it is a
+    /// harmless retry (KAFKA-19999). The last epoch cannot be bumped.
+    fn check_marker(
+        self,
+        header: &BatchHeader,
+        marker: EndTransactionMarker,
+        version: TransactionVersion,
+    ) -> Result<(), ProducerError> {
+        let (producer_id, producer_epoch, current) = (header.producer_id, header.producer_epoch, self.producer_epoch);
+        let is_late = version.bumps_epoch() && self.in_transaction && producer_epoch == current && current.0 < i16::MAX;
+        // Mutant T04: the late marker ends the producer's next transaction (KAFKA-19446).
+        if producer_epoch < current || runtime::mutated!("T04", is_late, false) {
+            return Err(ProducerError::InvalidProducerEpoch { producer_id, producer_epoch, current });
+        }
+        let (coordinator_epoch, current) = (marker.coordinator_epoch, self.coordinator_epoch);
+        if coordinator_epoch < current {
+            return Err(ProducerError::CoordinatorFenced { producer_id, coordinator_epoch, current });
+        }
+        Ok(())
+    }
 }
 
 impl ProducerState {
@@ -257,35 +322,49 @@ impl ProducerState {
         self.producers.iter().map(|(id, entry)| (*id, entry))
     }
 
-    /// Validates a producer's batches against this state and the earlier batches of the same append, without changing
-    /// the state. If one batch is a duplicate, the whole append counts as one (as in
+    /// Whether the producer has an open transaction, and last wrote in exactly this epoch
+    /// (`UnifiedLog.hasOngoingTransaction`).
+    pub fn has_open_transaction(&self, producer: ProducerIdAndEpoch) -> bool {
+        let entry = self.producers.get(&producer.id);
+        entry.is_some_and(|entry| entry.transaction_first_offset.is_some() && entry.producer_epoch == producer.epoch)
+    }
+
+    /// Iterates over the open transactions, earliest first. The first one holds back the last stable offset.
+    pub fn open_transactions(&self) -> impl Iterator<Item = OpenTransaction> + '_ {
+        self.ongoing.iter().map(|(&first_offset, &id)| {
+            let ProducerEntry { producer_epoch: epoch, last_timestamp, .. } = self.producers[&id];
+            OpenTransaction { producer: ProducerIdAndEpoch { id, epoch }, first_offset, last_timestamp }
+        })
+    }
+
+    /// Validates batches, each with its marker if it has one, against this state and the earlier batches of the same
+    /// append, without changing the state. If one batch is a duplicate, the whole append counts as one (as in
     /// `UnifiedLog.analyzeAndValidateProducerState`; a produce request has one batch per partition).
     ///
     /// # Errors
     /// The rule that the first rejected batch violates.
-    pub fn check(&self, headers: &[BatchHeader]) -> Result<AppendDecision, ProducerError> {
-        if let [header] = headers {
-            return if header.has_producer_id() {
-                self.check_one(header, self.pending(header.producer_id))
-            } else {
-                Ok(AppendDecision::Append)
-            };
-        }
+    pub fn check<'a>(
+        &self,
+        source: AppendSource,
+        batches: impl Iterator<Item = (&'a BatchHeader, Option<EndTransactionMarker>)>,
+    ) -> Result<AppendDecision, ProducerError> {
+        let mut batches = batches.filter(|(header, _)| header.has_producer_id()).peekable();
         let mut touched: BTreeMap<ProducerId, PendingState> = BTreeMap::new();
-        for header in headers.iter().filter(|header| header.has_producer_id()) {
+        while let Some((header, marker)) = batches.next() {
             let producer_id = header.producer_id;
             let pending = touched.get(&producer_id).copied().unwrap_or_else(|| self.pending(producer_id));
-            match self.check_one(header, pending)? {
-                AppendDecision::Append => {
-                    let after = PendingState {
-                        producer_epoch: header.producer_epoch,
-                        last_sequence: header.last_sequence(),
-                        in_transaction: header.is_transactional(),
-                        unknown: pending.unknown,
-                    };
-                    touched.insert(producer_id, after);
-                }
-                duplicate @ AppendDecision::Duplicate(_) => return Ok(duplicate),
+            if let AppendSource::Client(_) = source
+                && let Some(duplicate) = self.producers.get(&producer_id).and_then(|entry| entry.find_duplicate(header))
+            {
+                return Ok(AppendDecision::Duplicate(duplicate));
+            }
+            match (source, marker) {
+                (AppendSource::Coordinator(version), Some(marker)) => pending.check_marker(header, marker, version)?,
+                _ => self.check_data(source, header, pending)?,
+            }
+            // The usual append has one batch, and allocates nothing.
+            if batches.peek().is_some() {
+                touched.insert(producer_id, pending.after(header, marker));
             }
         }
         Ok(AppendDecision::Append)
@@ -295,51 +374,64 @@ impl ProducerState {
         let entry = self.producers.get(&producer_id).unwrap_or(&ProducerEntry::NEW);
         PendingState {
             producer_epoch: entry.producer_epoch,
+            coordinator_epoch: entry.coordinator_epoch,
             last_sequence: entry.last_sequence(),
             in_transaction: entry.transaction_first_offset.is_some(),
             unknown: entry.producer_epoch == ProducerEpoch::NONE,
         }
     }
 
-    fn check_one(&self, header: &BatchHeader, pending: PendingState) -> Result<AppendDecision, ProducerError> {
-        let (producer_id, producer_epoch, got) = (header.producer_id, header.producer_epoch, header.base_sequence);
-        if let Some(duplicate) = self.producers.get(&producer_id).and_then(|entry| entry.find_duplicate(header)) {
-            return Ok(AppendDecision::Duplicate(duplicate));
-        }
-        if producer_epoch < pending.producer_epoch {
-            let current = pending.producer_epoch;
+    fn check_data(
+        &self,
+        source: AppendSource,
+        header: &BatchHeader,
+        pending: PendingState,
+    ) -> Result<(), ProducerError> {
+        let (producer_id, producer_epoch, current) =
+            (header.producer_id, header.producer_epoch, pending.producer_epoch);
+        if producer_epoch < current {
             return Err(ProducerError::InvalidProducerEpoch { producer_id, producer_epoch, current });
         }
-        let in_order = if self.end_offset == Offset::ZERO && pending.producer_epoch == ProducerEpoch::NONE {
-            // No producer can have expired from a partition that never held a record, so a non-zero sequence means that
-            // an earlier batch is missing (KAFKA-15591).
-            got == Sequence(0)
-        } else if producer_epoch == pending.producer_epoch {
-            pending.unknown || got == pending.last_sequence.plus(1)
-        } else {
-            got == Sequence(0) || pending.producer_epoch == ProducerEpoch::NONE
-        };
-        if !in_order {
-            let last = if producer_epoch == pending.producer_epoch { pending.last_sequence } else { Sequence::NONE };
-            return Err(ProducerError::OutOfOrderSequence { producer_id, last, got });
+        if let AppendSource::Client(version) = source
+            && !self.is_in_sequence(version, header, pending)
+        {
+            let last = if producer_epoch == current { pending.last_sequence } else { Sequence::NONE };
+            return Err(ProducerError::OutOfOrderSequence { producer_id, last, got: header.base_sequence });
         }
         if pending.in_transaction && !header.is_transactional() {
             return Err(ProducerError::InvalidTransactionState { producer_id });
         }
-        Ok(AppendDecision::Append)
+        Ok(())
     }
 
-    /// Applies a batch that is in the log, with its final offsets. `marker` is the decoded marker of a control batch,
-    /// or `None` for an empty one. The batch is not validated again, because the leader has done that.
-    pub fn apply(&mut self, header: &BatchHeader, marker: Option<EndTransactionMarker>) {
-        if header.has_producer_id() {
-            if !header.is_control() {
-                self.apply_data(header);
-            } else if let Some(marker) = marker {
-                self.apply_marker(header, marker);
-            }
+    fn is_in_sequence(&self, version: TransactionVersion, header: &BatchHeader, pending: PendingState) -> bool {
+        let got = header.base_sequence;
+        if pending.producer_epoch == ProducerEpoch::NONE {
+            // A non-zero sequence means that an earlier batch is missing, unless the producer's state has expired. That
+            // cannot be in a partition that never held a record (KAFKA-15591), nor under TV2, where each transaction
+            // starts at sequence 0 and keeps the state while it is open (KAFKA-18202, mutant T06).
+            let starts_transaction = version.bumps_epoch() && header.is_transactional();
+            got == Sequence(0) || self.end_offset > Offset::ZERO && runtime::mutated!("T06", !starts_transaction, true)
+        } else if header.producer_epoch == pending.producer_epoch {
+            pending.unknown || got == pending.last_sequence.plus(1)
+        } else {
+            got == Sequence(0)
         }
+    }
+
+    /// Applies a batch that is in the log, with its final offsets, and returns the transaction that it aborts. `marker`
+    /// is the decoded marker of a control batch, or `None` for an empty one. The batch is not validated again, because
+    /// the leader has done that.
+    pub fn apply(&mut self, header: &BatchHeader, marker: Option<EndTransactionMarker>) -> Option<AbortedTransaction> {
         self.end_offset = header.next_offset();
+        if !header.has_producer_id() {
+            return None;
+        }
+        if header.is_control() {
+            return self.apply_marker(header, marker?);
+        }
+        self.apply_data(header);
+        None
     }
 
     fn apply_data(&mut self, header: &BatchHeader) {
@@ -358,19 +450,23 @@ impl ProducerState {
         }
     }
 
-    fn apply_marker(&mut self, header: &BatchHeader, marker: EndTransactionMarker) {
+    fn apply_marker(&mut self, header: &BatchHeader, marker: EndTransactionMarker) -> Option<AbortedTransaction> {
         let entry = self.producers.entry(header.producer_id).or_insert(ProducerEntry::NEW);
         entry.update_epoch(header.producer_epoch);
         entry.coordinator_epoch = marker.coordinator_epoch;
         entry.last_timestamp = header.max_timestamp;
-        if let Some(first_offset) = entry.transaction_first_offset.take() {
-            self.ongoing.remove(&first_offset);
-            self.unreplicated.insert(first_offset, header.last_offset());
-        }
+        let (first_offset, last_offset) = (entry.transaction_first_offset.take()?, header.last_offset());
+        self.ongoing.remove(&first_offset);
+        self.unreplicated.insert(first_offset, last_offset);
+        let last_stable_offset = self.ongoing.keys().next().copied().unwrap_or(header.next_offset());
+        let aborted =
+            AbortedTransaction { producer_id: header.producer_id, first_offset, last_offset, last_stable_offset };
+        (!marker.result.is_commit()).then_some(aborted)
     }
 
     /// Returns the state as of an earlier offset, for a replica whose log starts there. It omits the producers whose
-    /// retained batches are all at or above `offset`: that replica learns of them from its log.
+    /// retained batches are all at or above `offset`, unless their open transaction began below it: that replica learns
+    /// of them from its log. There a transaction that has ended since starts at its first batch from `offset` on.
     #[must_use]
     pub fn below(&self, offset: Offset) -> Self {
         let mut state = Self::new(offset);
@@ -378,8 +474,12 @@ impl ProducerState {
             let mut batches = RecentBatches::EMPTY;
             let earlier = entry.batches.as_slice().iter().filter(|batch| batch.last_offset < offset);
             earlier.for_each(|batch| batches.push(*batch));
-            let Some(last_timestamp) = batches.as_slice().last().map(|batch| batch.timestamp) else { continue };
             let transaction_first_offset = entry.transaction_first_offset.filter(|first| *first < offset);
+            let last_timestamp = match (batches.as_slice().last(), transaction_first_offset) {
+                (Some(batch), _) => batch.timestamp,
+                (None, Some(_)) => entry.last_timestamp,
+                (None, None) => continue,
+            };
             state.ongoing.extend(transaction_first_offset.map(|first| (first, *producer_id)));
             let entry = ProducerEntry { last_timestamp, transaction_first_offset, batches, ..*entry };
             state.producers.insert(*producer_id, entry);
@@ -400,9 +500,14 @@ impl ProducerState {
         [undecided, unreplicated].into_iter().flatten().fold(high_watermark, Offset::min)
     }
 
-    /// Removes the completed transactions whose markers are below `offset`, which must be safe from truncation.
+    /// Removes the earliest completed transactions, up to the first whose marker is not below `offset`, which must be
+    /// safe from truncation. The later ones cannot hold back the last stable offset before that one is removed.
     pub fn remove_transactions_below(&mut self, offset: Offset) {
-        self.unreplicated.retain(|_, last| *last >= offset);
+        while let Some(earliest) = self.unreplicated.first_entry()
+            && *earliest.get() < offset
+        {
+            earliest.remove();
+        }
     }
 
     /// Removes the producers that have been idle for `expiration_ms` and have no open transaction.

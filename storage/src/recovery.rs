@@ -10,7 +10,7 @@
 //! Recovery emits the batches that it finds as events, because a crash can undo a truncation that was not synced.
 //!
 //! `broker/src/partitions/loading.rs` decides which logs need recovery. [`leftovers`] completes interrupted operations,
-//! [`scan`] validates the batches, and [`epochs`] and [`producers`] rebuild the derived state.
+//! [`scan`] validates the batches, and [`epochs`], [`producers`] and [`transactions`] rebuild the derived state.
 
 mod corruption;
 mod epochs;
@@ -18,11 +18,12 @@ mod leftovers;
 mod producers;
 mod scan;
 mod survey;
+mod transactions;
 mod validation;
 
 pub use leftovers::{is_unrecovered, mark_corrupt, mark_unrecovered};
 pub(crate) use leftovers::{mark_gaps, mark_truncated, unmark_truncated};
-pub(crate) use producers::{end_transaction_marker, latest_snapshot, load_producers};
+pub(crate) use producers::{latest_snapshot, load_producers, read_snapshot};
 
 use crate::{
     config::LogConfig,
@@ -198,6 +199,7 @@ async fn load(
         is_truncated: false,
         missing: Vec::new(),
         orphans: Vec::new(),
+        transaction_indexes: BTreeSet::new(),
         segments: Vec::new(),
         epochs: LeaderEpochs::default(),
         snapshots: BTreeSet::new(),
@@ -231,6 +233,7 @@ fn emit_recovered(partition: TopicPartition, header: &BatchHeader) {
         producer_id: header.producer_id,
         producer_epoch: header.producer_epoch,
         base_sequence: header.base_sequence,
+        kind: crate::event::BatchKind::of(header, None),
     });
 }
 
@@ -282,6 +285,8 @@ struct LogLoader {
     missing: Vec<Gap>,
     /// Index files whose segments do not exist.
     orphans: Vec<(Offset, String)>,
+    /// The base offsets of the segments that have a transaction index or its checksum file.
+    transaction_indexes: BTreeSet<Offset>,
 }
 
 /// A loaded log, with the truncation and directory changes that must still be made durable.
@@ -394,6 +399,7 @@ impl LogLoader {
         };
         unsynced.into_iter().for_each(|(min_end_offset, file)| log.durability.register_aux_file(min_end_offset, file));
         log.mark_if_below_checkpoint()?;
+        log.rebuild_transaction_indexes(now)?;
         // A crashed process may have created or deleted files without an fsync of the directory. A power loss could
         // then lose a new segment with all its flushed records, or restore truncated segments after newer records.
         let dir_changed = log.restore_producers(now)? || self.dir_changed || !self.is_clean;
@@ -469,7 +475,10 @@ impl LogLoader {
                     }
                     Err(error) => return Err(error.into()),
                 }
+                self.open_transaction_index(&mut segment)?;
                 self.close_segment(&mut segment, end_offset)?;
+            } else {
+                self.open_transaction_index(&mut segment)?;
             }
             segment.end_offset = end_offset;
             self.segments.push(segment);
@@ -511,6 +520,8 @@ impl LogLoader {
         let mut segment = Segment::open(&self.disk, &self.directory, base, OpenMode::Existing, self.now)?;
         let opened = segment.load_indexes(&self.disk, self.gaps)?;
         if opened {
+            self.open_transaction_index(&mut segment)?;
+            segment.load_transaction_index()?;
             self.segments.push(segment);
         } else {
             tracing::warn!(

@@ -1,7 +1,12 @@
 //! A log segment: the file `<base offset>.log`, which holds consecutive record batches, and its indexes.
 //!
-//! A lookup uses an index and then scans batch headers. The indexes are only hints: if one disagrees with the log file,
-//! the segment is scanned from its start.
+//! A lookup uses an index and then scans batch headers. The offset and time indexes are only hints: if one disagrees
+//! with the log file, the segment is scanned from its start.
+
+mod headers;
+mod index_files;
+
+pub(crate) use headers::HeaderIterator;
 
 use crate::{
     config::LogConfig,
@@ -9,20 +14,22 @@ use crate::{
     gap_index::{GAP_INDEX, GapIndex},
     offset_index::OffsetIndex,
     time_index::{TimeIndex, TimestampOffset},
+    transaction_index::{TXN_CHECKSUM, TXN_INDEX, TransactionIndex},
 };
 use protocol::{
     ids::{Offset, WallMillis},
-    record_batch::{BatchHeader, HEADER_BYTES},
+    record_batch::BatchHeader,
 };
 use runtime::disk::{Disk, File, OpenMode};
-use std::{collections::VecDeque, io, sync::Arc};
+use std::{collections::VecDeque, sync::Arc};
 
+/// The suffixes of a segment's index files, in the order in which they are renamed and deleted. The offset index comes
+/// first: if it is missing, recovery scans the segment, and notices that the gap index or transaction index is missing.
+pub(crate) const INDEX_SUFFIXES: [&str; 5] = ["index", "timeindex", GAP_INDEX, TXN_INDEX, TXN_CHECKSUM];
 /// The number of most recent batches whose positions are cached, so that tail reads need no index lookup or scan.
 const RECENT_MAX: usize = 128;
 /// A segment that cannot roll until it is flushed may always grow to this size.
 const HARD_LIMIT_BYTES_MIN: u64 = 32 << 20;
-/// The read size of a header scan.
-const HEADER_BUFFER_BYTES: usize = 4096;
 
 /// The offset range and the file range of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +67,7 @@ pub(crate) struct Segment {
     pub offset_index: OffsetIndex,
     pub time_index: TimeIndex,
     pub gap_index: GapIndex,
+    pub transaction_index: TransactionIndex,
     /// The largest timestamp in the segment, and its offset.
     pub largest: TimestampOffset,
     /// The first batch's largest timestamp, from which `segment.ms` is measured.
@@ -80,6 +88,11 @@ pub(crate) fn corrupt(stem: &str, position: u64, reason: impl ToString) -> LogEr
 /// Returns the path of a segment's files without the suffix.
 pub(crate) fn stem(directory: &str, base_offset: Offset) -> String {
     format!("{directory}/{:020}", base_offset.0)
+}
+
+/// Returns the suffixes of all files of a segment, in the order in which they are deleted.
+pub(crate) fn suffixes() -> impl Iterator<Item = &'static str> {
+    ["log"].into_iter().chain(INDEX_SUFFIXES)
 }
 
 impl Segment {
@@ -121,6 +134,7 @@ impl Segment {
             offset_index: OffsetIndex::new(base_offset),
             time_index: TimeIndex::new(base_offset),
             gap_index: GapIndex::default(),
+            transaction_index: TransactionIndex::default(),
             largest: TimestampOffset::NONE,
             first_timestamp: None,
             created: now,
@@ -150,6 +164,22 @@ impl Segment {
         &self.stem
     }
 
+    /// Whether this closed segment has a file with this suffix.
+    pub fn has_file(&self, suffix: &str) -> bool {
+        match suffix {
+            GAP_INDEX => self.gap_index.is_stored(),
+            TXN_INDEX => self.transaction_index.is_stored(),
+            TXN_CHECKSUM => self.transaction_index.has_markers(),
+            _ => true,
+        }
+    }
+
+    /// Returns a checksum that identifies the last batch, and so all batches: logs that have the same offset in the
+    /// same leader epoch are equal below it.
+    pub fn last_batch_checksum(&self) -> u32 {
+        self.gap_index.last_batch_checksum().unwrap_or(0)
+    }
+
     /// Returns whether this process recently wrote the batch at `position`.
     pub fn is_recently_written(&self, position: u64) -> bool {
         position >= self.size_at_open && self.recent.front().is_some_and(|oldest| position >= oldest.position)
@@ -176,6 +206,9 @@ impl Segment {
         }
         self.bytes_since_index += size;
         self.gap_index.on_append(header, position, header.base_offset > self.end_offset);
+        if header.is_control() {
+            self.transaction_index.on_marker();
+        }
         if self.recent.len() == RECENT_MAX {
             self.recent.pop_front();
         }
@@ -203,6 +236,7 @@ impl Segment {
             || (self.offset_index.len() as u64 + 1) * 8 > config.segment_index_bytes
             || (self.time_index.len() as u64 + 2) * 12 > config.segment_index_bytes
             || self.gap_index.bytes_in_memory() > config.segment_index_bytes
+            || self.transaction_index.bytes_in_memory() > config.segment_index_bytes
             || last_offset.0 - self.base_offset.0 > i64::from(i32::MAX)
     }
 
@@ -385,44 +419,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Closes the segment to appends and writes its indexes. Returns the index files for the caller to fsync.
-    pub fn close(&mut self, disk: &Disk) -> Result<Vec<File>, LogError> {
-        self.close_with_suffix(disk, "")
-    }
-
-    /// Like [`Self::close`], but the index file names carry `suffix` until [`Self::update_index_paths`] is called.
-    pub fn close_with_suffix(&mut self, disk: &Disk, suffix: &str) -> Result<Vec<File>, LogError> {
-        self.time_index.append(self.largest);
-        let (index, time_index) = (self.path("index") + suffix, self.path("timeindex") + suffix);
-        let stored =
-            self.offset_index.store(disk, index.clone()).map_err(|error| LogError::io("write", index, error))?;
-        let path = time_index.clone();
-        let stored_times =
-            self.time_index.store(disk, time_index).map_err(|error| LogError::io("write", path, error))?;
-        let path = self.path(GAP_INDEX) + suffix;
-        let stored_gaps = self.gap_index.store(disk, &path)?;
-        self.recent = VecDeque::new();
-        Ok([stored, stored_times].into_iter().chain(stored_gaps).collect())
-    }
-
-    /// Points the indexes at their final paths after the files were renamed.
-    pub fn update_index_paths(&mut self) {
-        self.offset_index.set_path(self.path("index"));
-        self.time_index.moved_to(self.path("timeindex"));
-    }
-
-    /// Writes the indexes to their files for a clean shutdown, and keeps them in memory.
-    pub fn write_indexes(&mut self, disk: &Disk) -> Result<Vec<File>, LogError> {
-        self.time_index.append(self.largest);
-        let (index, time_index) = (self.path("index"), self.path("timeindex"));
-        let written = self.offset_index.write(disk, &index).map_err(|error| LogError::io("write", index, error))?;
-        let written_times =
-            self.time_index.write(disk, &time_index).map_err(|error| LogError::io("write", time_index, error))?;
-        let written_gaps = self.gap_index.write(disk, &self.path(GAP_INDEX))?;
-        Ok([written, written_times].into_iter().chain(written_gaps).collect())
-    }
-
-    /// Clears the indexes and the derived state before the segment is scanned again.
+    /// Clears the derived state, except for the transaction index, before the segment is scanned again.
     pub fn reset(&mut self) {
         self.offset_index = OffsetIndex::new(self.base_offset);
         self.time_index = TimeIndex::new(self.base_offset);
@@ -457,48 +454,6 @@ impl Segment {
         Ok(())
     }
 
-    /// Loads the indexes that a clean shutdown or a roll wrote into memory, and scans the batches after the last entry.
-    /// Returns `false` if the index files are missing or do not match the log file.
-    pub fn load_indexes(&mut self, disk: &Disk, gaps: bool) -> Result<bool, LogError> {
-        let end = self.size;
-        self.gap_index = if gaps { GapIndex::load(disk, &self.stem, end)? } else { GapIndex::default() };
-        let offsets = if_present(OffsetIndex::load(disk, &self.path("index"), self.base_offset, end));
-        let times = if_present(TimeIndex::load(disk, &self.path("timeindex"), self.base_offset));
-        let offsets = offsets.map_err(|error| LogError::io("read", self.path("index"), error))?;
-        let times = times.map_err(|error| LogError::io("read", self.path("timeindex"), error))?;
-        let (Some(offset_index), Some(time_index)) = (offsets, times) else { return Ok(false) };
-        (self.offset_index, self.time_index) = (offset_index, time_index);
-        let scanned = self.scan_tail(end, gaps);
-        match scanned {
-            Ok(()) => Ok(true),
-            Err(LogError::Corrupt { .. }) => Ok(false),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Like [`Self::load_indexes`], but for a closed segment, whose indexes are searched on disk. Also returns `false`
-    /// if the last batch ends after `end_offset`, the base offset of the next segment.
-    pub fn open_indexes(&mut self, disk: &Disk, end_offset: Offset, gaps: bool) -> Result<bool, LogError> {
-        let end = self.size;
-        if gaps {
-            self.gap_index = GapIndex::open(disk, &self.stem)?;
-        }
-        let (index, time_index) = (self.path("index"), self.path("timeindex"));
-        let offsets = if_present(OffsetIndex::open(disk, index.clone(), self.base_offset, end));
-        let times = if_present(TimeIndex::open(disk, time_index.clone(), self.base_offset, end_offset));
-        let offsets = offsets.map_err(|error| LogError::io("read", index, error))?;
-        let times = times.map_err(|error| LogError::io("read", time_index, error))?;
-        let (Some(offset_index), Some(time_index)) = (offsets, times) else { return Ok(false) };
-        (self.offset_index, self.time_index) = (offset_index, time_index);
-        let scanned = self.scan_tail(end, gaps);
-        self.recent = VecDeque::new();
-        match scanned {
-            Ok(()) => Ok(self.end_offset <= end_offset),
-            Err(LogError::Corrupt { .. }) => Ok(false),
-            Err(error) => Err(error),
-        }
-    }
-
     /// Determines the end offset and the largest timestamp by scanning from the last index entries.
     pub fn scan_tail(&mut self, end: u64, gaps: bool) -> Result<(), LogError> {
         let indexed = self.offset_index.last().map_err(|error| LogError::io("read", self.path("index"), error))?;
@@ -529,69 +484,9 @@ impl Segment {
     }
 }
 
-/// Maps `NotFound` to `None`.
-fn if_present<T>(result: io::Result<Option<T>>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result,
-    }
-}
-
 impl BatchSpan {
     pub fn new(header: &BatchHeader, position: u64) -> Self {
         let end = position + header.size() as u64;
         Self { base_offset: header.base_offset, next_offset: header.next_offset(), position, end }
-    }
-}
-
-/// A buffered iterator over the batch headers of a segment file.
-pub(crate) struct HeaderIterator {
-    file: File,
-    stem: Arc<str>,
-    position: u64,
-    end: u64,
-    buffer: [u8; HEADER_BUFFER_BYTES],
-    buffered_at: u64,
-    buffered: usize,
-}
-
-impl HeaderIterator {
-    /// Creates an iterator over the batches of `file` between two positions.
-    pub fn new(file: File, stem: Arc<str>, position: u64, end: u64) -> Self {
-        Self { file, stem, position, end, buffer: [0; HEADER_BUFFER_BYTES], buffered_at: 0, buffered: 0 }
-    }
-
-    /// Returns the next batch's header and position, or `None` at the end.
-    ///
-    /// # Errors
-    /// `Corrupt` if the header is invalid or the batch is incomplete.
-    pub fn next(&mut self) -> Result<Option<(BatchHeader, u64)>, LogError> {
-        let position = self.position;
-        if position >= self.end {
-            return Ok(None);
-        }
-        let header = BatchHeader::parse(self.bytes_at(position)?);
-        let header = header.map_err(|error| corrupt(&self.stem, position, error))?;
-        let end = position + header.size() as u64;
-        if end > self.end || header.last_offset_delta < 0 {
-            return Err(corrupt(&self.stem, position, format!("batch of {} bytes is incomplete", header.size())));
-        }
-        self.position = end;
-        Ok(Some((header, position)))
-    }
-
-    /// Returns the buffered bytes from `position` on: at least one header's worth, unless the range ends first.
-    fn bytes_at(&mut self, position: u64) -> Result<&[u8], LogError> {
-        let wanted = (self.end - position).min(HEADER_BYTES as u64) as usize;
-        let covered =
-            position >= self.buffered_at && position + wanted as u64 <= self.buffered_at + self.buffered as u64;
-        if !covered {
-            let length = (self.end - position).min(HEADER_BUFFER_BYTES as u64) as usize;
-            let read = self.file.read_at(&mut self.buffer[..length], position);
-            let read = read.map_err(|error| LogError::io("read", format!("{}.log", self.stem), error))?;
-            (self.buffered_at, self.buffered) = (position, read);
-        }
-        let from = (position - self.buffered_at) as usize;
-        Ok(&self.buffer[from..self.buffered])
     }
 }

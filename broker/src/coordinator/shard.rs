@@ -8,6 +8,10 @@
 //! operation, the shard is reloaded. A response that depends on other clients, such as that of JoinGroup, is held until
 //! a later operation or a timeout completes it.
 
+mod transactions;
+
+pub use transactions::TransactionalShard;
+
 use super::{
     CoordinatorShard, ShardContext, ShardEffects,
     loading::{self, ReplayedLog, ShardLoadError},
@@ -94,6 +98,11 @@ pub struct CommitBarrier {
 pub type UncommittedResult<T> = Result<(T, CommitBarrier), ErrorCode>;
 
 impl CommitBarrier {
+    /// Returns the offset after the last record that the operation could observe.
+    pub fn end(&self) -> Offset {
+        self.end
+    }
+
     /// Waits until all records that the operation could observe are committed.
     ///
     /// # Errors
@@ -372,16 +381,20 @@ impl<S: CoordinatorShard> Shard<S> {
     ) -> Result<(), ErrorCode> {
         let batch = batch.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
         let header = BatchHeader::parse(&batch).expect("the batch was just built");
-        match active.replica.append_in_epoch(self.context.leader_epoch, &mut BytesMut::from(batch), header) {
-            Ok(appended) => {
-                active.written_end = appended.last_offset.plus(1);
-                S::on_batch_appended(&self.context, appended.base_offset..active.written_end, records);
-                Ok(())
-            }
-            Err(AppendError::Rejected(rejection)) => Err(error_code_for(rejection)),
-            Err(AppendError::Log(error)) => {
+        let appended = active.replica.append_in_epoch(self.context.leader_epoch, &mut BytesMut::from(batch), header);
+        let appended = appended.map_err(|error| self.append_error_code(error))?;
+        active.written_end = appended.last_offset.plus(1);
+        S::on_batch_appended(&self.context, appended.base_offset..active.written_end, records);
+        Ok(())
+    }
+
+    fn append_error_code(&self, error: AppendError) -> ErrorCode {
+        match error {
+            AppendError::Rejected(rejection) => error_code_for(rejection),
+            AppendError::Log(storage::AppendError::Producer(_)) => error.error_code(),
+            AppendError::Log(error) => {
                 tracing::error!(partition = %self.context.tp, %error, "{} failed to append records", S::NAME);
-                Err(ErrorCode::CoordinatorNotAvailable)
+                ErrorCode::CoordinatorNotAvailable
             }
         }
     }
@@ -406,5 +419,7 @@ fn error_code_for(rejection: AppendRejection) -> ErrorCode {
     match rejection {
         AppendRejection::NotLeader | AppendRejection::Offline => ErrorCode::NotCoordinator,
         AppendRejection::NotEnoughReplicas { .. } => ErrorCode::CoordinatorNotAvailable,
+        // The client retries with the same coordinator, which verifies the transaction again.
+        AppendRejection::Unverified => ErrorCode::CoordinatorLoadInProgress,
     }
 }

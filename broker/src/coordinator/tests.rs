@@ -1,12 +1,18 @@
 //! Tests of the coordinator runtime with a shard that is not a group: a counter.
 
 use super::*;
+use crate::partition::transactions::TransactionMarker;
 use crate::partitions::tests::{Fixture, leader_change, run};
 use metadata::{
     delta::Delta,
     record::{ConfigResource, Record},
 };
-use protocol::{coordinator::Ticket, error_code::ErrorCode};
+use protocol::{
+    coordinator::Ticket,
+    error_code::ErrorCode,
+    ids::{CoordinatorEpoch, ProducerEpoch, ProducerId},
+    transaction::{ProducerIdAndEpoch, TransactionResult, TransactionVersion},
+};
 use runtime::time;
 use std::time::Duration;
 
@@ -19,6 +25,8 @@ struct Counter {
     waiting: Option<(MonotonicMillis, Ticket)>,
     /// Local state, which a reload loses.
     failed_appends: u8,
+    /// The sum of the open transaction.
+    pending: u8,
 }
 
 impl CoordinatorShard for Counter {
@@ -68,6 +76,22 @@ impl CoordinatorShard for Counter {
             Some((_, ticket)) => Effects { records: vec![1], responses: vec![(ticket, self.sum + 1)] },
             None => Effects::default(),
         }
+    }
+}
+
+impl TransactionalShard for Counter {
+    fn on_transactional_batch(
+        &mut self,
+        _: &ShardContext<Self>,
+        _: ProducerIdAndEpoch,
+        _: Range<Offset>,
+        records: &[u8],
+    ) {
+        self.pending += records.iter().sum::<u8>();
+    }
+
+    fn on_marker(&mut self, _: &ShardContext<Self>, marker: &TransactionMarker, _: Offset) {
+        self.sum += std::mem::take(&mut self.pending) * u8::from(marker.result.is_commit());
     }
 }
 
@@ -196,5 +220,56 @@ fn records_of_update_are_appended_once_partition_accepts_them() {
         broker.publish(leader_change(1, Some(2), &[2])).await;
         broker.publish(leader_change(1, Some(1), &[1])).await;
         assert_eq!(add(&broker.shard(), &[]).await, Ok((5, 0)));
+    });
+}
+
+fn producer(epoch: i16) -> ProducerIdAndEpoch {
+    ProducerIdAndEpoch { id: ProducerId(7), epoch: ProducerEpoch(epoch) }
+}
+
+/// Appends a record in a transaction, and runs `meanwhile` between the verification and the append.
+fn add_in_transaction(shard: &Shard<Counter>, epoch: i16, record: u8, meanwhile: impl FnOnce()) -> Option<ErrorCode> {
+    let guard = shard.writable_replica().unwrap().start_verification(producer(epoch)).unwrap();
+    meanwhile();
+    shard.execute_transactional(producer(epoch), &guard, |_, _| ((), vec![record])).err()
+}
+
+fn commit_transaction(shard: &Shard<Counter>, decided_at: i64) {
+    let marker = TransactionMarker {
+        producer: producer(1),
+        result: TransactionResult::Commit,
+        coordinator_epoch: CoordinatorEpoch(0),
+        version: TransactionVersion::V0,
+        decided_at: Some(Offset(decided_at)),
+    };
+    assert_eq!(shard.complete_transaction(&marker).err(), None);
+}
+
+#[test]
+fn repeated_marker_does_not_end_next_transaction() {
+    run(|| async {
+        let broker = CounterBroker::start().await;
+        let shard = broker.shard();
+        assert_eq!(add_in_transaction(&shard, 1, 2, || {}), None);
+        assert_eq!(add(&shard, &[]).await, Ok((0, 0)));
+        commit_transaction(&shard, 10);
+        assert_eq!(add_in_transaction(&shard, 1, 3, || {}), None);
+        commit_transaction(&shard, 10);
+        assert_eq!(add(&shard, &[]).await, Ok((2, 0)));
+        commit_transaction(&shard, 11);
+        assert_eq!(add(&shard, &[]).await, Ok((5, 0)));
+    });
+}
+
+#[test]
+fn transactional_write_applies_nothing_when_overtaken_by_marker_or_fenced() {
+    run(|| async {
+        let broker = CounterBroker::start().await;
+        let shard = broker.shard();
+        let overtaken = add_in_transaction(&shard, 1, 2, || commit_transaction(&shard, 10));
+        assert_eq!(overtaken, Some(ErrorCode::CoordinatorLoadInProgress));
+        assert_eq!(add_in_transaction(&shard, 0, 3, || {}), Some(ErrorCode::InvalidProducerEpoch));
+        commit_transaction(&shard, 11);
+        assert_eq!(add(&shard, &[]).await, Ok((0, 0)));
     });
 }

@@ -4,7 +4,7 @@
 //! A record that cannot be decoded is counted and skipped; it never prevents the coordinator from serving
 //! (`CoordinatorLoaderImpl`).
 
-use super::{CoordinatorConfig, OFFSETS_TOPIC, partition_for, topics::ClusterTopics, transactions::PendingCommits};
+use super::{CoordinatorConfig, OFFSETS_TOPIC, partition_for, topics::ClusterTopics};
 use crate::coordinator::{CoordinatorShard, Shard, ShardContext, ShardEffects, ShardLoadError};
 use crate::event::ReplicaEvent;
 use bytes::Bytes;
@@ -16,19 +16,18 @@ use metadata::record::ConfigResource;
 use protocol::{
     coordinator::CoordinatorTime,
     ids::{MonotonicMillis, Offset},
-    record_batch::{self, BatchHeader},
+    record_batch::{self, BatchHeader, EndTransactionMarker},
 };
 use runtime::{observe, sometimes};
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
-/// The groups, the counters and the open transactions of one replay.
+/// The groups and the counters of one replay.
 pub struct GroupLoader {
     groups: GroupShard,
     records: u64,
     skipped: u64,
     /// Tombstones for groups that have no earlier record left after compaction.
     orphan_tombstones: u64,
-    pending: PendingCommits,
 }
 
 impl CoordinatorShard for GroupShard {
@@ -42,12 +41,23 @@ impl CoordinatorShard for GroupShard {
 
     fn loader(context: &ShardContext<Self>) -> GroupLoader {
         let groups = GroupShard::new(context.config.groups.clone());
-        GroupLoader { groups, records: 0, skipped: 0, orphan_tombstones: 0, pending: PendingCommits::default() }
+        GroupLoader { groups, records: 0, skipped: 0, orphan_tombstones: 0 }
     }
 
     fn load(loader: &mut GroupLoader, header: &BatchHeader, records: Vec<record_batch::Record>) {
-        for record_batch::Record { key, value, .. } in loader.pending.replay(header, records) {
+        for record_batch::Record { key, value, .. } in records {
+            // Compaction empties or removes a marker only after the records of its transaction.
+            if header.is_control() {
+                if let Some(marker) = EndTransactionMarker::from_record(key.as_deref(), value.as_deref()) {
+                    loader.groups.end_transaction(header.producer_id, marker.result);
+                }
+                continue;
+            }
             match Record::decode(key.as_deref().unwrap_or_default(), value.as_deref()) {
+                Ok(record) if header.is_transactional() => {
+                    loader.records += 1;
+                    loader.groups.load_transactional(header.producer_id, record);
+                }
                 Ok(record) => {
                     loader.records += 1;
                     loader.orphan_tombstones += u64::from(value.is_none() && !loader.groups.has_loaded(record.group()));
@@ -67,7 +77,7 @@ impl CoordinatorShard for GroupShard {
         end: Offset,
         clock: CoordinatorTime,
     ) -> Result<(Self, Vec<Record>), ShardLoadError> {
-        let GroupLoader { mut groups, records, skipped, orphan_tombstones, .. } = loader;
+        let GroupLoader { mut groups, records, skipped, orphan_tombstones } = loader;
         let ShardContext { tp, leader_epoch, .. } = *context;
         if runtime::mutated!("S30", false, orphan_tombstones > 0) {
             return Err(ShardLoadError::Unreadable);
@@ -76,6 +86,7 @@ impl CoordinatorShard for GroupShard {
             tracing::warn!(partition = %tp, skipped, "group coordinator skipped undecodable records");
         }
         sometimes!(records > 0, "group coordinator loads records");
+        sometimes!(!groups.pending_offsets().is_empty(), "group coordinator loads pending offsets");
         sometimes!(orphan_tombstones > 0, "group coordinator loads a tombstone whose record was compacted away");
         tracing::debug!(partition = %tp, %leader_epoch, records, "group coordinator finished loading");
         observe::emit(|| ReplicaEvent::CoordinatorLoaded {

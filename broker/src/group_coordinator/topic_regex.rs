@@ -25,7 +25,7 @@ const STATES_BYTES_MAX: usize = 8 << 20;
 const UNICODE_CLASSES_MAX: usize = 64;
 
 /// A compiled subscription regex that matches whole topic names only.
-pub(super) struct TopicRegex {
+pub(crate) struct TopicRegex {
     dfa: DFA,
     states: Cache,
 }
@@ -33,14 +33,14 @@ pub(super) struct TopicRegex {
 impl TopicRegex {
     /// Returns whether `name` matches. Fails once the DFA states for the names matched so far exceed
     /// [`STATES_BYTES_MAX`].
-    pub(super) fn is_match(&mut self, name: &str) -> Result<bool, InvalidRegex> {
+    pub(crate) fn is_match(&mut self, name: &str) -> Result<bool, InvalidRegex> {
         let found = self.dfa.try_search_fwd(&mut self.states, &Input::new(name).anchored(Anchored::Yes));
         found.map(|found| found.is_some()).map_err(|_| invalid("it is too complex to match against all topic names"))
     }
 }
 
 /// Compiles `regex`. Fails if it is invalid or exceeds a limit.
-pub(super) fn compile(regex: &str) -> Result<TopicRegex, InvalidRegex> {
+pub(crate) fn compile(regex: &str) -> Result<TopicRegex, InvalidRegex> {
     // Parse it without the anchors first: an unbalanced `)` would escape them.
     let parsed = Parser::new().parse(regex).map_err(|error| invalid(error.kind()))?;
     let classes = ast::visit(&parsed, UnicodeClasses(Vec::new()))?;

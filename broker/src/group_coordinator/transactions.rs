@@ -1,85 +1,99 @@
-//! Pure. Replays transactional offset commits in a log that Kafka wrote. They take effect at their commit marker,
-//! unless a record at a higher offset has replaced them by then (`OffsetMetadataManager.replayEndTransactionMarker`).
-//! Aborted and open transactions have no effect.
+//! Offsets in transactions: passes transactional commits and transaction markers to a shard's groups
+//! (`GroupCoordinatorService.commitTransactionalOffsets` and `completeTransaction`).
 
-use bytes::Bytes;
-use protocol::{
-    ids::ProducerId,
-    record_batch::{BatchHeader, Record},
+use super::GroupCoordinator;
+use crate::coordinator::{Shard, ShardContext, TransactionalShard, UncommittedResult};
+use crate::event::OffsetsAction;
+use crate::event::ReplicaEvent;
+use crate::partition::transactions::{TransactionMarker, VerificationGuard};
+use groups::{
+    ids::GroupId,
+    record::Record,
+    shard::{Committer, GroupShard, PartitionCommit},
 };
-use std::collections::BTreeMap;
+use protocol::{
+    error_code::ErrorCode,
+    ids::{LeaderEpoch, Offset, PartitionIndex},
+    transaction::ProducerIdAndEpoch,
+};
+use runtime::{observe, sometimes, time::Instant};
+use std::ops::Range;
 
-/// The type in a control record's key, after its version (`ControlRecordType`).
-const ABORT: &[u8] = &[0, 0];
-const COMMIT: &[u8] = &[0, 1];
-
-/// The last record of each key in each open transaction.
-#[derive(Default)]
-pub(super) struct PendingCommits(BTreeMap<ProducerId, BTreeMap<Option<Bytes>, Record>>);
-
-impl PendingCommits {
-    /// Replays the next batch of the log, and returns the records that take effect with it.
-    pub fn replay(&mut self, header: &BatchHeader, records: Vec<Record>) -> Vec<Record> {
-        let effective = if header.is_control() {
-            let marker = records.first().and_then(|record| record.key.as_ref()?.get(2..4));
-            let ended = matches!(marker, Some(ABORT | COMMIT)).then(|| self.0.remove(&header.producer_id)).flatten();
-            ended.filter(|_| marker == Some(COMMIT)).unwrap_or_default().into_values().collect()
-        } else if header.is_transactional() {
-            let keyed = records.into_iter().map(|record| (record.key.clone(), record));
-            self.0.entry(header.producer_id).or_default().extend(keyed);
-            Vec::new()
-        } else {
-            records
-        };
-        for pending in self.0.values_mut() {
-            for record in &effective {
-                if pending.get(&record.key).is_some_and(|older| older.offset < record.offset) {
-                    pending.remove(&record.key);
-                }
-            }
-        }
-        effective
+impl GroupCoordinator {
+    /// Appends a marker to a partition of `__consumer_offsets` that this broker leads in `leader_epoch`, and commits or
+    /// drops the producer's pending offsets. The future waits until the marker is committed.
+    ///
+    /// # Errors
+    /// Those of [`Shard::complete_transaction`] and of `CommitBarrier::committed`.
+    pub fn complete_transaction(
+        &self,
+        partition: PartitionIndex,
+        leader_epoch: LeaderEpoch,
+        marker: TransactionMarker,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<(), ErrorCode>> + Send + use<> {
+        let shard = self.shards.shard(partition).filter(|shard| shard.context().leader_epoch == leader_epoch);
+        let appended = shard.ok_or(ErrorCode::NotCoordinator).and_then(|shard| shard.complete_transaction(&marker));
+        async move { appended?.1.committed(deadline).await }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use protocol::{
-        compression::Compression,
-        ids::{Offset, ProducerEpoch, Sequence, WallMillis},
-        record_batch::{BatchBuilder, records},
-    };
+impl Shard<GroupShard> {
+    /// Adds offsets to the transaction of `producer`. The result is that of [`GroupShard::commit`].
+    ///
+    /// # Errors
+    /// Those of [`Self::execute_transactional`].
+    pub fn commit_in_transaction(
+        &self,
+        producer: ProducerIdAndEpoch,
+        guard: &VerificationGuard,
+        group: &GroupId,
+        committer: &Committer,
+        commits: Vec<PartitionCommit>,
+    ) -> UncommittedResult<Result<Vec<ErrorCode>, ErrorCode>> {
+        self.execute_transactional(producer, guard, |groups, clock| {
+            let (codes, effects) = groups.commit(group, committer, commits, None, &self.topics(), clock);
+            sometimes!(codes.is_err(), "group rejects a transactional offset commit");
+            if codes.is_ok() {
+                self.context().report(|| OffsetsAction::CommitAccepted {
+                    group: group.clone(),
+                    member: committer.member.clone(),
+                    generation: committer.generation_or_member_epoch,
+                });
+            }
+            (codes, effects.records)
+        })
+    }
+}
 
-    /// The attributes of a batch, and the key of its one record.
-    type Batch = (i16, &'static [u8]);
-    const PLAIN: Batch = (0, b"key");
-    const TRANSACTIONAL: Batch = (0x10, b"key");
-    const ABORTS: Batch = (0x30, &[0, 0, 0, 0]);
-    const COMMITS: Batch = (0x30, &[0, 0, 0, 1]);
+impl ShardContext<GroupShard> {
+    /// Emits an action of this shard, if there is an observer.
+    pub(crate) fn report(&self, action: impl FnOnce() -> OffsetsAction) {
+        let (partition, leader_epoch) = (self.tp, self.leader_epoch);
+        observe::emit(|| ReplicaEvent::GroupOffsets { partition, leader_epoch, action: action() });
+    }
+}
 
-    fn effective_offsets(log: &[(i64, Batch)]) -> Vec<i64> {
-        let mut pending = PendingCommits::default();
-        let replayed = log.iter().zip(0..).flat_map(|(&(producer, (attributes, key)), offset)| {
-            let mut builder = BatchBuilder::new(Compression::None);
-            builder.push(WallMillis(0), Some(key), Some(b""), &[]);
-            let bytes = builder.finish(ProducerId(producer), ProducerEpoch(0), Sequence(0));
-            let record = Record { offset: Offset(offset), ..records(&bytes, 1 << 10).unwrap().remove(0) };
-            pending.replay(&BatchHeader { attributes, ..BatchHeader::parse(&bytes).unwrap() }, vec![record])
+impl TransactionalShard for GroupShard {
+    fn on_transactional_batch(
+        &mut self,
+        context: &ShardContext<Self>,
+        producer: ProducerIdAndEpoch,
+        Range { start: base_offset, end }: Range<Offset>,
+        records: &[Record],
+    ) {
+        context.report(|| OffsetsAction::Written { base_offset, end, producer, records: records.into() });
+        records.iter().for_each(|record| self.apply_transactional(producer.id, record));
+    }
+
+    fn on_marker(&mut self, context: &ShardContext<Self>, marker: &TransactionMarker, offset: Offset) {
+        let TransactionMarker { producer, result, .. } = *marker;
+        let keys = self.end_transaction(producer.id, result);
+        sometimes!(!keys.is_empty() && result.is_commit(), "transaction commits pending offsets");
+        sometimes!(!keys.is_empty() && !result.is_commit(), "transaction aborts pending offsets");
+        context.report(|| {
+            let offsets = keys.into_iter().map(|key| self.offset_record(key)).collect();
+            OffsetsAction::TransactionEnded { offset, producer, result, offsets }
         });
-        replayed.map(|record| record.offset.0).collect()
-    }
-
-    #[test]
-    fn replay_applies_only_committed_transactions() {
-        assert_eq!(effective_offsets(&[(-1, PLAIN), (7, TRANSACTIONAL), (7, ABORTS), (7, COMMITS)]), [0]);
-        assert_eq!(effective_offsets(&[(-1, PLAIN), (7, TRANSACTIONAL), (8, COMMITS)]), [0]);
-        assert_eq!(effective_offsets(&[(-1, PLAIN), (7, TRANSACTIONAL), (7, COMMITS)]), [0, 1]);
-    }
-
-    #[test]
-    fn replay_keeps_record_with_highest_offset_as_compaction_does() {
-        assert_eq!(effective_offsets(&[(7, TRANSACTIONAL), (-1, PLAIN), (7, COMMITS)]), [1]);
-        assert_eq!(effective_offsets(&[(7, TRANSACTIONAL), (8, TRANSACTIONAL), (8, COMMITS), (7, COMMITS)]), [1]);
     }
 }

@@ -4,9 +4,9 @@ use super::{
     Services,
     context::{HandlerResult, RequestContext},
 };
-use metadata::{image::METADATA_VERSION, record::FeatureRange};
+use metadata::image::supported_features;
 use protocol::{
-    api::{FinalizedFeatures, SupportedFeature, api_versions_response, validate_client_software},
+    api::{FinalizedFeatures, api_versions_response, validate_client_software},
     messages::{ApiVersionsRequest, ApiVersionsResponse},
 };
 use std::sync::Arc;
@@ -22,8 +22,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         epoch: image.offset().0 - 1,
         levels: image.features.iter().map(|(name, level)| (name.to_owned(), level)).collect(),
     };
-    let FeatureRange { min, max } = services.server_config.metadata_versions;
-    let supported = [SupportedFeature { name: METADATA_VERSION, min, max }];
+    let supported = supported_features(services.server_config.metadata_versions);
     let response = api_versions_response(context.api_version, context.connection.plane, &finalized, &supported);
     let throttle_time_ms = if context.api_version >= 1 { context.throttle_time_ms() } else { 0 };
     context.done(&response.with_throttle_time_ms(throttle_time_ms))

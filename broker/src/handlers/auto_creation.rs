@@ -1,10 +1,12 @@
-//! Automatic topic creation when a client requests metadata for a missing topic (`auto.create.topics.enable`).
+//! Automatic topic creation when a client requests metadata for a missing topic (`auto.create.topics.enable`), and
+//! when it first needs the internal topic of a coordinator.
 //!
 //! Each topic has at most one CreateTopics request in flight, however many clients request it
 //! (`DefaultAutoTopicCreationManager`).
 
 use super::{Services, context::RequestContext, forward, view::text};
 use crate::{config::ServerConfig, group_coordinator::OFFSETS_TOPIC};
+use metadata::config::Properties;
 use protocol::{
     error_code::ErrorCode,
     messages::{
@@ -12,14 +14,20 @@ use protocol::{
         create_topics_request::{CreatableTopic, CreatableTopicConfig},
         topic_name,
     },
+    transaction::TRANSACTION_STATE_TOPIC,
 };
-use runtime::{sync::Lock, time::Instant};
-use std::collections::BTreeSet;
+use runtime::{
+    sync::Lock,
+    time::{self, Instant},
+};
+use std::{collections::BTreeSet, time::Duration};
 
 /// The rank of the in-flight set's lock, which is never held together with another lock.
 const RANK: u8 = 55;
 /// The CreateTopics version sent to the controller.
 const VERSION: i16 = 7;
+/// How long a request waits for an internal topic to be created.
+const INTERNAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Tracks the topics for which this broker has a creation request in flight.
 pub(crate) struct AutoTopicCreation {
@@ -57,6 +65,14 @@ impl AutoTopicCreation {
         created.await;
     }
 
+    /// Like [`Self::create`], for a coordinator's topic. Returns at once if the topic exists.
+    pub(super) async fn create_internal(&self, services: &Services, context: &RequestContext, name: &str) {
+        if services.metadata.image().topic_by_name(name).is_none() {
+            let deadline = (time::now() + INTERNAL_TIMEOUT).min(context.deadline);
+            self.create(services, context, vec![name.to_owned()], deadline).await;
+        }
+    }
+
     /// Adds the names to the in-flight set, and returns a guard for those that were not in it yet.
     fn reserve(&self, names: &[String]) -> InFlightGuard<'_> {
         let mut in_flight = self.in_flight.lock();
@@ -78,12 +94,13 @@ impl Drop for InFlightGuard<'_> {
 async fn request(services: &Services, context: &RequestContext, names: &[String], deadline: Instant) -> bool {
     let topic = |name: &String| match name.as_str() {
         OFFSETS_TOPIC => offsets_topic(&services.server_config),
+        TRANSACTION_STATE_TOPIC => transaction_state_topic(&services.config.properties),
         name => CreatableTopic::default()
             .with_name(topic_name(name))
             .with_num_partitions(services.server_config.num_partitions)
             .with_replication_factor(services.server_config.default_replication_factor),
     };
-    let timeout = i32::try_from((deadline - runtime::time::now()).as_millis()).unwrap_or(i32::MAX);
+    let timeout = i32::try_from((deadline - time::now()).as_millis()).unwrap_or(i32::MAX);
     let request =
         CreateTopicsRequest::default().with_topics(names.iter().map(topic).collect()).with_timeout_ms(timeout);
     match forward::to_controller(&services.forwarding, context, VERSION, &request, deadline).await {
@@ -110,9 +127,6 @@ async fn request(services: &Services, context: &RequestContext, names: &[String]
 
 /// Returns the definition of `__consumer_offsets` (`GroupCoordinator.groupMetadataTopicConfigs`).
 fn offsets_topic(server_config: &ServerConfig) -> CreatableTopic {
-    let config = |name: &str, value: String| {
-        CreatableTopicConfig::default().with_name(text(name)).with_value(Some(StrBytes::from_string(value)))
-    };
     CreatableTopic::default()
         .with_name(topic_name(OFFSETS_TOPIC))
         .with_num_partitions(server_config.offsets_topic_partitions)
@@ -122,4 +136,24 @@ fn offsets_topic(server_config: &ServerConfig) -> CreatableTopic {
             config("segment.bytes", server_config.offsets_topic_segment_bytes.to_string()),
             config("compression.type", "producer".to_owned()),
         ])
+}
+
+/// Returns the definition of `__transaction_state` (`TransactionStateManager.transactionTopicConfigs`).
+fn transaction_state_topic(properties: &Properties) -> CreatableTopic {
+    let replicas = i16::try_from(properties.int("transaction.state.log.replication.factor")).unwrap_or(i16::MAX);
+    CreatableTopic::default()
+        .with_name(topic_name(TRANSACTION_STATE_TOPIC))
+        .with_num_partitions(properties.int("transaction.state.log.num.partitions"))
+        .with_replication_factor(replicas)
+        .with_configs(vec![
+            config("cleanup.policy", "compact".to_owned()),
+            config("segment.bytes", properties.int("transaction.state.log.segment.bytes").to_string()),
+            config("compression.type", "uncompressed".to_owned()),
+            config("min.insync.replicas", properties.int("transaction.state.log.min.isr").to_string()),
+            config("unclean.leader.election.enable", "false".to_owned()),
+        ])
+}
+
+fn config(name: &str, value: String) -> CreatableTopicConfig {
+    CreatableTopicConfig::default().with_name(text(name)).with_value(Some(StrBytes::from_string(value)))
 }

@@ -1,9 +1,14 @@
-//! Helpers for the handlers of the group coordinator APIs.
+//! Helpers for the handlers of the group coordinator and the transaction coordinator.
 
 use super::{Services, context::RequestContext};
 use crate::coordinator::{Shard, UncommittedResult};
 use groups::shard::GroupShard;
-use protocol::{error_code::ErrorCode, messages::StrBytes};
+use protocol::{
+    error_code::ErrorCode,
+    ids::ProducerEpoch,
+    messages::{StrBytes, WireProducerId},
+    transaction::ProducerIdAndEpoch,
+};
 use requests::authorizer::{AclOperation, Resource};
 use runtime::time;
 use std::sync::Arc;
@@ -62,4 +67,18 @@ pub(super) fn client_id(context: &RequestContext) -> String {
 /// Copies an optional string, so that it does not retain the request buffer.
 pub(super) fn owned<T: for<'a> From<&'a str>>(text: Option<&StrBytes>) -> Option<T> {
     text.map(|text| T::from(text.as_str()))
+}
+
+/// Returns the producer that a request names.
+pub(super) fn producer(id: WireProducerId, epoch: i16) -> ProducerIdAndEpoch {
+    ProducerIdAndEpoch { id: id.into(), epoch: ProducerEpoch(epoch) }
+}
+
+/// Replaces `PRODUCER_FENCED` with `INVALID_PRODUCER_EPOCH` in the API's versions before `since` (KIP-588).
+pub(super) fn fenced_for_version(error: ErrorCode, context: &RequestContext, since: i16) -> ErrorCode {
+    if error == ErrorCode::ProducerFenced && context.api_version < since {
+        ErrorCode::InvalidProducerEpoch
+    } else {
+        error
+    }
 }

@@ -314,7 +314,7 @@ impl Fetch {
             });
             match &fetched {
                 Ok(fetched) => {
-                    results.bytes += length(fetched);
+                    results.bytes += length(fetched) + size_of_val(&fetched.aborted_transactions[..]);
                     results.is_uncached |= fetched.uncached_bytes.is_some();
                     let partial = fetched.records.as_ref().filter(|records| records.next_offset < fetched.max_offset);
                     results.available += length(fetched).max(if partial.is_some() { limits.bytes_max } else { 0 });
@@ -558,11 +558,7 @@ fn partition(
             .diverging
             .map(|end| EpochEndOffset { leader_epoch: end.leader_epoch, end_offset: end.end_offset }),
         current_leader: None,
-        // Transactions are not supported, so none was aborted.
-        aborted_transactions: match isolation {
-            IsolationLevel::ReadUncommitted => None,
-            IsolationLevel::ReadCommitted => Some(Vec::new()),
-        },
+        aborted_transactions: (isolation == IsolationLevel::ReadCommitted).then_some(fetched.aborted_transactions),
         preferred_read_replica: BrokerId::NONE,
         records: fetched.records.into_iter().map(|records| records.slice).collect(),
     }

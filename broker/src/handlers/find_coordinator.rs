@@ -1,52 +1,60 @@
-//! FindCoordinator (10): returns the broker that coordinates a group (batched lookups: KIP-699).
+//! FindCoordinator (10): returns the broker that coordinates a group or a transactional id (batched lookups: KIP-699).
 
 use super::{
     Services,
     context::{HandlerResult, RequestContext, ResponseAction},
     view::{ClusterView, text},
 };
-use crate::group_coordinator::{OFFSETS_TOPIC, partition_for};
+use crate::{
+    group_coordinator::{OFFSETS_TOPIC, partition_for},
+    transaction_coordinator::coordinator_of,
+};
 use metadata::record::Endpoint;
 use protocol::{
     error_code::ErrorCode,
     ids::BrokerId,
     messages::{FindCoordinatorRequest, FindCoordinatorResponse, StrBytes, find_coordinator_response::Coordinator},
+    transaction::TRANSACTION_STATE_TOPIC,
 };
 use requests::authorizer::{AclOperation, Resource};
-use runtime::time;
-use std::{slice::from_ref, sync::Arc, time::Duration};
+use std::{slice::from_ref, sync::Arc};
 
 /// The first version with batched lookups.
 const BATCHING_SINCE: i16 = 4;
-/// How long the first group lookup waits for `__consumer_offsets` to be created.
-const CREATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The key type of groups.
 const GROUP: i8 = 0;
 /// The key type of transactional ids.
 const TRANSACTION: i8 = 1;
 /// The key type of share partitions.
 const SHARE: i8 = 2;
+/// The error message for a transactional id during a rolling upgrade from a build without transactions.
+const UPGRADE_MESSAGE: &str = "Transactions are unavailable until all brokers run a version that supports them.";
 
-/// Responds from the cached metadata. The first authorized group lookup creates `__consumer_offsets` and waits for it
-/// (`KafkaApis.getCoordinator`). Returns `COORDINATOR_NOT_AVAILABLE` while the group's partition has no leader that is
-/// reachable on this listener. Transactions and share groups get `UNSUPPORTED_VERSION`, because those coordinators are
-/// not implemented (see `init_producer_id`).
+/// Responds from the cached metadata. The first authorized lookup of each type creates the coordinator's topic and
+/// waits for it (`KafkaApis.getCoordinator`). Returns `COORDINATOR_NOT_AVAILABLE` while the key's partition has no
+/// leader that is reachable on this listener. Share groups get `UNSUPPORTED_VERSION`, on which clients do not retry,
+/// because that coordinator is not implemented.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
     request: FindCoordinatorRequest,
 ) -> HandlerResult {
-    let topic_exists = services.metadata.image().topic_by_name(OFFSETS_TOPIC).is_some();
-    let may_describe = |key: &StrBytes| context.is_authorized(AclOperation::Describe, Resource::Group(key.as_str()));
+    let image = services.metadata.image();
+    let topic = match request.key_type {
+        GROUP => Some(OFFSETS_TOPIC),
+        TRANSACTION if image.supports_transactions() => Some(TRANSACTION_STATE_TOPIC),
+        _ => None,
+    };
+    let may_describe = |key: &StrBytes| authorize(context, request.key_type, key.as_str()).is_ok();
     let keys =
         if context.api_version >= BATCHING_SINCE { &request.coordinator_keys[..] } else { from_ref(&request.key) };
-    if topic_exists || request.key_type != GROUP || !keys.iter().any(may_describe) {
+    let Some(missing) = topic.filter(|topic| image.topic_by_name(topic).is_none() && keys.iter().any(may_describe))
+    else {
         return HandlerResult::Done(respond(services, context, &request));
-    }
+    };
     let (services, context) = (services.clone(), context.clone());
     HandlerResult::Waiting(Box::pin(async move {
-        let deadline = (time::now() + CREATION_TIMEOUT).min(context.deadline);
-        services.auto_creation.create(&services, &context, vec![OFFSETS_TOPIC.to_owned()], deadline).await;
+        services.auto_creation.create_internal(&services, &context, missing).await;
         respond(&services, &context, &request)
     }))
 }
@@ -54,15 +62,19 @@ pub(super) fn handle(
 fn respond(services: &Services, context: &RequestContext, request: &FindCoordinatorRequest) -> ResponseAction {
     let image = services.metadata.image();
     let view = services.view(&image, context);
-    let find = |key: &StrBytes| {
-        authorize(context, request.key_type, key.as_str()).and_then(|()| find(view, request.key_type, key.as_str()))
+    let awaits_upgrade = request.key_type == TRANSACTION && !image.supports_transactions();
+    let find = |key: &StrBytes| match authorize(context, request.key_type, key.as_str()) {
+        Ok(()) if awaits_upgrade => {
+            describe(key, Err(ErrorCode::CoordinatorNotAvailable)).with_error_message(Some(text(UPGRADE_MESSAGE)))
+        }
+        authorized => describe(key, authorized.and_then(|()| find(view, request.key_type, key.as_str()))),
     };
     let response = || FindCoordinatorResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     if context.api_version >= BATCHING_SINCE {
-        let found = request.coordinator_keys.iter().map(|key| describe(key, find(key))).collect();
+        let found = request.coordinator_keys.iter().map(find).collect();
         return context.respond(&response().with_coordinators(found));
     }
-    let found = describe(&request.key, find(&request.key));
+    let found = find(&request.key);
     let response = response()
         .with_error_code(found.error_code)
         .with_error_message(found.error_message)
@@ -81,14 +93,16 @@ fn authorize(context: &RequestContext, key_type: i8, key: &str) -> Result<(), Er
 }
 
 fn find<'a>(view: ClusterView<'a>, key_type: i8, key: &str) -> Result<(BrokerId, &'a Endpoint), ErrorCode> {
-    match key_type {
-        GROUP => {}
-        TRANSACTION | SHARE => return Err(ErrorCode::UnsupportedVersion),
+    let leader = match key_type {
+        GROUP => view
+            .image
+            .topic_by_name(OFFSETS_TOPIC)
+            .and_then(|topic| topic.partition(partition_for(view.image, key, topic.partition_count()))?.leader),
+        TRANSACTION => coordinator_of(view.image, key),
+        SHARE => return Err(ErrorCode::UnsupportedVersion),
         _ => return Err(ErrorCode::InvalidRequest),
-    }
-    let topic = view.image.topic_by_name(OFFSETS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-    let partition = topic.partition(partition_for(view.image, key, topic.partition_count()));
-    let leader = partition.and_then(|partition| view.leader(partition)).ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    };
+    let leader = leader.filter(|leader| view.is_alive(*leader)).ok_or(ErrorCode::CoordinatorNotAvailable)?;
     let broker = view.image.broker(leader).and_then(|broker| broker.listener(view.listener));
     broker.map(|endpoint| (leader, endpoint)).ok_or(ErrorCode::CoordinatorNotAvailable)
 }

@@ -1,50 +1,55 @@
-//! InitProducerId (22): assigns a producer id to an idempotent producer (KIP-98, KIP-360).
+//! InitProducerId (22): assigns a producer id and an epoch to an idempotent or transactional producer (KIP-98,
+//! KIP-360).
 
 use super::{
     Services,
     context::{HandlerResult, RequestContext, ResponseAction},
+    coordination::{fenced_for_version, producer},
+    producer_ids::unused_producer_id,
 };
 use protocol::{
     error_code::ErrorCode,
     ids::{ProducerEpoch, ProducerId},
     messages::{InitProducerIdRequest, InitProducerIdResponse},
+    transaction::ProducerIdAndEpoch,
 };
 use requests::authorizer::{AclOperation, Resource};
-use runtime::time;
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
+use transactions::shard::InitProducerId;
 
-/// How long a request waits for a new block of producer ids.
-const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// The first version with `PRODUCER_FENCED`.
+const PRODUCER_FENCED_SINCE: i16 = 4;
 
-/// Assigns a new producer id with epoch 0, regardless of the producer's previous id
-/// (`TransactionCoordinator.handleInitProducerId` with a null transactional id). While no id is available, returns
-/// `COORDINATOR_LOAD_IN_PROGRESS` as Kafka does, and clients retry.
+/// Any broker gives an idempotent producer a new id with epoch 0, regardless of its previous id
+/// (`TransactionCoordinator.handleInitProducerId`). A request with a transactional id goes to that id's coordinator.
 ///
-/// A transactional id gets `UNSUPPORTED_VERSION`: this broker has no transaction coordinator, and Kafka returns that
-/// code for disabled group protocols (`KafkaApis`). The error is not retriable, so the user sees the cause immediately;
-/// on `NOT_COORDINATOR` or `COORDINATOR_NOT_AVAILABLE` clients would retry indefinitely. An empty transactional id, or
-/// a producer id without an epoch or vice versa, gets `INVALID_REQUEST`.
+/// An empty transactional id, or a producer id without an epoch or vice versa, gets `INVALID_REQUEST`.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
     request: InitProducerIdRequest,
 ) -> HandlerResult {
-    if let Some(error) = authorize(context, &request).err().or_else(|| validation_error(&request)) {
-        return HandlerResult::Done(respond(context, Err(error)));
-    }
-    if let Some(id) = services.producer_ids.take() {
-        return HandlerResult::Done(respond(context, Ok(id)));
+    let expected = match authorize(context, &request).and_then(|()| validate(&request)) {
+        Ok(expected) => expected,
+        Err(error) => return HandlerResult::Done(respond(context, Err(error))),
+    };
+    let first_epoch = |id| ProducerIdAndEpoch { id, epoch: ProducerEpoch(0) };
+    let timeout_ms = request.transaction_timeout_ms;
+    let transactional =
+        request.transactional_id.map(|id| InitProducerId { id: id.as_str().into(), timeout_ms, expected });
+    if transactional.is_none()
+        && let Some(id) = services.producer_ids.take()
+    {
+        return HandlerResult::Done(respond(context, Ok(first_epoch(id))));
     }
     let (services, context) = (services.clone(), context.clone());
     HandlerResult::Waiting(Box::pin(async move {
-        let deadline = (time::now() + ALLOCATION_TIMEOUT).min(context.deadline);
-        let Some(broker_epoch) = services.lifecycle.broker_epoch() else {
-            return respond(&context, Err(ErrorCode::CoordinatorLoadInProgress));
+        let unused_id = unused_producer_id(&services, context.deadline);
+        let producer = match transactional {
+            Some(request) => services.transactions.init_producer_id(&request, unused_id, context.deadline).await,
+            None => unused_id.await.map(first_epoch),
         };
-        let allocated_below = services.metadata.image().producer_ids.next_producer_id;
-        let id = services.producer_ids.next(&services.controllers, broker_epoch, allocated_below, deadline).await;
-        let id = id.inspect_err(|error| tracing::warn!(%error, "producer id allocation failed"));
-        respond(&context, id.map_err(|_| ErrorCode::CoordinatorLoadInProgress))
+        respond(&context, producer)
     }))
 }
 
@@ -57,26 +62,25 @@ fn authorize(context: &RequestContext, request: &InitProducerIdRequest) -> Resul
     }
 }
 
-fn validation_error(request: &InitProducerIdRequest) -> Option<ErrorCode> {
-    match &request.transactional_id {
-        Some(id) if id.is_empty() => return Some(ErrorCode::InvalidRequest),
-        Some(_) => return Some(ErrorCode::UnsupportedVersion),
-        None => {}
+/// Returns the id and epoch that the producer has, if any.
+fn validate(request: &InitProducerIdRequest) -> Result<Option<ProducerIdAndEpoch>, ErrorCode> {
+    let expected = producer(request.producer_id, request.producer_epoch);
+    let (has_id, has_epoch) = (expected.id != ProducerId::NONE, expected.epoch != ProducerEpoch::NONE);
+    if has_id != has_epoch || request.transactional_id.as_ref().is_some_and(|id| id.is_empty()) {
+        return Err(ErrorCode::InvalidRequest);
     }
-    let no_id = request.producer_id.0 == ProducerId::NONE.0;
-    let no_epoch = request.producer_epoch == ProducerEpoch::NONE.0;
-    (no_id != no_epoch).then_some(ErrorCode::InvalidRequest)
+    Ok(has_id.then_some(expected))
 }
 
-fn respond(context: &RequestContext, id: Result<ProducerId, ErrorCode>) -> ResponseAction {
-    let response = InitProducerIdResponse::default().with_throttle_time_ms(context.throttle_time_ms());
-    context.respond(&match id {
-        Ok(id) => response.with_producer_id(id.into()).with_producer_epoch(0),
-        Err(error) => response
-            .with_error_code(error.code())
-            .with_producer_id(ProducerId::NONE.into())
-            .with_producer_epoch(ProducerEpoch::NONE.0),
-    })
+fn respond(context: &RequestContext, producer: Result<ProducerIdAndEpoch, ErrorCode>) -> ResponseAction {
+    let ProducerIdAndEpoch { id, epoch } = producer.unwrap_or(ProducerIdAndEpoch::NONE);
+    let error = fenced_for_version(producer.err().unwrap_or(ErrorCode::None), context, PRODUCER_FENCED_SINCE);
+    let response = InitProducerIdResponse::default()
+        .with_throttle_time_ms(context.throttle_time_ms())
+        .with_error_code(error.code())
+        .with_producer_id(id.into())
+        .with_producer_epoch(epoch.0);
+    context.respond(&response)
 }
 
 #[cfg(test)]
@@ -85,14 +89,14 @@ mod tests {
     use protocol::messages::{StrBytes, TransactionalId};
 
     #[test]
-    fn validation_rejects_transactional_id_and_epoch_without_producer_id() {
+    fn validation_rejects_empty_transactional_id_and_epoch_without_producer_id() {
         let transactional = |id: &'static str| {
             InitProducerIdRequest::default().with_transactional_id(Some(TransactionalId(StrBytes::from_static_str(id))))
         };
-        assert_eq!(validation_error(&InitProducerIdRequest::default().with_transactional_id(None)), None);
-        assert_eq!(validation_error(&transactional("payments")), Some(ErrorCode::UnsupportedVersion));
-        assert_eq!(validation_error(&transactional("")), Some(ErrorCode::InvalidRequest));
+        assert_eq!(validate(&InitProducerIdRequest::default().with_transactional_id(None)), Ok(None));
+        assert_eq!(validate(&transactional("payments")), Ok(None));
+        assert_eq!(validate(&transactional("")), Err(ErrorCode::InvalidRequest));
         let epoch_only = InitProducerIdRequest::default().with_transactional_id(None).with_producer_epoch(3);
-        assert_eq!(validation_error(&epoch_only), Some(ErrorCode::InvalidRequest));
+        assert_eq!(validate(&epoch_only), Err(ErrorCode::InvalidRequest));
     }
 }

@@ -1,43 +1,81 @@
-//! ListTransactions (66): lists nothing, because transactions are not supported (KIP-664).
+//! ListTransactions (66): the transactional ids that this broker coordinates (KIP-664; KIP-994 and KIP-1152 for the
+//! filters by duration and by pattern).
 
 use super::{
     Services,
     context::{HandlerResult, RequestContext},
+    view::text,
 };
+use crate::{group_coordinator::topic_regex, partition::context::wall_now};
 use protocol::{
     error_code::ErrorCode,
-    messages::{ListTransactionsRequest, ListTransactionsResponse},
+    ids::{ProducerId, WallMillis},
+    messages::{
+        ListTransactionsRequest, ListTransactionsResponse, TransactionalId, list_transactions_response as wire,
+    },
 };
-use regex_syntax::ast::parse::Parser;
-use std::sync::Arc;
+use requests::authorizer::{AclOperation, Resource};
+use std::{collections::BTreeSet, sync::Arc};
+use transactions::metadata::{TransactionMetadata, TransactionState};
 
-/// The names of `TransactionState`.
-const STATES: &[&str] = &[
-    "Empty",
-    "Ongoing",
-    "PrepareCommit",
-    "PrepareAbort",
-    "CompleteCommit",
-    "CompleteAbort",
-    "Dead",
-    "PrepareEpochFence",
-];
+/// States that a filter may name, although no transactional id is ever in them.
+const TRANSIENT_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
-/// Returns an empty list and the unknown state filters, or `INVALID_REGULAR_EXPRESSION` for an invalid pattern
-/// (`TransactionStateManager.listTransactionStates`, KIP-1152).
+/// Lists the ids that match all filters and that the principal may describe, and returns the state filters that are
+/// unknown (`TransactionStateManager.listTransactionStates`).
 pub(super) fn handle(
-    _services: &Arc<Services>,
+    services: &Arc<Services>,
     context: &RequestContext,
     request: ListTransactionsRequest,
 ) -> HandlerResult {
-    let response = || ListTransactionsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
-    // Parsing takes linear time. Compiling can take seconds, and there is nothing to match.
-    if let Some(pattern) = &request.transactional_id_pattern
-        && Parser::new().parse(pattern.as_str()).is_err()
-    {
-        return context.done(&response().with_error_code(ErrorCode::InvalidRegularExpression.code()));
+    let (services, context) = (services.clone(), context.clone());
+    HandlerResult::Waiting(Box::pin(async move {
+        let response = ListTransactionsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
+        let listed = match list(&services, &context, &request).await {
+            Ok(listed) => listed,
+            Err(error) => return context.respond(&response.with_error_code(error.code())),
+        };
+        let known = || TransactionState::ALL.map(TransactionState::name).into_iter().chain(TRANSIENT_STATES);
+        let mut unknown = super::distinct(request.state_filters, Clone::clone);
+        unknown.retain(|name| known().all(|state| state != name.as_str()));
+        context.respond(&response.with_transaction_states(listed).with_unknown_state_filters(unknown))
+    }))
+}
+
+async fn list(
+    services: &Services,
+    context: &RequestContext,
+    request: &ListTransactionsRequest,
+) -> Result<Vec<wire::TransactionState>, ErrorCode> {
+    let stored = services.transactions.list(filter(request, wall_now()), context.deadline).await?;
+    // The matcher of topic names has a bounded cost. In an id that is not ASCII, its `.` matches a single byte.
+    let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
+    let mut pattern = pattern.map(topic_regex::compile).transpose().map_err(|_| ErrorCode::InvalidRegularExpression)?;
+    let mut listed = Vec::new();
+    for (id, metadata) in stored {
+        let is_match = pattern.as_mut().map_or(Ok(true), |pattern| pattern.is_match(&id));
+        if is_match.map_err(|_| ErrorCode::InvalidRegularExpression)?
+            && context.is_authorized(AclOperation::Describe, Resource::TransactionalId(&id))
+        {
+            let state = wire::TransactionState::default()
+                .with_transactional_id(TransactionalId(text(&id)))
+                .with_producer_id(metadata.producer.id.into())
+                .with_transaction_state(text(metadata.state.name()));
+            listed.push(state);
+        }
     }
-    let mut unknown = super::distinct(request.state_filters, Clone::clone);
-    unknown.retain(|state| !STATES.contains(&state.as_str()));
-    context.done(&response().with_unknown_state_filters(unknown))
+    Ok(listed)
+}
+
+/// Returns a predicate for the filters by state, producer id and duration. As in Kafka, the duration is the time since
+/// the latest transaction started, even if it has ended, and an id without a transaction passes that filter.
+fn filter(request: &ListTransactionsRequest, now: WallMillis) -> impl Fn(&TransactionMetadata) -> bool {
+    let states: BTreeSet<&str> = request.state_filters.iter().map(|name| name.as_str()).collect();
+    let producer_ids: BTreeSet<ProducerId> = request.producer_id_filters.iter().map(|id| (*id).into()).collect();
+    let duration_ms = request.duration_filter;
+    move |metadata| {
+        (states.is_empty() || states.contains(metadata.state.name()))
+            && (producer_ids.is_empty() || producer_ids.contains(&metadata.producer.id))
+            && (duration_ms < 0 || metadata.start.is_none_or(|start| now.0.saturating_sub(start.0) > duration_ms))
+    }
 }

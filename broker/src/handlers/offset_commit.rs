@@ -10,12 +10,12 @@ use groups::{
     ids::GroupId,
     shard::{Committer, PartitionCommit},
 };
+use metadata::image::TopicImage;
 use protocol::{
     error_code::ErrorCode,
-    ids::{LeaderEpoch, Offset, PartitionIndex, TopicId},
+    ids::{LeaderEpoch, Offset, PartitionIndex},
     messages::{
-        OffsetCommitRequest, OffsetCommitResponse,
-        offset_commit_request::OffsetCommitRequestPartition,
+        OffsetCommitRequest, OffsetCommitResponse, StrBytes,
         offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic},
     },
 };
@@ -27,6 +27,55 @@ const RETENTION_VERSIONS: std::ops::RangeInclusive<i16> = 2..=4;
 /// The wire value that selects the broker's default retention time.
 const RETENTION_DEFAULT: i64 = -1;
 
+/// The error code of each valid partition, or the error of them all.
+pub(super) type CommitOutcome = Result<Vec<ErrorCode>, ErrorCode>;
+
+/// The partitions of an OffsetCommit or a TxnOffsetCommit request.
+#[derive(Default)]
+pub(super) struct RequestedCommits {
+    valid: Vec<PartitionCommit>,
+    /// For each partition in request order, the error if it is not valid.
+    rejections: Vec<Option<ErrorCode>>,
+}
+
+impl RequestedCommits {
+    /// Adds the next partition of the request. It is valid if it exists in `topic`.
+    pub(super) fn push(
+        &mut self,
+        topic: Result<&TopicImage, ErrorCode>,
+        partition: i32,
+        (offset, leader_epoch): (i64, i32),
+        metadata: Option<&StrBytes>,
+    ) {
+        let partition = PartitionIndex(partition);
+        let commit = topic.and_then(|topic| {
+            Ok(PartitionCommit {
+                topic_id: locate::topic_id(topic, partition)?,
+                topic: (*topic.name).into(),
+                partition,
+                offset: Offset(offset),
+                leader_epoch: (leader_epoch >= 0).then_some(LeaderEpoch(leader_epoch)),
+                metadata: owned(metadata).unwrap_or_default(),
+            })
+        });
+        self.rejections.push(commit.as_ref().err().copied());
+        self.valid.extend(commit);
+    }
+
+    pub(super) fn take_valid(&mut self) -> Vec<PartitionCommit> {
+        std::mem::take(&mut self.valid)
+    }
+
+    /// Returns the error code of each partition in request order.
+    pub(super) fn codes(self, outcome: CommitOutcome) -> impl Iterator<Item = ErrorCode> {
+        let mut outcome = outcome.map(Vec::into_iter);
+        self.rejections.into_iter().map(move |rejection| match (rejection, &mut outcome) {
+            (Some(error), _) | (None, &mut Err(error)) => error,
+            (None, Ok(codes)) => codes.next().expect("there is one code for each valid partition"),
+        })
+    }
+}
+
 /// Writes the valid offsets in one batch, and responds once the ISR has replicated it. An unknown partition gets
 /// `UNKNOWN_TOPIC_OR_PARTITION`; if the member may not commit, all other partitions get the same error.
 pub(super) fn handle(
@@ -36,23 +85,20 @@ pub(super) fn handle(
 ) -> HandlerResult {
     let image = services.metadata.image();
     let shard = shard_for(services, context, AclOperation::Read, request.group_id.as_str());
-    let (mut commits, mut rejections) = (Vec::new(), Vec::new());
+    let mut commits = RequestedCommits::default();
     for topic in &request.topics {
         let found = match &shard {
             Err(ErrorCode::GroupAuthorizationFailed) => Err(ErrorCode::GroupAuthorizationFailed),
             _ => TopicRef::Name(topic.name.as_str()).find_authorized(context, AclOperation::Read, &image),
         };
         for partition in &topic.partitions {
-            let topic_id = found.and_then(|found| locate::topic_id(found, PartitionIndex(partition.partition_index)));
-            commits.extend(topic_id.ok().map(|topic_id| to_commit(topic.name.as_str(), topic_id, partition)));
-            rejections.push(topic_id.err());
+            let position = (partition.committed_offset, partition.committed_leader_epoch);
+            commits.push(found, partition.partition_index, position, partition.committed_metadata.as_ref());
         }
     }
     let shard = match shard {
         Ok(shard) => shard,
-        Err(error) => {
-            return HandlerResult::Done(respond(context, &request, rejections, &mut std::iter::repeat(error)));
-        }
+        Err(error) => return HandlerResult::Done(respond(context, &request, commits, Err(error))),
     };
     let group = GroupId::from(request.group_id.as_str());
     let committer = Committer {
@@ -60,6 +106,7 @@ pub(super) fn handle(
         instance: owned(request.group_instance_id.as_ref()),
         generation_or_member_epoch: request.generation_id_or_member_epoch,
         api_version: context.api_version,
+        is_transactional: false,
     };
     let has_retention =
         RETENTION_VERSIONS.contains(&context.api_version) && request.retention_time_ms != RETENTION_DEFAULT;
@@ -67,27 +114,13 @@ pub(super) fn handle(
     // The topics are read under the lock: a concurrent topic deletion either rejects the commit or removes it
     // afterwards.
     let pending = shard.execute_write(|groups, clock| {
-        groups.commit(&group, &committer, commits, retention_ms, &shard.topics(), clock)
+        groups.commit(&group, &committer, commits.take_valid(), retention_ms, &shard.topics(), clock)
     });
     let (services, context) = (services.clone(), context.clone());
     HandlerResult::Waiting(Box::pin(async move {
-        match committed(&services, pending).await {
-            Ok(Ok(codes)) => respond(&context, &request, rejections, &mut codes.into_iter()),
-            Ok(Err(rejection)) => respond(&context, &request, rejections, &mut std::iter::repeat(rejection)),
-            Err(error) => respond(&context, &request, rejections, &mut std::iter::repeat(commit_error(error))),
-        }
+        let outcome = committed(&services, pending).await.map_err(commit_error).and_then(|outcome| outcome);
+        respond(&context, &request, commits, outcome)
     }))
-}
-
-fn to_commit(topic: &str, topic_id: TopicId, partition: &OffsetCommitRequestPartition) -> PartitionCommit {
-    PartitionCommit {
-        topic: topic.into(),
-        topic_id,
-        partition: PartitionIndex(partition.partition_index),
-        offset: Offset(partition.committed_offset),
-        leader_epoch: (partition.committed_leader_epoch >= 0).then_some(LeaderEpoch(partition.committed_leader_epoch)),
-        metadata: owned(partition.committed_metadata.as_ref()).unwrap_or_default(),
-    }
 }
 
 /// Maps a timeout to `COORDINATOR_NOT_AVAILABLE`, which old clients also recognize as retriable.
@@ -98,27 +131,21 @@ fn commit_error(error: ErrorCode) -> ErrorCode {
     }
 }
 
-/// Builds the response. `rejections` has an entry for each partition in request order, and `codes` yields the error
-/// codes of those that were not rejected.
 fn respond(
     context: &RequestContext,
     request: &OffsetCommitRequest,
-    rejections: Vec<Option<ErrorCode>>,
-    codes: &mut dyn Iterator<Item = ErrorCode>,
+    commits: RequestedCommits,
+    outcome: CommitOutcome,
 ) -> ResponseAction {
-    let mut codes = rejections.into_iter().map(|rejection| rejection.or_else(|| codes.next()));
-    let mut response = OffsetCommitResponse::default().with_throttle_time_ms(context.throttle_time_ms());
-    for topic in &request.topics {
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for partition in &topic.partitions {
-            let code = codes.next().flatten().expect("there is one code for each partition");
-            let partition = partition.partition_index;
-            partitions.push(
-                OffsetCommitResponsePartition::default().with_partition_index(partition).with_error_code(code.code()),
-            );
-        }
-        let topic = OffsetCommitResponseTopic::default().with_name(topic.name.clone()).with_partitions(partitions);
-        response.topics.push(topic);
-    }
-    context.respond(&response)
+    let mut codes = commits.codes(outcome);
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().zip(&mut codes).map(|(partition, code)| {
+            OffsetCommitResponsePartition::default()
+                .with_partition_index(partition.partition_index)
+                .with_error_code(code.code())
+        });
+        OffsetCommitResponseTopic::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
+    });
+    let response = OffsetCommitResponse::default().with_throttle_time_ms(context.throttle_time_ms());
+    context.respond(&response.with_topics(topics.collect()))
 }

@@ -6,10 +6,11 @@ use super::{
     coordination::{committed, shard_for},
     view::text,
 };
+use crate::event::OffsetsAction;
 use groups::{
     ids::{MemberEpoch, MemberId},
-    offsets::GroupOffsets,
-    record::CommittedOffset,
+    offsets::{GroupOffsets, PendingOffsets},
+    record::{CommittedOffset, Record},
 };
 use protocol::{
     error_code::ErrorCode,
@@ -24,6 +25,7 @@ use protocol::{
     },
 };
 use requests::authorizer::{AclOperation, Resource};
+use runtime::reachable;
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The first version with several groups per request.
@@ -38,10 +40,12 @@ type PartitionFilter = Option<Vec<(TopicName, Vec<i32>)>>;
 type FetchedOffsets = Vec<(TopicName, Vec<(i32, Result<Option<CommittedOffset>, ErrorCode>)>)>;
 
 /// Responds once the state that it read is below the high watermark. A partition without a committed offset gets offset
-/// -1 and no error. Without transactions no offset is pending, so `require_stable` has no effect.
+/// -1 and no error. With `require_stable`, one for which an open transaction has a pending offset gets
+/// `UNSTABLE_OFFSET_COMMIT`, and the client retries (KIP-447).
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: OffsetFetchRequest) -> HandlerResult {
     let (services, context) = (services.clone(), context.clone());
     HandlerResult::Waiting(Box::pin(async move {
+        let require_stable = request.require_stable;
         let response = || OffsetFetchResponse::default().with_throttle_time_ms(context.throttle_time_ms());
         if context.api_version >= GROUPS_SINCE {
             let mut groups = Vec::with_capacity(request.groups.len());
@@ -51,7 +55,8 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
                 });
                 let member = group.member_id.as_ref().map(|member| MemberId::from(member.as_str()));
                 let member_and_epoch = (member, MemberEpoch(group.member_epoch));
-                let fetched = fetch(&services, &context, &group.group_id, &topics, member_and_epoch).await;
+                let fetched =
+                    fetch(&services, &context, &group.group_id, &topics, member_and_epoch, require_stable).await;
                 groups.push(group_result(group.group_id, fetched));
             }
             return context.respond(&response().with_groups(groups));
@@ -60,7 +65,8 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
             .topics
             .map(|topics| topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>());
         let (fetched, error) =
-            match fetch(&services, &context, &request.group_id, &topics, (None, MemberEpoch(-1))).await {
+            match fetch(&services, &context, &request.group_id, &topics, (None, MemberEpoch(-1)), require_stable).await
+            {
                 Ok(fetched) => (fetched, ErrorCode::None),
                 // Versions without a group-level error code return the error for each partition.
                 Err(error) if context.api_version < GROUP_ERROR_SINCE => (with_error(&topics, error), ErrorCode::None),
@@ -80,11 +86,21 @@ async fn fetch(
     group: &GroupId,
     requested: &PartitionFilter,
     (member, epoch): (Option<MemberId>, MemberEpoch),
+    require_stable: bool,
 ) -> Result<FetchedOffsets, ErrorCode> {
     let shard = shard_for(services, context, AclOperation::Describe, group.as_str())?;
     let pending = shard.execute(|groups, _| {
         let checked = groups.check_fetch(group.as_str(), member.as_ref(), epoch);
-        (checked.map(|()| collect_offsets(groups.offsets_of(group.as_str()), requested)), Default::default())
+        let mut fetched = checked.map(|()| collect_offsets(groups.offsets_of(group.as_str()), requested));
+        if let Ok(fetched) = &mut fetched
+            && groups.pending_offsets().was_used()
+        {
+            if require_stable {
+                reject_unstable(fetched, groups.pending_offsets(), group.as_str(), requested.is_none());
+            }
+            shard.context().report(|| OffsetsAction::Fetched { require_stable, offsets: to_records(group, fetched) });
+        }
+        (fetched, Default::default())
     });
     let mut fetched = committed(services, pending).await??;
     let Some(requested) = requested else {
@@ -124,6 +140,40 @@ fn collect_offsets(offsets: Option<&GroupOffsets>, requested: &PartitionFilter) 
                 .collect()
         }
     }
+}
+
+/// Replaces the result of each partition that has a pending offset. If the request is for all partitions, also adds
+/// those whose first offset is pending. Kafka omits them, so that the group seems to have no offset there.
+fn reject_unstable(fetched: &mut FetchedOffsets, pending: &PendingOffsets, group: &str, is_for_all: bool) {
+    const UNSTABLE: Result<Option<CommittedOffset>, ErrorCode> = Err(ErrorCode::UnstableOffsetCommit);
+    if is_for_all {
+        let mut all: BTreeMap<_, BTreeMap<_, _>> =
+            fetched.drain(..).map(|(name, partitions)| (name, partitions.into_iter().collect())).collect();
+        for (topic, partition) in pending.partitions(group) {
+            all.entry(topic_name(topic)).or_default().insert(partition.0, UNSTABLE);
+        }
+        fetched.extend(all.into_iter().map(|(name, partitions)| (name, partitions.into_iter().collect())));
+        return;
+    }
+    for (name, partitions) in fetched {
+        for (index, result) in partitions {
+            if pending.contains(group, name.as_str(), PartitionIndex(*index)) {
+                reachable!("offset fetch finds a pending offset");
+                *result = UNSTABLE;
+            }
+        }
+    }
+}
+
+/// Returns the partitions without an error as offset records, for observers.
+fn to_records(group: &GroupId, fetched: &FetchedOffsets) -> Arc<[Record]> {
+    let records = fetched.iter().flat_map(|(name, partitions)| {
+        partitions.iter().filter_map(|(index, result)| {
+            let (group, topic) = (group.as_str().into(), name.as_str().into());
+            Some(Record::Offset { group, topic, partition: PartitionIndex(*index), value: result.clone().ok()? })
+        })
+    });
+    records.collect()
 }
 
 fn with_error(requested: &PartitionFilter, error: ErrorCode) -> FetchedOffsets {
@@ -177,4 +227,39 @@ fn group_result(group: GroupId, fetched: Result<FetchedOffsets, ErrorCode>) -> O
         OffsetFetchResponseTopics::default().with_name(name).with_partitions(partitions)
     });
     result.with_topics(topics.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use groups::offsets::OffsetStore;
+    use protocol::ids::{ProducerId, WallMillis};
+
+    #[test]
+    fn stable_fetch_rejects_only_partitions_with_pending_offset() {
+        let value = CommittedOffset {
+            offset: Offset(7),
+            leader_epoch: None,
+            metadata: String::new(),
+            committed_at: WallMillis(0),
+            expires_at: None,
+            topic_id: None,
+        };
+        let mut store = OffsetStore::default();
+        for partition in [0, 1] {
+            store.apply(&"g".into(), &"t".into(), PartitionIndex(partition), Some(&value));
+        }
+        for partition in [1, 2] {
+            let key = ("g".into(), "t".into(), PartitionIndex(partition));
+            store.apply_transactional(ProducerId(1), key, value.clone());
+        }
+        let fetch = |requested: PartitionFilter| {
+            let mut fetched = collect_offsets(store.for_group("g"), &requested);
+            reject_unstable(&mut fetched, store.pending(), "g", requested.is_none());
+            fetched.remove(0).1
+        };
+        let unstable = |index| (index, Err(ErrorCode::UnstableOffsetCommit));
+        assert_eq!(fetch(None), [(0, Ok(Some(value.clone()))), unstable(1), unstable(2)]);
+        assert_eq!(fetch(Some(vec![(topic_name("t"), vec![3, 2])])), [(3, Ok(None)), unstable(2)]);
+    }
 }

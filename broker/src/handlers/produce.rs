@@ -1,8 +1,10 @@
 //! Produce (0): appends batches to the partitions that this broker leads.
 //!
 //! A partition's batch is fully validated before it is appended, and partitions succeed or fail independently. With
-//! acks=all the response waits for the high watermark, while later requests on the connection proceed.
+//! acks=all the response waits for the high watermark, while later requests on the connection proceed. They do not
+//! start while a transaction is being verified, so batches keep their order.
 
+mod transactional;
 mod validation;
 
 pub(super) use validation::VALIDATION_THREADS;
@@ -15,10 +17,12 @@ use super::{
     view::{is_internal, text},
 };
 use crate::partition::{
-    appending::{AckError, Acks, AppendError},
+    Partition,
+    appending::{AckError, Acks, AppendError, LogAppendResult},
     flushing::PendingFlush,
     purgatory::DelayedProduce,
 };
+use crate::transaction_coordinator::verification::VerificationError;
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, future::join_all};
 use metadata::image::Image;
@@ -32,7 +36,7 @@ use protocol::{
             BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
         },
     },
-    record_batch::BatchError,
+    record_batch::{BatchError, BatchHeader},
 };
 use requests::authorizer::{AclOperation, Resource};
 use runtime::{
@@ -40,6 +44,7 @@ use runtime::{
     time::{self, Instant},
 };
 use std::{sync::Arc, time::Duration};
+use transactional::{TransactionalAppends, ValidBatch};
 use validation::BatchValidator;
 
 /// The first version that identifies topics by id (KIP-516).
@@ -82,10 +87,12 @@ enum Rejection {
     Code(ErrorCode),
     Batch(BatchError),
     Append(AppendError),
+    /// A failed verification, and its code in the request's version.
+    Unverified(ErrorCode, VerificationError),
 }
 
 /// Appends the batches and responds immediately, unless the request must wait for replication (acks=all), a flush, an
-/// expensive validation, or the leader of a new partition.
+/// expensive validation, a transaction coordinator, or the leader of a new partition.
 ///
 /// With acks=0 there is no response; an error closes the connection, so that the client notices it (`KafkaApis`).
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ProduceRequest) -> HandlerResult {
@@ -115,10 +122,12 @@ fn topic_ref(topic: &TopicProduceData, version: i16) -> TopicRef<'_> {
 
 fn produce(services: &Arc<Services>, context: &RequestContext, request: ProduceRequest) -> HandlerResult {
     let image = services.metadata.image();
-    let (acks, timeout_ms) = (request.acks, request.timeout_ms);
+    let waits = (request.acks, request.timeout_ms);
+    let transactional_id = request.transactional_id.as_ref().map(|id| id.as_str().to_owned());
+    let transactional = TransactionalAppends::new(transactional_id, context.api_version);
     let topics = extract_batches(context, &image, request);
     let (services, context) = (services.clone(), context.clone());
-    let mut appending = Box::pin(async move { append(services, context, &image, acks, timeout_ms, topics).await });
+    let mut appending = Box::pin(async move { append(services, context, &image, waits, topics, transactional).await });
     // Nearly every request is appended without a wait, and needs no task.
     appending.as_mut().now_or_never().unwrap_or_else(|| HandlerResult::Running(appending))
 }
@@ -150,30 +159,39 @@ async fn append(
     services: Arc<Services>,
     context: RequestContext,
     image: &Arc<Image>,
-    acks: i16,
-    timeout_ms: i32,
+    (acks, timeout_ms): (i16, i32),
     topics: Vec<TopicBatches>,
+    mut transactional: TransactionalAppends,
 ) -> HandlerResult {
-    let mut pending = Vec::new();
-    let mut validator = BatchValidator::new(&services.validation_slots, context.api_version);
+    let (mut pending, version) = (Vec::new(), context.api_version);
+    let mut validator = BatchValidator::new(&services.validation_slots, version);
     let mut response = ProduceResponse::default();
     for topic in topics {
-        let position = response.responses.len();
         let mut partitions = Vec::with_capacity(topic.batches.len());
         for (partition, records) in topic.batches {
             let tp = TopicPartition { topic_id: topic.topic_id, partition };
-            let appended = match (Acks::from_wire(acks), topic.topic_error) {
-                (None, _) => Err(Rejection::Code(ErrorCode::InvalidRequiredAcks)),
-                (Some(_), Some(error)) => Err(Rejection::Code(error)),
-                (Some(acks), None) => append_one(&services, image, tp, records, acks, &mut validator).await,
+            let position = (response.responses.len(), partitions.len());
+            let outcome = match (Acks::from_wire(acks), topic.topic_error) {
+                (None, _) => Some(Err(Rejection::Code(ErrorCode::InvalidRequiredAcks))),
+                (Some(_), Some(error)) => Some(Err(Rejection::Code(error))),
+                (Some(acks), None) => match validate(&services, image, tp, records, &mut validator).await {
+                    Ok((replica, bytes, header)) if header.is_transactional() => {
+                        transactional.append(ValidBatch { replica, bytes, header, acks, position })
+                    }
+                    Ok((replica, mut bytes, header)) => {
+                        let appended = replica.append_as_leader(&mut bytes, &[header], acks);
+                        Some(
+                            appended
+                                .inspect_err(|_| replica.traffic().failed_produces.add(1))
+                                .map_err(Rejection::Append),
+                        )
+                    }
+                    Err(rejection) => Some(Err(rejection)),
+                },
             };
-            partitions.push(match appended {
-                Ok((result, awaited)) => {
-                    let position = (position, partitions.len());
-                    pending.extend(awaited.map(|condition| PendingAck { position, condition }));
-                    result
-                }
-                Err(rejection) => error_result(partition, rejection, context.api_version),
+            partitions.push(match outcome {
+                Some(outcome) => append_result(partition, position, outcome, version, &mut pending),
+                None => partition_result(partition),
             });
         }
         let result = TopicProduceResponse::default()
@@ -181,6 +199,13 @@ async fn append(
             .with_topic_id(topic.topic_id.0)
             .with_partition_responses(partitions);
         response.responses.push(result);
+    }
+    if transactional.awaits_verification() {
+        // Boxed, so that other requests do not allocate room for this future.
+        for (position, outcome) in Box::pin(transactional.verify(&services.verifier)).await {
+            let result = &mut response.responses[position.0].partition_responses[position.1];
+            *result = append_result(PartitionIndex(result.index), position, outcome, version, &mut pending);
+        }
     }
     if pending.is_empty() {
         return HandlerResult::Done(finish(&services, &context, response, acks));
@@ -194,34 +219,41 @@ async fn append(
     }))
 }
 
-/// Validates one batch and appends it.
-async fn append_one(
+/// Finds the replica of one batch, and validates the batch.
+async fn validate(
     services: &Services,
     image: &Arc<Image>,
     tp: TopicPartition,
     records: Bytes,
-    acks: Acks,
     validator: &mut BatchValidator<'_>,
-) -> Result<(PartitionProduceResponse, Option<AckCondition>), Rejection> {
+) -> Result<(Arc<Partition>, BytesMut, BatchHeader), Rejection> {
     let topic = image.topic(tp.topic_id).ok_or(Rejection::Code(ErrorCode::UnknownTopicOrPartition))?;
     let replica = locate::replica(services, topic, tp.partition).map_err(Rejection::Code)?;
     let config = services.topic_configs.get(image, topic);
     let (records, header) = validator.validate(records, config).await?;
-    if header.is_transactional() {
-        // No transaction can be open: there is no transaction coordinator (see `init_producer_id`).
-        return Err(Rejection::Code(ErrorCode::InvalidTxnState));
-    }
     // Offsets and leader epoch are assigned in place if nothing else references the request buffer; otherwise in a
     // copy.
-    let mut batch = records.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
-    let appended = replica.append_as_leader(&mut batch, &[header], acks);
-    let appended = appended.inspect_err(|_| replica.traffic().failed_produces.add(1)).map_err(Rejection::Append)?;
-    let result = partition_result(tp.partition)
+    Ok((replica, records.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..])), header))
+}
+
+/// Returns the response for one batch, and adds the batch to `pending` if it is not acknowledged yet.
+fn append_result(
+    partition: PartitionIndex,
+    position: (usize, usize),
+    outcome: Result<LogAppendResult, Rejection>,
+    version: i16,
+    pending: &mut Vec<PendingAck>,
+) -> PartitionProduceResponse {
+    let appended = match outcome {
+        Ok(appended) => appended,
+        Err(rejection) => return error_result(partition, rejection, version),
+    };
+    let condition = appended.delayed.map(AckCondition::Committed).or(appended.flush.map(AckCondition::Flushed));
+    pending.extend(condition.map(|condition| PendingAck { position, condition }));
+    partition_result(partition)
         .with_base_offset(appended.base_offset.0)
         .with_log_append_time_ms(appended.log_append_time.map_or(NO_TIMESTAMP, |time| time.0))
-        .with_log_start_offset(appended.log_start_offset.0);
-    let committed = appended.delayed.map(AckCondition::Committed);
-    Ok((result, committed.or(appended.flush.map(AckCondition::Flushed))))
+        .with_log_start_offset(appended.log_start_offset.0)
 }
 
 /// Waits for every pending batch, and returns the response position and error code of each one that failed.
@@ -268,6 +300,7 @@ fn error_result(partition: PartitionIndex, rejection: Rejection, version: i16) -
             (error.error_code(), Some(error.to_string()), record)
         }
         Rejection::Append(error) => (error.error_code(), Some(error.to_string()), None),
+        Rejection::Unverified(code, error) => (*code, Some(error.to_string()), None),
     };
     let result = partition_result(partition).with_error_code(code.code());
     if version < RECORD_ERRORS_SINCE {

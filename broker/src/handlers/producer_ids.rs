@@ -2,8 +2,9 @@
 //! (KIP-730).
 //!
 //! It assigns ids only from blocks that the controller has committed, and discards the rest of a block at a restart.
-//! Used by InitProducerId.
+//! Used by InitProducerId, and by EndTxn when the epochs of a producer id are exhausted.
 
+use super::Services;
 use crate::controller_link::{ControllerLink, ControllerLinkError};
 use protocol::{
     error_code::ErrorCode,
@@ -12,11 +13,14 @@ use protocol::{
 };
 use runtime::{
     sync::{AsyncMutex, Lock},
-    time::Instant,
+    time::{self, Instant},
 };
+use std::time::Duration;
 
 /// The rank of the block's lock, which is never held together with another lock.
 const RANK: u8 = 56;
+/// How long a request waits for a new block of producer ids.
+const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Assigns producer ids from this broker's current block.
 pub struct ProducerIdManager {
@@ -101,6 +105,19 @@ impl ProducerIdManager {
             }
         }
     }
+}
+
+/// Returns a producer id that no producer has had.
+///
+/// # Errors
+/// `COORDINATOR_LOAD_IN_PROGRESS` while no id is available, as in Kafka. Clients retry.
+pub(super) async fn unused_producer_id(services: &Services, deadline: Instant) -> Result<ProducerId, ErrorCode> {
+    let deadline = (time::now() + ALLOCATION_TIMEOUT).min(deadline);
+    let broker_epoch = services.lifecycle.broker_epoch().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
+    let allocated_below = services.metadata.image().producer_ids.next_producer_id;
+    let id = services.producer_ids.next(&services.controllers, broker_epoch, allocated_below, deadline).await;
+    id.inspect_err(|error| tracing::warn!(%error, "producer id allocation failed"))
+        .map_err(|_| ErrorCode::CoordinatorLoadInProgress)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //!
 //! An append takes the lock, checks the role, writes to the log, wakes the delayed fetches and releases the lock. A
 //! produce with acks=all gets a [`DelayedProduce`] and waits outside the lock. Driven by the Produce handler and by
-//! coordinators.
+//! coordinators. Transactional batches and markers enter through [`super::transactions`].
 
 use super::context::{monotonic_now, wall_now};
 use super::flushing::PendingFlush;
@@ -14,9 +14,14 @@ use crate::event::ReplicaEvent;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{LeaderEpoch, Offset, WallMillis};
 use protocol::record_batch::BatchHeader;
+use protocol::transaction::TransactionVersion;
 use runtime::sync::LockGuard;
 use runtime::{mutated, observe, sometimes};
 use std::sync::Arc;
+use storage::producer_state::AppendSource;
+
+/// The source of batches outside transactions, whose rules do not depend on the transaction version.
+pub(super) const NOT_TRANSACTIONAL: AppendSource = AppendSource::Client(TransactionVersion::V0);
 
 /// The producer's `acks` setting, which determines when the broker responds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,7 +126,7 @@ impl Partition {
             && state.leader_epoch() <= LeaderEpoch(0)
     }
 
-    /// Appends validated producer batches to the log and stamps them with the leader epoch
+    /// Appends validated, non-transactional batches to the log and stamps them with the leader epoch
     /// (`Partition.appendRecordsToLeader`).
     ///
     /// A duplicate batch from an idempotent producer is not appended again; it waits for its original offsets (KIP-98).
@@ -134,13 +139,14 @@ impl Partition {
         headers: &[BatchHeader],
         acks: Acks,
     ) -> Result<LogAppendResult, AppendError> {
-        self.append_locked(&mut self.replica.lock(), batches, headers, acks)
+        self.append_locked(&mut self.replica.lock(), NOT_TRANSACTIONAL, batches, headers, acks)
     }
 
     /// Like [`Self::append_as_leader`], for a caller that holds the lock.
     pub(super) fn append_locked(
         self: &Arc<Self>,
         replica: &mut LockGuard<'_, Replica>,
+        source: AppendSource,
         batches: &mut [u8],
         headers: &[BatchHeader],
         acks: Acks,
@@ -155,7 +161,7 @@ impl Partition {
         }
         replica.check_not_frozen().map_err(storage::AppendError::from)?;
         let before = replica.state.log_end_offset();
-        let appended = replica.log.append_as_leader(batches, headers, leader_epoch, wall_now());
+        let appended = replica.log.append_from(source, batches, headers, leader_epoch, wall_now());
         if let Err(storage::AppendError::Log(error)) = &appended {
             self.on_append_error(replica, error);
         }

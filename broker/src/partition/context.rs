@@ -71,6 +71,8 @@ pub struct ReplicaContext {
     pub local: BrokerId,
     /// The value of `replica.lag.time.max.ms`.
     pub lag_max: Duration,
+    /// The value of `transaction.max.timeout.ms`.
+    pub transaction_timeout_max_ms: u64,
     /// The latest metadata image.
     pub image: CurrentImage,
     /// The queue of ISR proposals for the controller.

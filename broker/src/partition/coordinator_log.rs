@@ -2,7 +2,7 @@
 //!
 //! Driven by [`crate::coordinator`]. A coordinator acts in one leader epoch, and its calls are rejected in any other.
 
-use super::appending::{AckError, Acks, AppendError, LogAppendResult};
+use super::appending::{AckError, Acks, AppendError, LogAppendResult, NOT_TRANSACTIONAL};
 use super::fetching::FetchError;
 use super::purgatory::DelayedProduce;
 use super::rejection::{AppendRejection, FetchRejection};
@@ -42,7 +42,7 @@ impl Partition {
     ) -> Result<LogAppendResult, AppendError> {
         let mut replica = self.replica.lock();
         check_append(&replica, leader_epoch)?;
-        self.append_locked(&mut replica, batch, &[header], Acks::All)
+        self.append_locked(&mut replica, NOT_TRANSACTIONAL, batch, &[header], Acks::All)
     }
 
     /// Reads batches from `from` as the leader of `leader_epoch`, including uncommitted ones, and at least one if any
@@ -108,7 +108,7 @@ impl Partition {
     }
 }
 
-fn check_append(replica: &Replica, leader_epoch: LeaderEpoch) -> Result<(), AppendRejection> {
+pub(super) fn check_append(replica: &Replica, leader_epoch: LeaderEpoch) -> Result<(), AppendRejection> {
     if replica.state.check_append(true)? == leader_epoch { Ok(()) } else { Err(AppendRejection::NotLeader) }
 }
 

@@ -79,6 +79,8 @@ impl Partition {
         if matches!(replica.state.role(), ReplicaRole::Offline) {
             return false;
         }
+        self.check_late_transactions(&mut replica);
+        replica.expire_transactions();
         replica.log.expire_producers(now);
         let high_watermark = replica.state.high_watermark();
         match replica.log.apply_retention(now, high_watermark) {

@@ -3,8 +3,10 @@
 //! A fetch returns file slices and copies no records. A fetch that finds too little data registers here as a delayed
 //! fetch. Driven by the Fetch, ListOffsets and OffsetForLeaderEpoch handlers.
 //!
-//! A follower reads up to the log end offset, and a consumer up to the high watermark. On an async thread a fetch reads
-//! only the page cache; after a miss, `broker/src/partition/prefetching.rs` loads the data on the disk's threads.
+//! A follower reads up to the log end offset, and a consumer up to the high watermark. A `read_committed` consumer
+//! reads up to the last stable offset, which advances only with the high watermark, and also gets the aborted
+//! transactions among its records. On an async thread a fetch reads only the page cache; after a miss,
+//! `broker/src/partition/prefetching.rs` loads the data on the disk's threads.
 
 use super::context::monotonic_now;
 use super::isr::FollowerFetch;
@@ -19,7 +21,10 @@ use protocol::ids::{LeaderEpoch, Offset, ProducerId, WallMillis};
 use runtime::disk::{self, CacheMiss, DiskWork};
 use runtime::sync::LockGuard;
 use runtime::{buggify, mutated, observe, sometimes};
-use std::{ops::ControlFlow, sync::Arc};
+use std::{
+    ops::{ControlFlow, Range},
+    sync::Arc,
+};
 use storage::log::{InvalidSlice, TimestampAndOffset};
 use storage::producer_state::ProducerEntry;
 use storage::{LogError, LogSlice, ReadError};
@@ -54,6 +59,8 @@ pub enum FetchAttempt {
 pub struct LogReadResult {
     /// Complete batches, if any.
     pub records: Option<LogSlice>,
+    /// For a `read_committed` consumer, the producer id and first offset of each aborted transaction in `records`.
+    pub aborted_transactions: Vec<(ProducerId, Offset)>,
     /// The diverging epoch, if the sender's log diverges from this one. No records are returned in that case (KIP-595).
     pub diverging: Option<EpochEnd>,
     /// The high watermark after this fetch updated the follower's progress.
@@ -69,6 +76,13 @@ pub struct LogReadResult {
     pub uncached_bytes: Option<usize>,
     /// The log generation at which the records were located.
     generation: u64,
+}
+
+/// The records that a read found, with their aborted transactions if the reader needs them.
+#[derive(Default)]
+struct LocatedRecords {
+    records: Option<LogSlice>,
+    aborted_transactions: Vec<(ProducerId, Offset)>,
 }
 
 /// The reason why a fetch failed.
@@ -181,7 +195,7 @@ impl Partition {
         let mut replica = self.replica.lock();
         let follower = if let FetchOrigin::Follower(fetch) = reader { Some(fetch.follower) } else { None };
         let load = follower.and_then(|follower| replica.take_prefetch(follower));
-        let last_stable_offset = replica.log.last_stable_offset(replica.state.high_watermark());
+        let last_stable_offset = replica.fetchable_stable_offset();
         let plan = {
             let Replica { state, log, .. } = &*replica;
             let epoch_end = |requested| epoch_end(log, requested).map(|end| without_epoch_if_mutant(requested, end));
@@ -193,41 +207,39 @@ impl Partition {
             FetchPlan::Diverges(end) => (position.fetch_offset, Some(end)),
         };
         sometimes!(diverging.is_some() && matches!(reader, FetchOrigin::Follower(_)), "a follower's fetch diverges");
-        let (mut records, mut uncached_bytes) = (None, None);
+        let (mut found, mut uncached_bytes) = (LocatedRecords::default(), None);
         if position.fetch_offset < max_offset
             && load != Some(FollowerPrefetch::Running)
             && !self.is_throttled(&replica, reader)
         {
-            match self.read(&mut replica, position.fetch_offset, max_offset, limits, attempt) {
-                Ok(found) => records = found?,
+            match self.locate(&mut replica, position.fetch_offset..max_offset, reader, limits, attempt) {
+                Ok(located) => found = located?,
                 Err(CacheMiss { .. }) => uncached_bytes = Some(limits.bytes_max),
             }
             let is_cold = |records: &LogSlice| records.bytes_to_check() > 0 && !records.slice.seems_cached();
             if let (Some(follower), None, FetchAttempt::First | FetchAttempt::Delayed) = (follower, load, attempt)
-                && (uncached_bytes.is_some() || records.as_ref().is_some_and(is_cold))
+                && (uncached_bytes.is_some() || found.records.as_ref().is_some_and(is_cold))
             {
                 self.prefetch_for(&mut replica, follower, position.fetch_offset..max_offset, limits.bytes_max);
-                (records, uncached_bytes) = (None, None);
+                (found.records, uncached_bytes) = (None, None);
             }
         }
         if let (FetchOrigin::Follower(fetch), FetchAttempt::First, None) = (reader, attempt, diverging) {
-            observe::emit(|| ReplicaEvent::FollowerFetched {
+            self.on_follower_fetch(&mut replica, fetch);
+        }
+        if let (FetchOrigin::Consumer { isolation: IsolationLevel::ReadCommitted, .. }, None) = (reader, diverging) {
+            let from = position.fetch_offset;
+            observe::emit(|| ReplicaEvent::ReadCommitted {
                 partition: self.id,
-                leader_epoch: replica.state.leader_epoch(),
-                follower: fetch.follower,
-                broker_epoch: fetch.broker_epoch,
-                fetch_offset: fetch.fetch_offset,
+                offsets: from..found.records.as_ref().map_or(from, |records| records.next_offset),
+                high_watermark: replica.state.high_watermark(),
+                last_stable_offset,
+                aborted: found.aborted_transactions.clone(),
             });
-            let start =
-                replica.state.follower_progress().and_then(|progress| progress.log_start_offset_of(fetch.follower));
-            let effects = replica.state.on_follower_fetch(fetch, monotonic_now(), &self.context.image);
-            if start != Some(fetch.log_start_offset) {
-                replica.low_watermark_moved.notify_waiters();
-            }
-            self.apply_effects(&mut replica, effects);
         }
         Ok(LogReadResult {
-            records,
+            records: found.records,
+            aborted_transactions: found.aborted_transactions,
             diverging,
             high_watermark: replica.state.high_watermark(),
             last_stable_offset,
@@ -236,6 +248,22 @@ impl Partition {
             uncached_bytes,
             generation: replica.log_generation(),
         })
+    }
+
+    fn on_follower_fetch(&self, replica: &mut LockGuard<'_, Replica>, fetch: &FollowerFetch) {
+        observe::emit(|| ReplicaEvent::FollowerFetched {
+            partition: self.id,
+            leader_epoch: replica.state.leader_epoch(),
+            follower: fetch.follower,
+            broker_epoch: fetch.broker_epoch,
+            fetch_offset: fetch.fetch_offset,
+        });
+        let start = replica.state.follower_progress().and_then(|progress| progress.log_start_offset_of(fetch.follower));
+        let effects = replica.state.on_follower_fetch(fetch, monotonic_now(), &self.context.image);
+        if start != Some(fetch.log_start_offset) {
+            replica.low_watermark_moved.notify_waiters();
+        }
+        self.apply_effects(replica, effects);
     }
 
     /// Returns whether to withhold records from a follower: the leader replica is throttled, the quota is exceeded, and
@@ -268,6 +296,37 @@ impl Partition {
             let (partition, offset, leading) = (self.id, *offset, replica.state.is_leader());
             observe::emit(|| ReplicaEvent::OutOfRange { partition, offset, leading });
         }
+    }
+
+    /// Locates records and their aborted transactions under one hold of the lock, so that no compaction comes between.
+    /// The list is bounded by the markers in the records and the transactions that were open at their end.
+    fn locate(
+        &self,
+        replica: &mut LockGuard<'_, Replica>,
+        offsets: Range<Offset>,
+        reader: &FetchOrigin,
+        limits: FetchLimits,
+        attempt: FetchAttempt,
+    ) -> Result<Result<LocatedRecords, ReadError>, CacheMiss> {
+        let is_read_committed =
+            matches!(reader, FetchOrigin::Consumer { isolation: IsolationLevel::ReadCommitted, .. });
+        let records = match self.read(replica, offsets.start, offsets.end, limits, attempt)? {
+            Ok(Some(records)) if is_read_committed => records,
+            other => return Ok(other.map(|records| LocatedRecords { records, ..LocatedRecords::default() })),
+        };
+        let collect = || replica.log.aborted_transactions(offsets.start..records.next_offset);
+        Ok(match if attempt == FetchAttempt::Blocking { collect() } else { disk::cached_only(collect)? } {
+            Ok(aborted) => {
+                sometimes!(!aborted.is_empty(), "a read_committed fetch returned an aborted transaction");
+                let aborted_transactions =
+                    aborted.iter().map(|entry| (entry.producer_id, entry.first_offset)).collect();
+                Ok(LocatedRecords { records: Some(records), aborted_transactions })
+            }
+            Err(cause) => {
+                self.fail(replica, &cause);
+                Err(cause.into())
+            }
+        })
     }
 
     fn read(
@@ -308,7 +367,7 @@ impl Partition {
     ) {
         let mut replica = self.replica.lock();
         let high_watermark = replica.state.high_watermark();
-        let last_stable_offset = replica.log.last_stable_offset(high_watermark);
+        let last_stable_offset = replica.fetchable_stable_offset();
         let is_valid = replica.state.check_position(position, reader).is_ok();
         if !is_valid || replica.state.upper_bound(reader, last_stable_offset) != max_offset {
             wait.notify();
@@ -353,9 +412,7 @@ impl Partition {
         let last_fetchable = match origin {
             LookupOrigin::Replica => log_end_offset,
             LookupOrigin::Client(IsolationLevel::ReadUncommitted) => high_watermark,
-            LookupOrigin::Client(IsolationLevel::ReadCommitted) => {
-                replica.log.last_stable_offset(high_watermark).min(high_watermark)
-            }
+            LookupOrigin::Client(IsolationLevel::ReadCommitted) => replica.log.last_stable_offset(high_watermark),
         };
         let stale = matches!(origin, LookupOrigin::Client(_)) && replica.state.has_stale_high_watermark();
         sometimes!(stale, "client listed offsets on a leader with a stale high watermark");
@@ -441,6 +498,16 @@ impl Partition {
         let replica = self.replica.lock();
         replica.state.check_epoch(current_leader_epoch, true)?;
         Ok(epoch_end(&replica.log, leader_epoch))
+    }
+}
+
+impl Replica {
+    /// Returns the last stable offset for a fetch. Mutant Z14 includes the batch at that offset (Redpanda #3036).
+    fn fetchable_stable_offset(&self) -> Offset {
+        let high_watermark = self.state.high_watermark();
+        let stable = self.log.last_stable_offset(high_watermark);
+        let after_batch = || Some(self.log.read_one(stable, high_watermark).ok()??.next_offset);
+        if mutated!("Z14", false, stable < high_watermark) { after_batch().unwrap_or(stable) } else { stable }
     }
 }
 

@@ -111,6 +111,8 @@ impl Partition {
         let config = replica.log.config().clone();
         let old = std::mem::replace(&mut replica.log, copy);
         replica.log.set_config(config);
+        let high_watermark = replica.state.high_watermark();
+        replica.log.release_transactions(high_watermark);
         replica.moves += 1;
         self.directory.store(directory, Ordering::Release);
         Ok(old)

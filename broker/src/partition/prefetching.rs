@@ -24,14 +24,19 @@ impl Partition {
         self.replica.lock().log.disk().clone()
     }
 
-    /// Loads the indexes and batch headers that locate these records, and returns their slice. Returns `None` on any
-    /// error.
+    /// Loads the indexes and batch headers that locate these records, and for a consumer their aborted transactions.
+    /// Returns the slice of the records, or `None` on any error.
     pub async fn prefetch(&self, kind: DiskWork, offsets: Range<Offset>, bytes_max: usize) -> Option<LogSlice> {
         let locate = || {
             let log = &self.replica.lock().log;
-            log.read(offsets.start.max(log.log_start_offset()), offsets.end, bytes_max, true)
+            let from = offsets.start.max(log.log_start_offset());
+            let records = log.read(from, offsets.end, bytes_max, true).ok()?;
+            if kind == DiskWork::Read {
+                log.aborted_transactions(from..records.next_offset).ok()?;
+            }
+            Some(records)
         };
-        disk::prefetch(kind, locate).await?.ok()
+        disk::prefetch(kind, locate).await?
     }
 
     /// Starts a background prefetch of these records for a follower.

@@ -22,6 +22,9 @@ pub enum AppendRejection {
     /// The log is offline (`KAFKA_STORAGE_ERROR`).
     #[error("the log is offline")]
     Offline,
+    /// A batch would open a transaction without a valid verification guard (`INVALID_TXN_STATE`).
+    #[error("the partition is not verified to be in the transaction")]
+    Unverified,
 }
 
 #[instrumentation::mutate]
@@ -32,6 +35,7 @@ impl AppendRejection {
             Self::NotLeader => ErrorCode::NotLeaderOrFollower,
             Self::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
             Self::Offline => ErrorCode::KafkaStorageError,
+            Self::Unverified => ErrorCode::InvalidTxnState,
         }
     }
 }

@@ -245,6 +245,7 @@ impl Partition {
             }
             Truncation::To(_) | Truncation::None => replica.state.on_truncated(start, truncated_to),
         }
+        replica.log.release_transactions(high_watermark.min(truncated_to));
         if has_records && truncated_to < high_watermark {
             tracing::warn!(partition = %self.id, %truncated_to, %high_watermark, "follower truncated below the high watermark");
         }

@@ -3,6 +3,8 @@
 
 mod cluster;
 mod quarantine;
+mod read_committed;
+mod transactions;
 
 use super::appending::{Acks, LogAppendResult};
 use super::context::{CurrentImage, QueuedIsrProposal, SharedExpiryClock};
@@ -87,6 +89,7 @@ fn context(local: i32) -> (Arc<ReplicaContext>, mpsc::UnboundedReceiver<QueuedIs
     let context = ReplicaContext {
         local,
         lag_max,
+        transaction_timeout_max_ms: 900_000,
         image,
         proposals,
         failures,

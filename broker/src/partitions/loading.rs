@@ -135,6 +135,7 @@ impl ReplicaManager {
         let context = Arc::new(ReplicaContext {
             local: config.node_id,
             lag_max: Duration::from_millis(config.properties.unsigned("replica.lag.time.max.ms")),
+            transaction_timeout_max_ms: config.properties.unsigned("transaction.max.timeout.ms"),
             image: CurrentImage::default(),
             proposals,
             failures,

@@ -344,6 +344,7 @@ impl ReplicaManager {
                 reason: format!("read failed: {error}"),
             })?;
             copy.append_as_follower(&bytes)?;
+            copy.release_transactions(partition.status().high_watermark);
             self.context.throttles.moves.record(bytes.len() as u64, monotonic_now());
             progress.end_offset.store(copy.log_end_offset().0, Ordering::Relaxed);
             progress.bytes.store(copy.size(), Ordering::Relaxed);

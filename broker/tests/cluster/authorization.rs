@@ -203,6 +203,28 @@ async fn send_group_requests(client: &mut Requester) {
     client.send(0, OffsetDeleteRequest::default().with_group_id(readers()).with_topics(vec![topic]), denied).await;
 }
 
+async fn send_transaction_requests(client: &mut Requester) {
+    let (denied, payments) = (&[TRANSACTION_DENIED], || TransactionalId(text("payments")));
+    let topic = add_partitions_to_txn_request::AddPartitionsToTxnTopic::default().with_name(orders());
+    let topics = vec![topic.with_partitions(vec![0])];
+    let request = AddPartitionsToTxnRequest::default().with_v3_and_below_transactional_id(payments());
+    client.send(3, request.with_v3_and_below_topics(topics.clone()), denied).await;
+    let transaction = add_partitions_to_txn_request::AddPartitionsToTxnTransaction::default().with_topics(topics);
+    client.send(5, AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]), &[CLUSTER_DENIED]).await;
+    let request = AddOffsetsToTxnRequest::default().with_transactional_id(payments());
+    client.send(4, request.with_group_id(readers()), denied).await;
+    client.send(5, EndTxnRequest::default().with_transactional_id(payments()), denied).await;
+    client.send(0, DescribeTransactionsRequest::default().with_transactional_ids(vec![payments()]), denied).await;
+
+    let topic = txn_offset_commit_request::TxnOffsetCommitRequestTopic::default().with_name(orders());
+    let request = TxnOffsetCommitRequest::default().with_transactional_id(payments()).with_group_id(readers());
+    client.send(5, request.with_topics(vec![topic.with_partitions(vec![Default::default()])]), denied).await;
+    let topic = write_txn_markers_request::WritableTxnMarkerTopic::default().with_name(orders());
+    let marker = write_txn_markers_request::WritableTxnMarker::default();
+    let marker = marker.with_topics(vec![topic.with_partition_indexes(vec![0])]);
+    client.send(1, WriteTxnMarkersRequest::default().with_markers(vec![marker]), &[CLUSTER_DENIED]).await;
+}
+
 async fn send_cluster_requests(client: &mut Requester) {
     let denied = &[CLUSTER_DENIED];
     client.send(0, ApiVersionsRequest::default(), &[]).await;
@@ -333,6 +355,7 @@ fn every_api_returns_kafkas_error_and_changes_nothing_when_principal_has_no_perm
         let mut client = Requester::connect(&Cluster::address(1)).await;
         Box::pin(send_topic_requests(&mut client, id)).await;
         Box::pin(send_group_requests(&mut client)).await;
+        Box::pin(send_transaction_requests(&mut client)).await;
         Box::pin(send_cluster_requests(&mut client)).await;
         Box::pin(forward_requests(&mut client, id)).await;
         for api in API_TABLE.iter().filter(|api| api.is_on(Plane::Client) && !client.keys.contains(&api.key.0)) {

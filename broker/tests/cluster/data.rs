@@ -250,7 +250,7 @@ fn idempotent_producer_writes_each_batch_once() {
             .with_transactional_id(Some(TransactionalId(StrBytes::from_static_str("payments"))))
             .with_transaction_timeout_ms(1_000);
         let response = connection.call(&request).await.unwrap();
-        assert_eq!(ErrorCode::from_wire(response.error_code), ErrorCode::UnsupportedVersion);
+        assert_eq!(ErrorCode::from_wire(response.error_code), ErrorCode::NotCoordinator);
     });
 }
 

@@ -246,8 +246,8 @@ fn invalid_group_requests_return_matching_error_codes() {
         assert_eq!(join_error(join("g", "stranger")).await, ErrorCode::UnknownMemberId);
         assert_eq!(join_error(join("g", "").with_session_timeout_ms(1)).await, ErrorCode::InvalidSessionTimeout);
         assert_eq!(join_error(join("g", "").with_protocols(vec![])).await, ErrorCode::InconsistentGroupProtocol);
-        let transactional = FindCoordinatorRequest::default().with_key_type(1).with_coordinator_keys(vec![text("t")]);
-        let response = connection.call(&transactional).await.unwrap();
+        let share = FindCoordinatorRequest::default().with_key_type(2).with_coordinator_keys(vec![text("s")]);
+        let response = connection.call(&share).await.unwrap();
         assert_eq!(ErrorCode::from_wire(response.coordinators[0].error_code), ErrorCode::UnsupportedVersion);
     });
 }

@@ -18,4 +18,6 @@ mod neighbours;
 mod quorum;
 mod restarts;
 mod support;
+mod transaction_coordinator;
+mod transactions;
 mod unsupported_features;

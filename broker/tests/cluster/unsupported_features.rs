@@ -1,5 +1,4 @@
-//! Tests of the APIs for features that the broker does not implement: ACLs, client quotas, SCRAM credentials and
-//! transactions.
+//! Tests of the APIs for features that the broker does not implement: ACLs, client quotas and SCRAM credentials.
 
 use crate::support::{Cluster, run};
 use client::Connection;

@@ -10,7 +10,7 @@ use client::{
     cluster::Cluster,
     consumer::{
         ClassicProtocol, Consumer, ConsumerOptions, ConsumerProtocol, ConsumerRecord, GroupOptions, GroupProtocol,
-        OffsetResetStrategy,
+        IsolationLevel, OffsetResetStrategy,
     },
 };
 use protocol::ids::PartitionIndex;
@@ -30,7 +30,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Consume a topic and print its records
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor consume orders --from-beginning -n 10\n  gregor consume orders -p 0 -o json\n  gregor consume orders --group billing\n  gregor consume orders --group billing --protocol consumer"
+    after_help = "Examples:\n  gregor consume orders --from-beginning -n 10\n  gregor consume orders -p 0 -o json\n  gregor consume orders --isolation read_committed\n  gregor consume orders --group billing\n  gregor consume orders --group billing --protocol consumer"
 )]
 pub struct ConsumeArgs {
     #[command(flatten)]
@@ -49,10 +49,13 @@ pub struct ConsumeArgs {
     /// Start at the earliest offset instead of the latest; in a group, only for partitions without a committed offset
     #[arg(long)]
     from_beginning: bool,
+    /// Which records of transactions to print (isolation.level)
+    #[arg(long, value_enum, default_value = "read_uncommitted")]
+    isolation: IsolationArg,
     /// Exit after this many records
     #[arg(long, short = 'n', value_name = "COUNT")]
     max_records: Option<u64>,
-    /// Exit on reaching the current end of the topic
+    /// Exit on reaching the current end of the topic; with read_committed, that is the first open transaction
     #[arg(long, short)]
     exit: bool,
     /// Also print each key, followed by this separator
@@ -72,6 +75,16 @@ enum GroupProtocolArg {
     Consumer,
 }
 
+/// The isolation level.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[value(rename_all = "snake_case")]
+enum IsolationArg {
+    /// All records, including those of open and aborted transactions
+    ReadUncommitted,
+    /// Skip aborted transactions, and wait for open ones to end
+    ReadCommitted,
+}
+
 impl ConsumeArgs {
     /// Runs the consumer. A closed output pipe ends it successfully.
     pub fn run(self) -> Result<ExitCode, CliError> {
@@ -87,6 +100,14 @@ impl ConsumeArgs {
         }
     }
 
+    fn options(&self) -> ConsumerOptions {
+        let isolation_level = match self.isolation {
+            IsolationArg::ReadUncommitted => IsolationLevel::ReadUncommitted,
+            IsolationArg::ReadCommitted => IsolationLevel::ReadCommitted,
+        };
+        ConsumerOptions { isolation_level, ..ConsumerOptions::default() }
+    }
+
     /// Consumes as a group member until the record limit or a termination signal. Commits offsets only after the
     /// records are flushed to the output.
     async fn consume_in_group(&self, group: &str) -> Result<(), CliError> {
@@ -98,8 +119,7 @@ impl ConsumeArgs {
             GroupProtocolArg::Consumer => GroupProtocol::Consumer(ConsumerProtocol::default()),
         };
         let membership = GroupOptions { protocol, auto_commit_interval: None, ..GroupOptions::new(group) };
-        let options =
-            ConsumerOptions { auto_offset_reset: Some(reset), group: Some(membership), ..ConsumerOptions::default() };
+        let options = ConsumerOptions { auto_offset_reset: Some(reset), group: Some(membership), ..self.options() };
         let consumer = Consumer::new(cluster, options);
         consumer.subscribe([&*self.topic])?;
         let result = runtime::select! {
@@ -135,7 +155,7 @@ impl ConsumeArgs {
                 .map(|index| PartitionName::new(&self.topic, PartitionIndex(index)))
                 .collect(),
         };
-        let consumer = Consumer::new(cluster, ConsumerOptions::default());
+        let consumer = Consumer::new(cluster, self.options());
         let (starts, mut ends) = (
             consumer.beginning_offsets(&partitions, METADATA_TIMEOUT).await?,
             consumer.end_offsets(&partitions, METADATA_TIMEOUT).await?,
@@ -156,7 +176,7 @@ impl ConsumeArgs {
                 }
             }
             out.flush().map_err(stdout_error)?;
-            // The position also moves past transaction markers and emptied batches.
+            // The position also moves past transaction markers, aborted records and emptied batches.
             ends.retain(|partition, end| consumer.position(partition).is_none_or(|position| position.offset < *end));
         }
         Ok(())

@@ -49,6 +49,9 @@ pub fn set_defaults(properties: &mut Properties, port: u16, controller_port: u16
         ("auto.create.topics.enable", "true"),
         ("offsets.topic.num.partitions", "3"),
         ("offsets.topic.replication.factor", "1"),
+        ("transaction.state.log.num.partitions", "3"),
+        ("transaction.state.log.replication.factor", "1"),
+        ("transaction.state.log.min.isr", "1"),
         ("group.initial.rebalance.delay.ms", "0"),
     ] {
         properties.set(key, value, PropertyOrigin::DevelopmentMode)?;

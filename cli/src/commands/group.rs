@@ -139,7 +139,7 @@ fn group_failure(group: &str, error: &client::ClientError) -> CliError {
 }
 
 /// Prints every result except the last failure, which it returns.
-fn report_all(outcomes: impl IntoIterator<Item = Result<String, CliError>>) -> Result<(), CliError> {
+pub(super) fn report_all(outcomes: impl IntoIterator<Item = Result<String, CliError>>) -> Result<(), CliError> {
     let mut last = Ok(());
     for outcome in outcomes {
         match outcome {

@@ -2,6 +2,7 @@
 
 mod dump;
 mod indexes;
+mod transaction_log;
 
 use crate::output::CliError;
 use clap::Subcommand;
@@ -21,7 +22,7 @@ pub struct LogArgs {
 enum Command {
     /// Print log segments, indexes and producer snapshots in the format of kafka-dump-log
     #[command(
-        after_help = "Examples:\n  gregor log dump data/orders-0/00000000000000000000.log\n  gregor log dump --index-sanity-check data/orders-0/*index"
+        after_help = "Examples:\n  gregor log dump data/orders-0/00000000000000000000.log\n  gregor log dump --index-sanity-check data/orders-0/*index\n  gregor log dump --transaction-log-decoder data/__transaction_state-*/*.log"
     )]
     Dump(DumpArgs),
 }
@@ -35,6 +36,9 @@ pub struct DumpArgs {
     /// Print every record with its key and value
     #[arg(long)]
     pub print_data_log: bool,
+    /// Print every record, decoded as a record of __transaction_state
+    #[arg(long)]
+    pub transaction_log_decoder: bool,
     /// Print every record instead of only the batches
     #[arg(long)]
     pub deep_iteration: bool,

@@ -1,5 +1,7 @@
 //! `gregor produce`: a console producer that sends one record per line of standard input.
 
+mod transactional;
+
 use super::BootstrapArgs;
 use crate::{deliveries::DeliveryReporter, logging::announce, output::CliError};
 use client::{
@@ -20,7 +22,7 @@ use std::{
 /// Produce one record per line of standard input
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  echo hello | gregor produce orders\n  printf 'k1:a\\nk2:b\\n' | gregor produce orders --key-separator :"
+    after_help = "Examples:\n  echo hello | gregor produce orders\n  printf 'k1:a\\nk2:b\\n' | gregor produce orders --key-separator :\n  gregor produce orders --transactional-id import < orders.txt"
 )]
 pub struct ProduceArgs {
     #[command(flatten)]
@@ -39,6 +41,8 @@ pub struct ProduceArgs {
     /// Print the partition and offset of each record
     #[arg(long, short)]
     verbose: bool,
+    #[command(flatten)]
+    transactional: transactional::TransactionalArgs,
 }
 
 impl ProduceArgs {
@@ -52,8 +56,17 @@ impl ProduceArgs {
         };
         block_on_real(async move {
             let cluster = Cluster::new(ClusterOptions { allow_auto_topic_creation: true, ..self.bootstrap.options()? });
-            let options = ProducerOptions { acks, idempotent: acks == Acks::All, ..ProducerOptions::default() };
+            let options = ProducerOptions {
+                acks,
+                idempotent: acks == Acks::All,
+                transactional_id: self.transactional.transactional_id.clone(),
+                transaction_timeout: self.transactional.transaction_timeout,
+                ..ProducerOptions::default()
+            };
             let producer = Producer::new(cluster, options);
+            if self.transactional.transactional_id.is_some() {
+                return Box::pin(transactional::produce(&self, &producer)).await.map(|()| ExitCode::SUCCESS);
+            }
             let has_failed = Arc::new(AtomicBool::new(false));
             let deliveries = self.report_deliveries(has_failed.clone());
             let sent = async {

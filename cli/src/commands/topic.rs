@@ -1,7 +1,10 @@
 //! `gregor topic`: topic administration, covering the common uses of `kafka-topics`.
 
 use super::{BootstrapArgs, admin_client, leaderless};
-use crate::output::{self, CliError, OutputFormat, comma_list};
+use crate::{
+    open_transactions,
+    output::{self, CliError, OutputFormat, comma_list},
+};
 use clap::Subcommand;
 use client::{
     PartitionName,
@@ -44,7 +47,7 @@ enum Command {
     },
     /// List topics
     List,
-    /// Show the leader, replicas and in-sync replicas of each partition
+    /// Show the leader, replicas and in-sync replicas of each partition, and any transaction that holds it back
     Describe {
         /// Topics to describe (default: all topics)
         names: Vec<String>,
@@ -100,7 +103,10 @@ impl TopicArgs {
                         admin.list_topics().await?.into_iter().map(|topic| vec![topic.name]).collect();
                     output::print_rows(self.output, &["TOPIC"], &rows)?;
                 }
-                Command::Describe { names } => describe_partitions(&admin, &names, self.output).await?,
+                Command::Describe { names } => {
+                    let led = describe_partitions(&admin, &names, self.output).await?;
+                    open_transactions::print_blocking(&admin, &led).await;
+                }
                 Command::Alter { name, partitions } => {
                     for (name, outcome) in admin.create_partitions(&BTreeMap::from([(name, partitions)]), false).await?
                     {
@@ -130,18 +136,23 @@ impl TopicArgs {
     }
 }
 
-/// Prints the partitions of the named topics, or of all topics if `names` is empty.
-pub async fn describe_partitions(admin: &Admin, names: &[String], format: OutputFormat) -> Result<(), CliError> {
+/// Prints the partitions of the named topics, or of all topics if `names` is empty. Returns those with a leader.
+pub async fn describe_partitions(
+    admin: &Admin,
+    names: &[String],
+    format: OutputFormat,
+) -> Result<Vec<PartitionName>, CliError> {
     let names: Vec<String> = if names.is_empty() {
         admin.list_topics().await?.into_iter().map(|topic| topic.name).collect()
     } else {
         names.to_vec()
     };
-    let (mut rows, mut advice) = (Vec::new(), Vec::new());
+    let (mut rows, mut advice, mut led) = (Vec::new(), Vec::new(), Vec::new());
     for (name, outcome) in admin.describe_topics(&names).await? {
         let topic = outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?;
         for partition in topic.partitions {
             advice.extend(leaderless::advise(&name, &partition));
+            led.extend(partition.leader.map(|_| PartitionName::new(&name, partition.partition)));
             rows.push(vec![
                 name.clone(),
                 partition.partition.to_string(),
@@ -154,5 +165,5 @@ pub async fn describe_partitions(admin: &Admin, names: &[String], format: Output
     }
     output::print_rows(format, &["TOPIC", "PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR"], &rows)?;
     advice.iter().for_each(|line| eprintln!("gregor: {line}"));
-    Ok(())
+    Ok(led)
 }

@@ -1,8 +1,9 @@
 //! `gregor verify`: an end-to-end check that produces numbered records, reads them back, and counts the lost,
 //! duplicated and reordered ones. It works against any Kafka cluster. With `--kill-every` and similar options, it also
-//! injects faults into a local cluster.
+//! injects faults into a local cluster. With `--transactions` it checks [`transactions`] instead.
 
 mod fault_injection;
+mod transactions;
 
 use super::{BootstrapArgs, duration};
 use crate::{
@@ -39,7 +40,7 @@ const INTERRUPTED: u8 = 130;
 /// Produce numbered records, read them back, and check for loss, duplication and reordering
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor verify --for 10s\n  gregor verify --for 2m --rate 5000 --kill-every 6s\n  gregor verify --for 1m --pause-every 15s"
+    after_help = "Examples:\n  gregor verify --for 10s\n  gregor verify --for 2m --rate 5000 --kill-every 6s\n  gregor verify --for 1m --pause-every 15s\n  gregor verify --transactions --for 2m --kill-every 5s"
 )]
 pub struct VerifyArgs {
     #[command(flatten)]
@@ -59,6 +60,8 @@ pub struct VerifyArgs {
     /// Records per second
     #[arg(long, default_value_t = 5_000)]
     rate: u64,
+    #[command(flatten)]
+    transactions: transactions::TransactionVerifyArgs,
     #[command(flatten)]
     faults: FaultArgs,
     /// Data directory of the local cluster to inject faults into
@@ -98,6 +101,14 @@ impl FaultArgs {
         ];
         all.into_iter().find_map(|(fault, every)| Some((fault, (*every)?)))
     }
+}
+
+/// The cluster under test, with the topics that were created on it.
+struct Target<const N: usize> {
+    options: ClusterOptions,
+    cluster: Cluster,
+    topics: [String; N],
+    injector: Option<FaultInjector>,
 }
 
 /// The produce results, by record number.
@@ -141,7 +152,10 @@ impl VerifyReport {
 impl VerifyArgs {
     /// Runs the verification and prints its report. Exits with code 1 unless the report is clean.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let report = block_on_real(self.verify_and_resume())?;
+        if self.transactions.transactions {
+            return self.run_transactions();
+        }
+        let report = block_on_real(self.resume_on_signal(self.verify()))?;
         match self.output {
             OutputFormat::Json => print_json(&report)?,
             OutputFormat::Table => {
@@ -167,15 +181,15 @@ impl VerifyArgs {
         self.faults.selected().map_or_else(String::new, |(fault, _)| format!(", {times} {}", fault.plural_name()))
     }
 
-    /// Runs the verification. With `--pause-every`, SIGINT and SIGTERM first resume all nodes, because one may be
+    /// Runs a verification. With `--pause-every`, SIGINT and SIGTERM first resume all nodes, because one may be
     /// paused.
-    async fn verify_and_resume(&self) -> Result<VerifyReport, CliError> {
+    async fn resume_on_signal<R>(&self, verify: impl Future<Output = Result<R, CliError>>) -> Result<R, CliError> {
         if self.faults.pause_every.is_none() {
-            return self.verify().await;
+            return verify.await;
         }
         let local = LocalCluster::open(&self.dir)?;
         runtime::select! {
-            report = self.verify() => return report,
+            report = verify => return report,
             signal = task::termination_requested() => signal?,
         }
         for node in &local.nodes {
@@ -184,30 +198,39 @@ impl VerifyArgs {
         Err(CliError { message: "interrupted".into(), code: INTERRUPTED })
     }
 
-    async fn verify(&self) -> Result<VerifyReport, CliError> {
+    /// Connects, and creates a topic for each suffix of the name. Then starts to inject the faults, if there are any.
+    async fn start<const N: usize>(
+        &self,
+        suffixes: [&str; N],
+        ledger: &Arc<Lock<Ledger>>,
+    ) -> Result<Target<N>, CliError> {
         let faults = self.faults.selected();
         let local = faults.map(|_| LocalCluster::open(&self.dir)).transpose()?;
         let servers = match &local {
             Some(local) => local.bootstrap(),
             None => self.bootstrap.servers()?,
         };
-        let cluster = Cluster::new(ClusterOptions::new(servers));
+        let options = ClusterOptions::new(servers);
+        let cluster = Cluster::new(options.clone());
         let admin = Admin::new(cluster.clone(), super::ADMIN_TIMEOUT);
-        let name = || format!("gregor-verify-{:08x}", runtime::rand::next() >> 32);
-        let topic = self.topic.clone().unwrap_or_else(name);
-        for (name, outcome) in
-            admin.create_topics(&[NewTopic::new(&topic, self.partitions, self.replicas)], false).await?
-        {
+        let name = self.topic.clone().unwrap_or_else(|| format!("gregor-verify-{:08x}", runtime::rand::next() >> 32));
+        let topics = suffixes.map(|suffix| format!("{name}{suffix}"));
+        let wanted = topics.each_ref().map(|topic| NewTopic::new(topic, self.partitions, self.replicas));
+        for (name, outcome) in admin.create_topics(&wanted, false).await? {
             outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?;
         }
-        cluster.topic(&topic, Duration::from_secs(30)).await?;
+        for topic in &topics {
+            cluster.topic(topic, Duration::from_secs(30)).await?;
+        }
+        let injector = local
+            .zip(faults)
+            .map(|(local, (fault, every))| FaultInjector::start(fault, every, local, admin, name, Arc::clone(ledger)));
+        Ok(Target { options, cluster, topics, injector })
+    }
+
+    async fn verify(&self) -> Result<VerifyReport, CliError> {
         let ledger = Arc::new(Lock::new(RANK, Ledger::default()));
-        let injector = match (local, faults) {
-            (Some(local), Some((fault, every))) => {
-                Some(FaultInjector::start(fault, every, local, admin, topic.clone(), Arc::clone(&ledger)))
-            }
-            _ => None,
-        };
+        let Target { cluster, topics: [topic], injector, .. } = self.start([""], &ledger).await?;
         let (sent, seconds) = self.write(&cluster, &topic, &ledger).await;
         let faults = match injector {
             Some(injector) => injector.finish().await?,
@@ -334,6 +357,15 @@ impl Ledger {
         self.last_acknowledged.map_or(Duration::ZERO, |last| last.elapsed()).max(self.gap_since_fault)
     }
 
+    /// Ends the current time without an acknowledgement.
+    fn record_progress(&mut self) {
+        let now = time::now();
+        if let Some(last) = self.last_acknowledged.replace(now) {
+            self.longest_gap = self.longest_gap.max(now - last);
+            self.gap_since_fault = self.gap_since_fault.max(now - last);
+        }
+    }
+
     fn record_result(
         &mut self,
         number: u64,
@@ -341,11 +373,7 @@ impl Ledger {
     ) {
         match result {
             Ok(metadata) => {
-                let now = time::now();
-                if let Some(last) = self.last_acknowledged.replace(now) {
-                    self.longest_gap = self.longest_gap.max(now - last);
-                    self.gap_since_fault = self.gap_since_fault.max(now - last);
-                }
+                self.record_progress();
                 self.acknowledged.insert(number, metadata.offset);
             }
             Err(error) => {

@@ -120,6 +120,10 @@ impl ProducerConfig {
             }
             "compression.type" => producer.compression = compression(value)?,
             "enable.idempotence" => producer.idempotent = value == "true",
+            // Kafka's tool fails too: it never begins a transaction.
+            "transactional.id" => {
+                return Err(CliError::new("transactional.id needs `gregor produce --transactional-id`"));
+            }
             "batch.size" => producer.batch_bytes = number(key, value)?,
             "buffer.memory" => producer.buffer_bytes = number(key, value)?,
             "max.request.size" => producer.request_bytes = number(key, value)?,

@@ -1,4 +1,4 @@
-//! Logs with batches that this broker does not accept from producers: Kafka's transactions, and undecodable records.
+//! Logs with batches that this broker did not write: Kafka's transactions, and undecodable records.
 
 use super::{
     TestCluster,

@@ -37,7 +37,8 @@ fn node_serves_and_upgrades_data_directory_of_each_metadata_version() {
             cluster(&nodes, &["restart", "1"]);
             assert_eq!(read_orders(&nodes), "one\ntwo\nthree\nfour\n");
             let table = cluster(&nodes, &["upgrade"]);
-            assert!(table.contains(&format!("metadata.version  {from} ")), "{table}");
+            assert!(table.contains(&format!("metadata.version     {from} ")), "{table}");
+            assert!(table.contains("transaction.version  "), "{table}");
         }
     }
 }

@@ -2,15 +2,15 @@
 //! or times out.
 //!
 //! A [`AdminApiHandler`] builds the request for a version and parses the response; this module is independent of the
-//! API.
+//! API. For the transaction APIs, a transactional id takes the place of the group.
 
 use super::{ATTEMPT_TIMEOUT, Admin, AdminResults, back_off};
 use crate::cluster::ConnectionPurpose;
+use crate::cluster::coordinator::{CoordinatorType, coordinators};
 use crate::error::ClientError;
-use crate::wire::text;
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
-use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse, Request, StrBytes};
+use protocol::messages::Request;
 use runtime::time::{self, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,15 +18,15 @@ use std::time::Duration;
 /// The timeout for connecting to a coordinator. After it, the coordinator is looked up again, because the broker may
 /// have failed.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The first version of FindCoordinator that looks up several groups in one request (KIP-699).
-const BATCHED_LOOKUP_MIN_VERSION: i16 = 4;
 
-/// Builds the requests and parses the responses of one group coordinator API.
+/// Builds the requests and parses the responses of one coordinator API.
 pub(super) trait AdminApiHandler {
     /// The request type of the API.
     type Request: Request;
     /// The result for one group.
     type Output;
+    /// Whether the keys are group ids or transactional ids.
+    const COORDINATOR_TYPE: CoordinatorType = CoordinatorType::Group;
     /// The highest version that this handler supports.
     const VERSION_MAX: i16 = i16::MAX;
     /// The first version in which one request can cover several groups.
@@ -60,7 +60,7 @@ impl Admin {
         let mut remaining = groups.clone();
         let mut failures = 0u32;
         loop {
-            let (found, failed) = self.find_coordinators(&remaining, deadline).await;
+            let (found, failed) = self.find_coordinators(Q::COORDINATOR_TYPE, &remaining, deadline).await;
             results.extend(failed.into_iter().map(|(group, error)| (group, Err(error))));
             for (broker, groups) in found {
                 results.extend(self.call_coordinator(handler, broker, &groups, deadline).await);
@@ -77,17 +77,16 @@ impl Admin {
     }
 
     /// Looks up the coordinators of `groups` with FindCoordinator on any broker.
-    async fn find_coordinators(&self, groups: &BTreeSet<String>, deadline: Instant) -> CoordinatorLookup {
+    async fn find_coordinators(
+        &self,
+        coordinator_type: CoordinatorType,
+        groups: &BTreeSet<String>,
+        deadline: Instant,
+    ) -> CoordinatorLookup {
         let (mut found, mut failed) = (BTreeMap::new(), Vec::new());
         let mut remaining = groups.clone();
         while let Some(first) = remaining.first().cloned() {
-            let request = |version| {
-                let request = FindCoordinatorRequest::default();
-                match version < BATCHED_LOOKUP_MIN_VERSION {
-                    true => request.with_key(text(&first)),
-                    false => request.with_coordinator_keys(remaining.iter().map(|group| text(group)).collect()),
-                }
-            };
+            let request = |version| coordinator_type.request(version, remaining.iter().map(String::as_str));
             let result = self.call_with(request, deadline, |remaining| self.cluster.any_connection(remaining)).await;
             let response = match result {
                 Ok(response) => response,
@@ -163,7 +162,7 @@ impl Admin {
 /// Returns whether the request may succeed later or on another coordinator.
 fn should_retry<T>(result: &Result<T, ClientError>) -> bool {
     result.as_ref().is_err_and(|error| match error.code() {
-        Some(code) => is_coordinator_error(code),
+        Some(code) => is_coordinator_error(code) || code == ErrorCode::ConcurrentTransactions,
         None => error.is_retriable(),
     })
 }
@@ -174,16 +173,4 @@ pub(super) fn is_coordinator_error(code: ErrorCode) -> bool {
         code,
         ErrorCode::NotCoordinator | ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable
     )
-}
-
-/// Returns the coordinator of each group in a response. A response before version 4 covers only the group `requested`.
-fn coordinators(response: &FindCoordinatorResponse, requested: &str) -> Vec<(String, Result<BrokerId, ClientError>)> {
-    let parse = |code, message: &Option<StrBytes>, broker| {
-        ClientError::check(code, message.as_deref()).map(|()| BrokerId::from(broker))
-    };
-    if response.coordinators.is_empty() {
-        return vec![(requested.to_owned(), parse(response.error_code, &response.error_message, response.node_id))];
-    }
-    let found = response.coordinators.iter();
-    found.map(|one| (one.key.to_string(), parse(one.error_code, &one.error_message, one.node_id))).collect()
 }

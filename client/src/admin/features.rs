@@ -21,14 +21,17 @@ impl Admin {
         Ok(finalized.map_or(0, |feature| feature.max_version_level))
     }
 
-    /// Upgrades the finalized level of a feature (UpdateFeatures). With `validate_only`, only validates the upgrade.
+    /// Upgrades the finalized levels of features, all or none (UpdateFeatures). With `validate_only`, only validates
+    /// the upgrade.
     ///
     /// # Errors
     /// `INVALID_UPDATE_VERSION`, which names the node that does not support the level, or when no broker responds.
-    pub async fn upgrade_feature(&self, name: &str, level: i16, validate_only: bool) -> Result<(), ClientError> {
-        let update = FeatureUpdateKey::default().with_feature(name.to_owned().into()).with_max_version_level(level);
+    pub async fn upgrade_features(&self, levels: &[(&str, i16)], validate_only: bool) -> Result<(), ClientError> {
+        let update = |&(name, level): &(&str, i16)| {
+            FeatureUpdateKey::default().with_feature(name.to_owned().into()).with_max_version_level(level)
+        };
         let request = UpdateFeaturesRequest::default()
-            .with_feature_updates(vec![update])
+            .with_feature_updates(levels.iter().map(update).collect())
             .with_validate_only(validate_only)
             .with_timeout_ms(millis_on_wire(self.timeout));
         let response = self.call(&request, time::now() + self.timeout).await?;

@@ -6,11 +6,10 @@
 use super::positions::FetchPosition;
 use bytes::Bytes;
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
-use protocol::record_batch::{BatchError, BatchHeader, Record, TimestampType, batches, check_crc, records};
+use protocol::record_batch::{
+    BatchError, BatchHeader, EndTransactionMarker, Record, TimestampType, batches, check_crc, records,
+};
 use std::collections::{BTreeSet, VecDeque};
-
-/// The control record type of an abort marker (`ControlRecordType.ABORT`).
-const ABORT: i16 = 0;
 
 /// The configuration for validating and decoding fetched batches.
 #[derive(Clone, Copy, Debug)]
@@ -140,11 +139,10 @@ impl CompletedFetch {
     }
 }
 
-/// Returns whether a control batch is an abort marker. Its record key is a 16-bit version and a 16-bit type.
+/// Returns whether a control batch is an abort marker. Compaction may have left the batch without its record.
 fn is_abort(batch: &[u8], budget: usize) -> Result<bool, BatchError> {
-    let control = records(batch, budget)?;
-    let key = control.first().and_then(|record| record.key.as_deref());
-    Ok(key.and_then(|key| key.get(2..4)) == Some(&ABORT.to_be_bytes()[..]))
+    let decode = |record: &Record| EndTransactionMarker::from_record(record.key.as_deref(), record.value.as_deref());
+    Ok(records(batch, budget)?.first().and_then(decode).is_some_and(|marker| !marker.result.is_commit()))
 }
 
 #[cfg(test)]
@@ -231,6 +229,30 @@ mod tests {
         assert_eq!(read(fetched(bytes.concat(), 0, &[(7, 0)], CONFIG)), ("b1 c3".to_owned(), position_at(6)));
         let uncommitted = FetchConfig { read_committed: false, ..CONFIG };
         assert_eq!(read(fetched(bytes.concat(), 0, &[(7, 0)], uncommitted)), ("a0 b1 c3".to_owned(), position_at(6)));
+    }
+
+    #[test]
+    fn read_committed_skips_aborted_transaction_that_began_before_position() {
+        let bytes = [batch(5, "ab", Some(7)), batch(7, "c", None), marker(8, 7, 0), batch(9, "d", Some(7))];
+        assert_eq!(read(fetched(bytes.concat(), 6, &[(7, 2)], CONFIG)), ("c7 d9".to_owned(), position_at(10)));
+    }
+
+    #[test]
+    fn read_committed_skips_each_aborted_transaction_of_one_producer() {
+        let transaction = |offset, value, kind| [batch(offset, value, Some(7)), marker(offset + 1, 7, kind)].concat();
+        let bytes = [transaction(0, "a", 0), transaction(2, "b", 1), transaction(4, "c", 0)].concat();
+        assert_eq!(read(fetched(bytes, 0, &[(7, 4), (7, 0)], CONFIG)), ("b2".to_owned(), position_at(6)));
+    }
+
+    #[test]
+    fn position_advances_past_control_batch_that_compaction_emptied() {
+        let mut empty = marker(4, 7, 0);
+        empty.truncate(61);
+        empty[8..12].copy_from_slice(&49i32.to_be_bytes());
+        empty[57..61].fill(0);
+        let crc = crc32c(&empty[21..]);
+        empty[17..21].copy_from_slice(&crc.to_be_bytes());
+        assert_eq!(read(fetched(empty, 0, &[], CONFIG)), (String::new(), position_at(5)));
     }
 
     #[test]

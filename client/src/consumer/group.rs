@@ -13,7 +13,7 @@ pub use offset_commit::{CommitError, OffsetAndMetadata};
 
 use super::membership::options::{GroupOptions, GroupProtocol};
 use super::membership::{
-    self, ConsumerGroupMetadata, Incarnation, MemberId, Membership, RebalanceCallback, TopicSubscription,
+    self, ConsumerGroupMetadata, Generation, Incarnation, MemberId, Membership, RebalanceCallback, TopicSubscription,
 };
 use super::{Consumer, ConsumerError, Shared, State, now};
 use crate::PartitionName;
@@ -83,6 +83,8 @@ pub(super) struct GroupContext {
     subscription: Option<UserSubscription>,
     listener: Option<Arc<dyn RebalanceListener>>,
     commits: CommitTracker,
+    /// The incarnation and identity with which the member received its latest assignment.
+    assigned_as: Option<(Incarnation, ConsumerGroupMetadata)>,
     /// Whether the membership task has been spawned.
     has_task: bool,
 }
@@ -94,12 +96,21 @@ impl GroupContext {
             subscription: None,
             listener: None,
             commits: CommitTracker::default(),
+            assigned_as: None,
             has_task: false,
         }
     }
 
     pub(super) fn is_subscribed(&self) -> bool {
         self.subscription.is_some()
+    }
+
+    fn next_callback(&mut self) -> Option<RebalanceCallback> {
+        let callback = self.membership.next_callback();
+        if let Some(RebalanceCallback::Assign { incarnation, .. }) = &callback {
+            self.assigned_as = Some((*incarnation, self.membership.metadata()));
+        }
+        callback
     }
 }
 
@@ -218,8 +229,39 @@ impl Consumer {
     }
 
     /// Returns the group metadata that a transactional producer needs to commit offsets, or `None` without a group.
+    ///
+    /// A member that was removed from its group keeps its former identity until its next assignment. The coordinator
+    /// rejects that identity, but it would accept the empty one of a joining member without a check (KIP-447).
     pub fn group_metadata(&self) -> Option<ConsumerGroupMetadata> {
+        let state = self.shared.state.lock();
+        let group = state.group.as_ref()?;
+        let current = group.membership.metadata();
+        if !group.is_subscribed() {
+            return Some(ConsumerGroupMetadata { instance_id: None, member_id: MemberId::none(), ..current });
+        }
+        let is_member = |incarnation| incarnation == group.membership.session().incarnation();
+        Some(match &group.assigned_as {
+            Some((incarnation, former)) if !is_member(*incarnation) || current.generation == Generation::NONE => {
+                former.clone()
+            }
+            Some(_) | None => current,
+        })
+    }
+
+    /// Returns the member's identity at this moment, or `None` without a group. It has no generation while the consumer
+    /// is not a member.
+    pub fn membership(&self) -> Option<ConsumerGroupMetadata> {
         self.shared.state.lock().group.as_ref().map(|group| group.membership.metadata())
+    }
+
+    /// Discards the positions and buffered records of all partitions, as a consume-transform-produce loop must after it
+    /// aborts a transaction. The next poll resumes at the group's committed offsets, once no transaction has pending
+    /// offsets for them. A partition without a committed offset follows the offset reset strategy. Has no effect
+    /// without a group.
+    pub fn rewind_to_committed(&self) {
+        if self.shared.options.group.is_some() {
+            self.shared.state.lock().positions.rewind_to_committed();
+        }
     }
 
     /// Triggers a rebalance on the next poll. Has no effect with `group.protocol=consumer`, where only the coordinator
@@ -238,7 +280,7 @@ impl Consumer {
     pub(super) async fn poll_group(&self) -> Result<Option<MonotonicMillis>, ConsumerError> {
         let shared = &self.shared;
         loop {
-            let callback = shared.state.lock().group().membership.next_callback();
+            let callback = shared.state.lock().group().next_callback();
             match callback {
                 Some(RebalanceCallback::Revoke { partitions, is_lost }) => {
                     self.revoke_partitions(&partitions, is_lost).await

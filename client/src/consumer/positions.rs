@@ -248,6 +248,13 @@ impl SubscriptionState {
         self.seek_under_every_id(tp, State::Resetting(to))
     }
 
+    /// Discards all positions, so that they are initialized from the group's committed offsets again.
+    pub fn rewind_to_committed(&mut self) {
+        for tp in self.assignment().cloned().collect::<Vec<_>>() {
+            self.seek_under_every_id(&tp, State::Initializing);
+        }
+    }
+
     fn state_at(position: FetchPosition) -> State {
         match position.leader_epoch {
             Some(_) => State::Validating { position, out_of_range: false },
@@ -492,7 +499,8 @@ impl SubscriptionState {
                     self.fail(tp, PositionError::OutOfRange { offset: position.offset });
                     return false;
                 }
-                clear_backoff(self.current(tp, token));
+                // The backoff applies only to a retry of the same request.
+                tracked.retry_at = MonotonicMillis(0);
                 false
             }
             (Some(code), _) if is_fatal(code) => {
@@ -532,13 +540,6 @@ impl SubscriptionState {
     /// Removes and returns the oldest unreported error. Its partition is not fetched until a seek.
     pub fn next_failure(&mut self) -> Option<(PartitionName, PositionError)> {
         (!self.failures.is_empty()).then(|| self.failures.remove(0))
-    }
-}
-
-/// Clears the backoff after a state change, because it applies only to a retry of the same request.
-fn clear_backoff(tracked: Option<&mut PartitionState>) {
-    if let Some(tracked) = tracked {
-        tracked.retry_at = MonotonicMillis(0);
     }
 }
 

@@ -107,7 +107,7 @@ impl FakeGroup {
         }
     }
 
-    fn check(&self, member_id: &str, generation: i32) -> ErrorCode {
+    pub(super) fn check(&self, member_id: &str, generation: i32) -> ErrorCode {
         if let Some(code) = self.consumer_members.check(member_id, generation) {
             code
         } else if !self.members.contains_key(member_id) {
@@ -351,9 +351,11 @@ fn committed(cluster: &FakeCluster, request: &OffsetFetchRequest, rejection: Opt
 
 fn committed_offset(cluster: &FakeCluster, topic: &str, index: i32) -> OffsetFetchResponsePartitions {
     let known = cluster.group(|group| group.committed.get(&(topic.to_owned(), index)).cloned());
+    let is_pending = cluster.transactions(|state| state.pending_offsets.contains_key(&(topic.to_owned(), index)));
     let (offset, leader_epoch, metadata) = known.unwrap_or((-1, -1, String::new()));
     OffsetFetchResponsePartitions::default()
         .with_partition_index(index)
+        .with_error_code(if is_pending { ErrorCode::UnstableOffsetCommit.code() } else { 0 })
         .with_committed_offset(offset)
         .with_committed_leader_epoch(leader_epoch)
         .with_metadata(Some(StrBytes::from_string(metadata)))

@@ -1,6 +1,6 @@
 //! The request handlers of the fake brokers.
 
-use super::{FakeCluster, RequestFault, TOPIC, group, group_admin};
+use super::{FakeCluster, RequestFault, TOPIC, group, group_admin, transactions};
 use bytes::BytesMut;
 use protocol::api::{self, FinalizedFeatures, Plane, api_versions_response};
 use protocol::error_code::ErrorCode;
@@ -30,6 +30,8 @@ use protocol::messages::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, ProduceRequest, ProduceResponse, Request, StrBytes,
     WireBrokerId, topic_name,
 };
+use protocol::record_batch::BatchHeader;
+use protocol::transaction::{ProducerIdAndEpoch, TRANSACTION_VERSION};
 use runtime::time;
 use std::pin::pin;
 use std::time::Duration;
@@ -50,12 +52,15 @@ pub(super) async fn response(
         _ => None,
     };
     let should_apply = !matches!(fault, Some(RequestFault::Reject(_)));
+    if let Some(response) = transactions::handle(cluster, broker, head, fault) {
+        return Some(response);
+    }
     match head.api_key {
         api::API_VERSIONS => Some(api_versions(cluster, head)),
         api::METADATA => Some(encode(head, &metadata(cluster, &body(head)))),
         api::PRODUCE => {
             let request: ProduceRequest = body(head);
-            let response = produce(cluster, broker, &request, injected_error, should_apply);
+            let response = produce(cluster, broker, &request, head.api_version, injected_error, should_apply);
             (request.acks != 0).then(|| encode(head, &response))
         }
         api::FETCH => Some(encode(head, &fetch(cluster, broker, body(head), injected_error).await)),
@@ -116,7 +121,9 @@ pub(super) fn encode<T: Encodable + HeaderVersion>(head: &RequestHead, response:
 fn api_versions(cluster: &FakeCluster, head: &RequestHead) -> BytesMut {
     let newest = cluster.shared.state.lock().api_versions_max;
     if head.api_version <= newest {
-        let mut response = api_versions_response(head.api_version, Plane::Client, &FinalizedFeatures::default(), &[]);
+        let level = cluster.transactions(|transactions| transactions.level);
+        let features = FinalizedFeatures { epoch: level.into(), levels: vec![(TRANSACTION_VERSION.to_owned(), level)] };
+        let mut response = api_versions_response(head.api_version, Plane::Client, &features, &[]);
         for (api, version_max) in &cluster.shared.state.lock().versions_max {
             let is_kept = |served: &ApiVersion| served.api_key != api.0 || version_max.is_some();
             response.api_keys.retain(is_kept);
@@ -183,6 +190,7 @@ fn produce(
     cluster: &FakeCluster,
     broker: BrokerId,
     request: &ProduceRequest,
+    version: i16,
     injected_error: Option<ErrorCode>,
     should_apply: bool,
 ) -> ProduceResponse {
@@ -192,12 +200,18 @@ fn produce(
         let mut partitions = Vec::new();
         let is_known = topic.name.as_str() == TOPIC || TopicId(topic.topic_id) == state.topic_id;
         for data in &topic.partition_data {
-            let partition = state.partitions.get_mut(&PartitionIndex(data.index)).expect("the partition exists");
-            let records = data.records.as_ref().expect("a batch");
+            let (index, records) = (PartitionIndex(data.index), data.records.as_ref().expect("a batch"));
+            let header = BatchHeader::parse(records).expect("the producer encodes valid batches");
+            assert_eq!(header.is_transactional(), request.transactional_id.is_some());
+            let admitted = match header.is_transactional() {
+                true => state.transactions.admit(ProducerIdAndEpoch::of_batch(&header), index, version),
+                false => Ok(()),
+            };
+            let partition = state.partitions.get_mut(&index).expect("the partition exists");
             let appended = match partition.leader_error(broker, LeaderEpoch::UNKNOWN) {
                 _ if !is_known => Err(ErrorCode::UnknownTopicId),
                 Some(code) => Err(code),
-                None if should_apply => partition.append(records),
+                None if should_apply => admitted.and_then(|()| partition.append(records)),
                 None => Ok(Offset::UNKNOWN),
             };
             // An injected error does not mask an error from the append.
@@ -258,7 +272,11 @@ fn fetch_now(
             };
             let read = match error {
                 Some(code) => Err(code),
-                None => partition.read(Offset(requested.fetch_offset), requested.partition_max_bytes as usize),
+                None => partition.read(
+                    Offset(requested.fetch_offset),
+                    request.isolation_level,
+                    requested.partition_max_bytes as usize,
+                ),
             };
             is_ready |= read.as_ref().map_or(true, |bytes| !bytes.is_empty());
             partitions.push(
@@ -266,6 +284,7 @@ fn fetch_now(
                     .with_partition_index(requested.partition)
                     .with_error_code(read.as_ref().err().map_or(0, |code| code.code()))
                     .with_high_watermark(partition.end().0)
+                    .with_aborted_transactions(Some(partition.aborted_from(Offset(requested.fetch_offset))))
                     .with_records(read.ok()),
             );
         }
@@ -294,7 +313,7 @@ fn list_offsets(
             match (error, requested.timestamp) {
                 (Some(code), _) => response.with_error_code(code.code()),
                 (None, -2) => response.with_offset(partition.start().0),
-                (None, -1) => response.with_offset(partition.end().0),
+                (None, -1) => response.with_offset(partition.visible_end(request.isolation_level).0),
                 // In these tests, each record's timestamp equals its offset.
                 (None, timestamp) if timestamp < partition.end().0 => {
                     response.with_offset(timestamp.max(0)).with_timestamp(timestamp.max(0))

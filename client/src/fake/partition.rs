@@ -2,8 +2,10 @@
 
 use bytes::{Bytes, BytesMut};
 use protocol::error_code::ErrorCode;
-use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId};
-use protocol::record_batch::{BatchHeader, batches, patch, records};
+use protocol::ids::{BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, ProducerId, WallMillis};
+use protocol::messages::fetch_response::AbortedTransaction;
+use protocol::record_batch::{BatchHeader, EndTransactionMarker, batches, patch, records};
+use protocol::transaction::{ProducerIdAndEpoch, TransactionResult};
 use std::collections::BTreeMap;
 
 /// The number of batches that are retained per producer for duplicate detection.
@@ -23,6 +25,10 @@ pub(crate) struct FakePartition {
     /// The start offset of each leader epoch.
     epochs: BTreeMap<LeaderEpoch, Offset>,
     producers: BTreeMap<ProducerId, (i16, Vec<BatchMetadata>)>,
+    /// The first offset of each open transaction.
+    open: BTreeMap<ProducerId, Offset>,
+    /// The producer id, first offset and marker offset of each aborted transaction.
+    aborted: Vec<(ProducerId, Offset, Offset)>,
 }
 
 impl FakePartition {
@@ -36,6 +42,8 @@ impl FakePartition {
             end: Offset(0),
             epochs: BTreeMap::from([(leader_epoch, Offset(0))]),
             producers: BTreeMap::new(),
+            open: BTreeMap::new(),
+            aborted: Vec::new(),
         }
     }
 
@@ -50,17 +58,43 @@ impl FakePartition {
     pub(crate) fn append(&mut self, batch: &Bytes) -> Result<Offset, ErrorCode> {
         let header = BatchHeader::parse(batch).expect("the producer encodes valid batches");
         let base = self.end;
-        if header.has_producer_id() {
+        if header.has_producer_id() && !header.is_control() {
             if let Some(original) = self.check_sequence(&header)? {
                 return Ok(original);
             }
             self.retain_batch(&header, base);
+            if header.is_transactional() {
+                self.open.entry(header.producer_id).or_insert(base);
+            }
         }
         let mut bytes = BytesMut::from(&batch[..]);
         patch(&mut bytes, base, self.leader_epoch);
         self.log.extend_from_slice(&bytes);
         self.end = BatchHeader::parse(&bytes).expect("the patched batch is valid").next_offset();
         Ok(base)
+    }
+
+    /// Appends the marker that ends the transaction of `producer`.
+    pub(crate) fn end_transaction(&mut self, producer: ProducerIdAndEpoch, result: TransactionResult) {
+        let marker = EndTransactionMarker { result, coordinator_epoch: CoordinatorEpoch(0) };
+        let offset = self.append(&marker.to_batch(producer, WallMillis(0))).expect("a marker has no sequence number");
+        let first = self.open.remove(&producer.id).filter(|_| !result.is_commit());
+        self.aborted.extend(first.map(|first| (producer.id, first, offset)));
+    }
+
+    /// Returns the aborted transactions whose marker is at or after `offset`.
+    pub(crate) fn aborted_from(&self, offset: Offset) -> Vec<AbortedTransaction> {
+        let aborted = self.aborted.iter().filter(|(_, _, marker)| *marker >= offset);
+        aborted
+            .map(|(id, first, _)| {
+                AbortedTransaction::default().with_producer_id((*id).into()).with_first_offset(first.0)
+            })
+            .collect()
+    }
+
+    /// Returns the end offset for an isolation level, which is the last stable offset for `read_committed` (1).
+    pub(crate) fn visible_end(&self, isolation_level: i8) -> Offset {
+        self.open.values().copied().min().filter(|_| isolation_level == 1).unwrap_or(self.end)
     }
 
     fn check_sequence(&self, header: &BatchHeader) -> Result<Option<Offset>, ErrorCode> {
@@ -127,12 +161,15 @@ impl FakePartition {
     }
 
     /// Reads batches from `offset`, up to `bytes_max`. The first batch is returned even if it is larger.
-    pub(crate) fn read(&self, offset: Offset, bytes_max: usize) -> Result<Bytes, ErrorCode> {
+    pub(crate) fn read(&self, offset: Offset, isolation_level: i8, bytes_max: usize) -> Result<Bytes, ErrorCode> {
         if offset < self.start || offset > self.end {
             return Err(ErrorCode::OffsetOutOfRange);
         }
         let mut read = BytesMut::new();
-        for (header, batch) in batches(&self.log).map_while(Result::ok) {
+        let end = self.visible_end(isolation_level);
+        for (header, batch) in
+            batches(&self.log).map_while(Result::ok).take_while(|(header, _)| header.base_offset < end)
+        {
             if header.next_offset() > offset && (read.is_empty() || read.len() + batch.len() <= bytes_max) {
                 read.extend_from_slice(batch);
             }

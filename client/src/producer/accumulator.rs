@@ -3,16 +3,23 @@
 //! It decides which batches to send to which broker, and how each response affects a batch and its successors. The
 //! caller encodes and sends the batches, and returns each with an [`AttemptResult`].
 //!
-//! Source: Kafka's `RecordAccumulator`, `Sender` and `TransactionManager` for an idempotent producer.
+//! Source: Kafka's `RecordAccumulator`, `Sender` and `TransactionManager` for an idempotent producer. A transactional
+//! producer never resets its sequence numbers here: it aborts, and its coordinator bumps the epoch.
+
+mod queue;
 
 use super::batch::{ProducerBatch, RecordParts};
-use super::outcome::{AttemptFailure, AttemptResult, ProduceError, ProduceErrorKind, RetryAction};
-use super::sequence::{PartitionSequences, ProducerIdAndEpoch, ProducerIdState, SequenceReset, SequenceStamp};
+use super::outcome::{AttemptResult, ProduceError, ProduceErrorKind};
+use super::sequence::{ProducerIdState, SequenceReset};
 use crate::PartitionName;
 use crate::cluster::Leader;
 use crate::error::ClientError;
 use protocol::compression::Compression;
+use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, MonotonicMillis, Offset, TopicId, WallMillis};
+use protocol::record_batch::BatchBuilder;
+use protocol::transaction::ProducerIdAndEpoch;
+use queue::{BlockedBy, Queue, Slot, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The part of the producer configuration that the accumulator uses.
@@ -32,6 +39,8 @@ pub struct AccumulatorConfig {
     pub in_flight_max: usize,
     /// Whether batches carry sequence numbers (`enable.idempotence`).
     pub idempotent: bool,
+    /// Whether batches belong to transactions. Requires `idempotent`.
+    pub transactional: bool,
     /// The compression codec for batches (`compression.type`).
     pub compression: Compression,
 }
@@ -96,39 +105,6 @@ pub struct RecordAccumulator<T> {
     flushing: usize,
 }
 
-#[derive(Debug)]
-struct Queue<T> {
-    /// The batches in record order. An in-flight batch keeps its slot.
-    slots: BTreeMap<u64, Slot<T>>,
-    in_flight: usize,
-    sequences: Option<PartitionSequences>,
-    /// The topic id of the newest open route.
-    topic_id: TopicId,
-    /// The newest `topic_id` that was not zero.
-    last_known_topic_id: TopicId,
-}
-
-#[derive(Debug)]
-#[allow(clippy::large_enum_variant, reason = "few batches are in flight, and a box would cost an allocation for each")]
-enum Slot<T> {
-    Waiting(ProducerBatch<T>),
-    InFlight(Option<SequenceStamp>),
-}
-
-/// The condition that blocks a partition's next batch.
-enum BlockedBy {
-    /// The batch can be sent.
-    None,
-    /// The batch waits for a response to an in-flight request.
-    Response,
-    /// The batch waits for a leader or a connection.
-    LeaderRoute,
-    /// The batch waits for a producer id.
-    ProducerId,
-    /// The batch waits for its linger time or retry backoff.
-    Until(MonotonicMillis),
-}
-
 impl<T> RecordAccumulator<T> {
     /// Creates an empty accumulator.
     pub fn new(config: AccumulatorConfig) -> Self {
@@ -163,7 +139,9 @@ impl<T> RecordAccumulator<T> {
             last.sealed = true;
         }
         self.batch_next += 1;
-        let mut batch = ProducerBatch::new(self.batch_next, partition.clone(), self.config.compression, now);
+        let builder = BatchBuilder::new(self.config.compression);
+        let builder = if self.config.transactional { builder.transactional() } else { builder };
+        let mut batch = ProducerBatch::new(self.batch_next, partition.clone(), builder, now);
         batch.push(record, waiter);
         queue.slots.insert(batch.id, Slot::Waiting(batch));
         self.unfinished.insert(self.batch_next);
@@ -296,7 +274,7 @@ impl<T> RecordAccumulator<T> {
         }
         let exhausted =
             now >= batch.expires_at(self.config.delivery_timeout_ms) || batch.attempts > self.config.retries_max;
-        match queue.verdict(&batch, &failure) {
+        match queue.verdict(&self.config, &batch, &failure) {
             Verdict::Retry if !exhausted => {
                 batch.retry_at = now.plus(wait_ms);
                 queue.slots.insert(batch.id, Slot::Waiting(batch));
@@ -331,6 +309,14 @@ impl<T> RecordAccumulator<T> {
         let Some(queue) = self.queues.get_mut(partition) else { return };
         let Some((sequences, reset)) = queue.pending_reset() else { return };
         let current = sequences.identity();
+        if self.config.transactional {
+            for batch in queue.take_waiting(|_| true) {
+                let message = Some("the sequence numbers cannot continue in this transaction".to_owned());
+                let cause = ClientError::Broker { code: ErrorCode::OutOfOrderSequenceNumber, message };
+                self.finish_failed(batch, cause, finished);
+            }
+            return;
+        }
         let Some(identity) = self.id_state.after_reset(current, reset) else { return };
         queue.sequences.as_mut().expect("a sequence reset is pending").complete_reset(identity);
         // A batch that may have been appended cannot be retried with new sequences: that could duplicate it.
@@ -342,7 +328,7 @@ impl<T> RecordAccumulator<T> {
             }
         }
         for batch in in_doubt {
-            let code = protocol::error_code::ErrorCode::OutOfOrderSequenceNumber;
+            let code = ErrorCode::OutOfOrderSequenceNumber;
             let message = Some("sequence numbers were reset after this batch may have been appended".to_owned());
             self.finish_failed(batch, ClientError::Broker { code, message }, finished);
         }
@@ -392,7 +378,31 @@ impl<T> RecordAccumulator<T> {
         self.id_state.set(identity);
     }
 
-    /// Fails all batches that are not in flight, after a fatal error or a close.
+    /// Restarts all partitions at sequence zero with the id and epoch that the transaction coordinator returned.
+    ///
+    /// # Panics
+    /// If a batch is incomplete.
+    pub fn restart_sequences(&mut self, identity: ProducerIdAndEpoch) {
+        assert!(self.is_empty(), "cannot change to {identity} while batches {:?} are incomplete", self.unfinished);
+        self.queues.clear();
+        self.id_state.set(identity);
+    }
+
+    /// Returns whether a partition cannot continue its sequence numbers in the current producer epoch.
+    pub fn needs_sequence_reset(&self) -> bool {
+        self.queues.values().any(|queue| queue.pending_reset().is_some())
+    }
+
+    /// Closes all batches for appends, so that they are sent without lingering.
+    pub fn seal(&mut self) {
+        for queue in self.queues.values_mut() {
+            if let Some(Slot::Waiting(last)) = queue.slots.values_mut().next_back() {
+                last.sealed = true;
+            }
+        }
+    }
+
+    /// Fails all batches that are not in flight, after a fatal error, a close, or the failure of their transaction.
     pub fn fail_waiting(&mut self, cause: &ClientError) -> Vec<CompletedBatch<T>> {
         let mut finished = Vec::new();
         for partition in self.active.clone() {
@@ -423,154 +433,6 @@ impl<T> RecordAccumulator<T> {
     /// Returns whether there are no incomplete batches.
     pub fn is_empty(&self) -> bool {
         self.unfinished.is_empty()
-    }
-}
-
-/// The decision for a batch after a failed attempt.
-enum Verdict {
-    Retry,
-    RetryAfterPredecessors,
-    Fail,
-}
-
-impl<T> Queue<T> {
-    fn new() -> Self {
-        Self {
-            slots: BTreeMap::new(),
-            in_flight: 0,
-            sequences: None,
-            topic_id: TopicId::ZERO,
-            last_known_topic_id: TopicId::ZERO,
-        }
-    }
-
-    /// Addresses future batches to `topic_id`. Returns true if the topic was recreated and sequences must be reset.
-    ///
-    /// An empty partition accepts only sequence zero (KAFKA-15591). The producer id changes too: a cluster that lost
-    /// all data reissues it, and the leader would drop one producer's batches as duplicates of the other's.
-    fn set_topic_id(&mut self, topic_id: TopicId) -> bool {
-        self.topic_id = topic_id;
-        if topic_id == TopicId::ZERO {
-            return false;
-        }
-        let before = std::mem::replace(&mut self.last_known_topic_id, topic_id);
-        let is_recreated = before != topic_id && before != TopicId::ZERO;
-        let Some(sequences) = self.sequences.as_mut().filter(|_| is_recreated) else { return false };
-        sequences.request_reset(SequenceReset::NewProducerId);
-        true
-    }
-
-    fn first_waiting(&self) -> Option<&ProducerBatch<T>> {
-        self.slots.values().find_map(|slot| match slot {
-            Slot::Waiting(batch) => Some(batch),
-            Slot::InFlight(_) => None,
-        })
-    }
-
-    /// Returns the stamp of the oldest incomplete batch, if it has one.
-    fn oldest_stamp(&self) -> Option<SequenceStamp> {
-        self.slots.values().next().and_then(|slot| match slot {
-            Slot::Waiting(batch) => batch.stamp,
-            Slot::InFlight(stamp) => *stamp,
-        })
-    }
-
-    /// Returns the condition that blocks the first waiting batch from being sent to `leader`.
-    fn blocked_by(
-        &self,
-        config: &AccumulatorConfig,
-        id_state: &ProducerIdState,
-        flushing: bool,
-        leader: Leader,
-        now: MonotonicMillis,
-    ) -> BlockedBy {
-        let batch = self.first_waiting().expect("the queue has a waiting batch");
-        if self.sequences.as_ref().is_some_and(|sequences| sequences.reset().is_some()) {
-            // A reset waits for the in-flight batches. If there are none, it is waiting for a producer id.
-            return if self.in_flight > 0 { BlockedBy::Response } else { BlockedBy::ProducerId };
-        }
-        if batch.attempts > 0 {
-            let is_newer_leader = leader.leader_epoch > batch.leader_epoch;
-            if now < batch.retry_at && !is_newer_leader {
-                return BlockedBy::Until(batch.retry_at);
-            }
-            if batch.stamp.is_some() && self.in_flight > 0 {
-                return BlockedBy::Response;
-            }
-        } else {
-            let is_full = batch.sealed || batch.bytes >= config.batch_bytes;
-            let lingers_until = batch.created.plus(config.linger_ms);
-            if !is_full && !flushing && now < lingers_until {
-                return BlockedBy::Until(lingers_until);
-            }
-        }
-        let has_room = match &self.sequences {
-            Some(sequences) => {
-                batch.stamp.is_some() || sequences.has_capacity(self.oldest_stamp(), config.in_flight_max as u64)
-            }
-            None if config.idempotent && id_state.newest().is_none() => return BlockedBy::ProducerId,
-            None => self.in_flight < config.in_flight_max,
-        };
-        if has_room { BlockedBy::None } else { BlockedBy::Response }
-    }
-
-    /// Takes the first waiting batch for sending to `leader`, and marks its slot as in flight.
-    fn take(&mut self, config: &AccumulatorConfig, id_state: &ProducerIdState, leader: Leader) -> ProducerBatch<T> {
-        let id = self.first_waiting().expect("the queue has a waiting batch").id;
-        let Some(Slot::Waiting(mut batch)) = self.slots.remove(&id) else {
-            unreachable!("the slot holds a waiting batch")
-        };
-        if config.idempotent {
-            let identity = id_state.newest();
-            let sequences = self.sequences.get_or_insert_with(|| {
-                PartitionSequences::new(identity.expect("the first batch waits for a producer id"))
-            });
-            if batch.stamp.is_none() {
-                batch.stamp = Some(sequences.stamp(batch.record_count()));
-            }
-        }
-        batch.sealed = true;
-        batch.attempts += 1;
-        batch.sent_behind = self.in_flight > 0;
-        batch.leader_epoch = leader.leader_epoch;
-        batch.addressed = self.topic_id;
-        self.in_flight += 1;
-        self.slots.insert(id, Slot::InFlight(batch.stamp));
-        batch
-    }
-
-    /// Decides whether to retry a batch after a failed attempt. A real sequence gap requests a sequence reset.
-    fn verdict(&mut self, batch: &ProducerBatch<T>, failure: &AttemptFailure) -> Verdict {
-        let reset = match failure.action {
-            RetryAction::Retry => return Verdict::Retry,
-            RetryAction::SequenceGap | RetryAction::Fenced if batch.stamp.is_none() => return Verdict::Fail,
-            RetryAction::Fail => return Verdict::Fail,
-            RetryAction::SequenceGap if batch.sent_behind => return Verdict::RetryAfterPredecessors,
-            RetryAction::SequenceGap => SequenceReset::BumpEpoch,
-            RetryAction::Fenced => SequenceReset::NewProducerId,
-        };
-        if let Some(sequences) = &mut self.sequences {
-            sequences.request_reset(reset);
-        }
-        // The reset either retries the batch with new sequences, or fails it if it may have been appended.
-        Verdict::Retry
-    }
-
-    fn pending_reset(&self) -> Option<(&PartitionSequences, SequenceReset)> {
-        let sequences = self.sequences.as_ref().filter(|_| self.in_flight == 0)?;
-        Some((sequences, sequences.reset()?))
-    }
-
-    fn take_waiting(&mut self, predicate: impl Fn(&ProducerBatch<T>) -> bool) -> Vec<ProducerBatch<T>> {
-        let wanted = |slot: &Slot<T>| matches!(slot, Slot::Waiting(batch) if predicate(batch));
-        let ids: Vec<u64> = self.slots.iter().filter(|(_, slot)| wanted(slot)).map(|(id, _)| *id).collect();
-        let taken = ids.into_iter().filter_map(|id| self.slots.remove(&id));
-        taken
-            .filter_map(|slot| match slot {
-                Slot::Waiting(batch) => Some(batch),
-                Slot::InFlight(_) => None,
-            })
-            .collect()
     }
 }
 

@@ -8,7 +8,6 @@ use super::outcome::ProduceErrorKind;
 use super::sequence::SequenceStamp;
 use crate::PartitionName;
 use bytes::{Bytes, BytesMut};
-use protocol::compression::Compression;
 use protocol::ids::{LeaderEpoch, MonotonicMillis, TopicId, WallMillis};
 use protocol::record_batch::{BatchBuilder, BatchHeader, RecordHeader, crc32c};
 use std::collections::BTreeSet;
@@ -81,8 +80,7 @@ pub struct ProducerBatch<T> {
 }
 
 impl<T> ProducerBatch<T> {
-    pub(super) fn new(id: u64, partition: PartitionName, compression: Compression, now: MonotonicMillis) -> Self {
-        let builder = BatchBuilder::new(compression);
+    pub(super) fn new(id: u64, partition: PartitionName, builder: BatchBuilder, now: MonotonicMillis) -> Self {
         Self {
             id,
             partition,
@@ -158,9 +156,7 @@ impl<T> ProducerBatch<T> {
     pub fn encode(&mut self) -> Bytes {
         let stamp = self.stamp.unwrap_or(SequenceStamp::NONE);
         let bytes = match std::mem::replace(&mut self.content, Content::Taken) {
-            Content::Open(builder) => {
-                builder.finish(stamp.identity.producer_id, stamp.identity.producer_epoch, stamp.base_sequence)
-            }
+            Content::Open(builder) => builder.finish(stamp.identity.id, stamp.identity.epoch, stamp.base_sequence),
             Content::Encoded { bytes, stamp: before } if before == stamp => bytes,
             Content::Encoded { bytes, .. } => restamp(&bytes, stamp),
             Content::Taken => unreachable!("content is taken only within this call"),
@@ -174,8 +170,8 @@ impl<T> ProducerBatch<T> {
 fn restamp(bytes: &Bytes, stamp: SequenceStamp) -> Bytes {
     let mut bytes = BytesMut::from(&bytes[..]);
     let mut header = BatchHeader::parse(&bytes).expect("the producer encoded this batch");
-    header.producer_id = stamp.identity.producer_id;
-    header.producer_epoch = stamp.identity.producer_epoch;
+    header.producer_id = stamp.identity.id;
+    header.producer_epoch = stamp.identity.epoch;
     header.base_sequence = stamp.base_sequence;
     header.write(&mut bytes);
     header.crc = crc32c(&bytes[CHECKSUMMED_FROM..]);
@@ -186,19 +182,20 @@ fn restamp(bytes: &Bytes, stamp: SequenceStamp) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::producer::sequence::ProducerIdAndEpoch;
+    use protocol::compression::Compression;
     use protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence};
     use protocol::record_batch::records;
+    use protocol::transaction::ProducerIdAndEpoch;
 
     fn stamp(producer_epoch: i16, base_sequence: i32) -> SequenceStamp {
-        let identity = ProducerIdAndEpoch { producer_id: ProducerId(7), producer_epoch: ProducerEpoch(producer_epoch) };
+        let identity = ProducerIdAndEpoch { id: ProducerId(7), epoch: ProducerEpoch(producer_epoch) };
         SequenceStamp { identity, base_sequence: Sequence(base_sequence), ordinal: 0 }
     }
 
     #[test]
     fn batch_encodes_to_same_bytes_until_stamp_changes() {
         let partition = PartitionName::new("orders", PartitionIndex(0));
-        let mut batch = ProducerBatch::new(1, partition, Compression::Gzip, MonotonicMillis(0));
+        let mut batch = ProducerBatch::new(1, partition, BatchBuilder::new(Compression::Gzip), MonotonicMillis(0));
         let record = RecordParts { timestamp: WallMillis(5), key: None, value: Some(b"paid"), headers: &[] };
         batch.push(record, ());
         batch.push(record, ());

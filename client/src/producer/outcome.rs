@@ -114,9 +114,10 @@ pub fn classify_code(code: ErrorCode, cause: ClientError) -> AttemptResult {
         ErrorCode::InvalidProducerEpoch | ErrorCode::ProducerFenced | ErrorCode::InvalidProducerIdMapping => {
             rejected(RetryAction::Fenced)
         }
-        ErrorCode::NotEnoughReplicas | ErrorCode::CorruptMessage | ErrorCode::LeaderNotAvailable => {
-            rejected(RetryAction::Retry)
-        }
+        ErrorCode::NotEnoughReplicas
+        | ErrorCode::ConcurrentTransactions
+        | ErrorCode::CorruptMessage
+        | ErrorCode::LeaderNotAvailable => rejected(RetryAction::Retry),
         ErrorCode::MessageTooLarge
         | ErrorCode::RecordListTooLarge
         | ErrorCode::InvalidRecord
@@ -125,6 +126,7 @@ pub fn classify_code(code: ErrorCode, cause: ClientError) -> AttemptResult {
         | ErrorCode::InvalidRequest
         | ErrorCode::InvalidTopicException
         | ErrorCode::InvalidTxnState
+        | ErrorCode::TransactionAbortable
         | ErrorCode::PolicyViolation
         | ErrorCode::TopicAuthorizationFailed
         | ErrorCode::ClusterAuthorizationFailed

@@ -6,17 +6,20 @@
 use super::accumulator::{LeaderRoute, ReadyRequest};
 use super::batch::ProducerBatch;
 use super::outcome::{AttemptResult, ProduceError, ProduceErrorKind, RetryAction, classify_code, classify_error};
-use super::sequence::ProducerIdAndEpoch;
-use super::{Acks, Shared, Waiter, millis, now};
+use super::{Acks, Shared, State, Waiter, millis, now};
 use crate::PartitionName;
 use crate::cluster::{BrokerAddress, ConnectionPurpose, Leader};
 use crate::connection::{Connection, PendingResponse, PendingWrite};
 use crate::error::ClientError;
+use crate::wire::text;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionIndex, TopicId, WallMillis};
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::produce_response::PartitionProduceResponse;
-use protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse, WireProducerId, topic_name};
+use protocol::messages::{
+    InitProducerIdRequest, ProduceRequest, ProduceResponse, TransactionalId, WireProducerId, topic_name,
+};
+use protocol::transaction::ProducerIdAndEpoch;
 use runtime::{rand, task, time};
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -25,6 +28,8 @@ use std::time::Duration;
 
 /// The first version of Produce that identifies topics only by id.
 const TOPIC_IDS_MIN_VERSION: i16 = 13;
+/// The last version of Produce in TV1. A later one makes the leader add the partition to the transaction (KIP-890).
+const TV1_VERSION_MAX: i16 = 11;
 /// The timeout of an InitProducerId request, and of opening the connection for it.
 const INIT_PRODUCER_ID_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -58,28 +63,36 @@ fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     // Each connection, and whether its Produce requests address topics by id.
     let mut connections: BTreeMap<BrokerId, Option<(Connection, bool)>> = BTreeMap::new();
     let mut has_leaderless = false;
-    let plan = {
+    let (plan, version_max) = {
         let mut state = shared.state.lock();
-        let mut plan = state.batches.plan(now(), |partition| {
+        let State { batches, transactions, .. } = &mut *state;
+        let is_tv1 = transactions.as_ref().is_some_and(|manager| !manager.identity().version.bumps_epoch());
+        let version_max = if is_tv1 { TV1_VERSION_MAX } else { i16::MAX };
+        let mut plan = batches.plan(now(), |partition| {
             let Some((leader, topic_id)) = shared.cluster.leader_and_topic_id(partition) else {
                 has_leaderless = true;
                 return LeaderRoute::Closed;
             };
             let open = || {
                 let connection = shared.cluster.open_connection(leader.broker, ConnectionPurpose::Produce)?;
-                let has_ids =
-                    connection.version_of::<ProduceRequest>().is_ok_and(|version| version >= TOPIC_IDS_MIN_VERSION);
+                let has_ids = connection
+                    .version_of::<ProduceRequest>()
+                    .is_ok_and(|version| version.min(version_max) >= TOPIC_IDS_MIN_VERSION);
                 Some((connection, has_ids))
             };
             match connections.entry(leader.broker).or_insert_with(open) {
+                _ if transactions.as_ref().is_some_and(|manager| !manager.may_send_to(partition)) => {
+                    LeaderRoute::Closed
+                }
                 Some((_, true)) => LeaderRoute::Open(leader, topic_id),
                 Some((_, false)) => LeaderRoute::Open(leader, TopicId::ZERO),
                 None => LeaderRoute::Closed,
             }
         });
+        state.propagate_failures(&mut plan.finished);
         plan.needs_producer_id &= !state.acquiring;
         state.acquiring |= plan.needs_producer_id;
-        plan
+        (plan, version_max)
     };
     tracing::trace!(
         requests = plan.requests.len(),
@@ -100,7 +113,7 @@ fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     for request in plan.requests {
         let connection = connections.get(&request.broker).cloned().flatten();
         let (connection, _) = connection.expect("an open route has a connection");
-        send(shared, connection, request);
+        send(shared, connection, version_max, request);
     }
     plan.wake_at
 }
@@ -113,8 +126,8 @@ enum SubmittedRequest {
 }
 
 /// Submits one request synchronously, which preserves the planned order, and spawns a task to handle its response.
-fn send(shared: &Arc<Shared>, connection: Connection, mut request: ReadyRequest<Waiter>) {
-    let submitted = submit(shared, &connection, &mut request);
+fn send(shared: &Arc<Shared>, connection: Connection, version_max: i16, mut request: ReadyRequest<Waiter>) {
+    let submitted = submit(shared, &connection, version_max, &mut request);
     let shared = shared.clone();
     match submitted {
         Ok(SubmittedRequest::Acknowledged(pending)) => {
@@ -145,9 +158,10 @@ fn send(shared: &Arc<Shared>, connection: Connection, mut request: ReadyRequest<
 fn submit(
     shared: &Shared,
     connection: &Connection,
+    version_max: i16,
     request: &mut ReadyRequest<Waiter>,
 ) -> Result<SubmittedRequest, ClientError> {
-    let highest = connection.version_of::<ProduceRequest>()?;
+    let highest = connection.version_of::<ProduceRequest>()?.min(version_max);
     let mut topics: BTreeMap<(Arc<str>, TopicId), TopicProduceData> = BTreeMap::new();
     let has_ids = request.batches.iter().all(|batch| batch.addressed != TopicId::ZERO);
     for batch in &mut request.batches {
@@ -170,6 +184,7 @@ fn submit(
     // The broker's timeout is 10% shorter than the client's, so that its response still arrives in time.
     let broker_timeout_ms = i32::try_from(millis(timeout - timeout / 10)).unwrap_or(i32::MAX);
     let message = ProduceRequest::default()
+        .with_transactional_id(shared.options.transactional_id.as_deref().map(|id| TransactionalId(text(id))))
         .with_acks(shared.options.acks.code())
         .with_timeout_ms(broker_timeout_ms)
         .with_topic_data(topics.into_values().collect());
@@ -198,6 +213,7 @@ async fn wait<T>(
             let after = shared.options.delivery_timeout;
             let cause =
                 ClientError::Timeout { address: batch.partition().to_string(), api: "delivery", after, sent: true };
+            shared.update_transaction(|manager| manager.on_send_failed(&cause));
             let error = ProduceError { kind: ProduceErrorKind::Unknown, cause };
             for waiter in batch.take_records() {
                 let _ = waiter.sender.send(Err(error.clone()));
@@ -226,6 +242,7 @@ fn handle_response(shared: &Shared, request: ReadyRequest<Waiter>, result: Resul
     let response = match result {
         Ok(response) => response,
         Err(error) => {
+            shared.update_transaction(|manager| manager.on_produce_error(&error));
             let attempt = classify_request_error(error, shared.options.acks);
             complete_attempts(
                 shared,
@@ -307,6 +324,7 @@ fn complete_attempts(shared: &Shared, broker: BrokerId, attempts: Vec<(ProducerB
         if shared.buffer.is_closed() {
             finished.extend(state.batches.fail_waiting(&ClientError::Stopped));
         }
+        state.propagate_failures(&mut finished);
         finished
     };
     shared.complete_batches(finished);
@@ -319,7 +337,7 @@ async fn acquire_producer_id(shared: Arc<Shared>) {
     while !shared.buffer.is_closed() {
         match init_producer_id(&shared).await {
             Ok(identity) => {
-                tracing::debug!(producer_id = %identity.producer_id, "producer id acquired");
+                tracing::debug!(producer_id = %identity.id, "producer id acquired");
                 let mut state = shared.state.lock();
                 state.batches.set_producer_id(identity);
                 state.acquiring = false;
@@ -353,8 +371,8 @@ async fn init_producer_id(shared: &Shared) -> Result<ProducerIdAndEpoch, ClientE
         .with_producer_epoch(-1);
     let response = connection.call_or_close(&request, INIT_PRODUCER_ID_TIMEOUT).await?;
     ClientError::check(response.error_code, None)?;
-    let producer_epoch = protocol::ids::ProducerEpoch(response.producer_epoch);
-    Ok(ProducerIdAndEpoch { producer_id: response.producer_id.into(), producer_epoch })
+    let epoch = protocol::ids::ProducerEpoch(response.producer_epoch);
+    Ok(ProducerIdAndEpoch { id: response.producer_id.into(), epoch })
 }
 
 /// Returns whether an InitProducerId error is permanent, so that a retry cannot succeed.

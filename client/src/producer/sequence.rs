@@ -5,21 +5,8 @@
 //! in one case: a batch that may have been appended never gets a new sequence number for the same topic id, where the
 //! Java client would risk a duplicate.
 
-use protocol::ids::{ProducerEpoch, ProducerId, Sequence};
-
-/// The producer id and epoch by which a broker identifies the sender of a batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ProducerIdAndEpoch {
-    /// The producer id that InitProducerId returned.
-    pub producer_id: ProducerId,
-    /// The producer epoch. It starts at zero, and the client bumps it to recover from a sequence gap.
-    pub producer_epoch: ProducerEpoch,
-}
-
-impl ProducerIdAndEpoch {
-    /// The value in the batches of a non-idempotent producer.
-    pub const NONE: Self = Self { producer_id: ProducerId::NONE, producer_epoch: ProducerEpoch::NONE };
-}
+use protocol::ids::{ProducerEpoch, Sequence};
+use protocol::transaction::ProducerIdAndEpoch;
 
 /// The producer state in a batch header: the producer id, epoch and base sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,8 +60,8 @@ impl ProducerIdState {
             return Some(newest);
         }
         self.newest = match reset {
-            SequenceReset::BumpEpoch if newest.producer_epoch.0 < i16::MAX => {
-                Some(ProducerIdAndEpoch { producer_epoch: ProducerEpoch(newest.producer_epoch.0 + 1), ..newest })
+            SequenceReset::BumpEpoch if newest.epoch.0 < i16::MAX => {
+                Some(ProducerIdAndEpoch { epoch: ProducerEpoch(newest.epoch.0 + 1), ..newest })
             }
             SequenceReset::BumpEpoch | SequenceReset::NewProducerId => None,
         };
@@ -163,9 +150,10 @@ impl PartitionSequences {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use protocol::ids::ProducerId;
 
     fn identity(producer_id: i64, producer_epoch: i16) -> ProducerIdAndEpoch {
-        ProducerIdAndEpoch { producer_id: ProducerId(producer_id), producer_epoch: ProducerEpoch(producer_epoch) }
+        ProducerIdAndEpoch { id: ProducerId(producer_id), epoch: ProducerEpoch(producer_epoch) }
     }
 
     #[test]

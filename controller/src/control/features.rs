@@ -3,7 +3,7 @@
 
 use super::configs::ApiError;
 use super::draft::MetadataDraft;
-use metadata::image::{METADATA_VERSION, supported_metadata_versions};
+use metadata::image::{METADATA_VERSION, supported_features, supported_metadata_versions};
 use metadata::record::{FeatureRange, Record};
 use protocol::error_code::ErrorCode;
 use protocol::error_message;
@@ -85,12 +85,11 @@ fn update_one(
     if level < 0 {
         return reject("A feature version cannot be less than 0.");
     }
-    let own = supported_metadata_versions(draft.properties());
-    if name == METADATA_VERSION && !own.contains(level) {
-        return reject(&format!("The controller only supports versions {own}"));
-    }
-    if name != METADATA_VERSION && level != 0 {
-        return reject("The controller does not support this feature.");
+    let own = supported_features(supported_metadata_versions(draft.properties()));
+    match own.iter().find(|feature| feature.name == name).map(|own| FeatureRange { min: own.min, max: own.max }) {
+        Some(own) if !own.contains(level) => return reject(&format!("The controller only supports versions {own}")),
+        None if level != 0 => return reject("The controller does not support this feature."),
+        Some(_) | None => {}
     }
     for (id, broker) in draft.image().brokers() {
         let range = broker.features.get(name).map_or((0, 0), |range| (range.min, range.max));
@@ -113,7 +112,8 @@ fn update_one(
         return reject("Refusing to perform the requested downgrade because it might delete metadata information.");
     }
     if level != current {
-        for (id, range) in controllers {
+        // A controller of any build can store the level of another feature.
+        for (id, range) in controllers.iter().filter(|_| name == METADATA_VERSION) {
             match range {
                 Some(range) if range.contains(level) => {}
                 Some(range) => return reject(&format!("Controller {id} only supports versions {range}")),
@@ -132,6 +132,7 @@ mod tests {
     use crate::control::operations::{Bootstrap, UpdateFeatures};
     use metadata::image::METADATA_VERSION_RANGE;
     use protocol::messages::StrBytes;
+    use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
 
     fn update_features(fixture: &mut Fixture, version: i16, updates: &[(&str, i16, i8)]) -> (ErrorCode, String, usize) {
         update_with(fixture, version, updates, ControllerVersions::new())
@@ -209,6 +210,34 @@ mod tests {
         Invalid update version 1 for feature group.version. The controller does not support this feature.
         ");
         assert!(fixture.records.is_empty());
+    }
+
+    #[test]
+    fn transaction_version_moves_both_ways_while_another_controller_is_down() {
+        let mut fixture = Fixture::with_brokers(&[("gregor.transaction.version.initial", "1")], 1);
+        assert_eq!(fixture.image.features.transaction_version(), TransactionVersion::V1);
+        for (level, upgrade_type, code, finalized) in [
+            (3, UPGRADE, ErrorCode::InvalidUpdateVersion, 1),
+            (2, UPGRADE, ErrorCode::None, 2),
+            (0, UPGRADE, ErrorCode::InvalidUpdateVersion, 2),
+            (0, SAFE_DOWNGRADE, ErrorCode::None, 0),
+        ] {
+            let update = [(TRANSACTION_VERSION, level, upgrade_type)];
+            assert_eq!(update_with(&mut fixture, 2, &update, [(BrokerId(9), None)].into()).0, code);
+            assert_eq!(fixture.image.features.transaction_version().level(), finalized);
+        }
+    }
+
+    #[test]
+    fn transactions_are_unsupported_while_a_broker_of_an_older_build_is_registered() {
+        let mut fixture = Fixture::with_brokers(&[("gregor.transaction.version.initial", "0")], 1);
+        assert!(fixture.image.supports_transactions());
+        let mut older = fixture.registration(2, 1, None);
+        older.features.retain(|feature| feature.name.as_str() == METADATA_VERSION);
+        fixture.decide(older);
+        assert!(!fixture.image.supports_transactions());
+        let (_, why, _) = update_features(&mut fixture, 2, &[(TRANSACTION_VERSION, 1, UPGRADE)]);
+        assert!(why.ends_with("Broker 2 does not support this feature."), "{why}");
     }
 
     #[test]

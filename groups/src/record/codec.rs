@@ -7,34 +7,17 @@
 
 use super::{
     ClassicGroupValue, ClassicMemberMetadata, ClassicMemberValue, CommittedOffset, ConsumerGroupValue,
-    CurrentAssignmentValue, MemberState, MemberValue, Record, RegularExpressionValue, wire::RecordReader,
-    wire::RecordWriter,
+    CurrentAssignmentValue, MemberState, MemberValue, Record, RegularExpressionValue,
 };
 use crate::ids::{Generation, GroupEpoch, MemberEpoch};
 use bytes::{BufMut, Bytes};
+use protocol::coordinator::wire::{RecordError, RecordReader, RecordWriter};
 use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis};
 
 /// Tags of gregor-specific fields, which Kafka skips. Kafka's own topic id tag is not used: topics get new ids when
 /// their logs move from or to Kafka, and their offsets must survive that.
 const TOPIC_ID_TAG: usize = 10_000;
 const EMPTY_SINCE_TAG: usize = 10_000;
-
-/// The reason why a record cannot be decoded.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RecordError {
-    /// The key or value is truncated.
-    #[error("the record is truncated")]
-    TooShort,
-    /// A field has an invalid length or encoding.
-    #[error("the record is malformed")]
-    Malformed,
-    /// The key version is unknown: a newer Kafka version or another kind of coordinator wrote the record.
-    #[error("unknown record key version {0}")]
-    UnknownKey(i16),
-    /// The value version is unknown: a newer Kafka version wrote the record.
-    #[error("unknown record value version {0}")]
-    UnknownValue(i16),
-}
 
 type Decoded<T> = Result<T, RecordError>;
 

@@ -1,4 +1,4 @@
-//! Pure. OffsetCommit, OffsetDelete and the validation of OffsetFetch.
+//! Pure. OffsetCommit, TxnOffsetCommit, OffsetDelete and the validation of OffsetFetch.
 //!
 //! An offset commit takes these steps:
 //!
@@ -10,12 +10,13 @@
 //! 4. `broker/src/coordinator/shard.rs` appends the records to `__consumer_offsets`, and responds once the high
 //!    watermark has passed them.
 //!
-//! `groups/src/offsets.rs` holds the committed offsets and expires them.
+//! `groups/src/offsets.rs` holds the committed offsets and expires them. The records of a TxnOffsetCommit are pending
+//! until the transaction ends (`groups/src/shard/transactions.rs`).
 
 use super::{CoordinatorTime, DelayedResponse, Group, GroupShard};
 use crate::{
     classic::ClassicCommitter,
-    consumer::Topics,
+    consumer::{OffsetValidationError, Topics},
     effects::Effects,
     ids::{Generation, GroupId, InstanceId, MemberEpoch, MemberId, TopicName},
     offsets::tombstone,
@@ -26,7 +27,7 @@ use protocol::{
     ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis},
 };
 
-/// One partition of an OffsetCommit request.
+/// One partition of an OffsetCommit or TxnOffsetCommit request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionCommit {
     /// The topic for which the offset is committed.
@@ -43,7 +44,7 @@ pub struct PartitionCommit {
     pub metadata: String,
 }
 
-/// The identity of the client that sends an OffsetCommit.
+/// The identity of the client that sends an OffsetCommit or a TxnOffsetCommit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committer {
     /// The member id; empty if the client is not a member.
@@ -54,6 +55,15 @@ pub struct Committer {
     pub generation_or_member_epoch: i32,
     /// The API version of the request, which limits the error codes of the response.
     pub api_version: i16,
+    /// Whether the request is a TxnOffsetCommit.
+    pub is_transactional: bool,
+}
+
+#[instrumentation::mutate]
+impl Committer {
+    fn is_anonymous(&self) -> bool {
+        self.generation_or_member_epoch == Generation::NONE.0 && self.member.is_empty() && self.instance.is_none()
+    }
 }
 
 /// The first version of OffsetCommit that supports `GROUP_ID_NOT_FOUND` (KIP-848).
@@ -61,14 +71,15 @@ const GROUP_NOT_FOUND_SINCE: i16 = 9;
 
 #[instrumentation::mutate]
 impl GroupShard {
-    /// Handles an OffsetCommit, and returns the error code of each partition, to be sent once the records are
-    /// committed. `retention_ms` is the retention time that versions 2 to 4 can request.
+    /// Handles an OffsetCommit or a TxnOffsetCommit, and returns the error code of each partition, to be sent once the
+    /// records are committed. `retention_ms` is the retention time that OffsetCommit versions 2 to 4 can request.
     ///
     /// If the group does not exist, a commit without a generation comes from a consumer with manual partition
     /// assignment, and creates a simple group that only stores offsets.
     ///
     /// # Errors
-    /// If the client may not commit for this group (`OffsetMetadataManager.validateOffsetCommit`).
+    /// If the client may not commit for this group (`OffsetMetadataManager.validateOffsetCommit`,
+    /// `validateTransactionalOffsetCommit`).
     pub fn commit(
         &mut self,
         group: &GroupId,
@@ -86,7 +97,9 @@ impl GroupShard {
         let expires_at = retention_ms.map(|retention_ms| WallMillis(clock.wall.0.saturating_add(retention_ms)));
         let mut codes = Vec::with_capacity(commits.len());
         for commit in commits {
-            if topics.topic(&commit.topic).is_none_or(|topic| topic.id != commit.topic_id) {
+            if topics.topic(&commit.topic).is_none_or(|topic| topic.id != commit.topic_id)
+                || committer.is_transactional && self.has_offset_of_earlier_topic(group, &commit)
+            {
                 codes.push(ErrorCode::UnknownTopicOrPartition);
                 continue;
             }
@@ -110,6 +123,13 @@ impl GroupShard {
         (Ok(codes), effects)
     }
 
+    /// Whether the topic was recreated, and [`Self::remove_deleted_topics`] has yet to run. A pending offset does not
+    /// replace the earlier topic's offset, whose tombstone would then delete both. The client retries.
+    fn has_offset_of_earlier_topic(&self, group: &str, commit: &PartitionCommit) -> bool {
+        let oldest = self.offsets.oldest(group, &commit.topic, commit.partition);
+        oldest.and_then(|oldest| oldest.topic_id).is_some_and(|id| id != commit.topic_id)
+    }
+
     fn check_commit(
         &mut self,
         group: &GroupId,
@@ -122,18 +142,25 @@ impl GroupShard {
                     member: committer.member.clone(),
                     instance: committer.instance.clone(),
                     generation: Generation(committer.generation_or_member_epoch),
-                    is_transactional: false,
+                    is_transactional: committer.is_transactional,
                 };
                 found.offset_commit(&classic, clock.now)
             }
+            // A producer need not name the consumer whose offsets it commits, and cannot before KIP-447 (KAFKA-18060).
+            Some(Group::Consumer(_)) if committer.is_transactional && committer.is_anonymous() => Ok(()),
             Some(Group::Consumer(found)) => {
                 let epoch = MemberEpoch(committer.generation_or_member_epoch);
-                found
-                    .validate_commit(&committer.member, epoch, committer.api_version, false)
-                    .map_err(|error| error.code())
+                let Committer { member, api_version, is_transactional, .. } = committer;
+                found.validate_commit(member, epoch, *api_version, *is_transactional).map_err(|error| match error {
+                    // A producer does not know this error, and aborts its transaction after `ILLEGAL_GENERATION`.
+                    OffsetValidationError::StaleMemberEpoch { .. } if *is_transactional => ErrorCode::IllegalGeneration,
+                    error => error.code(),
+                })
             }
             None if committer.generation_or_member_epoch < 0 => Ok(()),
-            None if committer.api_version >= GROUP_NOT_FOUND_SINCE => Err(ErrorCode::GroupIdNotFound),
+            None if !committer.is_transactional && committer.api_version >= GROUP_NOT_FOUND_SINCE => {
+                Err(ErrorCode::GroupIdNotFound)
+            }
             None => Err(ErrorCode::IllegalGeneration),
         }
     }
@@ -172,7 +199,7 @@ impl GroupShard {
                 continue;
             }
             codes.push(ErrorCode::None);
-            if self.offsets.get(group, topic, *partition).is_some() {
+            if self.offsets.oldest(group, topic, *partition).is_some() {
                 effects.records.push(tombstone(group, topic, *partition));
             }
         }

@@ -4,11 +4,15 @@
 use super::{Group, GroupShard};
 use crate::{
     consumer::ReplicatedGroupState,
-    ids::GroupId,
-    offsets::{GroupOffsets, OffsetStore},
-    record::ClassicGroupValue,
+    ids::{GroupId, TopicName},
+    offsets::GroupOffsets,
+    record::{ClassicGroupValue, CommittedOffset},
 };
+use protocol::ids::{PartitionIndex, ProducerId};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The pending offsets of one group: for each partition, the offsets with their producers in log order.
+type GroupPendingOffsets = Vec<(TopicName, PartitionIndex, Vec<(ProducerId, CommittedOffset)>)>;
 
 /// The groups and offsets replayed from a log, for comparison with another replay. Created by
 /// [`GroupShard::replayed_state`].
@@ -16,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct ReplayedState {
     classic: BTreeMap<GroupId, ClassicGroupValue>,
     consumer: BTreeMap<GroupId, ReplicatedGroupState>,
-    offsets: OffsetStore,
+    offsets: BTreeMap<GroupId, (Option<GroupOffsets>, GroupPendingOffsets)>,
 }
 
 /// The replayed state of one group, for comparison and reporting.
@@ -25,6 +29,7 @@ struct GroupView<'a> {
     classic: Option<&'a ClassicGroupValue>,
     consumer: Option<&'a ReplicatedGroupState>,
     offsets: Option<&'a GroupOffsets>,
+    pending: Option<&'a GroupPendingOffsets>,
 }
 
 #[instrumentation::mutate]
@@ -33,12 +38,13 @@ impl ReplayedState {
         GroupView {
             classic: self.classic.get(group),
             consumer: self.consumer.get(group),
-            offsets: self.offsets.for_group(group),
+            offsets: self.offsets.get(group).and_then(|(committed, _)| committed.as_ref()),
+            pending: self.offsets.get(group).map(|(_, pending)| pending),
         }
     }
 
     fn groups(&self) -> impl Iterator<Item = &GroupId> {
-        self.classic.keys().chain(self.consumer.keys()).chain(self.offsets.groups())
+        self.classic.keys().chain(self.consumer.keys()).chain(self.offsets.keys())
     }
 
     /// Describes the first group that differs between the two replays, with its state in each; `None` if they are
@@ -55,7 +61,7 @@ impl ReplayedState {
 impl GroupShard {
     /// Whether the records loaded so far left any state for this group.
     pub fn has_loaded(&self, group: &GroupId) -> bool {
-        self.loading.contains_key(group) || self.groups.contains_key(group) || self.offsets.for_group(group).is_some()
+        self.loading.contains_key(group) || self.groups.contains_key(group) || self.offsets.has_group(group)
     }
 
     /// Returns the replayed state. Call after [`Self::load`] has received the entire log, and before [`Self::loaded`].
@@ -65,10 +71,17 @@ impl GroupShard {
             Group::Consumer(group) => Some((id.clone(), group.state().clone())),
             Group::Classic(_) => None,
         });
+        let offsets = self.offsets.groups().map(|group| {
+            let all = self.offsets.pending();
+            let pending = all.partitions(group).map(|(topic, partition)| {
+                (topic.clone(), partition, all.get(group, topic, partition).cloned().collect())
+            });
+            (group.clone(), (self.offsets.for_group(group).cloned(), pending.collect()))
+        });
         ReplayedState {
             classic: classic.map(|(group, value)| (group.clone(), value.clone())).collect(),
             consumer: consumer.collect(),
-            offsets: self.offsets.clone(),
+            offsets: offsets.collect(),
         }
     }
 }

@@ -1,5 +1,6 @@
 mod migrations;
 mod offsets;
+mod transactions;
 
 use super::*;
 use crate::{
@@ -37,7 +38,13 @@ fn commit(partition: i32, offset: i64) -> PartitionCommit {
 }
 
 fn non_member() -> Committer {
-    Committer { member: MemberId::default(), instance: None, generation_or_member_epoch: -1, api_version: 8 }
+    Committer {
+        member: MemberId::default(),
+        instance: None,
+        generation_or_member_epoch: -1,
+        api_version: 8,
+        is_transactional: false,
+    }
 }
 
 /// Commits an offset as a consumer with manual partition assignment, and applies the records.

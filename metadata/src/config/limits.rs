@@ -13,13 +13,14 @@ use std::collections::BTreeMap;
 /// The minimum segment size (KIP-1030), and the size that each cleaner thread's buffer must exceed.
 const MIB: i64 = 1 << 20;
 
-/// Minimum values (`LogConfig`, `CleanerConfig`). Kafka does start with a smaller `offsets.topic.segment.bytes`, but
-/// then fails to create `__consumer_offsets`.
+/// Minimum values (`LogConfig`, `CleanerConfig`). Kafka does start with a smaller segment size for an internal topic,
+/// but then fails to create the topic.
 const MINIMUMS: &[(&str, i64)] = &[
     ("log.cleaner.threads", 1),
     ("log.segment.bytes", MIB),
     ("offsets.topic.segment.bytes", MIB),
     ("segment.bytes", MIB),
+    ("transaction.state.log.segment.bytes", MIB),
 ];
 
 /// List configs that must not have an empty entry, each with whether the list itself may be empty

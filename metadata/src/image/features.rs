@@ -3,6 +3,8 @@
 use crate::config::Properties;
 use crate::record::FeatureRange;
 use imbl::OrdMap;
+use protocol::api::SupportedFeature;
+use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
 
 /// The feature that versions the metadata format (KIP-778).
 pub const METADATA_VERSION: &str = "metadata.version";
@@ -19,6 +21,14 @@ pub fn supported_metadata_versions(properties: &Properties) -> FeatureRange {
     let FeatureRange { min, max } = METADATA_VERSION_RANGE;
     let limit = i16::try_from(properties.int("gregor.metadata.version.max")).unwrap_or(max);
     FeatureRange { min, max: limit.clamp(min, max) }
+}
+
+/// Returns the features that a node supports, given its levels of [`METADATA_VERSION`].
+pub fn supported_features(metadata_versions: FeatureRange) -> [SupportedFeature; 2] {
+    [
+        SupportedFeature { name: METADATA_VERSION, min: metadata_versions.min, max: metadata_versions.max },
+        SupportedFeature { name: TRANSACTION_VERSION, min: 0, max: TransactionVersion::LATEST.level() },
+    ]
 }
 
 /// The metadata log needs a level of [`METADATA_VERSION`] that this node does not support.
@@ -60,6 +70,12 @@ impl FeaturesImage {
     /// Returns the finalized level of [`METADATA_VERSION`], or the lowest supported level if none is finalized yet.
     pub fn metadata_version(&self) -> i16 {
         self.level(METADATA_VERSION).unwrap_or(METADATA_VERSION_RANGE.min)
+    }
+
+    /// Returns the finalized level of `transaction.version`. A broker cannot register at a level that it does not know.
+    pub fn transaction_version(&self) -> TransactionVersion {
+        let level = self.level(TRANSACTION_VERSION).unwrap_or(0);
+        TransactionVersion::from_level(level).unwrap_or(TransactionVersion::LATEST)
     }
 
     /// Returns whether the cluster was created below level 29, when gregor masked the sign of a group's hash instead of

@@ -47,7 +47,7 @@ fn request(key: i16, version: i16, rest: &[u8]) -> Bytes {
 #[test]
 fn header_parsing_rejects_unsupported_key_or_version() {
     let rejected = |key, version, plane| parse_request_head(request(key, version, &[0]), plane).unwrap_err();
-    assert!(matches!(rejected(24, 0, Plane::Client), FrameError::UnknownApi(ApiKey(24))));
+    assert!(matches!(rejected(4, 0, Plane::Client), FrameError::UnknownApi(ApiKey(4))));
     assert!(matches!(rejected(56, 3, Plane::Client), FrameError::UnknownApi(ApiKey(56))));
     assert!(matches!(rejected(20_000, 0, Plane::InterBroker), FrameError::UnknownApi(_)));
     assert!(matches!(rejected(0, 9, Plane::Controller), FrameError::UnknownApi(_)));

@@ -1,7 +1,7 @@
 //! Pure. Builds record batches in the form that a producer sends.
 
 use super::varint::{i32_len, i64_len, put_i32, put_i64};
-use super::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD, MAGIC, RecordHeader, TRANSACTIONAL_BIT, crc32c};
+use super::{BatchHeader, CONTROL_BIT, HEADER_BYTES, LOG_OVERHEAD, MAGIC, RecordHeader, TRANSACTIONAL_BIT, crc32c};
 use crate::compression::{self, Compression};
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMillis};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -13,7 +13,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     compression: Compression,
-    transactional: bool,
+    /// The attribute bits other than the codec.
+    flags: i16,
     bytes: BytesMut,
     record_count: i32,
     base_timestamp: WallMillis,
@@ -27,7 +28,7 @@ impl BatchBuilder {
         bytes.put_bytes(0, HEADER_BYTES);
         Self {
             compression,
-            transactional: false,
+            flags: 0,
             bytes,
             record_count: 0,
             base_timestamp: WallMillis(-1),
@@ -38,8 +39,13 @@ impl BatchBuilder {
     /// Marks the batch as part of a transaction.
     #[must_use]
     pub fn transactional(mut self) -> Self {
-        self.transactional = true;
+        self.flags |= TRANSACTIONAL_BIT;
         self
+    }
+
+    /// Creates an empty builder for a transaction marker.
+    pub(super) fn control() -> Self {
+        Self { flags: TRANSACTIONAL_BIT | CONTROL_BIT, ..Self::new(Compression::None) }
     }
 
     /// Appends a record. Its offset delta is the number of records appended before it.
@@ -110,7 +116,7 @@ impl BatchBuilder {
             leader_epoch: LeaderEpoch::UNKNOWN,
             magic: MAGIC,
             crc: 0,
-            attributes: i16::from(self.compression.code()) | if self.transactional { TRANSACTIONAL_BIT } else { 0 },
+            attributes: i16::from(self.compression.code()) | self.flags,
             last_offset_delta: self.record_count - 1,
             base_timestamp: self.base_timestamp,
             max_timestamp: self.max_timestamp,

@@ -2,7 +2,8 @@
 //! conditions need one late response, not a slow link.
 //!
 //! Requests are delayed at the sender and responses at the receiver. Either may be overtaken by later messages on the
-//! same connection, and the requester may have timed out by then.
+//! same connection, and the requester may have timed out by then. A late request instead outlives its
+//! connection: the sender sees the connection close and retries, and the original arrives afterwards (KAFKA-17754).
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, recording::FIRST_CLIENT, world::SimCluster};
@@ -42,6 +43,20 @@ pub const RESPONSES: FaultKind = FaultKind {
     max_duration_ms: 10_000,
 };
 
+/// The `late-requests` fault, which delivers requests after their connection was closed.
+pub const LATE: FaultKind = FaultKind {
+    name: "late-requests",
+    description: "some requests of one API arrive after their retry; the strength is the maximum delay in milliseconds",
+    create: |target| Box::new(Hold { target, at: HoldPoint::Abandoned }),
+    strength: Some((100, 8_000)),
+    max_duration_ms: 20_000,
+};
+
+/// Returns whether a kind of fault affects the messages of one API.
+pub fn needs_api(kind: &str) -> bool {
+    [REQUESTS.name, RESPONSES.name, LATE.name].contains(&kind)
+}
+
 /// Looks up an API key by the API's name.
 pub fn key(name: &str) -> Option<ApiKey> {
     api::API_TABLE.iter().find(|api| api.name == name).map(|api| api.key)
@@ -69,6 +84,7 @@ impl Fault for Hold {
         let direction = match self.at {
             HoldPoint::Outbound => "requests",
             HoldPoint::Inbound => "answers",
+            HoldPoint::Abandoned => "requests on closed connections",
         };
         let node = match self.target.client(cluster) {
             Some(client) => format!("client {}", client - FIRST_CLIENT),

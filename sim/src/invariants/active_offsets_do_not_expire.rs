@@ -1,6 +1,7 @@
 //! Pure. Offset expiration: a group's committed offsets for a topic never expire while a member subscribes to the
 //! topic, regardless of their age and of clock faults (KIP-211; `OffsetMetadataManager.cleanupExpiredOffsets`,
-//! KAFKA-13636).
+//! KAFKA-13636). Nor does a pending offset of an open transaction expire, or the group that has it (Redpanda's
+//! CORE-16998).
 //!
 //! Exemption: the topic that the offset was committed for has been deleted. Clients commit by topic name, so the
 //! coordinator's metadata at the time of the commit determines that topic. The exemption does not extend to a later
@@ -11,12 +12,12 @@ use crate::{
     ledger::Ledger,
     observed::{AnyEvent, EventKinds, ObservedEvent},
 };
-use broker::event::ReplicaEvent;
+use broker::event::{OffsetsAction, ReplicaEvent};
 use groups::{
     ids::{GroupId, TopicName},
     record::Record as GroupRecord,
 };
-use protocol::ids::{Offset, PartitionIndex, TopicId};
+use protocol::ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Detects offset tombstones for topics that the group still subscribes to.
@@ -33,7 +34,7 @@ impl Invariant for ActiveOffsetsDoNotExpire {
     }
 
     fn description(&self) -> &'static str {
-        "58: a group's committed offsets are retained while a member subscribes to the topic"
+        "58: a group's offsets are retained while a member subscribes to the topic, or a transaction has one pending"
     }
 
     fn check_kinds(&self) -> EventKinds {
@@ -41,6 +42,16 @@ impl Invariant for ActiveOffsetsDoNotExpire {
     }
 
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Replica(ReplicaEvent::GroupOffsets { partition, leader_epoch, action }) = observed.event
+            && let OffsetsAction::TransactionEnded { offsets, .. } = action
+            && ledger.groups.is_latest(*partition, *leader_epoch)
+        {
+            for record in offsets.iter() {
+                if let GroupRecord::Offset { group, topic, partition, value: Some(value) } = record {
+                    self.topics.insert((group.clone(), topic.clone(), *partition), value.topic_id);
+                }
+            }
+        }
         let AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, records, .. }) =
             observed.event
         else {
@@ -49,6 +60,7 @@ impl Invariant for ActiveOffsetsDoNotExpire {
         if !ledger.groups.is_latest(*partition, *leader_epoch) {
             return Ok(());
         }
+        keeps_pending_offsets(ledger, observed.broker, *partition, *base_offset, records)?;
         let mut removed = BTreeSet::new();
         for record in records.iter() {
             let GroupRecord::Offset { group, topic, partition, value } = record else { continue };
@@ -71,6 +83,43 @@ impl Invariant for ActiveOffsetsDoNotExpire {
         }
         Ok(())
     }
+}
+
+/// Checks that the batch at `base_offset` deletes no pending offset, and no group that has one.
+fn keeps_pending_offsets(
+    ledger: &Ledger,
+    broker: BrokerId,
+    log: TopicPartition,
+    base_offset: Offset,
+    records: &[GroupRecord],
+) -> Result<(), String> {
+    let (mut lost, mut deleted_groups) = (Vec::new(), BTreeSet::new());
+    for record in records {
+        match record {
+            GroupRecord::Offset { value: None, .. } => lost.push(record),
+            GroupRecord::ClassicGroup { group, value: None } | GroupRecord::ConsumerGroup { group, value: None } => {
+                deleted_groups.insert(group);
+            }
+            // The group only changes its type.
+            GroupRecord::ClassicGroup { group, .. } | GroupRecord::ConsumerGroup { group, .. } => {
+                deleted_groups.remove(group);
+            }
+            _ => {}
+        }
+    }
+    if !deleted_groups.is_empty() {
+        lost.extend(ledger.open_offsets(broker, log, base_offset).filter(|it| deleted_groups.contains(it.group())));
+    }
+    for record in lost {
+        if let GroupRecord::Offset { group, topic, partition, .. } = record
+            && let Some(producer) = ledger.logged_offset(broker, log, base_offset, record).and_then(|it| it.pending)
+        {
+            return Err(format!(
+                "{group} or its offset for {topic}-{partition} expired while producer {producer} has one pending"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns a member that subscribes to the topic, according to the group's records below the offset `below`.
@@ -99,7 +148,7 @@ fn subscriber(ledger: &Ledger, group: &GroupId, topic: &TopicName, below: Offset
 #[cfg(test)]
 mod tests {
     use super::{
-        super::fixture::{Fixture, commit, orders, orders_name},
+        super::fixture::{Fixture, commit, epoch, orders, orders_name},
         *,
     };
     use groups::{
@@ -107,7 +156,7 @@ mod tests {
         record::{ClassicGroupValue, ClassicMemberValue, MemberValue, RegularExpressionValue},
     };
     use metadata::record::Record;
-    use protocol::ids::WallMillis;
+    use protocol::{ids::WallMillis, transaction::TransactionResult};
 
     fn tombstone() -> GroupRecord {
         let GroupRecord::Offset { group, topic, partition, .. } = commit(5, "") else {
@@ -180,6 +229,19 @@ mod tests {
         assert!(expires(vec![consumer(&[], Some("o.*")), matches(&[topic])]).is_err());
         let left = GroupRecord::Member { group: "readers".into(), member: "m".into(), value: None };
         assert!(expires(vec![consumer(&[topic], None), left]).is_ok());
+    }
+
+    #[test]
+    fn check_fails_when_pending_offset_or_its_group_is_removed() {
+        let pending =
+            || Fixture::new(ActiveOffsetsDoNotExpire::default()).cluster().offsets_log(0, Some(7), commit(5, ""));
+        let deleted = || GroupRecord::ClassicGroup { group: "readers".into(), value: None };
+        for record in [tombstone(), deleted()] {
+            assert!(pending().groups(1, 1, vec![record.clone()]).verdict.is_err());
+            let aborted = pending().offsets_marker(1, 7, TransactionResult::Abort, vec![]);
+            assert!(aborted.groups(2, 1, vec![record]).verdict.is_ok());
+        }
+        assert!(pending().groups(1, 1, vec![deleted(), epoch(1)]).verdict.is_ok());
     }
 
     #[test]

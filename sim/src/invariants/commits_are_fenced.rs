@@ -1,5 +1,6 @@
 //! Pure. Offset commit fencing: once a newer generation or member epoch is committed, the coordinator accepts no offset
 //! commit from an older one (`ClassicGroup.validateOffsetCommit`, `ConsumerGroup.validateOffsetCommit`).
+//! The same holds for a transactional commit that carries a generation or member epoch (KIP-447).
 
 use super::Invariant;
 use crate::{
@@ -7,7 +8,9 @@ use crate::{
     ledger::Ledger,
     observed::{AnyEvent, EventKinds, ObservedEvent},
 };
+use broker::event::{OffsetsAction, ReplicaEvent};
 use groups::record::Record;
+use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::BTreeMap;
 
 /// The epoch of a member that is no longer in the group. It is greater than any epoch that a commit can carry.
@@ -34,10 +37,20 @@ impl Invariant for CommitsAreFenced {
     }
 
     fn check_kinds(&self) -> EventKinds {
-        EventKinds::MEMBER
+        EventKinds::MEMBER | EventKinds::REPLICA
     }
 
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Replica(ReplicaEvent::GroupOffsets { partition, action, .. }) = observed.event
+            && let OffsetsAction::CommitAccepted { group, member, generation: generation @ 0.. } = action
+            && let Some(current) = logged_generation(ledger, observed.broker, *partition, group, member)
+            && *generation < current
+        {
+            let current = if current == REMOVED { "had been removed".to_owned() } else { format!("was in {current}") };
+            return Err(format!(
+                "{member} of {group} committed in a transaction in generation {generation}, but {current}"
+            ));
+        }
         let AnyEvent::Member(MemberEvent { member, action }) = observed.event else { return Ok(()) };
         match action {
             MemberAction::CommitInvoked { attempt, id, generation, .. } => {
@@ -71,6 +84,20 @@ impl Invariant for CommitsAreFenced {
         }
         Ok(())
     }
+}
+
+/// Returns the group's generation or the member's epoch at the end of a coordinator's log.
+fn logged_generation(ledger: &Ledger, broker: BrokerId, log: TopicPartition, group: &str, id: &str) -> Option<i32> {
+    let batches = ledger.coordinator_log(broker, log, Offset(i64::MAX)).rev().map_while(|contents| contents);
+    let mut records = batches.flat_map(|batch| batch.records().iter().rev()).filter(|it| **it.group() == *group);
+    let found = records.find_map(|record| match record {
+        Record::ClassicGroup { value, .. } => Some(value.as_ref().map(|value| value.generation.0)),
+        Record::CurrentAssignment { member, value, .. } if **member == *id => {
+            Some(Some(value.as_ref().map(|value| value.member_epoch.0).filter(|epoch| *epoch >= 0).unwrap_or(REMOVED)))
+        }
+        _ => None,
+    });
+    found.flatten()
 }
 
 /// Returns the group's generation or the member's epoch at the position of the commit in the group's log.
@@ -114,6 +141,17 @@ mod tests {
         };
         assert!(verdict(4, 4).is_ok() && verdict(3, 5).is_ok() && verdict(4, -1).is_ok());
         assert!(verdict(3, 3).is_err() && verdict(3, -1).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_transactional_commit_is_stale() {
+        for record in [generation(4), assignment("a", 4, &[], &[])] {
+            for (generation, is_valid) in [(4, true), (-1, true), (3, false)] {
+                let fixture = Fixture::new(CommitsAreFenced::default()).cluster().offsets_log(0, None, record.clone());
+                let action = OffsetsAction::CommitAccepted { group: "readers".into(), member: "a".into(), generation };
+                assert_eq!(fixture.offsets_action(action).verdict.is_ok(), is_valid, "{generation}");
+            }
+        }
     }
 
     #[test]

@@ -2,6 +2,9 @@
 //! a deleted value never reappears, and an uncommitted record never counts as a key's latest record (Kafka's `Cleaner`,
 //! KAFKA-4529, KIP-534).
 //!
+//! A transactional record counts once its transaction is committed: an aborted one may be removed, and neither an
+//! aborted nor an undecided one replaces an earlier value.
+//!
 //! Exemption: the cleaner may remove the latest known record of a key if a later record may exist whose acknowledgement
 //! was lost. That requires a send for this key with an indeterminate result, and a later offset whose contents no
 //! client has seen. After the final drain, only an indeterminate tombstone explains a key without records, because the
@@ -10,7 +13,7 @@
 use super::{Invariant, RunEnd};
 use crate::{
     event::{ClientEvent, NamedPartition, PartitionName, RecordKey, RecordTag},
-    ledger::Ledger,
+    ledger::{Ledger, Visibility},
     observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use metadata::record::{ConfigResource, Record};
@@ -37,8 +40,9 @@ struct PartitionHistory {
 }
 
 impl PartitionHistory {
-    fn has_later(&self, key: u32, offset: Offset) -> bool {
-        self.records.range(offset.plus(1)..).any(|(_, known)| known.keyed.key == key)
+    fn has_later(&self, ledger: &Ledger, tp: TopicPartition, key: u32, offset: Offset) -> bool {
+        let mut later = self.records.range(offset.plus(1)..);
+        later.any(|(at, known)| known.keyed.key == key && ledger.visibility(tp, *at) == Visibility::Visible)
     }
 
     /// Returns whether a committed offset between `after` and `to` holds a record that no client has seen.
@@ -47,7 +51,7 @@ impl PartitionHistory {
         let batches = log.containing(after).into_iter().chain(log.between(after, to));
         let mut offsets = batches.flat_map(|batch| batch.base_offset.0..=batch.last_offset.0);
         let is_known = |offset| self.records.contains_key(&offset) || self.unkeyed.contains(&offset);
-        offsets.any(|offset| offset > after.0 && !is_known(Offset(offset)))
+        offsets.any(|offset| offset > after.0 && !is_known(Offset(offset)) && !ledger.is_skipped(tp, Offset(offset)))
     }
 }
 
@@ -93,6 +97,12 @@ impl Invariant for CompactionKeepsLatestValue {
 
     fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
         if !end.drained {
+            return Ok(());
+        }
+        // Without the markers in the log, it is unknown which records were aborted.
+        if ledger.has_only_client_history()
+            && self.keys.keys().any(|tag| ledger.client_transactions.transaction_of(*tag).is_some())
+        {
             return Ok(());
         }
         // Deleted topics are exempt, even if a new topic has the same name.
@@ -193,7 +203,7 @@ impl CompactionKeepsLatestValue {
             let RecordKey { key, is_tombstone } = known.keyed;
             let may_be_later =
                 || self.has_indeterminate(&name, key, false) && partition.has_unknown(ledger, tp, (*offset, committed));
-            if partition.has_later(key, *offset) || may_be_later() {
+            if ledger.is_skipped(tp, *offset) || partition.has_later(ledger, tp, key, *offset) || may_be_later() {
                 continue;
             }
             let age_ms = ledger.now.saturating_sub(known.sent_at) / 1_000_000;
@@ -218,7 +228,9 @@ impl CompactionKeepsLatestValue {
     ) -> Result<(), String> {
         let deleted = ledger.deleted_below(name.by_id());
         let mut keys: BTreeMap<u32, Vec<(Offset, KnownRecord)>> = BTreeMap::new();
-        for (offset, known) in partition.records.range(deleted..) {
+        for (offset, known) in
+            partition.records.range(deleted..).filter(|(at, _)| !ledger.is_skipped(name.by_id(), **at))
+        {
             keys.entry(known.keyed.key).or_default().push((*offset, *known));
         }
         let end = ledger.true_high_watermark(name.by_id());
@@ -241,7 +253,7 @@ impl CompactionKeepsLatestValue {
     }
 }
 
-fn delete_retention_ms(ledger: &Ledger, topic: &str) -> u64 {
+pub(super) fn delete_retention_ms(ledger: &Ledger, topic: &str) -> u64 {
     let configured = ledger.image.configs.get(&ConfigResource::Topic(topic.into()), "delete.retention.ms");
     configured.and_then(|configured| configured.parse().ok()).unwrap_or(86_400_000)
 }
@@ -249,9 +261,10 @@ fn delete_retention_ms(ledger: &Ledger, topic: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::fixture::{Fixture, named_partition, orders, tag},
+        super::fixture::{Fixture, named_partition, orders, producer, tag},
         *,
     };
+    use protocol::transaction::TransactionResult;
 
     /// Sends records of one key, given as operation number and tombstone flag. Each is acknowledged at the offset of
     /// its index.
@@ -297,6 +310,22 @@ mod tests {
         let full = || fixture(&[(1, false), (2, false), (4, false), (5, false), (6, false)]);
         assert!(compact(indeterminate(full(), false), 5, &[3]).is_ok());
         assert!(compact(indeterminate(full(), false), 5, &[4]).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_aborted_record_replaces_committed_one() {
+        let removes = |result, offset| {
+            let resource = ConfigResource::Topic("orders".into());
+            let config = Record::Config { resource, name: "cleanup.policy".into(), value: Some("compact".into()) };
+            let fixture = Fixture::new(CompactionKeepsLatestValue::default()).cluster().record(config);
+            let fixture = fixture.data(producer(1, 0)).data(producer(2, 0));
+            let fixture = fixture.marker(producer(1, 0), TransactionResult::Commit).marker(producer(2, 0), result);
+            let keyed = Some(RecordKey { key: 7, is_tombstone: false });
+            let sent = |at| ClientEvent::SendInvoked { to: named_partition(), tag: tag(at), safe: true, keyed };
+            compact(fixture.client(sent(0)).acknowledged(0, 0).client(sent(1)).acknowledged(1, 1), 4, &[offset])
+        };
+        assert!(removes(TransactionResult::Commit, 0).is_ok() && removes(TransactionResult::Commit, 1).is_err());
+        assert!(removes(TransactionResult::Abort, 0).is_err() && removes(TransactionResult::Abort, 1).is_ok());
     }
 
     #[test]

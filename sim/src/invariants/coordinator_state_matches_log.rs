@@ -1,17 +1,18 @@
 //! Pure. Coordinator loading: the state that a group coordinator loads equals a replay of all group records in the
-//! order in which they were written, regardless of log compaction (`CoordinatorLoaderImpl`, KAFKA-17306).
+//! order in which they were written, regardless of log compaction (`CoordinatorLoaderImpl`, KAFKA-17306). This includes
+//! the pending offsets of open transactions.
 //!
 //! A batch that no coordinator wrote has no effect on group state. Exemption: after a failed write to the partition,
 //! part of the write may be in the log although the coordinator never reported it, so its contents are unknown.
 
 use super::Invariant;
 use crate::{
-    ledger::Ledger,
+    ledger::{BatchContents, Ledger},
     observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use groups::shard::{GroupCoordinatorConfig, GroupShard, ReplayedState};
-use protocol::ids::{BrokerId, Offset, ProducerId, TopicPartition};
+use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::BTreeSet;
 use storage::event::LogEvent;
 
@@ -64,11 +65,14 @@ impl CoordinatorStateMatchesLog {
         end: Offset,
     ) -> Option<ReplayedState> {
         let mut groups = GroupShard::new(GroupCoordinatorConfig::default());
-        let log = ledger.replica(broker, partition).map(|replica| replica.log.between(Offset::ZERO, end));
-        for batch in log.into_iter().flatten() {
-            match ledger.groups.written(partition, batch.leader_epoch, batch.base_offset) {
-                Some(records) => records.iter().for_each(|record| groups.load(record.clone())),
-                None if batch.producer_id == ProducerId::NONE && self.failed.contains(&partition) => return None,
+        for contents in ledger.coordinator_log(broker, partition, end) {
+            match contents {
+                Some(BatchContents::Plain(records)) => records.iter().for_each(|record| groups.load(record.clone())),
+                Some(BatchContents::Transactional(producer, records)) => {
+                    records.iter().for_each(|record| groups.load_transactional(*producer, record.clone()));
+                }
+                Some(BatchContents::Marker(producer, result)) => drop(groups.end_transaction(*producer, *result)),
+                None if self.failed.contains(&partition) => return None,
                 None => {}
             }
         }

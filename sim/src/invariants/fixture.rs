@@ -6,6 +6,7 @@ use crate::{
     ledger::Ledger,
     observed::{AnyEvent, ObservedEvent},
 };
+use broker::event::OffsetsAction;
 use broker::event::ReplicaEvent;
 use controller::event::ControllerEvent;
 use groups::{
@@ -23,6 +24,10 @@ use std::{
 };
 use storage::event::{AppendOrigin, LogEvent};
 use uuid::Uuid;
+
+mod transactions;
+
+pub use transactions::{STATE_PARTITION, producer, transaction};
 
 /// Runs one invariant and a ledger over the events that a test supplies.
 pub struct Fixture<I> {
@@ -129,6 +134,35 @@ impl<I: Invariant> Fixture<I> {
         self.replica(1, ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records })
     }
 
+    /// The coordinator on broker 1 reports an action in leader epoch 1.
+    pub fn offsets_action(self, action: OffsetsAction) -> Self {
+        self.replica(1, ReplicaEvent::GroupOffsets { partition: orders(), leader_epoch: LeaderEpoch(1), action })
+    }
+
+    /// That coordinator appends a record to its log at `offset`, in a transaction if there is a producer id.
+    pub fn offsets_log(self, offset: i64, producer_id: Option<i64>, record: GroupRecord) -> Self {
+        let fixture = self.append(1, offset, 1, 0, AppendOrigin::Leader);
+        let Some(id) = producer_id else { return fixture.groups(offset, 1, vec![record]) };
+        let producer = protocol::transaction::ProducerIdAndEpoch { id: ProducerId(id), epoch: ProducerEpoch(0) };
+        let (base_offset, end) = (Offset(offset), Offset(offset + 1));
+        fixture.offsets_action(OffsetsAction::Written { base_offset, end, producer, records: [record].into() })
+    }
+
+    /// That coordinator appends a marker at `offset`, after which it has these offsets.
+    pub fn offsets_marker(
+        self,
+        offset: i64,
+        producer_id: i64,
+        result: protocol::transaction::TransactionResult,
+        offsets: Vec<GroupRecord>,
+    ) -> Self {
+        let producer =
+            protocol::transaction::ProducerIdAndEpoch { id: ProducerId(producer_id), epoch: ProducerEpoch(0) };
+        let action =
+            OffsetsAction::TransactionEnded { offset: Offset(offset), producer, result, offsets: offsets.into() };
+        self.append(1, offset, 1, 0, AppendOrigin::Leader).offsets_action(action)
+    }
+
     /// A controller applies a metadata record.
     pub fn record(self, record: Record) -> Self {
         let offset = self.ledger.image.offset();
@@ -148,6 +182,7 @@ impl<I: Invariant> Fixture<I> {
                 producer_id: ProducerId::NONE,
                 producer_epoch: ProducerEpoch::NONE,
                 base_sequence: Sequence::NONE,
+                kind: storage::event::BatchKind::Plain,
                 origin,
             },
         )
@@ -199,6 +234,7 @@ impl<I: Invariant> Fixture<I> {
                 partition_epoch: PartitionEpoch(leader_epoch),
                 isr: set(&[1, 2, 3]),
                 leader_epoch_start_offset: Offset(log_end_offset),
+                producers: Vec::new(),
                 high_watermark: Offset(0),
             },
         )

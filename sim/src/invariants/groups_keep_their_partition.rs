@@ -9,7 +9,7 @@ use crate::{
     ledger::Ledger,
     observed::{AnyEvent, EventKinds, ObservedEvent},
 };
-use broker::event::ReplicaEvent;
+use broker::event::{OffsetsAction, ReplicaEvent};
 use groups::ids::GroupId;
 use protocol::ids::TopicPartition;
 use std::collections::BTreeMap;
@@ -35,7 +35,11 @@ impl Invariant for GroupsKeepTheirPartition {
     }
 
     fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, records, .. }) = observed.event else {
+        let AnyEvent::Replica(
+            ReplicaEvent::GroupsWritten { partition, records, .. }
+            | ReplicaEvent::GroupOffsets { partition, action: OffsetsAction::Written { records, .. }, .. },
+        ) = observed.event
+        else {
             return Ok(());
         };
         for record in records.iter() {

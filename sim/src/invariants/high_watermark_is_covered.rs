@@ -158,6 +158,7 @@ mod tests {
             partition_epoch: PartitionEpoch(0),
             isr: [1, 2, 3].map(BrokerId).into(),
             leader_epoch_start_offset: Offset(0),
+            producers: Vec::new(),
             high_watermark: Offset(0),
         };
         let reassigned = |replicas: &[i32]| Record::PartitionChange {

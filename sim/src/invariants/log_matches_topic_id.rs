@@ -105,6 +105,7 @@ mod tests {
             producer_id: ProducerId::NONE,
             producer_epoch: ProducerEpoch::NONE,
             base_sequence: Sequence::NONE,
+            kind: storage::event::BatchKind::Plain,
         };
         let fixture = || Fixture::new(LogMatchesTopicId::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
         assert!(fixture().log(1, recovered(9)).verdict.is_ok());

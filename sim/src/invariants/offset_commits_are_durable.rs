@@ -1,7 +1,7 @@
 //! Pure. Offset commit durability: an acknowledged offset commit is committed in the coordinator's log, and a later
 //! offset fetch returns it or a newer one (`GroupCoordinatorService.commitOffsets`, A20: the response is sent once its
 //! records are below the high watermark). A fetched offset must itself be committed: a member that resumes from an
-//! offset that is later lost skips records.
+//! offset that is later lost skips records. A transactional offset counts from its commit marker.
 //!
 //! Exemption: an acknowledged commit may be absent from the log if the same member has committed a newer offset,
 //! because the client then drops the older commits that it has not sent yet.
@@ -107,8 +107,7 @@ fn is_fresh(
     let committed = ledger.group_high_watermark(&member.group);
     let is_newer = |end: Offset| end <= committed && floor.is_none_or(|floor| end >= floor);
     let mut newer = ledger.groups.commits(&member.group, tp).filter(|(end, _)| is_newer(*end));
-    // A coordinator forgets the offsets of a deleted topic before it can write their tombstones.
-    let is_deleted = |written: &CommittedOffset| written.topic_id.is_some_and(|id| ledger.image.topic(id).is_none());
+    let is_deleted = |written: &CommittedOffset| ledger.is_of_deleted_topic(written);
     let is_valid = match fetched {
         None => floor.is_none() || newer.any(|(_, written)| written.is_none_or(is_deleted)),
         Some(fetched) => newer.any(|(_, written)| written.is_some_and(|written| is_same(written, fetched))),

@@ -1,5 +1,5 @@
-//! Pure. Coordinator failover: a group coordinator writes only in a leader epoch in which it has loaded all committed
-//! records of its partition (`CoordinatorRuntime.scheduleLoadOperation`).
+//! Pure. Coordinator failover: a group or transaction coordinator writes only in a leader epoch in which it has loaded
+//! all committed records of its partition (`CoordinatorRuntime.scheduleLoadOperation`).
 
 use super::Invariant;
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     ledger::Ledger,
     observed::{AnyEvent, EventKinds, ObservedEvent},
 };
-use broker::event::ReplicaEvent;
+use broker::{event::ReplicaEvent, transaction_coordinator::event::TransactionEvent};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
 
@@ -44,7 +44,8 @@ impl Invariant for OneCoordinator {
                 self.epoch_starts.insert((broker, *partition), (*leader_epoch, *leader_epoch_start_offset));
                 Ok(())
             }
-            AnyEvent::Replica(ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, end, .. }) => {
+            AnyEvent::Replica(ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, end, .. })
+            | AnyEvent::Coordinator(TransactionEvent::Loaded { partition, leader_epoch, end, .. }) => {
                 self.loaded.insert((broker, *partition), *leader_epoch);
                 if let Some((epoch, start)) = self.epoch_starts.get(&(broker, *partition))
                     && epoch == leader_epoch
@@ -63,7 +64,11 @@ impl Invariant for OneCoordinator {
                     None => Ok(()),
                 }
             }
-            AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, .. }) => {
+            AnyEvent::Replica(
+                ReplicaEvent::GroupsWritten { partition, leader_epoch, .. }
+                | ReplicaEvent::GroupOffsets { partition, leader_epoch, .. },
+            )
+            | AnyEvent::Coordinator(TransactionEvent::Written { partition, leader_epoch, .. }) => {
                 match self.loaded.get(&(broker, *partition)) {
                     Some(loaded) if loaded == leader_epoch => Ok(()),
                     Some(loaded) => {
@@ -107,6 +112,7 @@ mod tests {
         assert!(read().groups(0, 1, vec![commit(5, "")]).verdict.is_ok());
         assert!(fixture().groups(0, 1, vec![commit(5, "")]).verdict.is_err());
         assert!(read().groups(0, 2, vec![commit(5, "")]).verdict.is_err());
+        assert!(read().stored_as("payments", None).verdict.is_err(), "another partition was loaded");
         let restarted = read().inject(ClusterEvent::Started { broker: 1 });
         assert!(restarted.groups(0, 1, vec![commit(5, "")]).verdict.is_err());
     }

@@ -1,11 +1,11 @@
 //! Pure. Poll skip and nonmonotonic poll: a consumer with a manual assignment receives every record of a partition once
-//! and in order, except for records removed in the meantime (Jepsen, `kafka.clj`). The check assumes that every record
-//! has a value and that no offset holds a control record.
+//! and in order, except for records removed in the meantime (Jepsen, `kafka.clj`). It does not receive transaction
+//! markers, nor, with `read_committed`, aborted records.
 
 use super::Invariant;
 use crate::{
     event::{ClientEvent, NamedPartition},
-    ledger::Ledger,
+    ledger::{Ledger, Visibility},
     observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use protocol::ids::Offset;
@@ -38,14 +38,21 @@ impl Invariant for PollsInOrder {
             return Ok(());
         };
         // A group member starts from its group's committed offset.
-        if *reader != ClientEvent::DRAIN && *reader >= ClientEvent::FIRST_MEMBER {
+        if (ClientEvent::FIRST_MEMBER..ClientEvent::COMMITTED_DRAIN).contains(reader) {
             return Ok(());
         }
         let last = self.last.insert((*reader, from.clone()), *offset);
         let expected = last.map_or(Offset::ZERO, |last| last.plus(1));
         let is_removed =
             |skipped: Offset| skipped < ledger.deleted_below(from.by_id()) || ledger.is_removed(from, skipped);
-        if *offset >= expected && (expected.0..offset.0).all(|skipped| is_removed(Offset(skipped))) {
+        let is_hidden = |skipped: Offset| match ledger.visibility(from.by_id(), skipped) {
+            Visibility::Marker => true,
+            Visibility::Aborted => ledger.client_transactions.is_read_committed(*reader),
+            // The client history alone does not show where the markers are.
+            Visibility::Visible => ledger.has_only_client_history() && ledger.client_transactions.writes(&from.topic),
+            Visibility::Undecided => false,
+        };
+        if *offset >= expected && (expected.0..offset.0).map(Offset).all(|at| is_removed(at) || is_hidden(at)) {
             return Ok(());
         }
         Err(format!("{from}: consumer {reader} expected offset {expected} but received {offset}"))
@@ -55,9 +62,11 @@ impl Invariant for PollsInOrder {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::fixture::{Fixture, orders},
+        super::fixture::{Fixture, orders, producer},
         *,
     };
+    use crate::event::{TransactionAction, TransactionEvent};
+    use protocol::transaction::TransactionResult;
     use storage::event::LogEvent;
 
     #[test]
@@ -66,6 +75,22 @@ mod tests {
         assert!(fixture().polled(2, 1, 7).polled(1, 0, 8).verdict.is_ok());
         assert!(fixture().polled(3, 2, 7).verdict.is_err());
         assert!(fixture().polled(1, 0, 7).verdict.is_err());
+    }
+
+    #[test]
+    fn check_allows_skipping_markers_and_with_read_committed_aborted_records() {
+        let first_read = |result, reader, offset| {
+            let reads_committed =
+                TransactionEvent { client: 8, action: TransactionAction::ReadsCommitted { reader: 8, group: None } };
+            let fixture = Fixture::new(PollsInOrder::default()).cluster().data(producer(1, 0));
+            let fixture = fixture.marker(producer(1, 0), result).observe(-1, AnyEvent::Transaction(&reads_committed));
+            let fixture = if offset > 0 { fixture } else { fixture.polled(1, 0, reader) };
+            fixture.polled(2, 2, reader).verdict
+        };
+        assert!(first_read(TransactionResult::Abort, 7, 0).is_ok());
+        assert!(first_read(TransactionResult::Abort, 7, 2).is_err());
+        assert!(first_read(TransactionResult::Abort, 8, 2).is_ok());
+        assert!(first_read(TransactionResult::Commit, 8, 2).is_err());
     }
 
     #[test]

@@ -234,6 +234,8 @@ impl ProgressUnderMinorityFault {
 
     fn client_event(&mut self, ledger: &Ledger, host: BrokerId, event: &ClientEvent, at: u64) {
         match event {
+            // A transactional send also depends on its coordinator, and fails when its producer is fenced.
+            ClientEvent::SendInvoked { tag, .. } if ledger.client_transactions.transaction_of(*tag).is_some() => {}
             ClientEvent::SendInvoked { to, tag, safe: true, .. } => {
                 self.hosts.insert(tag.writer, host);
                 let flow = (ledger.resolve_topic_id(to).by_id(), tag.writer);

@@ -183,6 +183,7 @@ mod tests {
                 producer_id: ProducerId::NONE,
                 producer_epoch: ProducerEpoch::NONE,
                 base_sequence: Sequence::NONE,
+                kind: storage::event::BatchKind::Plain,
             };
             fixture.inject(ClusterEvent::Crashed { broker: 1, power: true }).log(1, recovered).verdict
         };
@@ -335,6 +336,7 @@ mod tests {
             producer_id: ProducerId::NONE,
             producer_epoch: ProducerEpoch::NONE,
             base_sequence: Sequence::NONE,
+            kind: storage::event::BatchKind::Plain,
         }
     }
 }

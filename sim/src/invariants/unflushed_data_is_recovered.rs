@@ -110,6 +110,7 @@ mod tests {
             producer_id: ProducerId::NONE,
             producer_epoch: ProducerEpoch::NONE,
             base_sequence: Sequence::NONE,
+            kind: storage::event::BatchKind::Plain,
         }
     }
 

@@ -1,15 +1,18 @@
 //! Pure. The committed log of each partition, and the records that an unclean leader election discards from it.
 
-use super::{Batch, Batches, Ledger, Replica};
+use super::{Batch, Batches, Ledger, PartitionTransactions, Replica};
 use crate::event::Budget;
 use metadata::record::LeaderRecoveryState;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
+use storage::event::BatchKind;
 
 /// The batches of a partition that have been below the high watermark of a legitimate leader.
 #[derive(Clone, Debug, Default)]
 pub struct CommittedLog {
     /// The committed batches, in offset order.
     pub log: Batches,
+    /// The transactions in these batches.
+    pub transactions: PartitionTransactions,
     /// The highest high watermark that any leader has set.
     pub true_high_watermark: Offset,
     /// The time of the latest unclean election, in nanoseconds, and the highest high watermark of any leader since
@@ -44,12 +47,15 @@ impl Ledger {
         let Some(replica) = self.nodes.get(&leader).and_then(|node| node.replicas.get(&partition)) else { return };
         for batch in replica.log.between(committed.log.end(), to) {
             committed.log.push(*batch);
+            committed.transactions.push(batch);
+            self.transactions.is_incomplete |= batch.kind == BatchKind::Control(None);
             self.newly_committed.push((partition, *batch));
         }
         committed.true_high_watermark = committed.true_high_watermark.max(to);
         if let Some((_, highest)) = &mut committed.since_unclean {
             *highest = (*highest).max(to);
         }
+        self.transactions.apply_committed(partition, committed);
     }
 
     /// Discards committed batches that no replica has any more. Beyond the fault budget every copy of a record may be
@@ -73,6 +79,7 @@ impl Ledger {
     fn truncate_committed(&mut self, tp: TopicPartition, from: Offset) {
         if let Some(committed) = self.committed.get_mut(&tp) {
             committed.log.truncate(from);
+            committed.transactions = PartitionTransactions::replay(committed.log.all());
         }
         for replica in self.nodes.values_mut().filter_map(|node| node.replicas.get_mut(&tp)) {
             replica.verified_end = replica.verified_end.min(from);

@@ -9,7 +9,7 @@ use super::{Batch, Ledger, Replica};
 use crate::event::NamedPartition;
 use protocol::ids::{Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
-use storage::event::CleanedBatch;
+use storage::event::{BatchKind, CleanedBatch};
 
 /// The changes that log compaction made to the replicas of one partition.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +23,9 @@ pub struct CompactionHistory {
     original_crcs: BTreeMap<(Offset, u32), u32>,
     /// The offsets of the records that were removed from at least one replica.
     removed: BTreeSet<Offset>,
+    /// Every marker that was appended, by base offset and CRC. Compaction may empty its batch, and log recovery reports
+    /// only the header.
+    pub(super) markers: BTreeMap<(Offset, u32), BatchKind>,
 }
 
 impl CompactionHistory {
@@ -54,9 +57,10 @@ impl CompactionHistory {
         }
     }
 
-    /// Returns the batch with its original CRC.
+    /// Returns the batch with its original CRC and marker.
     pub(super) fn as_written(&self, batch: Batch) -> Batch {
-        Batch { crc: self.written_crc(batch.base_offset, batch.crc), ..batch }
+        let crc = self.written_crc(batch.base_offset, batch.crc);
+        Batch { crc, kind: self.markers.get(&(batch.base_offset, crc)).copied().unwrap_or(batch.kind), ..batch }
     }
 
     /// Returns the original CRC of the batch at `base_offset` whose CRC is now `crc`.
@@ -100,14 +104,23 @@ impl Ledger {
         self.cleaned(tp).is_some_and(|cleaned| cleaned.is_batch_removed(batch.base_offset))
     }
 
-    /// Returns whether `[from, to)` contains a committed record that no replica has deleted or compacted away.
+    /// Returns whether `[from, to)` contains a committed record that no replica has deleted or compacted away, and
+    /// that `read_committed` consumers do not skip.
     pub fn has_records(&self, tp: TopicPartition, from: Offset, to: Offset) -> bool {
         let from = from.max(self.deleted_below(tp));
         let Some(log) = self.committed.get(&tp).map(|committed| &committed.log) else { return false };
         let is_removed = |offset| self.cleaned.get(&tp).is_some_and(|cleaned| cleaned.removed.contains(&offset));
         let batches = log.containing(from).into_iter().chain(log.between(from.plus(1), to));
         let mut offsets = batches.flat_map(|batch| batch.base_offset.max(from).0..=batch.last_offset.0).map(Offset);
-        offsets.any(|offset| offset < to && !is_removed(offset))
+        offsets.any(|offset| offset < to && !is_removed(offset) && !self.is_skipped(tp, offset))
+    }
+
+    /// Returns whether log compaction removed all records of the batch from any replica.
+    pub fn is_emptied(&self, tp: TopicPartition, batch: &Batch) -> bool {
+        self.cleaned(tp).is_some_and(|cleaned| {
+            cleaned.is_batch_removed(batch.base_offset)
+                || (batch.base_offset.0..=batch.last_offset.0).all(|offset| cleaned.removed.contains(&Offset(offset)))
+        })
     }
 
     /// Returns the original CRC of the batch at `base_offset` whose CRC is now `crc`.
@@ -131,7 +144,7 @@ impl Ledger {
 mod tests {
     use crate::invariants::fixture::{Fixture, NoInvariant, orders};
     use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
-    use storage::event::{AppendOrigin, CleanedBatch, LogEvent};
+    use storage::event::{AppendOrigin, BatchKind, CleanedBatch, LogEvent};
 
     /// Returns a leader with four batches, of which the cleaner removed the second and rewrote the third.
     fn compacted_leader() -> Fixture<NoInvariant> {
@@ -197,6 +210,7 @@ mod tests {
             producer_id: ProducerId::NONE,
             producer_epoch: ProducerEpoch::NONE,
             base_sequence: Sequence::NONE,
+            kind: BatchKind::Plain,
             origin: AppendOrigin::Leader,
         };
         let remove_batch = |at, last| {

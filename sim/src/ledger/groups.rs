@@ -1,26 +1,55 @@
 //! Pure. The contents of `__consumer_offsets`: every batch that a group coordinator has appended, with its records.
+//!
+//! The queries by group list a transactional offset at its commit marker, if it takes effect there, and nowhere else.
+
+mod offsets;
+
+pub use offsets::LoggedOffset;
 
 use super::Ledger;
 use crate::event::PartitionName;
-use broker::event::ReplicaEvent;
+use broker::event::{OffsetsAction, ReplicaEvent};
 use groups::{
     ids::{Generation, GroupEpoch, MemberEpoch, MemberId},
     record::{ClassicGroupValue, CommittedOffset, CurrentAssignmentValue, Record},
 };
-use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
+use protocol::{
+    ids::{LeaderEpoch, Offset, ProducerId, TopicPartition},
+    transaction::TransactionResult,
+};
 use std::{collections::BTreeMap, sync::Arc};
+
+/// What a coordinator wrote in one batch.
+#[derive(Clone, Debug)]
+pub enum BatchContents {
+    /// Records outside a transaction.
+    Plain(Arc<[Record]>),
+    /// Offsets in the transaction of a producer.
+    Transactional(ProducerId, Arc<[Record]>),
+    /// The end of a producer's transaction.
+    Marker(ProducerId, TransactionResult),
+}
 
 /// A batch that a coordinator appended.
 #[derive(Clone, Debug)]
 struct GroupBatch {
-    /// The offset of the first record.
-    base_offset: Offset,
     /// The offset after the last record.
     end: Offset,
     /// The leader epoch in which the batch was written.
     leader_epoch: LeaderEpoch,
-    /// The decoded records.
+    contents: BatchContents,
+    /// The records that take effect with this batch.
     records: Arc<[Record]>,
+}
+
+impl BatchContents {
+    /// Returns the group records in the batch.
+    pub fn records(&self) -> &[Record] {
+        match self {
+            Self::Plain(records) | Self::Transactional(_, records) => records,
+            Self::Marker(..) => &[],
+        }
+    }
 }
 
 /// The batches of each partition of `__consumer_offsets`, in offset order.
@@ -28,24 +57,42 @@ struct GroupBatch {
 pub struct GroupLogs {
     partitions: BTreeMap<TopicPartition, Vec<GroupBatch>>,
     /// Every batch that was ever appended, by partition, leader epoch and base offset.
-    appended: BTreeMap<(TopicPartition, LeaderEpoch, Offset), Arc<[Record]>>,
+    appended: BTreeMap<(TopicPartition, LeaderEpoch, Offset), BatchContents>,
 }
 
 impl GroupLogs {
     /// Records an appended batch. A batch from a superseded coordinator is left out of the log, because it is never
     /// committed. The batches that a new coordinator overwrites were not committed either.
     pub(super) fn observe(&mut self, event: &ReplicaEvent) {
-        let ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records } = event else { return };
-        let (base_offset, end, leader_epoch) = (*base_offset, *end, *leader_epoch);
-        self.appended.insert((*partition, leader_epoch, base_offset), records.clone());
-        let written = GroupBatch { base_offset, end, leader_epoch, records: records.clone() };
-        let batches = self.partitions.entry(*partition).or_default();
-        if batches.last().is_some_and(|last| last.leader_epoch > written.leader_epoch) {
+        let (partition, leader_epoch, base_offset, end, contents) = match event {
+            ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records } => {
+                (*partition, *leader_epoch, *base_offset, *end, BatchContents::Plain(records.clone()))
+            }
+            ReplicaEvent::GroupOffsets { partition, leader_epoch, action } => match action {
+                OffsetsAction::Written { base_offset, end, producer, records } => {
+                    let contents = BatchContents::Transactional(producer.id, records.clone());
+                    (*partition, *leader_epoch, *base_offset, *end, contents)
+                }
+                OffsetsAction::TransactionEnded { offset, producer, result, .. } => {
+                    (*partition, *leader_epoch, *offset, offset.plus(1), BatchContents::Marker(producer.id, *result))
+                }
+                OffsetsAction::CommitAccepted { .. } | OffsetsAction::Fetched { .. } => return,
+            },
+            _ => return,
+        };
+        self.appended.insert((partition, leader_epoch, base_offset), contents.clone());
+        let batches = self.partitions.entry(partition).or_default();
+        if batches.last().is_some_and(|last| last.leader_epoch > leader_epoch) {
             return;
         }
-        let kept = batches.partition_point(|batch| batch.end <= written.base_offset);
+        let kept = batches.partition_point(|batch| batch.end <= base_offset);
         batches.truncate(kept);
-        batches.push(written);
+        let records = match &contents {
+            BatchContents::Plain(records) => records.clone(),
+            BatchContents::Marker(id, TransactionResult::Commit) => offsets::taking_effect(batches, *id).into(),
+            BatchContents::Transactional(..) | BatchContents::Marker(_, TransactionResult::Abort) => Arc::from([]),
+        };
+        batches.push(GroupBatch { end, leader_epoch, contents, records });
     }
 
     /// Returns whether no coordinator has written to the partition in a later leader epoch. The writes of a superseded
@@ -58,15 +105,9 @@ impl GroupLogs {
     /// Returns the partition that stores a group, once a record of the group has been written.
     pub fn partition_for(&self, group: &str) -> Option<TopicPartition> {
         let has = |batches: &&Vec<GroupBatch>| {
-            batches.iter().flat_map(|batch| batch.records.iter()).any(|record| &**record.group() == group)
+            batches.iter().flat_map(|batch| batch.contents.records()).any(|record| &**record.group() == group)
         };
         self.partitions.iter().find(|(_, batches)| has(batches)).map(|(partition, _)| *partition)
-    }
-
-    /// Returns the records that a coordinator appended at an offset in a leader epoch, even if they were truncated
-    /// later.
-    pub fn written(&self, tp: TopicPartition, leader_epoch: LeaderEpoch, base_offset: Offset) -> Option<&[Record]> {
-        self.appended.get(&(tp, leader_epoch, base_offset)).map(AsRef::as_ref)
     }
 
     /// Returns the records of a group in order, each with the end offset of its batch.

@@ -2,7 +2,7 @@
 
 use super::{Batch, CompactionHistory, Ledger, Replica};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use storage::event::LogEvent;
+use storage::event::{BatchKind, LogEvent};
 
 impl Ledger {
     /// Returns the CRC of the first batch that any replica appended at this offset in this leader epoch.
@@ -14,9 +14,12 @@ impl Ledger {
     pub(super) fn log_event(&mut self, broker: BrokerId, event: &LogEvent) {
         let tp = partition_of(event);
         match event {
-            LogEvent::Appended { base_offset, leader_epoch, crc, .. } => {
+            LogEvent::Appended { base_offset, leader_epoch, crc, kind, .. } => {
                 let cleaned = self.cleaned.entry(tp).or_default();
                 let crc = cleaned.written_crc(*base_offset, *crc);
+                if let BatchKind::Control(Some(_)) = kind {
+                    cleaned.markers.insert((*base_offset, crc), *kind);
+                }
                 self.written_crcs.entry(tp).or_default().or_insert_with((*leader_epoch, *base_offset), || crc);
                 let node = self.nodes.entry(broker).or_default();
                 node.replicas.entry(tp).or_default().log_event(cleaned, event);
@@ -55,6 +58,9 @@ impl Ledger {
         self.update_corruption(broker, tp, event);
         if matches!(event, LogEvent::Deleted { .. }) {
             return;
+        }
+        if let LogEvent::Failed { .. } = event {
+            self.transactions.failed.insert(tp);
         }
         if let LogEvent::StartAdvanced { to, .. } = event {
             let deleted = self.deleted.entry(tp).or_default();
@@ -194,6 +200,7 @@ fn batch_of(event: &LogEvent) -> Option<Batch> {
         producer_id,
         producer_epoch,
         base_sequence,
+        kind,
         ..
     }
     | LogEvent::Recovered {
@@ -204,6 +211,7 @@ fn batch_of(event: &LogEvent) -> Option<Batch> {
         producer_id,
         producer_epoch,
         base_sequence,
+        kind,
         ..
     }) = event
     else {
@@ -217,6 +225,7 @@ fn batch_of(event: &LogEvent) -> Option<Batch> {
         producer_id: *producer_id,
         producer_epoch: *producer_epoch,
         base_sequence: *base_sequence,
+        kind: *kind,
     })
 }
 

@@ -20,7 +20,7 @@ impl ReadProgress {
         self.advance();
     }
 
-    /// Extends the prefix over deleted and compacted records, which no member can read.
+    /// Extends the prefix over the records that no member can read.
     fn skip(&mut self, deleted: Offset, is_removed: impl Fn(Offset) -> bool) {
         self.below = self.below.max(deleted);
         self.advance();
@@ -71,6 +71,10 @@ impl GroupReads {
 }
 
 impl Ledger {
+    fn is_unreadable(&self, tp: &NamedPartition, offset: Offset) -> bool {
+        self.is_removed(tp, offset) || self.is_skipped(tp.by_id(), offset)
+    }
+
     /// Returns the offset below which a group has read every available record of a partition. Returns `None` for an
     /// at-most-once group, which may skip records.
     pub fn group_read_offset(&mut self, group: &str, tp: &NamedPartition) -> Option<Offset> {
@@ -78,7 +82,7 @@ impl Ledger {
             return None;
         }
         let mut read = self.reads.read.get_mut(group)?.remove(tp).unwrap_or_default();
-        read.skip(self.deleted_below(tp.by_id()), |offset| self.is_removed(tp, offset));
+        read.skip(self.deleted_below(tp.by_id()), |offset| self.is_unreadable(tp, offset));
         let below = read.below;
         self.reads.read.get_mut(group)?.insert(tp.clone(), read);
         Some(below)
@@ -103,7 +107,7 @@ impl Ledger {
         // A member may resume in one of these topics from a position in another.
         for tp in all.iter().cycle().take(all.len() * (all.len() - 1)) {
             let mut read = self.reads.read[group][tp].clone();
-            read.skip(highest, |offset| self.is_removed(tp, offset));
+            read.skip(highest, |offset| self.is_unreadable(tp, offset));
             highest = read.below;
         }
         Some(highest)

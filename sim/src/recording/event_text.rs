@@ -4,12 +4,16 @@ use crate::{
     event::{ClientEvent, MemberAction, MemberEvent, PartitionName},
     observed::AnyEvent,
 };
+use broker::event::OffsetsAction;
 use broker::event::ReplicaEvent;
 use controller::event::ControllerEvent;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use runtime::observe::Event;
 use std::collections::BTreeSet;
 use storage::event::LogEvent;
+
+mod coordinators;
+mod transactional_clients;
 
 /// The human-readable description of an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,9 +33,11 @@ pub fn describe(event: AnyEvent<'_>) -> EventText {
     match event {
         AnyEvent::Log(event) => log(event),
         AnyEvent::Replica(event) => replica(event),
+        AnyEvent::Coordinator(event) => coordinators::describe(event),
         AnyEvent::Controller(event) => controller(event),
         AnyEvent::Client(event) => client(event),
         AnyEvent::Member(event) => member(event),
+        AnyEvent::Transaction(event) => transactional_clients::describe(event),
         AnyEvent::Simulator(event) => {
             EventText { event: event.kind(), partition: None, what: format!("{event:?}"), notable: true }
         }
@@ -88,21 +94,14 @@ fn log(event: &LogEvent) -> EventText {
 }
 
 fn replica(event: &ReplicaEvent) -> EventText {
-    let text = |partition: Option<&TopicPartition>, notable, what| EventText {
-        event: event.kind(),
-        partition: partition.copied(),
-        what,
-        notable,
-    };
+    let kind = event.kind();
+    let text =
+        |tp: Option<&TopicPartition>, notable, what| EventText { event: kind, partition: tp.copied(), what, notable };
     match event {
         ReplicaEvent::Registered { broker_epoch } => {
             text(None, true, format!("registers with broker epoch {broker_epoch}"))
         }
-        ReplicaEvent::MetadataApplied { offset, record } => {
-            let record = format!("{record:?}");
-            let name = record.split([' ', '{', '(']).next().unwrap_or_default();
-            text(None, false, format!("applies metadata record {offset}: {name}"))
-        }
+        ReplicaEvent::MetadataApplied { offset, record } => text(None, false, metadata_applied(*offset, record)),
         ReplicaEvent::MetadataSnapshot { next, .. } | ReplicaEvent::MetadataImage { next, .. } => {
             text(None, false, format!("has all metadata below offset {next}"))
         }
@@ -140,6 +139,11 @@ fn replica(event: &ReplicaEvent) -> EventText {
         ReplicaEvent::OutOfRange { partition, offset, .. } => {
             text(Some(partition), true, format!("rejects offset {offset} as out of range"))
         }
+        ReplicaEvent::ReadCommitted { partition, offsets, last_stable_offset, .. } => text(
+            Some(partition),
+            false,
+            format!("serves offset {} below last stable offset {last_stable_offset}", offsets.start),
+        ),
         ReplicaEvent::Diverged { partition, truncated_to, .. } => {
             text(Some(partition), true, format!("detects log divergence and truncates to {truncated_to}"))
         }
@@ -153,9 +157,16 @@ fn replica(event: &ReplicaEvent) -> EventText {
         ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, records, .. } => {
             text(Some(partition), false, groups_written(records, *base_offset, *leader_epoch))
         }
+        ReplicaEvent::GroupOffsets { partition, action, .. } => text(Some(partition), false, group_offsets(action)),
         ReplicaEvent::CorruptBatch { partition } => text(Some(partition), true, "fetches a corrupt batch".into()),
         ReplicaEvent::Stopped { partition } => text(Some(partition), true, "stops".into()),
     }
+}
+
+fn metadata_applied(offset: protocol::ids::MetadataOffset, record: &metadata::record::Record) -> String {
+    let record = format!("{record:?}");
+    let name = record.split([' ', '{', '(']).next().unwrap_or_default();
+    format!("applies metadata record {offset}: {name}")
 }
 
 fn acknowledged(base_offset: Offset, last_offset: Offset, acks: i16, high_watermark: Offset) -> String {
@@ -210,6 +221,23 @@ fn groups_written(records: &[groups::record::Record], at: Offset, leader_epoch: 
     let groups: BTreeSet<&str> = records.iter().map(|record| &**record.group()).collect();
     let groups = groups.into_iter().collect::<Vec<_>>().join(", ");
     format!("writes records of {groups} at offset {at} in epoch {leader_epoch}")
+}
+
+fn group_offsets(action: &OffsetsAction) -> String {
+    match action {
+        OffsetsAction::CommitAccepted { group, generation, .. } => {
+            format!("accepts a transactional commit for {group} in generation {generation}")
+        }
+        OffsetsAction::Written { base_offset, producer, .. } => {
+            format!("writes pending offsets of {producer} at offset {base_offset}")
+        }
+        OffsetsAction::TransactionEnded { offset, producer, result, offsets } => {
+            format!("applies {result} of {producer} at offset {offset} to {} pending offsets", offsets.len())
+        }
+        OffsetsAction::Fetched { require_stable, offsets } => {
+            format!("returns {} {}offsets", offsets.len(), if *require_stable { "stable " } else { "" })
+        }
+    }
 }
 
 fn member(event: &MemberEvent) -> EventText {

@@ -6,7 +6,7 @@ use super::*;
 use crate::{
     ledger::Ledger,
     liveness::ClientLiveness,
-    scenario::{Workload, WorkloadKind},
+    scenario::{Isolation, Workload, WorkloadKind},
     workloads::RunningClients,
 };
 use broker::group_coordinator::{OFFSETS_TOPIC, partition_for};
@@ -23,6 +23,8 @@ const OPERATOR_DELAY_NS: u64 = 5_000_000_000;
 pub(crate) const MAX_REQUEST_DELAY_NS: u64 = 11_000_000_000;
 /// How long clients may take to stop once the cluster has recovered. It exceeds every producer timeout.
 const CLIENT_STOP_TIMEOUT_NS: u64 = 120_000_000_000;
+/// How much longer they may take if pipelines have to finish in between.
+const PIPELINE_STOP_TIMEOUT_NS: u64 = 60_000_000_000;
 /// How long the final drain may go without progress.
 const DRAIN_STALL_TIMEOUT_NS: u64 = 15_000_000_000;
 /// How long a node may take to stop. It exceeds the sum of a controlled shutdown and the longest request that a node
@@ -106,11 +108,12 @@ impl Runner {
     }
 
     /// Waits until every live producer has a new record acknowledged in each partition of its topic, every group has
-    /// processed a new record from each, and every running node responds to a new client.
+    /// processed a new record from each, every transactional client has committed a new record, and every running node
+    /// responds to a new client.
     async fn await_progress(&mut self, running: &mut RunningClients, suffix: &str) -> Result<(), AbortReason> {
         self.cluster.shared().borrow_mut().liveness.begin();
         let (began_at, written) = (now_ns(), self.committed_ends());
-        while let Some(why) = self.stalled_client(running, &written) {
+        while let Some(why) = self.stalled_client(running, &written).or_else(|| self.stalled_transaction(running)) {
             self.tick_or_fail(began_at + PROGRESS_TIMEOUT_NS, || format!("{why}{suffix}")).await?;
         }
         let serving = workloads::probe_brokers(&mut self.cluster);
@@ -171,6 +174,9 @@ impl Runner {
         // Beyond the fault budget a consumer may have read records that were then lost, and it stalls until its
         // position is reset.
         let readers = running.readers().into_iter().filter(|_| ledger.budget != Budget::Beyond);
+        // After a data loss, a transaction may hold back `read_committed` consumers for ever.
+        let may_hang = self.scenario.has_transactions() && !ledger.guarantees_transactions();
+        let readers = readers.filter(|(reader, _)| !may_hang || !ledger.client_transactions.is_read_committed(*reader));
         let is_checked = |topic: &str| is_checked(topic) && (is_written(topic) || !is_recreated(topic));
         for (reader, topic) in readers.filter(|(_, topic)| is_checked(topic)) {
             let progresses = |tp: TopicPartition| {
@@ -183,7 +189,8 @@ impl Runner {
             }
         }
         for load in self.scenario.workloads.iter().filter(|load| load.kind == WorkloadKind::Group) {
-            if !is_written(&load.topic) || has_lost_coordinator(ledger, &load.group()) {
+            let is_held_back = may_hang && load.isolation == Isolation::ReadCommitted;
+            if is_held_back || !is_written(&load.topic) || has_lost_coordinator(ledger, &load.group()) {
                 continue;
             }
             let mut all = partitions(&load.topic).into_iter();
@@ -201,14 +208,36 @@ impl Runner {
         None
     }
 
+    /// Describes a `transact` client, or a pipeline with new input, that has committed no new record.
+    fn stalled_transaction(&self, running: &RunningClients) -> Option<String> {
+        let shared = self.cluster.shared();
+        let shared = shared.borrow();
+        if !self.scenario.has_transactions() || !shared.checker.ledger.guarantees_transactions() {
+            return None;
+        }
+        let transactors = running.transactors();
+        if let Some((writer, _)) = transactors.iter().find(|(writer, _)| !shared.liveness.has_committed(*writer)) {
+            return Some(format!("producer {writer} has committed no new transaction"));
+        }
+        let written: Vec<&str> = running.writers().iter().chain(&transactors).map(|(_, topic)| *topic).collect();
+        let has_input = |load: &&Workload| load.kind == WorkloadKind::Pipeline && written.contains(&&*load.topic);
+        let mut groups = self.scenario.workloads.iter().filter(has_input).map(Workload::group);
+        let stalled = groups.find(|group| !shared.liveness.has_pipeline_committed(group))?;
+        Some(format!("group {stalled} has committed no new transaction"))
+    }
+
     async fn drain_all(&mut self, running: RunningClients) -> RunEnd {
         let violated = self.cluster.violated();
+        let pipelines_ns = if self.scenario.has_transactions() { PIPELINE_STOP_TIMEOUT_NS } else { 0 };
         runtime::select! {
             () = violated.notified() => return RunEnd::default(),
             stopped = running.stop() => self.program_error = stopped.err(),
-            () = sleep_until_ns(now_ns() + CLIENT_STOP_TIMEOUT_NS) => {
+            () = sleep_until_ns(now_ns() + CLIENT_STOP_TIMEOUT_NS + pipelines_ns) => {
                 return RunEnd { unsettled: Some("the clients did not stop in time".into()), drained: false };
             }
+        }
+        if let Err(unsettled) = self.await_transactions().await {
+            return RunEnd { unsettled, drained: false };
         }
         let lost = self.lost_partitions();
         let mut reading = workloads::drain(&mut self.cluster, &self.scenario, &lost);
@@ -225,7 +254,9 @@ impl Runner {
                 () = sleep_until_ns(now_ns() + TICK_NS) => {}
             }
             self.cluster.reap_exited();
-            let drained = self.cluster.shared().borrow().history.drained;
+            // The records of the drain's `read_committed` consumer count as polled.
+            let HistoryStats { drained, polled, .. } = self.cluster.shared().borrow().history;
+            let drained = drained + polled;
             if drained > read {
                 (read, since) = (drained, now_ns());
             } else if now_ns() >= since + DRAIN_STALL_TIMEOUT_NS {
@@ -235,6 +266,19 @@ impl Runner {
                 return RunEnd { unsettled, drained: false };
             }
         }
+    }
+
+    /// Waits until the coordinators have ended the transactions that the clients left behind, including those that a
+    /// late request begins. Beyond the fault budget a lost marker or decision may leave one open, as in Kafka.
+    async fn await_transactions(&mut self) -> Result<(), AbortReason> {
+        if !self.scenario.has_transactions() || self.scenario.cluster.budget == Budget::Beyond {
+            return Ok(());
+        }
+        let (arrived_at, deadline) = (now_ns() + MAX_REQUEST_DELAY_NS, now_ns() + CLIENT_STOP_TIMEOUT_NS);
+        while now_ns() < arrived_at || self.cluster.ledger().has_transactions_in_progress() {
+            self.tick_or_fail(deadline, || "a transaction is still in progress".to_owned()).await?;
+        }
+        Ok(())
     }
 
     /// Shuts down the nodes one at a time. This is the last check of the run.

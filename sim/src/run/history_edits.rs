@@ -4,7 +4,7 @@
 
 use super::*;
 use crate::{
-    event::{ClientEvent, MemberEvent, PartitionName, RecordTag},
+    event::{ClientEvent, MemberEvent, PartitionName, RecordTag, TransactionEvent},
     invariants::InvariantChecker,
     observed::{AnyEvent, ObservedEvent},
 };
@@ -17,6 +17,7 @@ use std::{any::Any, sync::Arc};
 use storage::event::{AppendOrigin, LogEvent};
 
 mod members;
+mod transactions;
 
 const SCENARIO: &str = r#"
 title = "The leader crashes and restarts"
@@ -36,9 +37,11 @@ topic = "orders"
 enum OwnedEvent {
     Log(LogEvent),
     Replica(ReplicaEvent),
+    Coordinator(broker::transaction_coordinator::event::TransactionEvent),
     Controller(ControllerEvent),
     Client(ClientEvent),
     Member(MemberEvent),
+    Transaction(TransactionEvent),
     Simulator(ClusterEvent),
 }
 
@@ -59,10 +62,14 @@ fn to_entry(envelope: &EventEnvelope, event: &dyn observe::Event) -> Option<Hist
         OwnedEvent::Replica(event.clone())
     } else if let Some(event) = any.downcast_ref::<ControllerEvent>() {
         OwnedEvent::Controller(event.clone())
+    } else if let Some(event) = any.downcast_ref().cloned() {
+        OwnedEvent::Coordinator(event)
     } else if let Some(event) = any.downcast_ref::<ClientEvent>() {
         OwnedEvent::Client(event.clone())
     } else if let Some(event) = any.downcast_ref::<MemberEvent>() {
         OwnedEvent::Member(event.clone())
+    } else if let Some(event) = any.downcast_ref::<TransactionEvent>() {
+        OwnedEvent::Transaction(event.clone())
     } else {
         OwnedEvent::Simulator(any.downcast_ref::<ClusterEvent>()?.clone())
     };
@@ -104,9 +111,11 @@ fn first_violation(history: &History) -> Option<&'static str> {
         let event = match event {
             OwnedEvent::Log(event) => AnyEvent::Log(event),
             OwnedEvent::Replica(event) => AnyEvent::Replica(event),
+            OwnedEvent::Coordinator(event) => AnyEvent::Coordinator(event),
             OwnedEvent::Controller(event) => AnyEvent::Controller(event),
             OwnedEvent::Client(event) => AnyEvent::Client(event),
             OwnedEvent::Member(event) => AnyEvent::Member(event),
+            OwnedEvent::Transaction(event) => AnyEvent::Transaction(event),
             OwnedEvent::Simulator(event) => AnyEvent::Simulator(event),
         };
         checker.observe(&ObservedEvent { at: *at, ordinal: ordinal as u64, broker: *broker, event });

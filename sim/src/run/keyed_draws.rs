@@ -43,7 +43,8 @@ fn schedule(seed: u64, service: Option<ProgramUnderTest>) -> Vec<String> {
 
 #[test]
 fn extra_program_does_not_change_fault_or_send_schedule() {
-    for seed in [3, 4] {
+    // Like a synchronous producer, a transactional one continues when a response arrives.
+    for seed in (3..).filter(|seed| !swarm::scenario(*seed).has_transactions()).take(2) {
         let alone = schedule(seed, None);
         let with_bystander = schedule(seed, Some(Box::new(|bootstrap| Box::pin(bystander(bootstrap)))));
         let differs = alone.iter().zip(&with_bystander).find(|(one, other)| one != other);

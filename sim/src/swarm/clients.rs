@@ -116,6 +116,7 @@ fn apis_of(kind: WorkloadKind) -> &'static [&'static str] {
             "Heartbeat",
             "Fetch",
         ],
+        WorkloadKind::Transact | WorkloadKind::Pipeline => &super::transactions::CLIENT_APIS,
         WorkloadKind::Raw => &["Metadata"],
         WorkloadKind::Recreate => &["CreateTopics", "DeleteTopics", "Produce"],
         WorkloadKind::Reassign => &["AlterPartitionReassignments", "ElectLeaders"],

@@ -1,20 +1,14 @@
 //! A standalone consumer that reads all partitions of a topic from the beginning and then tails them.
 
-use super::{emit_polled, on_poll_error};
+use super::{consumer_options, emit_polled, on_poll_error};
 use crate::scenario::Workload;
-use client::{
-    PartitionName,
-    cluster::Cluster,
-    consumer::{Consumer, ConsumerOptions},
-};
+use client::{PartitionName, cluster::Cluster, consumer::Consumer};
 use protocol::ids::PartitionIndex;
 use runtime::sync::Shutdown;
 use std::time::Duration;
 
 pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, reader: u32, stopping: Shutdown) {
-    let options =
-        ConsumerOptions { fetch_min_bytes: workload.fetch_min_bytes.unwrap_or(1), ..ConsumerOptions::default() };
-    let consumer = Consumer::new(cluster.clone(), options);
+    let consumer = Consumer::new(cluster.clone(), consumer_options(workload, reader, None));
     let mut assigned = 0;
     while !stopping.is_requested() {
         // An operator may have added partitions.

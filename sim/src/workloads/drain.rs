@@ -1,8 +1,12 @@
 //! The final read of every scenario: disables retention, produces one more record to each partition with acks=all, and
-//! reads each partition from the beginning up to that record.
+//! reads each partition from the beginning up to that record. If the scenario has transactions, it then reads them all
+//! again with `read_committed`, which reaches those records only if every transaction has ended.
 
 use super::{ADMIN_TIMEOUT, emit_polled, on_poll_error, with_topic_id};
-use crate::event::{ClientEvent, NamedPartition, RecordTag};
+use crate::{
+    clients::CommittedReader,
+    event::{ClientEvent, NamedPartition, RecordTag},
+};
 use client::{
     PartitionName,
     admin::{Admin, AlterConfigOp, ConfigResource},
@@ -16,6 +20,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// The time allowed for the retention change to propagate to the brokers.
 const CONFIG_PROPAGATION: Duration = Duration::from_secs(1);
+/// How long the `read_committed` consumer may stay at one position. All transactions have ended by then.
+const STALL_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Runs the final read. `topics` are the topics with retention configured. Partitions in `lost` get no new record.
 pub(super) async fn run(
@@ -23,6 +29,7 @@ pub(super) async fn run(
     topics: Vec<String>,
     partitions: Vec<PartitionName>,
     lost: Vec<PartitionName>,
+    reads_committed: bool,
 ) -> Result<(), String> {
     // A broker that loses its controller during the request reports an unknown outcome, so retry.
     let deadline = time::now() + ADMIN_TIMEOUT;
@@ -52,9 +59,19 @@ pub(super) async fn run(
             metadata.offset.ok_or_else(|| format!("the produce response for {partition} has no offset"))?,
         );
     }
+    read_uncommitted(&cluster, &partitions, ends.clone()).await;
+    if reads_committed {
+        let ends = ends.into_iter().map(|(partition, last)| (partition, last.plus(1))).collect();
+        CommittedReader::final_read(&cluster, ends, STALL_TIMEOUT).await?;
+    }
+    Ok(())
+}
+
+/// Reads the partitions from the beginning, until it has received the record at each of the `ends`.
+async fn read_uncommitted(cluster: &Cluster, partitions: &[PartitionName], mut ends: BTreeMap<PartitionName, Offset>) {
     let consumer = Consumer::new(cluster.clone(), ConsumerOptions::default());
     consumer.assign(partitions.iter().cloned());
-    for partition in &partitions {
+    for partition in partitions {
         consumer.seek_to_beginning(partition);
     }
     while !ends.is_empty() {
@@ -68,10 +85,9 @@ pub(super) async fn run(
                     }
                 }
             }
-            Err(error) => on_poll_error(&cluster, &consumer, &error).await,
+            Err(error) => on_poll_error(cluster, &consumer, &error).await,
         }
     }
-    Ok(())
 }
 
 /// Disables retention on `topics`, so that no record is deleted before it is read.

@@ -3,7 +3,7 @@
 //!
 //! Once the cluster has recovered, they stay in the group until they have read all records.
 
-use super::{emit_polled, on_poll_error, process::PendingOperations, with_topic_id};
+use super::{PendingOperations, consumer_options, emit_polled, on_poll_error, with_topic_id};
 use crate::{
     event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition},
     scenario::{DeliverySemantics, RebalanceMode, Workload},
@@ -50,7 +50,7 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(4);
 /// The `heartbeat.interval.ms` of members that use the classic protocol.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(700);
 /// The `max.poll.interval.ms`: a member that does not poll for longer leaves the group.
-const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
+pub(super) const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
 /// How long a stalled member stops polling. It exceeds all of the timeouts above.
 const STALL: Duration = Duration::from_secs(7);
 /// The timeout for committing offsets and closing the consumer. Lookups use a fifth of it.
@@ -168,6 +168,23 @@ pub(super) async fn run(
     }
 }
 
+/// Returns the protocol of a new member of the workload's group.
+pub(super) fn group_protocol(workload: &Workload) -> GroupProtocol {
+    let classic = |assignors: &[Assignor]| {
+        GroupProtocol::Classic(ClassicProtocol {
+            session_timeout: SESSION_TIMEOUT,
+            heartbeat_interval: HEARTBEAT_INTERVAL,
+            assignors: assignors.to_vec(),
+        })
+    };
+    match workload.assigning {
+        RebalanceMode::Eager => classic(&[Assignor::Range, Assignor::RoundRobin]),
+        RebalanceMode::Cooperative => classic(&[Assignor::CooperativeSticky]),
+        RebalanceMode::Mixed if rand::range(0..2) == 0 => classic(&[Assignor::CooperativeSticky]),
+        RebalanceMode::Coordinator | RebalanceMode::Mixed => GroupProtocol::Consumer(ConsumerProtocol::default()),
+    }
+}
+
 /// One incarnation of a group member.
 struct MemberProcess {
     cluster: Cluster,
@@ -197,19 +214,7 @@ impl MemberProcess {
         let drawn = [CommitMode::Sync, CommitMode::Async, CommitMode::Auto][rand::range(0..3) as usize];
         let delivers = workload.delivers;
         let commits = if delivers == DeliverySemantics::AtMostOnce { CommitMode::Sync } else { drawn };
-        let classic = |assignors: &[Assignor]| {
-            GroupProtocol::Classic(ClassicProtocol {
-                session_timeout: SESSION_TIMEOUT,
-                heartbeat_interval: HEARTBEAT_INTERVAL,
-                assignors: assignors.to_vec(),
-            })
-        };
-        let protocol = match workload.assigning {
-            RebalanceMode::Eager => classic(&[Assignor::Range, Assignor::RoundRobin]),
-            RebalanceMode::Cooperative => classic(&[Assignor::CooperativeSticky]),
-            RebalanceMode::Mixed if rand::range(0..2) == 0 => classic(&[Assignor::CooperativeSticky]),
-            RebalanceMode::Coordinator | RebalanceMode::Mixed => GroupProtocol::Consumer(ConsumerProtocol::default()),
-        };
+        let protocol = group_protocol(workload);
         let is_static = instance.is_some() && matches!(protocol, GroupProtocol::Classic(_));
         let group = GroupOptions {
             protocol,
@@ -220,10 +225,8 @@ impl MemberProcess {
         };
         let is_classic = matches!(group.protocol, GroupProtocol::Classic(_));
         let options = ConsumerOptions {
-            group: Some(group),
             auto_offset_reset: Some(OffsetResetStrategy::Earliest),
-            fetch_min_bytes: workload.fetch_min_bytes.unwrap_or(1),
-            ..ConsumerOptions::default()
+            ..consumer_options(workload, member.reader, Some(group))
         };
         let consumer = Arc::new(Consumer::new(cluster.clone(), options));
         let events = Arc::new(EventEmitter { member, attempts: AtomicU64::new(0) });
@@ -356,7 +359,7 @@ impl MemberProcess {
             .into_iter()
             .map(|(partition, committed)| (partition, OffsetAndMetadata { metadata: text.clone(), ..committed }));
         let offsets: BTreeMap<PartitionName, OffsetAndMetadata> = with_text.collect();
-        let now = self.consumer.group_metadata();
+        let now = self.consumer.membership();
         self.events.emit(|| MemberAction::CommitInvoked {
             attempt,
             id: now.as_ref().map(|now| now.member_id.to_string()).unwrap_or_default(),
@@ -390,7 +393,7 @@ impl MemberProcess {
 }
 
 fn generation_of(consumer: &Consumer) -> i32 {
-    consumer.group_metadata().map_or(-1, |metadata| metadata.generation.0)
+    consumer.membership().map_or(-1, |metadata| metadata.generation.0)
 }
 
 fn reported(offsets: &BTreeMap<PartitionName, OffsetAndMetadata>) -> BTreeMap<PartitionName, (Offset, String)> {
@@ -416,7 +419,7 @@ impl RebalanceListener for EventEmitter {
         consumer: &'a Consumer,
         partitions: &'a BTreeSet<PartitionName>,
     ) -> ListenerFuture<'a> {
-        let now = consumer.group_metadata();
+        let now = consumer.membership();
         self.emit(|| MemberAction::Assigned {
             id: now.as_ref().map(|now| now.member_id.to_string()).unwrap_or_default(),
             generation: now.map_or(-1, |now| now.generation.0),

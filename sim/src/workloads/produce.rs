@@ -1,23 +1,30 @@
 //! A producer that writes tagged records to a topic's partitions round-robin at a fixed rate, and records the outcome
 //! of each send.
 
-use super::{TAG_HEADER, process::PendingOperations, with_topic_id};
 use crate::{
+    clients::{PendingOperations, emit_failure, tagged_record, with_topic_id},
     event::{ClientEvent, NamedPartition, RecordKey, RecordTag},
     scenario::{Acks, Workload},
 };
 use client::{
     PartitionName,
     cluster::Cluster,
-    producer::{self, ProduceErrorKind, Producer, ProducerOptions, ProducerRecord},
+    producer::{self, Producer, ProducerOptions},
 };
-use protocol::{ids::PartitionIndex, record_batch::RecordHeader};
+use protocol::ids::PartitionIndex;
 use runtime::{observe, sync::Shutdown, task, time};
 use std::time::Duration;
 
 /// The default `delivery.timeout.ms`. A send that has not completed by then has an unknown outcome.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Returns the default producer configuration with the workload's timeouts.
+pub(super) fn timeouts(workload: &Workload) -> ProducerOptions {
+    let delivery_timeout = workload.gives_up.map_or(DELIVERY_TIMEOUT, |span| span.0);
+    let request_timeout = REQUEST_TIMEOUT.min(delivery_timeout);
+    ProducerOptions { delivery_timeout, request_timeout, ..ProducerOptions::default() }
+}
 
 /// Runs the producer. `writer` is the writer id in the tags of its records.
 pub(super) async fn run(
@@ -29,7 +36,6 @@ pub(super) async fn run(
 ) {
     let is_acks_all = workload.acks == Acks::All;
     let safe = is_acks_all && workload.idempotent;
-    let delivery_timeout = workload.gives_up.map_or(DELIVERY_TIMEOUT, |span| span.0);
     let options = ProducerOptions {
         acks: match workload.acks {
             Acks::All => producer::Acks::All,
@@ -37,9 +43,7 @@ pub(super) async fn run(
             Acks::Zero => producer::Acks::None,
         },
         idempotent: workload.idempotent,
-        delivery_timeout,
-        request_timeout: REQUEST_TIMEOUT.min(delivery_timeout),
-        ..ProducerOptions::default()
+        ..timeouts(workload)
     };
     let producer = Producer::new(cluster.clone(), options);
     let pause = Duration::from_nanos(1_000_000_000 / u64::from(workload.rate_per_s.max(1)));
@@ -56,7 +60,7 @@ pub(super) async fn run(
         let keyed = workload.keys.map(|keys| RecordKey::from_tag(tag, keys));
         observe::emit(|| ClientEvent::SendInvoked { to: to.clone(), tag, safe, keyed });
         pending.send(tag, &to);
-        let record = record(tag, keyed);
+        let record = tagged_record(tag, keyed);
         match producer.enqueue(&workload.topic, Some(partition), record).await {
             Ok(delivery) if workload.waits => await_outcome(to, tag, is_acks_all, delivery, pending.clone()).await,
             Ok(delivery) => drop(task::spawn(await_outcome(to, tag, is_acks_all, delivery, pending.clone()))),
@@ -75,21 +79,6 @@ pub(super) async fn run(
     time::sleep(Duration::from_millis(1)).await;
 }
 
-/// Builds the record for a tag. A tombstone has no value, so it carries the tag in a header.
-fn record(tag: RecordTag, keyed: Option<RecordKey>) -> ProducerRecord {
-    let value = tag.to_value().to_vec();
-    match keyed {
-        None => ProducerRecord::value(value),
-        Some(RecordKey { key, is_tombstone: false }) => {
-            ProducerRecord::value(value).with_key(key.to_be_bytes().to_vec())
-        }
-        Some(RecordKey { key, is_tombstone: true }) => {
-            let tag = RecordHeader { key: TAG_HEADER.into(), value: Some(value.into()) };
-            ProducerRecord { headers: vec![tag], ..ProducerRecord::default() }.with_key(key.to_be_bytes().to_vec())
-        }
-    }
-}
-
 async fn await_outcome(
     to: NamedPartition,
     tag: RecordTag,
@@ -106,11 +95,4 @@ async fn await_outcome(
         }
         Err(error) => emit_failure(&to, tag, &error),
     }
-}
-
-fn emit_failure(to: &NamedPartition, tag: RecordTag, error: &producer::ProduceError) {
-    observe::emit(|| match error.kind {
-        ProduceErrorKind::Rejected => ClientEvent::SendRejected { to: to.clone(), tag, error: error.to_string() },
-        ProduceErrorKind::Unknown => ClientEvent::SendUnknown { to: to.clone(), tag },
-    });
 }

@@ -1,13 +1,9 @@
 //! A consumer that repeatedly reads all partitions of a topic from the beginning to their end offsets, to exercise
 //! reads of old data.
 
-use super::{emit_polled, on_poll_error};
+use super::{consumer_options, emit_polled, on_poll_error};
 use crate::scenario::Workload;
-use client::{
-    PartitionName,
-    cluster::Cluster,
-    consumer::{Consumer, ConsumerOptions},
-};
+use client::{PartitionName, cluster::Cluster, consumer::Consumer};
 use protocol::ids::PartitionIndex;
 use runtime::{sync::Shutdown, time};
 use std::time::Duration;
@@ -23,9 +19,8 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, 
         let known = cluster.cached_topic(&workload.topic).map_or(0, |topic| topic.partitions.len() as i32);
         let all = (0..partitions.max(known)).map(|at| PartitionName::new(&workload.topic, PartitionIndex(at)));
         let all: Vec<PartitionName> = all.collect();
-        let options =
-            ConsumerOptions { fetch_min_bytes: workload.fetch_min_bytes.unwrap_or(1), ..ConsumerOptions::default() };
-        let consumer = Consumer::new(cluster.clone(), options);
+        let reader = reader + pass * READER_ID_STRIDE;
+        let consumer = Consumer::new(cluster.clone(), consumer_options(workload, reader, None));
         consumer.assign(all.iter().cloned());
         for partition in &all {
             consumer.seek_to_beginning(partition);
@@ -33,7 +28,7 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, 
         let mut remaining = consumer.end_offsets(&all, TIMEOUT).await.unwrap_or_default();
         while !remaining.is_empty() && !stopping.is_requested() {
             match consumer.poll(TIMEOUT).await {
-                Ok(records) => records.iter().for_each(|record| emit_polled(record, reader + pass * READER_ID_STRIDE)),
+                Ok(records) => records.iter().for_each(|record| emit_polled(record, reader)),
                 Err(error) => on_poll_error(&cluster, &consumer, &error).await,
             }
             remaining.retain(|partition, end| consumer.position(partition).is_none_or(|at| at.offset < *end));

@@ -239,7 +239,7 @@ fn lose_files_of(disk: &disk::SimDisk, pick: u64) -> usize {
         let choice = simulation::prf(pick, &[at as u64]);
         let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
         let may_be_scrambled = match name.rsplit_once('.') {
-            Some((_, "index" | "timeindex")) => true,
+            Some((_, "index" | "timeindex" | "txnindex")) => true,
             Some((_, "snapshot")) if complete.contains(directory) => true,
             _ if REBUILDABLE.contains(&name) => false,
             _ => return false,

@@ -30,6 +30,15 @@ pub struct RunObservers {
 }
 
 impl RunObservers {
+    /// Returns the counts of the client history in one line. It mentions groups and transactions only if there are any.
+    pub fn summary(&self) -> String {
+        let transactions = self.checker.ledger.client_transactions.stats();
+        let mut parts = vec![self.history.to_string()];
+        parts.extend((!self.delivery.is_empty()).then(|| self.delivery.to_string()));
+        parts.extend((transactions.transactions > 0).then(|| transactions.to_string()));
+        parts.join("  ")
+    }
+
     /// Passes an event to all observers.
     ///
     /// Network events are observed only in recorded runs. They must affect nothing but the recording, or a recorded run
@@ -45,7 +54,11 @@ impl RunObservers {
         } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Member(event)
         } else if let Some(event) = any.downcast_ref() {
+            AnyEvent::Transaction(event)
+        } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Controller(event)
+        } else if let Some(event) = any.downcast_ref() {
+            AnyEvent::Coordinator(event)
         } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Simulator(event)
         } else {
@@ -72,7 +85,8 @@ impl RunObservers {
                 recording.record_violation(envelope.at, violation.invariant, &violation.message);
             }
         }
-        EventEffects { is_violation: violation.is_some(), is_new_metadata: self.checker.ledger.new_record.is_some() }
+        let is_change = self.checker.ledger.new_record.is_some() || matches!(fact, AnyEvent::Coordinator(_));
+        EventEffects { is_violation: violation.is_some(), is_change }
     }
 }
 
@@ -81,6 +95,6 @@ impl RunObservers {
 pub(super) struct EventEffects {
     /// The event caused the run's first invariant violation.
     pub is_violation: bool,
-    /// The event committed a new metadata record.
-    pub is_new_metadata: bool,
+    /// The event committed a new metadata record, or comes from a transaction coordinator.
+    pub is_change: bool,
 }

@@ -19,11 +19,11 @@
 //! an older cleaner removed it.
 
 use super::{offset_map::OffsetMap, transactions::CleanedTransactions};
-use crate::producer_state::{EndTransactionMarker, ProducerState};
+use crate::producer_state::ProducerState;
 use bytes::BytesMut;
 use protocol::{
     ids::{Offset, ProducerEpoch, ProducerId, WallMillis},
-    record_batch::{BatchError, BatchHeader, DecompressedBatch, RecordView, empty_batch},
+    record_batch::{BatchError, BatchHeader, DecompressedBatch, EndTransactionMarker, RecordView, empty_batch},
 };
 use std::collections::BTreeMap;
 
@@ -127,7 +127,8 @@ impl RecordFilter {
         for record in unpacked.records() {
             let record = record?;
             let offset = header.base_offset.plus(i64::from(record.offset_delta));
-            let keep = !discards && (header.is_control() || self.should_retain(header, &record, offset, map));
+            let is_marker = runtime::mutated!("Z17", header.is_control(), false);
+            let keep = !discards && (is_marker || self.should_retain(header, &record, offset, map));
             kept.push(keep);
             if keep {
                 count += 1;

@@ -1,14 +1,15 @@
 //! Pure. Transaction tracking for log compaction: which transactions were aborted, and which still have data in the
 //! log.
 //!
-//! A marker is retained until its transaction has no records left, and aborted records are removed immediately
-//! (`CleanedTransactionMetadata`). Kafka finds aborted transactions in its transaction index; gregor scans the batch
-//! headers first.
+//! A marker is retained until its transaction has no records left and is open in no producer snapshot, and aborted
+//! records are removed immediately (`CleanedTransactionMetadata`). Kafka finds aborted transactions in its transaction
+//! index; gregor scans the batch headers first, so that a lost index cannot make the cleaner replace committed records
+//! with aborted ones.
 
-use crate::producer_state::EndTransactionMarker;
 use protocol::{
     ids::{Offset, ProducerId},
-    record_batch::BatchHeader,
+    record_batch::{BatchHeader, EndTransactionMarker},
+    transaction::TransactionResult,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,11 +19,13 @@ pub(crate) struct AbortedTransactions {
     ongoing: BTreeMap<ProducerId, Offset>,
     /// The producer id and marker offset of each aborted transaction, by first offset.
     aborted: BTreeMap<Offset, (ProducerId, Offset)>,
+    has_markers: bool,
 }
 
 impl AbortedTransactions {
     /// Processes the next batch. `marker` is the decoded marker of a control batch.
     pub fn on_batch(&mut self, header: &BatchHeader, marker: Option<EndTransactionMarker>) {
+        self.has_markers |= marker.is_some();
         if !header.is_transactional() {
             return;
         }
@@ -30,14 +33,19 @@ impl AbortedTransactions {
             self.ongoing.entry(header.producer_id).or_insert(header.base_offset);
         } else if let Some(marker) = marker
             && let Some(first_offset) = self.ongoing.remove(&header.producer_id)
-            && !marker.committed
+            && !marker.result.is_commit()
         {
             self.aborted.insert(first_offset, (header.producer_id, header.last_offset()));
         }
     }
 
-    /// Returns the first offset of the earliest transaction that is still open in the scanned batches. The producer
-    /// state of a newly opened log does not track a transaction whose marker is above the high watermark.
+    /// Whether any of the scanned batches was a marker.
+    pub fn has_markers(&self) -> bool {
+        self.has_markers
+    }
+
+    /// Returns the first offset of the earliest transaction that is still open in the scanned batches. A producer
+    /// snapshot that Kafka wrote does not track a transaction whose marker is above the high watermark.
     pub fn first_undecided_offset(&self) -> Option<Offset> {
         self.ongoing.values().min().copied()
     }
@@ -59,9 +67,16 @@ pub(crate) struct CleanedTransactions {
     ongoing_aborted: BTreeMap<ProducerId, bool>,
     /// The producers of committed transactions of which a batch was seen and the marker is still ahead.
     ongoing_committed: BTreeSet<ProducerId>,
+    /// The producers whose first marker from an offset on must be retained, with that offset.
+    retained: BTreeSet<(ProducerId, Offset)>,
 }
 
 impl CleanedTransactions {
+    /// Prevents the removal of the producer's first marker at or above `offset`.
+    pub fn retain_next_marker(&mut self, offset: Offset, producer_id: ProducerId) {
+        self.retained.insert((producer_id, offset));
+    }
+
     /// Processes a data batch, and returns whether it belongs to an aborted transaction.
     pub fn on_data(&mut self, header: &BatchHeader) -> bool {
         self.advance_to(header.last_offset());
@@ -87,13 +102,15 @@ impl CleanedTransactions {
         if header.record_count == 0 {
             return true;
         }
-        match marker {
-            Some(EndTransactionMarker { committed: false, .. }) => {
-                self.ongoing_aborted.remove(&header.producer_id) != Some(true)
-            }
-            Some(EndTransactionMarker { committed: true, .. }) => !self.ongoing_committed.remove(&header.producer_id),
-            None => false,
-        }
+        let Some(marker) = marker else { return false };
+        let has_batches = match marker.result {
+            TransactionResult::Abort => self.ongoing_aborted.remove(&header.producer_id) == Some(true),
+            TransactionResult::Commit => self.ongoing_committed.remove(&header.producer_id),
+        };
+        let reached = (header.producer_id, Offset::ZERO)..=(header.producer_id, header.base_offset);
+        let reached: Vec<_> = self.retained.range(reached).copied().collect();
+        reached.iter().for_each(|entry| _ = self.retained.remove(entry));
+        !has_batches && reached.is_empty()
     }
 
     fn advance_to(&mut self, offset: Offset) {

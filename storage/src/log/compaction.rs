@@ -16,9 +16,8 @@ use crate::{
     durability::{SyncPlan, SyncTask},
     error::{AppendError, LogError},
     event::LogEvent,
-    gap_index::GAP_INDEX,
     recovery,
-    segment::Segment,
+    segment::{INDEX_SUFFIXES, Segment, suffixes},
 };
 use protocol::{
     ids::{Offset, WallMillis},
@@ -29,10 +28,6 @@ use std::{
     ops::Range,
     sync::{Arc, atomic::Ordering},
 };
-
-/// The suffixes of a segment's files, in rename order. The log file comes last and commits the swap, because indexes
-/// can be rebuilt. The gap index follows the offset index, because recovery rebuilds it only together with that index.
-const SUFFIXES: [&str; 4] = ["index", "timeindex", GAP_INDEX, "log"];
 
 impl Log {
     /// Returns the offset below which each key has one record, for the cleaner checkpoint.
@@ -147,6 +142,7 @@ impl Log {
             file: segment.file.clone(),
             stem: segment.stem().clone(),
             gap_index: segment.gap_index.clone(),
+            transaction_index: (segment.transaction_index.is_stored()).then(|| segment.transaction_index.clone()),
         };
         let filter = RecordFilter {
             now,
@@ -165,6 +161,7 @@ impl Log {
             epochs: self.epochs.clone(),
             filter,
             sources: self.segments.iter().map(source).collect(),
+            snapshots: self.snapshots.range(..cleanable.first_uncleanable).copied().collect(),
             segment_infos: self.segment_infos(),
             log: LogIdentity {
                 durability: self.durability.clone(),
@@ -215,8 +212,7 @@ impl Log {
         for at in range.clone() {
             let (stem, base) = (self.segments[at].stem().clone(), self.segments[at].base_offset);
             let keeps_snapshot = at == range.start || newest == Some(base);
-            let suffixes = ["log", "index", "timeindex", "txnindex", GAP_INDEX].into_iter();
-            for suffix in suffixes.chain((!keeps_snapshot).then_some("snapshot")) {
+            for suffix in suffixes().chain((!keeps_snapshot).then_some("snapshot")) {
                 self.rename_deleted(&format!("{stem}.{suffix}"), &mut deleted)?;
             }
             if !keeps_snapshot {
@@ -231,7 +227,8 @@ impl Log {
     }
 
     fn rename_all(&self, segment: &Segment, from: &str, to: &str) -> Result<(), LogError> {
-        for suffix in SUFFIXES.into_iter().filter(|suffix| *suffix != GAP_INDEX || segment.gap_index.is_stored()) {
+        // The log file comes last and commits the swap, because indexes can be rebuilt.
+        for suffix in INDEX_SUFFIXES.into_iter().chain(["log"]).filter(|suffix| segment.has_file(suffix)) {
             let path = segment.path(suffix);
             let (from, to) = (format!("{path}{from}"), format!("{path}{to}"));
             self.disk.rename(&from, &to).map_err(|error| LogError::io("rename", from, error))?;

@@ -8,10 +8,9 @@ use super::Log;
 use crate::{
     error::LogError,
     event::LogEvent,
-    gap_index::GAP_INDEX,
     recovery,
     retention::{self, RetentionCandidate},
-    segment::{Segment, stem},
+    segment::{Segment, stem, suffixes},
 };
 use protocol::ids::{Offset, WallMillis};
 use runtime::disk::Disk;
@@ -125,7 +124,7 @@ impl Log {
 
     fn rename_files_of(&mut self, segment: &Segment, deleted: &mut DeletedFiles) -> Result<(), LogError> {
         let stem = stem(&self.directory, segment.base_offset);
-        for suffix in ["log", "index", "timeindex", "txnindex", GAP_INDEX, "snapshot"] {
+        for suffix in suffixes().chain(["snapshot"]) {
             self.rename_deleted(&format!("{stem}.{suffix}"), deleted)?;
         }
         self.snapshots.remove(&segment.base_offset);

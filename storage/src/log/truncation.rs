@@ -8,10 +8,9 @@ use crate::{
     durability::{EPOCHS_FILE, SyncPlan, SyncTask},
     error::LogError,
     event::LogEvent,
-    gap_index::GAP_INDEX,
     producer_state::ProducerState,
     recovery,
-    segment::{Segment, stem},
+    segment::{Segment, stem, suffixes},
     stray::StrayCopy,
 };
 use protocol::ids::{Offset, WallMillis};
@@ -42,6 +41,8 @@ impl Log {
             return self.truncate_fully_and_start_at(offset);
         }
         self.abort_compaction(offset);
+        let mut truncated = self.segments.iter().filter(|segment| segment.end_offset > offset);
+        let removes_markers = truncated.any(|segment| segment.transaction_index.has_markers());
         let truncation = self.truncate_segments(offset);
         let (truncation, removed) = self.offline_on_error(truncation)?;
         let to = self.log_end_offset();
@@ -55,7 +56,7 @@ impl Log {
         self.truncated_segment = Some(self.active().base_offset.min(to));
         let marked = self.mark_truncated();
         self.offline_on_error(marked)?;
-        let rebuilt = self.rebuild_producers(now);
+        let rebuilt = self.rebuild_transaction_indexes(now).and_then(|()| self.rebuild_producers(now, removes_markers));
         let removed = self.offline_on_error(rebuilt)? || removed;
         // The file is truncated only after this deletion, and any earlier one, is durable.
         if removed || self.durability.check_no_sync_pending().is_err() {
@@ -94,6 +95,7 @@ impl Log {
             active.rebuild_indexes(interval_bytes)?;
         }
         let truncation = active.truncate(offset)?.map(|length| (active.file.clone(), length));
+        active.load_transaction_index()?;
         Ok((truncation, !removed.is_empty()))
     }
 
@@ -263,7 +265,7 @@ impl Log {
 
     /// Deletes a segment's files, and the producer snapshot at its base offset.
     pub(crate) fn remove_files_of(&mut self, segment: &Segment) -> Result<(), LogError> {
-        for suffix in ["log", "index", "timeindex", "txnindex", GAP_INDEX] {
+        for suffix in suffixes() {
             let path = segment.path(suffix);
             recovery::remove_if_present(&self.disk, &path)?;
         }
@@ -284,12 +286,13 @@ impl Log {
 
     /// Rebuilds the producer state as of the log end offset, from the latest snapshot at or below it and the batches
     /// that follow. Returns whether snapshots were deleted.
-    fn rebuild_producers(&mut self, now: WallMillis) -> Result<bool, LogError> {
+    fn rebuild_producers(&mut self, now: WallMillis, removed_markers: bool) -> Result<bool, LogError> {
         let end = self.log_end_offset();
         let removed = self.remove_snapshots(|offset| offset > end)?;
         self.durability.drop_aux_files_above(end);
-        // If the log had no producers before the truncation, it has none afterwards.
-        if self.producers.is_empty() {
+        // If the log had no producers before the truncation, it has none afterwards, unless removing a marker has
+        // reopened the transaction of one that had expired.
+        if self.producers.is_empty() && !removed_markers {
             self.producers = ProducerState::new(end);
             return Ok(removed);
         }
@@ -299,7 +302,8 @@ impl Log {
 
     /// Mutant Z13: a new leader keeps only the producer state of the last snapshot.
     pub(crate) fn forget_replayed_producers(&mut self) {
-        let snapshot = recovery::latest_snapshot(self, WallMillis(0)).ok().flatten();
+        let snapshot =
+            recovery::latest_snapshot(self, Offset::ZERO..=self.log_end_offset(), WallMillis(0)).ok().flatten();
         self.producers = snapshot.unwrap_or_else(|| ProducerState::new(self.log_start_offset));
         self.producers.advance_to(self.log_end_offset());
     }

@@ -10,19 +10,20 @@
 //! Kafka's reader ignores, so duplicate detection is unchanged by a restart. A file without the trailer is read as
 //! Kafka reads it.
 //!
+//! The trailer ends with the completed transactions whose markers were not known to be replicated. Kafka forgets them,
+//! so that after a restart its last stable offset may pass a transaction whose marker can still be truncated.
+//!
 //! ```text
 //! trailer: "gregor" | for each entry a count u8, then batches: last sequence i32, last offset i64, offset delta i32,
-//!          timestamp i64
+//!          timestamp i64 | to the end of the file: transaction's first offset i64, marker's offset i64
 //! ```
 //!
 //! Source: `ProducerStateManager.writeSnapshot`, `ProducerSnapshot.json`.
 
-use super::{
-    BATCHES_RETAINED, BatchMetadata, CoordinatorEpoch, ProducerEntry, ProducerState, RecentBatches, is_expired,
-};
+use super::{BATCHES_RETAINED, BatchMetadata, ProducerEntry, ProducerState, RecentBatches, is_expired};
 use bytes::{Buf, BufMut};
 use protocol::{
-    ids::{Offset, ProducerEpoch, ProducerId, Sequence, WallMillis},
+    ids::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMillis},
     record_batch::crc32c,
 };
 
@@ -71,7 +72,7 @@ impl ProducerState {
             file.put_i32(entry.coordinator_epoch.0);
             file.put_i64(entry.transaction_first_offset.unwrap_or(Offset::UNKNOWN).0);
         }
-        if !self.producers.is_empty() {
+        if !self.is_empty() {
             self.encode_trailer(&mut file);
         }
         let crc = crc32c(&file[ENTRIES_AT..]);
@@ -90,6 +91,10 @@ impl ProducerState {
                 file.put_i32(batch.offset_delta);
                 file.put_i64(batch.timestamp.0);
             }
+        }
+        for (first_offset, last_offset) in &self.unreplicated {
+            file.put_i64(first_offset.0);
+            file.put_i64(last_offset.0);
         }
     }
 
@@ -119,13 +124,16 @@ impl ProducerState {
             return Err(SnapshotError::Truncated);
         }
         let mut entries: Vec<_> = (0..count).map(|_| decode_entry(&mut rest)).collect();
+        let mut state = Self::new(end_offset);
         if rest.starts_with(TRAILER) {
             rest.advance(TRAILER.len());
             for (_, entry) in &mut entries {
                 decode_recent_batches(&mut rest, entry)?;
             }
+            while let (Ok(first_offset), Ok(last_offset)) = (rest.try_get_i64(), rest.try_get_i64()) {
+                state.unreplicated.insert(Offset(first_offset), Offset(last_offset));
+            }
         }
-        let mut state = Self::new(end_offset);
         for (producer_id, entry) in entries {
             if is_expired(&entry, now, expiration_ms) {
                 continue;

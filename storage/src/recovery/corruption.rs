@@ -16,7 +16,7 @@ use crate::{
     error::LogError,
     gap_index::GAP_INDEX,
     log::Gap,
-    segment::{HeaderIterator, stem},
+    segment::{HeaderIterator, INDEX_SUFFIXES, stem},
     stray::{StrayCopy, for_each_chunk},
 };
 use protocol::ids::{Offset, TopicPartition};
@@ -267,8 +267,7 @@ impl Repair<'_> {
 
     fn remove_indexes(&self, base: Offset) -> Result<(), LogError> {
         let stem = stem(self.directory, base);
-        let mut suffixes = ["index", "timeindex", "txnindex", GAP_INDEX].into_iter();
-        suffixes.try_for_each(|suffix| remove_if_present(self.disk, &format!("{stem}.{suffix}")))
+        INDEX_SUFFIXES.iter().try_for_each(|suffix| remove_if_present(self.disk, &format!("{stem}.{suffix}")))
     }
 
     async fn sync_directory(&self) -> Result<(), LogError> {

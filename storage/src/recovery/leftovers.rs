@@ -15,9 +15,9 @@ use super::{LogLoader, parse_offset, remove_if_present};
 use crate::{
     cleaner::SWAP_SUFFIX,
     error::LogError,
-    gap_index::GAP_INDEX,
     log::Gap,
-    segment::{HeaderIterator, stem},
+    segment::{HeaderIterator, INDEX_SUFFIXES, stem, suffixes},
+    transaction_index::{TXN_CHECKSUM, TXN_INDEX},
 };
 use protocol::ids::Offset;
 use runtime::disk::{Disk, File, OpenMode};
@@ -129,6 +129,7 @@ impl LogLoader {
         let parse_swap = |name: &str| name.strip_suffix(".log.swap").and_then(parse_offset);
         listing.swaps = entries.iter().filter_map(|entry| parse_swap(&entry.name)).collect();
         self.snapshots.clear();
+        self.transaction_indexes.clear();
         self.missing = entries.iter().filter_map(|entry| Gap::parse(&entry.name)).collect();
         for entry in entries.into_iter().filter(|entry| !entry.is_directory) {
             let path = format!("{}/{}", self.directory, entry.name);
@@ -138,7 +139,10 @@ impl LogLoader {
                 ("snapshot", Some(offset)) => {
                     self.snapshots.insert(offset);
                 }
-                ("index" | "timeindex" | "txnindex" | GAP_INDEX, Some(base)) => listing.indexes.push((base, path)),
+                (_, Some(base)) if INDEX_SUFFIXES.contains(&suffix) => {
+                    self.transaction_indexes.extend(matches!(suffix, TXN_INDEX | TXN_CHECKSUM).then_some(base));
+                    listing.indexes.push((base, path));
+                }
                 ("swap", _)
                     if name.get(..20).and_then(parse_offset).is_some_and(|base| listing.swaps.contains(&base)) => {}
                 ("deleted" | "cleaned" | "swap" | "tmp", _) => {
@@ -176,13 +180,12 @@ impl LogLoader {
         for replaced in bases.iter().filter(|replaced| base <= **replaced && **replaced < end) {
             let is_first = *replaced == base;
             let stem = super::stem(&self.directory, *replaced);
-            let suffixes = ["log", "index", "timeindex", "txnindex", GAP_INDEX].into_iter();
-            for suffix in suffixes.chain((!is_first).then_some("snapshot")) {
+            for suffix in suffixes().chain((!is_first).then_some("snapshot")) {
                 remove_if_present(&self.disk, &format!("{stem}.{suffix}"))?;
             }
         }
         // If a new index file was lost, the old one must not be mistaken for it.
-        for suffix in ["index", "timeindex", GAP_INDEX, "log"] {
+        for suffix in INDEX_SUFFIXES.into_iter().chain(["log"]) {
             let to = format!("{stem}.{suffix}");
             let from = format!("{to}{SWAP_SUFFIX}");
             if self.disk.exists(&from) {

@@ -2,74 +2,90 @@
 
 use super::read_if_present;
 use crate::{
+    config::LogConfig,
     error::LogError,
     log::Log,
-    producer_state::{CoordinatorEpoch, EndTransactionMarker, ProducerState},
-    segment::stem,
+    producer_state::{AbortedTransaction, ProducerState},
+    segment::{BatchSpan, Segment, corrupt, stem},
 };
 use protocol::{
     ids::{Offset, WallMillis},
-    record_batch::{BatchHeader, records},
+    record_batch::{EndTransactionMarker, check_crc},
 };
-use runtime::disk::OpenMode;
-use std::collections::BTreeSet;
+use runtime::disk::{Disk, OpenMode};
+use std::{collections::BTreeSet, ops::RangeInclusive};
 
-/// The size limit for decoding a control batch, which holds one small record.
-const MARKER_BYTES_MAX: usize = 64 << 10;
-
-/// Decodes the transaction marker of a control batch. Returns `None` for other control records, and for a batch that
-/// compaction emptied.
-pub(crate) fn end_transaction_marker(batch: &[u8]) -> Option<EndTransactionMarker> {
-    let size = BatchHeader::parse(batch).ok()?.size();
-    let records = records(batch.get(..size)?, MARKER_BYTES_MAX).ok()?;
-    let record = records.first()?;
-    // The key is a version and a type (0 abort, 1 commit); the value is a version and the coordinator epoch.
-    let [_, _, 0, kind @ (0 | 1), ..] = record.key.as_deref()? else { return None };
-    let value: [u8; 6] = record.value.as_deref()?.get(..6)?.try_into().ok()?;
-    let [_, _, epoch @ ..] = value;
-    Some(EndTransactionMarker { committed: *kind == 1, coordinator_epoch: CoordinatorEpoch(i32::from_be_bytes(epoch)) })
+/// Returns the producer snapshot at `offset`, or `None` if it is missing or unreadable.
+pub(crate) fn read_snapshot(
+    (disk, directory): (&Disk, &str),
+    offset: Offset,
+    config: &LogConfig,
+    now: WallMillis,
+) -> Result<Option<ProducerState>, LogError> {
+    let path = format!("{}.snapshot", stem(directory, offset));
+    let Some(bytes) = read_if_present(disk, &path)? else { return Ok(None) };
+    let decoded = ProducerState::decode_snapshot(&bytes, offset, now, config.producer_id_expiration_ms);
+    if let Err(error) = &decoded {
+        runtime::reachable!("a producer snapshot was unreadable");
+        tracing::warn!(path, %error, "ignoring unreadable producer snapshot");
+    }
+    Ok(decoded.ok())
 }
 
-/// Returns the latest readable producer snapshot at or below the log end offset.
-pub(crate) fn latest_snapshot(log: &Log, now: WallMillis) -> Result<Option<ProducerState>, LogError> {
-    for offset in log.snapshots.range(..=log.log_end_offset()).rev() {
-        let path = format!("{}.snapshot", stem(&log.directory, *offset));
-        let Some(bytes) = read_if_present(&log.disk, &path)? else { continue };
-        match ProducerState::decode_snapshot(&bytes, *offset, now, log.config.producer_id_expiration_ms) {
-            Ok(state) => return Ok(Some(state)),
-            Err(error) => {
-                runtime::reachable!("a producer snapshot was unreadable");
-                tracing::warn!(path, %error, "ignoring unreadable producer snapshot");
-            }
-        }
-    }
-    Ok(None)
+/// Returns the latest readable producer snapshot within `offsets`, unless it is below the first segment and has an open
+/// transaction. The marker may have been deleted, and that transaction would then stay open for ever.
+pub(crate) fn latest_snapshot(
+    log: &Log,
+    offsets: RangeInclusive<Offset>,
+    now: WallMillis,
+) -> Result<Option<ProducerState>, LogError> {
+    let candidates = log.snapshots.range(..=offsets.end()).rev().take_while(|offset| offsets.contains(offset));
+    let read = |offset: &Offset| read_snapshot((&log.disk, &log.directory), *offset, &log.config, now);
+    let snapshot = candidates.map(read).find_map(Result::transpose).transpose()?;
+    let first = log.segments[0].base_offset;
+    Ok(snapshot.filter(|state| state.end_offset() >= first || state.open_transactions().next().is_none()))
 }
 
 /// Rebuilds the producer state at the log end offset from the latest snapshot and the batches after it.
 pub(crate) fn load_producers(log: &Log, now: WallMillis) -> Result<ProducerState, LogError> {
-    let mut producers = latest_snapshot(log, now)?.unwrap_or_else(|| ProducerState::new(log.log_start_offset));
+    let snapshot = latest_snapshot(log, Offset::ZERO..=log.log_end_offset(), now)?;
+    // An open transaction may have begun below the log start offset.
+    let mut producers = snapshot.unwrap_or_else(|| ProducerState::new(log.segments[0].base_offset));
     for segment in &log.segments {
-        let from = producers.end_offset().max(segment.base_offset);
-        let Some(start) = segment.find(from)? else { continue };
-        let mut headers = segment.headers(start.position, segment.size);
-        while let Some((header, position)) = headers.next()? {
-            if header.base_offset < from {
-                continue;
-            }
-            let marker = if header.is_control() {
-                end_transaction_marker(&segment.read(&crate::segment::BatchSpan::new(&header, position))?)
-            } else {
-                None
-            };
-            // Mutant Z13: the batches after the snapshot are not replayed.
-            if runtime::mutated!("Z13", true, false) {
-                producers.apply(&header, marker);
-            }
-        }
+        replay(segment, &mut producers, |_| {})?;
     }
     producers.advance_to(log.log_end_offset());
     Ok(producers)
+}
+
+/// Applies the batches of `segment` that `producers` does not reflect yet, and reports each aborted transaction.
+pub(super) fn replay(
+    segment: &Segment,
+    producers: &mut ProducerState,
+    mut on_aborted: impl FnMut(AbortedTransaction),
+) -> Result<(), LogError> {
+    let from = producers.end_offset().max(segment.base_offset);
+    let Some(start) = segment.find(from)? else { return Ok(()) };
+    let mut headers = segment.headers(start.position, segment.size);
+    while let Some((header, position)) = headers.next()? {
+        if header.base_offset < from {
+            continue;
+        }
+        let mut marker = None;
+        if header.is_control() {
+            let batch = segment.read(&BatchSpan::new(&header, position))?;
+            // One bit distinguishes ABORT from COMMIT.
+            check_crc(&header, &batch).map_err(|error| corrupt(segment.stem(), position, error))?;
+            marker = EndTransactionMarker::from_batch(&batch);
+        }
+        // Mutant Z13: the batches after the snapshot are not replayed.
+        if runtime::mutated!("Z13", true, false)
+            && let Some(aborted) = producers.apply(&header, marker)
+        {
+            on_aborted(aborted);
+        }
+    }
+    Ok(())
 }
 
 impl Log {

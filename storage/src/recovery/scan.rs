@@ -20,7 +20,8 @@ use crate::{
     error::LogError,
     gap_index::GAP_INDEX,
     leader_epochs::LeaderEpochs,
-    segment::{BatchBoundary, Segment, stem},
+    segment::{BatchBoundary, Segment, stem, suffixes},
+    transaction_index::TXN_CHECKSUM,
 };
 use protocol::{
     ids::{LeaderEpoch, Offset},
@@ -62,6 +63,7 @@ impl LogLoader {
             let size = segment.size;
             let after = &bases[at + 1..];
             let context = self.scan_segment(&mut segment, after, stored, &mut previous_end)?;
+            self.discard_transaction_index(&mut segment);
             let truncated_bytes = size - segment.size;
             if truncated_bytes > 0 || context.next_epoch.is_some() && context.next_epoch < self.latest_epoch() {
                 self.classify(&segment, size, &context, after)?;
@@ -86,9 +88,10 @@ impl LogLoader {
         if base == end || self.missing.iter().any(|gap| gap.from == end && gap.to == base) {
             return true;
         }
-        // Kafka does not delete the gap index when it deletes a segment.
-        let is_lost =
-            |(index_base, path): &(Offset, String)| (end..base).contains(index_base) && !path.ends_with(GAP_INDEX);
+        // Kafka does not delete gregor's own files when it deletes a segment.
+        let is_lost = |(index_base, path): &(Offset, String)| {
+            (end..base).contains(index_base) && !path.ends_with(GAP_INDEX) && !path.ends_with(TXN_CHECKSUM)
+        };
         if base < end || !(self.config.compacts || self.compacted_by_kafka) || self.orphans.iter().any(is_lost) {
             return false;
         }
@@ -258,7 +261,7 @@ impl LogLoader {
     /// Deletes a segment's log file, indexes and producer snapshot.
     pub(super) fn remove_files(&mut self, base: Offset) -> Result<(), LogError> {
         let stem = stem(&self.directory, base);
-        for suffix in ["log", "index", "timeindex", "txnindex", GAP_INDEX, "snapshot"] {
+        for suffix in suffixes().chain(["snapshot"]) {
             remove_if_present(&self.disk, &format!("{stem}.{suffix}"))?;
         }
         self.snapshots.remove(&base);

@@ -12,3 +12,4 @@ mod gap_index;
 mod kafka_files;
 mod model;
 mod support;
+mod transactions;

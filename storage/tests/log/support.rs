@@ -152,7 +152,9 @@ impl LogModel {
     /// Derives the producer state from the batches.
     pub fn producers(&self) -> ProducerState {
         let mut producers = ProducerState::new(self.start_offset);
-        self.batches.iter().for_each(|(header, _)| producers.apply(header, None));
+        for (header, _) in &self.batches {
+            producers.apply(header, None);
+        }
         producers
     }
 

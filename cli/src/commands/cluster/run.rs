@@ -23,7 +23,7 @@ use protocol::ids::{BrokerId, PartitionIndex};
 use runtime::{observe, sync::Lock, task, time};
 use sim::{
     driver,
-    event::ClientEvent,
+    event::{ClientEvent, TransactionEvent},
     history::HistoryStats,
     invariants::{InvariantChecker, RunEnd, Violation},
     observed::{AnyEvent, ObservedEvent},
@@ -206,7 +206,13 @@ async fn remove(folder: &Path) -> Result<(), CliError> {
     }
 }
 
-type Events = Arc<Lock<Vec<(u64, ClientEvent)>>>;
+/// An event of the client history.
+enum HistoryEvent {
+    Record(ClientEvent),
+    Transaction(TransactionEvent),
+}
+
+type Events = Arc<Lock<Vec<(u64, HistoryEvent)>>>;
 
 /// Starts recording the events of the clients in this process.
 fn record_client_events() -> Events {
@@ -215,7 +221,9 @@ fn record_client_events() -> Events {
     observe::subscribe_process(Box::new(move |envelope, event| {
         let event: &dyn Any = event;
         if let Some(event) = event.downcast_ref::<ClientEvent>() {
-            recorded.lock().push((envelope.at, event.clone()));
+            recorded.lock().push((envelope.at, HistoryEvent::Record(event.clone())));
+        } else if let Some(event) = event.downcast_ref::<TransactionEvent>() {
+            recorded.lock().push((envelope.at, HistoryEvent::Transaction(event.clone())));
         }
     }));
     events
@@ -229,13 +237,14 @@ fn check_history(
 ) -> (Option<Violation>, HistoryStats) {
     let (mut checker, mut history) = (InvariantChecker::for_history(removal), HistoryStats::default());
     for (ordinal, (at, event)) in events.lock().iter().enumerate() {
-        history.count(event);
-        checker.observe(&ObservedEvent {
-            at: *at,
-            ordinal: ordinal as u64,
-            broker: BrokerId(-1),
-            event: AnyEvent::Client(event),
-        });
+        let event = match event {
+            HistoryEvent::Record(event) => {
+                history.count(event);
+                AnyEvent::Client(event)
+            }
+            HistoryEvent::Transaction(event) => AnyEvent::Transaction(event),
+        };
+        checker.observe(&ObservedEvent { at: *at, ordinal: ordinal as u64, broker: BrokerId(-1), event });
     }
     checker.end(&RunEnd { drained: unsettled.is_none(), unsettled });
     (checker.violation, history)
@@ -474,7 +483,7 @@ mod tests {
             let reader = ClientEvent::DRAIN;
             events.push(ClientEvent::Polled { from: orders(), offset, tag: tag(*operation), reader });
         }
-        let events = events.into_iter().zip(0..).map(|(event, at)| (at, event)).collect();
+        let events = events.into_iter().zip(0..).map(|(event, at)| (at, HistoryEvent::Record(event))).collect();
         check_history(&Arc::new(Lock::new(RANK, events)), removal, None).0.map(|violation| violation.invariant)
     }
 

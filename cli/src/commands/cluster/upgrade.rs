@@ -1,4 +1,5 @@
-//! `gregor cluster upgrade`: finalizes `metadata.version`, the last step of a rolling upgrade (KIP-778).
+//! `gregor cluster upgrade`: finalizes `metadata.version` and `transaction.version`, the last step of a rolling
+//! upgrade (KIP-778).
 
 use crate::{
     commands::{BootstrapArgs, admin_client},
@@ -7,6 +8,7 @@ use crate::{
 };
 use client::cluster::ClusterOptions;
 use metadata::image::METADATA_VERSION;
+use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
 use std::path::Path;
 
 /// The arguments of `gregor cluster upgrade`.
@@ -20,7 +22,10 @@ pub struct UpgradeArgs {
     /// Target metadata.version level; the default is the highest that this build supports
     #[arg(long, value_name = "LEVEL", default_value_t = metadata::image::METADATA_VERSION_RANGE.max)]
     to: i16,
-    /// Only check that every node supports the level
+    /// Target transaction.version level; the default is the highest that this build supports
+    #[arg(long, value_name = "LEVEL", default_value_t = TransactionVersion::LATEST.level())]
+    transaction_version: i16,
+    /// Only check that every node supports the levels
     #[arg(long)]
     dry_run: bool,
     /// Output format
@@ -39,15 +44,19 @@ impl UpgradeArgs {
             None => self.bootstrap.options()?,
         };
         let admin = admin_client(options);
-        let from = admin.finalized_level(METADATA_VERSION).await?;
-        admin.upgrade_feature(METADATA_VERSION, self.to, self.dry_run).await?;
-        let result = match (from == self.to, self.dry_run) {
-            (true, _) => "unchanged",
-            (false, true) => "can be finalized",
-            (false, false) => "finalized",
-        };
-        let row = vec![METADATA_VERSION.to_owned(), from.to_string(), self.to.to_string(), result.to_owned()];
-        output::print_rows(self.output, &["FEATURE", "FROM", "TO", "RESULT"], &[row])
+        let targets = [(METADATA_VERSION, self.to), (TRANSACTION_VERSION, self.transaction_version)];
+        let mut rows = Vec::new();
+        for (feature, to) in targets {
+            let from = admin.finalized_level(feature).await?;
+            let result = match (from == to, self.dry_run) {
+                (true, _) => "unchanged",
+                (false, true) => "can be finalized",
+                (false, false) => "finalized",
+            };
+            rows.push(vec![feature.to_owned(), from.to_string(), to.to_string(), result.to_owned()]);
+        }
+        admin.upgrade_features(&targets, self.dry_run).await?;
+        output::print_rows(self.output, &["FEATURE", "FROM", "TO", "RESULT"], &rows)
     }
 }
 

@@ -3,6 +3,7 @@
 use super::group_failure;
 use crate::{
     consumer_groups::{ConsumerGroupService, PartitionLag, by_topic},
+    open_transactions,
     output::{self, CliError, OutputFormat},
 };
 use client::{
@@ -75,11 +76,12 @@ async fn print_lags(
     described: &GroupDescriptions,
     format: OutputFormat,
 ) -> Result<(), CliError> {
-    let mut rows = Vec::new();
+    let (mut rows, mut lagging) = (Vec::new(), BTreeSet::new());
     for (group, mut lags) in groups.lags(described).await? {
         lags.sort_by(|one, other| one.partition.cmp(&other.partition));
         let ages = groups.unread_ages(&lags).await;
         rows.extend(lags.iter().map(|lag| row(&group, lag, ages.get(&lag.partition))));
+        lagging.extend(lags.into_iter().filter(|lag| lag.lag() > Some(0)).map(|lag| lag.partition));
         match described[&group].state {
             GroupState::Empty => eprintln!("group {group} has no active members"),
             GroupState::Stable | GroupState::Dead | GroupState::Other(_) => {}
@@ -101,7 +103,9 @@ async fn print_lags(
         "HOST",
         "CLIENT-ID",
     ];
-    output::print_rows(format, &headings, &rows)
+    output::print_rows(format, &headings, &rows)?;
+    open_transactions::print_blocking(&groups.admin, &Vec::from_iter(lagging)).await;
+    Ok(())
 }
 
 fn row(group: &str, lag: &PartitionLag, age: Option<&Duration>) -> Vec<Value> {

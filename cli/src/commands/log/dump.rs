@@ -1,12 +1,12 @@
 //! `gregor log dump`: prints the same lines as `kafka-dump-log` (`DumpLogSegments`). For the control records of Kafka's
 //! metadata log, it prints the type but does not decode the value.
 
-use super::{DumpArgs, indexes};
+use super::{DumpArgs, indexes, transaction_log};
 use crate::output::CliError;
 use protocol::{
     compression::Compression,
     ids::{Offset, Sequence},
-    record_batch::{BatchHeader, HEADER_BYTES, Record, TimestampType, check_crc, records},
+    record_batch::{BatchHeader, EndTransactionMarker, HEADER_BYTES, Record, TimestampType, check_crc, records},
 };
 use runtime::disk::{Disk, File, OpenMode};
 use std::{
@@ -121,7 +121,7 @@ impl DumpArgs {
             if !is_valid {
                 problems.push(format!("Checksum mismatch in {display_path} at position {position}"));
             }
-            if self.deep_iteration || self.print_data_log {
+            if self.deep_iteration || self.print_data_log || self.transaction_log_decoder {
                 let decoded = records(&batch, BATCH_BYTES_MAX).unwrap_or_else(|error| {
                     problems
                         .push(format!("Cannot decode the records in {display_path} at position {position}: {error}"));
@@ -174,7 +174,9 @@ impl DumpArgs {
                 line += &control_record_text(record);
             }
         }
-        if self.print_data_log && !header.is_control() {
+        if self.transaction_log_decoder && !header.is_control() {
+            line += &transaction_log::record_text(record);
+        } else if self.print_data_log && !header.is_control() {
             for (label, bytes) in [("key", &record.key), ("payload", &record.value)] {
                 if let Some(bytes) = bytes {
                     line += &format!(" {label}: {}", String::from_utf8_lossy(bytes));
@@ -249,17 +251,16 @@ fn timestamp_name(kind: TimestampType) -> &'static str {
 /// Formats a control record. Its key holds a version and a type (`ControlRecordType`), and its value depends on the
 /// type.
 fn control_record_text(record: &Record) -> String {
-    let int = |bytes: &Option<bytes::Bytes>, at: usize, size: usize| {
-        let bytes = bytes.as_ref()?.get(at..at + size)?;
-        Some(bytes.iter().fold(0i32, |number, byte| number << 8 | i32::from(*byte)))
+    if let Some(marker) = EndTransactionMarker::from_record(record.key.as_deref(), record.value.as_deref()) {
+        return format!(" endTxnMarker: {} coordinatorEpoch: {}", marker.result, marker.coordinator_epoch);
+    }
+    let kind = match record.key.as_deref() {
+        Some(&[_, _, high, low, ..]) => i16::from_be_bytes([high, low]),
+        _ => -1,
     };
-    let kind = int(&record.key, 2, 2).unwrap_or(-1);
     let name = match kind {
-        0 | 1 => {
-            let coordinator_epoch = int(&record.value, 2, 4).unwrap_or(-1);
-            let marker = if kind == 0 { "ABORT" } else { "COMMIT" };
-            return format!(" endTxnMarker: {marker} coordinatorEpoch: {coordinator_epoch}");
-        }
+        0 => "ABORT",
+        1 => "COMMIT",
         2 => "LEADER_CHANGE",
         3 => "SNAPSHOT_HEADER",
         4 => "SNAPSHOT_FOOTER",

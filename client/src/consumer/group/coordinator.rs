@@ -3,16 +3,15 @@
 //!
 //! Requests are not retried here, apart from the cluster's reconnects.
 
+use crate::cluster::coordinator::CoordinatorType;
 use crate::cluster::{Cluster, ConnectionPurpose};
 use crate::consumer::membership::LeaveRequest;
 use crate::consumer::{Shared, now};
 use crate::error::ClientError;
 use protocol::ids::BrokerId;
-use protocol::messages::{FindCoordinatorRequest, LeaveGroupRequest, Request, StrBytes};
+use protocol::messages::{LeaveGroupRequest, Request, StrBytes};
 use std::time::Duration;
 
-/// The first FindCoordinator version that batches several keys (KIP-699).
-const BATCHES_MIN_VERSION: i16 = 4;
 /// The first LeaveGroup version that has a list of members (KIP-345).
 const MEMBERS_MIN_VERSION: i16 = 3;
 
@@ -26,32 +25,10 @@ pub(super) async fn ensure_known(shared: &Shared) -> Result<BrokerId, ClientErro
     if let Some(known) = known {
         return Ok(known);
     }
-    let found = find(&shared.cluster, &group_id, shared.options.request_timeout).await?;
+    let found =
+        shared.cluster.find_coordinator(CoordinatorType::Group, &group_id, shared.options.request_timeout).await?;
     shared.state.lock().group().membership.session_mut().set_coordinator(found, now());
     Ok(found)
-}
-
-/// Sends FindCoordinator to any broker.
-pub(super) async fn find(cluster: &Cluster, group_id: &str, timeout: Duration) -> Result<BrokerId, ClientError> {
-    let connection = cluster.any_connection(timeout).await?;
-    let version = connection.version_of::<FindCoordinatorRequest>()?;
-    let key = StrBytes::from_string(group_id.to_owned());
-    let request = if version < BATCHES_MIN_VERSION {
-        FindCoordinatorRequest::default().with_key(key)
-    } else {
-        FindCoordinatorRequest::default().with_coordinator_keys(vec![key])
-    };
-    let response = connection.call_at_or_close(version, &request, timeout).await?;
-    let (code, message, broker) = match response.coordinators.first() {
-        Some(found) => (found.error_code, found.error_message.clone(), found.node_id),
-        None => (response.error_code, response.error_message.clone(), response.node_id),
-    };
-    ClientError::check(code, message.as_deref())?;
-    let broker = BrokerId::from(broker);
-    if !cluster.view().brokers().contains_key(&broker) {
-        cluster.refresh().await?;
-    }
-    Ok(broker)
 }
 
 /// Sends a request to the coordinator on the connection for short requests, so that it does not queue behind a fetch or

@@ -23,6 +23,7 @@ fn config() -> AccumulatorConfig {
         retries_max: u32::MAX,
         in_flight_max: 5,
         idempotent: true,
+        transactional: false,
         compression: Compression::None,
     }
 }
@@ -36,7 +37,7 @@ fn leader(leader_epoch: i32) -> Leader {
 }
 
 fn identity(producer_id: i64) -> ProducerIdAndEpoch {
-    ProducerIdAndEpoch { producer_id: ProducerId(producer_id), producer_epoch: ProducerEpoch(0) }
+    ProducerIdAndEpoch { id: ProducerId(producer_id), epoch: ProducerEpoch(0) }
 }
 
 fn topic_id(bits: u128) -> TopicId {
@@ -119,7 +120,7 @@ impl Fixture {
 fn sequences(batches: &[ProducerBatch<u32>]) -> Vec<(u32, i16, i32)> {
     let stamped = batches.iter().map(|batch| {
         let stamp = batch.stamp.expect("an idempotent producer stamps each batch");
-        (batch.records[0], stamp.identity.producer_epoch.0, stamp.base_sequence.0)
+        (batch.records[0], stamp.identity.epoch.0, stamp.base_sequence.0)
     });
     stamped.collect()
 }

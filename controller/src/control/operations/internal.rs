@@ -9,10 +9,11 @@ use metadata::{
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerEpoch, BrokerId, MonotonicMillis},
+    transaction::TRANSACTION_VERSION,
 };
 
-/// The first proposal of a newly active controller. It finalizes `metadata.version` in a new cluster, and no other
-/// feature, so clients do not use unsupported features. It also records the term, and updates an existing cluster whose
+/// The first proposal of a newly active controller. In a new cluster it finalizes `metadata.version` and
+/// `transaction.version`, and no feature that is not implemented. It also records the term, and updates an existing cluster whose
 /// static configuration changed with this controller's start. It writes no records if the metadata is up to date.
 #[derive(Clone, Debug)]
 pub struct Bootstrap;
@@ -22,11 +23,17 @@ impl Operation for Bootstrap {
     type Response = ();
 
     fn decide(&self, control: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) {
-        if draft.image().features.is_empty() {
+        let is_new_cluster = draft.image().features.is_empty();
+        if is_new_cluster {
             let level = supported_metadata_versions(draft.properties()).max;
             draft.push(Record::FeatureLevel { name: METADATA_VERSION.to_owned(), level });
         }
+        // The term must be the second record: that shows that the log has always had term ids.
         features::record_term(draft, control.term_id);
+        let initial = i16::try_from(draft.properties().int("gregor.transaction.version.initial"));
+        if is_new_cluster && let Ok(level @ 1..) = initial {
+            draft.push(Record::FeatureLevel { name: TRANSACTION_VERSION.to_owned(), level });
+        }
         alter_configs::set_cluster_min_isr(draft);
         partitions::update_elrs(draft);
     }

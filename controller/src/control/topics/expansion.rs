@@ -19,6 +19,7 @@ use protocol::messages::create_partitions_request::{CreatePartitionsAssignment, 
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use protocol::topic_name::OFFSETS_TOPIC;
+use protocol::transaction::TRANSACTION_STATE_TOPIC;
 use std::collections::BTreeSet;
 
 /// Handles CreatePartitions.
@@ -111,6 +112,10 @@ fn check_count(topic: &TopicImage, count: i32) -> Result<usize, ApiError> {
     // Kafka allows this, but most groups then map to a partition that does not hold their offsets.
     if wanted > existing && &*topic.name == OFFSETS_TOPIC {
         let reason = format!("Cannot add partitions to {OFFSETS_TOPIC}: groups would lose their committed offsets.");
+        return Err((ErrorCode::InvalidPartitions, reason));
+    }
+    if wanted > existing && &*topic.name == TRANSACTION_STATE_TOPIC {
+        let reason = format!("Cannot add partitions to {TRANSACTION_STATE_TOPIC}: producers would not be fenced.");
         return Err((ErrorCode::InvalidPartitions, reason));
     }
     if wanted > existing {
@@ -271,12 +276,14 @@ mod tests {
     }
 
     #[test]
-    fn create_partitions_rejects_increase_of_offsets_topic() {
-        let mut fixture = Fixture::with_brokers(&[], 1);
-        fixture.topic(OFFSETS_TOPIC, &[&[1]], &[]);
-        for (count, reason) in [(2, "Cannot add partitions"), (1, "Topic already has 1")] {
-            let outcome = outcomes(&mut fixture, vec![grow_to(OFFSETS_TOPIC, count)], false);
-            assert!(outcome.contains(&format!("INVALID_PARTITIONS {reason}")), "{outcome}");
+    fn create_partitions_rejects_increase_of_coordinator_topics() {
+        for topic in [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC] {
+            let mut fixture = Fixture::with_brokers(&[], 1);
+            fixture.topic(topic, &[&[1]], &[]);
+            for (count, reason) in [(2, "Cannot add partitions"), (1, "Topic already has 1")] {
+                let outcome = outcomes(&mut fixture, vec![grow_to(topic, count)], false);
+                assert!(outcome.contains(&format!("INVALID_PARTITIONS {reason}")), "{outcome}");
+            }
         }
     }
 }

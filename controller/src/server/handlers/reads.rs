@@ -1,9 +1,9 @@
 //! Read-only requests, served from the committed metadata that this node has applied.
 
 use super::ControllerApis;
-use metadata::{image::METADATA_VERSION, record::FeatureRange};
+use metadata::image::supported_features;
 use protocol::{
-    api::{self, FinalizedFeatures, Plane, SupportedFeature},
+    api::{self, FinalizedFeatures, Plane},
     error_code::ErrorCode,
     ids::{BrokerId, MetadataOffset},
     internal::{MetadataFetchRequest, MetadataFetchResponse, MetadataPosition},
@@ -38,8 +38,7 @@ pub(super) fn api_versions(
     let image = handlers.raft.applied().image();
     let levels = image.features.iter().map(|(name, level)| (name.to_owned(), level)).collect();
     let finalized = FinalizedFeatures { epoch: image.offset().0 - 1, levels };
-    let FeatureRange { min, max } = handlers.quorum.metadata_versions;
-    let supported = [SupportedFeature { name: METADATA_VERSION, min, max }];
+    let supported = supported_features(handlers.quorum.metadata_versions);
     api::api_versions_response(context.api_version, Plane::Controller, &finalized, &supported)
         .with_throttle_time_ms(context.throttle_time_ms())
 }

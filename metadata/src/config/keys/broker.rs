@@ -9,6 +9,10 @@
 use super::{COMPRESSION, ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, TIMESTAMP, keys};
 
 keys! { KEYS
+    public honoured "add.partitions.to.txn.retry.backoff.max.ms", Int, Some("100"), AtLeast(0),
+        "How long a leader retries adding a partition to a transaction while the previous transaction completes.";
+    public honoured "add.partitions.to.txn.retry.backoff.ms", Int, Some("20"), AtLeast(1),
+        "The time between a leader's attempts to add a partition to a transaction.";
     public honoured "advertised.listeners", Text, None, Any,
         "The listener addresses that the broker advertises to clients, if different from listeners.";
     public honoured "alter.log.dirs.replication.quota.window.num", Int, Some("11"), AtLeast(1),
@@ -67,6 +71,8 @@ keys! { KEYS
     internal honoured "gregor.metadata.version.max", Int, Some("32767"), AtLeast(27),
         "Limits the highest metadata.version that this node supports to less than its build's. A new cluster \
          starts at this level.";
+    internal honoured "gregor.transaction.version.initial", Int, Some("2"), Between(0, 2),
+        "The transaction.version at which a new cluster starts. Specific to gregor.";
     public honoured "group.consumer.assignors", List, Some("uniform,range"), EachOf(&["uniform", "range"]),
         "The server-side assignors available to consumer groups (KIP-848). The first is the default.";
     public honoured "group.consumer.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
@@ -273,15 +279,25 @@ keys! { KEYS
     public ignored "ssl.truststore.location", Text, None, Any, "The path of the trust store file.";
     public mapped "telemetry.max.bytes", Int, Some("1048576"), AtLeast(1),
         "Has no effect: client metrics are not collected.";
-    public ignored "transaction.max.timeout.ms", Int, Some("900000"), AtLeast(1),
+    public mapped "transaction.abort.timed.out.transaction.cleanup.interval.ms", Int, Some("10000"), AtLeast(1),
+        "Has no effect: the coordinator aborts each transaction when its timeout expires.";
+    public honoured "transaction.max.timeout.ms", Int, Some("900000"), AtLeast(1),
         "The maximum transaction timeout that a producer may request.";
-    public ignored "transaction.state.log.min.isr", Int, Some("2"), AtLeast(1),
+    public honoured "transaction.partition.verification.enable", Boolean, Some("true"), Any,
+        "Whether a leader verifies that a partition is part of a transaction before it appends the first records.";
+    public mapped "transaction.remove.expired.transaction.cleanup.interval.ms", Int, Some("3600000"), AtLeast(1),
+        "Has no effect: the coordinator removes each transactional id when it expires.";
+    public honoured "transaction.state.log.load.buffer.size", Int, Some("5242880"), AtLeast(1),
+        "The number of bytes read at a time when the coordinator loads transactions.";
+    public honoured "transaction.state.log.min.isr", Int, Some("2"), AtLeast(1),
         "The minimum number of in-sync replicas for the transaction state topic.";
-    public ignored "transaction.state.log.num.partitions", Int, Some("50"), AtLeast(1),
+    public honoured "transaction.state.log.num.partitions", Int, Some("50"), AtLeast(1),
         "The number of partitions of the transaction state topic.";
-    public ignored "transaction.state.log.replication.factor", Short, Some("3"), AtLeast(1),
+    public honoured "transaction.state.log.replication.factor", Short, Some("3"), AtLeast(1),
         "The replication factor of the transaction state topic.";
-    public ignored "transactional.id.expiration.ms", Int, Some("604800000"), AtLeast(1),
+    public honoured "transaction.state.log.segment.bytes", Int, Some("104857600"), AtLeast(1),
+        "The maximum segment size of the transaction state topic.";
+    public honoured "transactional.id.expiration.ms", Int, Some("604800000"), AtLeast(1),
         "The time after which an idle transactional id expires.";
     public honoured "unclean.leader.election.enable", Boolean, Some("false"), Any,
         "Whether a replica that may be missing committed records can be elected leader as a last resort.";

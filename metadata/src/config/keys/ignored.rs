@@ -4,8 +4,6 @@
 use super::{ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, keys};
 
 keys! { KEYS
-    public ignored "add.partitions.to.txn.retry.backoff.max.ms", Int, Some("100"), Any, "";
-    public ignored "add.partitions.to.txn.retry.backoff.ms", Int, Some("20"), Any, "";
     public ignored "alter.config.policy.class.name", Class, None, Any, "";
     public ignored "background.threads", Int, Some("10"), Any, "";
     public ignored "client.quota.callback.class", Class, None, Any, "";
@@ -189,11 +187,6 @@ keys! { KEYS
     public ignored "ssl.trustmanager.algorithm", Text, Some("PKIX"), Any, "";
     public ignored "ssl.truststore.password", Password, None, Any, "";
     public ignored "ssl.truststore.type", Text, Some("JKS"), Any, "";
-    public ignored "transaction.abort.timed.out.transaction.cleanup.interval.ms", Int, Some("10000"), Any, "";
-    public ignored "transaction.partition.verification.enable", Boolean, Some("true"), Any, "";
-    public ignored "transaction.remove.expired.transaction.cleanup.interval.ms", Int, Some("3600000"), Any, "";
-    public ignored "transaction.state.log.load.buffer.size", Int, Some("5242880"), Any, "";
-    public ignored "transaction.state.log.segment.bytes", Int, Some("104857600"), Any, "";
     public ignored "transaction.two.phase.commit.enable", Boolean, Some("false"), Any, "";
     internal ignored "unclean.leader.election.interval.ms", Long, Some("300000"), Any, "";
     internal ignored "unstable.api.versions.enable", Boolean, Some("false"), Any, "";

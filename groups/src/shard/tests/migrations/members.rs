@@ -176,6 +176,7 @@ fn commit_validates_generation_of_classic_member() {
             instance: None,
             generation_or_member_epoch: generation,
             api_version: 2,
+            is_transactional: false,
         };
         fixture.shard.commit(&"g".into(), &committer, vec![], None, &Orders, clock(0)).0
     };

@@ -1,0 +1,124 @@
+//! The transactional batches of a Produce request. A batch that continues an open transaction is appended at once.
+//! The others wait until the end of the request, and are verified with the coordinator together.
+
+use super::Rejection;
+use crate::{
+    partition::{
+        Partition,
+        appending::{Acks, AppendError, LogAppendResult},
+        rejection::AppendRejection,
+        transactions::VerificationGuard,
+    },
+    transaction_coordinator::verification::{
+        ClientTransaction, SupportedOperation, TransactionVerifier, VerificationError,
+    },
+};
+use bytes::BytesMut;
+use protocol::{error_code::ErrorCode, record_batch::BatchHeader, transaction::ProducerIdAndEpoch};
+use std::sync::Arc;
+
+/// A validated batch with its leader replica.
+pub(super) struct ValidBatch {
+    pub replica: Arc<Partition>,
+    pub bytes: BytesMut,
+    pub header: BatchHeader,
+    pub acks: Acks,
+    /// The topic index and the partition index in the response.
+    pub position: (usize, usize),
+}
+
+/// The outcome of a batch, or `None` if it awaits verification.
+pub(super) type Outcome = Option<Result<LogAppendResult, Rejection>>;
+
+/// Appends the transactional batches of one request.
+pub(super) struct TransactionalAppends {
+    transactional_id: Option<String>,
+    operation: SupportedOperation,
+    /// The producer of the first batch. A request has one transactional id, and so one producer.
+    producer: Option<ProducerIdAndEpoch>,
+    unverified: Vec<ValidBatch>,
+}
+
+impl TransactionalAppends {
+    pub fn new(transactional_id: Option<String>, api_version: i16) -> Self {
+        let operation = SupportedOperation::of_produce(api_version);
+        Self { transactional_id, operation, producer: None, unverified: Vec::new() }
+    }
+
+    pub fn awaits_verification(&self) -> bool {
+        !self.unverified.is_empty()
+    }
+
+    /// Appends a batch, or keeps it for [`Self::verify`].
+    pub fn append(&mut self, batch: ValidBatch) -> Outcome {
+        let producer = ProducerIdAndEpoch::of_batch(&batch.header);
+        let error = if self.transactional_id.is_none() {
+            ErrorCode::TransactionalIdAuthorizationFailed
+        } else if producer.id.0 < 0 || producer.epoch.0 < 0 {
+            ErrorCode::InvalidRecord
+        } else if *self.producer.get_or_insert(producer) != producer {
+            ErrorCode::InvalidProducerIdMapping
+        } else {
+            return self.try_append(batch, None);
+        };
+        Some(Err(Rejection::Code(error)))
+    }
+
+    /// Verifies and appends the batches that were kept, and returns their outcomes by position.
+    pub async fn verify(
+        mut self,
+        verifier: &TransactionVerifier,
+    ) -> Vec<((usize, usize), Result<LogAppendResult, Rejection>)> {
+        let (Some(id), Some(producer)) = (self.transactional_id.take(), self.producer) else { return Vec::new() };
+        let transaction = ClientTransaction { id: &id, producer, operation: self.operation };
+        let batches = std::mem::take(&mut self.unverified);
+        let replicas: Vec<_> = batches.iter().map(|batch| batch.replica.clone()).collect();
+        let mut outcomes = Vec::new();
+        for (batch, guard) in batches.into_iter().zip(verifier.verify(transaction, &replicas).await) {
+            let position = batch.position;
+            let outcome = match guard {
+                Ok(guard) => self.try_append(batch, Some(&guard)),
+                Err(error) => Some(Err(self.reject(&batch, error))),
+            };
+            outcomes.extend(outcome.map(|outcome| (position, outcome)));
+        }
+        // A marker has overtaken these guards. It ended the batch's own transaction, unless the producer relies on the
+        // leader to add partitions: it may then have changed protocols without waiting for its last markers.
+        let overtaken = VerificationError::Coordinator(match self.operation {
+            SupportedOperation::AddPartition => ErrorCode::ConcurrentTransactions,
+            SupportedOperation::Verify | SupportedOperation::VerifyAbortable => ErrorCode::TransactionAbortable,
+        });
+        outcomes.extend(self.unverified.iter().map(|batch| (batch.position, Err(self.reject(batch, overtaken)))));
+        outcomes
+    }
+
+    fn try_append(&mut self, mut batch: ValidBatch, guard: Option<&VerificationGuard>) -> Outcome {
+        let version = self.operation.version();
+        match batch.replica.append_transactional(&mut batch.bytes, batch.header, batch.acks, version, guard) {
+            Ok(appended) => Some(Ok(appended)),
+            Err(AppendError::Rejected(AppendRejection::Unverified)) => {
+                self.unverified.push(batch);
+                None
+            }
+            Err(error) => {
+                batch.on_rejected(error.error_code());
+                Some(Err(Rejection::Append(error)))
+            }
+        }
+    }
+
+    fn reject(&self, batch: &ValidBatch, error: VerificationError) -> Rejection {
+        let code = error.produce_error(self.operation);
+        batch.on_rejected(code);
+        Rejection::Unverified(code, error)
+    }
+}
+
+impl ValidBatch {
+    fn on_rejected(&self, error: ErrorCode) {
+        self.replica.traffic().failed_produces.add(1);
+        if error.is_retriable() {
+            self.replica.expect_retry(&self.header);
+        }
+    }
+}

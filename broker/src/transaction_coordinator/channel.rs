@@ -1,0 +1,199 @@
+//! Batched requests to other brokers: the transport of markers and verifications (Kafka's `InterBrokerSendThread`).
+//!
+//! A call is sent at once if the destination has a free connection. Calls that arrive while all of them are busy share
+//! the next request. Each destination has its own task and connections, which exist only while it gets calls, so a slow
+//! broker delays no other. The channel never retries.
+
+use crate::config::BrokerConfig;
+use client::{ClientError, Connection, ConnectionOptions};
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use metadata::image::Image;
+use protocol::{
+    ids::{BrokerEpoch, BrokerId},
+    messages::Request,
+};
+use runtime::{
+    sync::{Lock, mpsc, oneshot},
+    task, time,
+};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+
+/// The lock-order rank of the table of destinations. No lock is taken under it.
+const RANK: u8 = 90;
+/// The maximum number of connections to one broker. Each has one request in flight, because a broker responds in order.
+const CONNECTIONS_MAX: usize = 4;
+/// The number of partitions at which a request is full.
+const PARTITIONS_MAX: usize = 1_000;
+/// The timeout for connecting, and for a response.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the task and the connections of a destination outlive its last call.
+const IDLE_MAX: Duration = Duration::from_secs(30);
+
+/// The part of a request that concerns one transaction.
+pub(super) trait BatchedCall: Sized + Send + 'static {
+    /// The request that carries many calls.
+    type Request: Request<Response: Send> + Send + Sync;
+    /// Matches a call with its result. The calls of one request have distinct keys.
+    type Key: Ord + Send;
+    /// The part of the response that concerns one call.
+    type Result: Send;
+
+    fn key(&self) -> Self::Key;
+    fn partition_count(&self) -> usize;
+    fn request(calls: Vec<Self>) -> Self::Request;
+    fn results(response: <Self::Request as Request>::Response) -> impl Iterator<Item = (Self::Key, Self::Result)>;
+}
+
+/// A call and the channel for its result. Dropping it fails the call.
+type QueuedCall<C> = (C, oneshot::Sender<<C as BatchedCall>::Result>);
+
+/// The queue of the task that serves one registration of a broker.
+type Destination<C> = (BrokerEpoch, mpsc::UnboundedSender<QueuedCall<C>>);
+
+/// Sends calls of one type to the inter-broker listeners of other brokers.
+pub(super) struct BrokerChannel<C: BatchedCall> {
+    listener: String,
+    client_id: String,
+    destinations: Lock<BTreeMap<BrokerId, Destination<C>>>,
+}
+
+impl<C: BatchedCall> BrokerChannel<C> {
+    /// Creates a channel without tasks or connections. `purpose` is the suffix of its client id.
+    pub fn new(config: &BrokerConfig, purpose: &str) -> Self {
+        Self {
+            listener: config.inter_broker_listener.name.clone(),
+            client_id: format!("broker-{}-{purpose}", config.node_id),
+            destinations: Lock::new(RANK, BTreeMap::new()),
+        }
+    }
+
+    /// Sends `call` to a broker. Returns `None` if no result arrives, in which case the call may still take effect.
+    pub async fn call(&self, image: &Image, broker_id: BrokerId, call: C) -> Option<C::Result> {
+        let (sender, result) = oneshot::channel();
+        self.enqueue(image, broker_id, (call, sender))?;
+        result.await.ok()
+    }
+
+    fn enqueue(&self, image: &Image, broker_id: BrokerId, mut call: QueuedCall<C>) -> Option<()> {
+        let broker = image.broker(broker_id)?;
+        let endpoint = broker.listener(&self.listener)?;
+        let mut destinations = self.destinations.lock();
+        // A restarted broker may have another address, and never closed the connections of a host that lost power.
+        if let Some((_, queue)) = destinations.get(&broker_id).filter(|(epoch, _)| *epoch >= broker.epoch) {
+            match queue.send(call) {
+                Ok(()) => return Some(()),
+                Err(closed) => call = closed.0,
+            }
+        }
+        let (queue, calls) = mpsc::unbounded_channel();
+        queue.send(call).ok()?;
+        destinations.insert(broker_id, (broker.epoch, queue));
+        drop(destinations);
+        let options = ConnectionOptions {
+            client_id: self.client_id.clone(),
+            connect_timeout: TIMEOUT,
+            request_timeout: TIMEOUT,
+            ..ConnectionOptions::default()
+        };
+        task::spawn(send_calls(format!("{}:{}", endpoint.host, endpoint.port), options, calls));
+        Some(())
+    }
+}
+
+/// Serves one destination until it is idle or the channel is dropped.
+async fn send_calls<C: BatchedCall>(
+    address: String,
+    options: ConnectionOptions,
+    mut calls: mpsc::UnboundedReceiver<QueuedCall<C>>,
+) {
+    let (mut queue, mut free) = (VecDeque::new(), Vec::<Connection>::new());
+    let mut in_flight = FuturesUnordered::new();
+    let mut is_open = true;
+    loop {
+        queue.extend(std::iter::from_fn(|| calls.try_recv().ok()));
+        while in_flight.len() < CONNECTIONS_MAX && !queue.is_empty() {
+            let batch = take_batch(&mut queue);
+            if !batch.is_empty() {
+                free.retain(|connection| !connection.is_closed());
+                in_flight.push(exchange(&address, &options, free.pop(), batch));
+            }
+        }
+        let is_idle = in_flight.is_empty();
+        if is_idle && !is_open {
+            return;
+        }
+        runtime::select! {
+            Some(outcome) = in_flight.next() => match outcome {
+                Ok(connection) => free.push(connection),
+                Err(error) => tracing::debug!(client_id = options.client_id, %error, "inter-broker request failed"),
+            },
+            call = calls.recv(), if is_open => match call {
+                Some(call) => queue.push_back(call),
+                None => is_open = false,
+            },
+            () = async { time::sleep(IDLE_MAX).await }, if is_idle => calls.close(),
+        }
+    }
+}
+
+/// Removes the calls for one request from the front of the queue, and discards those whose caller has gone.
+fn take_batch<C: BatchedCall>(queue: &mut VecDeque<QueuedCall<C>>) -> BTreeMap<C::Key, QueuedCall<C>> {
+    let (mut batch, mut partitions) = (BTreeMap::new(), 0);
+    while partitions < PARTITIONS_MAX
+        && queue.front().is_some_and(|(call, _)| !batch.contains_key(&call.key()))
+        && let Some((call, sender)) = queue.pop_front()
+    {
+        if !sender.is_closed() {
+            partitions += call.partition_count();
+            batch.insert(call.key(), (call, sender));
+        }
+    }
+    batch
+}
+
+/// Sends one request, hands out its results, and returns the connection for reuse.
+async fn exchange<C: BatchedCall>(
+    address: &str,
+    options: &ConnectionOptions,
+    connection: Option<Connection>,
+    batch: BTreeMap<C::Key, QueuedCall<C>>,
+) -> Result<Connection, ClientError> {
+    let connection = match connection {
+        Some(connection) => connection,
+        None => Connection::connect(address, options.clone()).await?,
+    };
+    let (calls, mut senders): (Vec<C>, BTreeMap<_, _>) =
+        batch.into_iter().map(|(key, (call, sender))| (call, (key, sender))).unzip();
+    let response = connection.call(&C::request(calls)).await?;
+    for (key, result) in C::results(response) {
+        if let Some(sender) = senders.remove(&key) {
+            // The send fails only if the caller has gone.
+            let _ = sender.send(result);
+        }
+    }
+    Ok(connection)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+
+    #[test]
+    fn batch_skips_cancelled_calls_and_ends_at_repeated_key_or_when_full() {
+        let (mut queue, mut callers) = (VecDeque::new(), Vec::new());
+        for (producer_id, partitions) in [(1, 1), (2, 1), (3, 1), (1, PARTITIONS_MAX), (4, 1)] {
+            let topic = WritableTxnMarkerTopic::default().with_partition_indexes(vec![0; partitions]);
+            let marker = WritableTxnMarker::default().with_producer_id(producer_id.into()).with_topics(vec![topic]);
+            let (sender, caller) = oneshot::channel();
+            queue.push_back((marker, sender));
+            callers.push(caller);
+        }
+        callers.remove(1);
+        let batches = [(); 4].map(|()| take_batch(&mut queue).into_keys().map(|id| id.0).collect::<Vec<_>>());
+        assert_eq!(batches, [vec![1, 3], vec![1], vec![4], vec![]]);
+    }
+}

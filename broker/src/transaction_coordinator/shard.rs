@@ -1,0 +1,159 @@
+//! The transactional ids of one `__transaction_state` partition as a shard of the coordinator runtime: how they are
+//! loaded, and which of them have markers to write.
+//!
+//! A record that cannot be decoded is counted and skipped; it never prevents the coordinator from serving.
+
+use super::{
+    TransactionCoordinator,
+    completion::{Completion, DecisionSource, ShardAddress},
+    event::TransactionEvent,
+};
+use crate::coordinator::{CoordinatorShard, ShardContext, ShardEffects, ShardLoadError};
+use crate::partition::context::monotonic_now;
+use bytes::Bytes;
+use protocol::{
+    coordinator::{CoordinatorTime, Effects},
+    ids::{MonotonicMillis, Offset},
+    record_batch::{self, BatchHeader},
+    transaction::TRANSACTION_STATE_TOPIC,
+};
+use runtime::observe;
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    ops::Range,
+    sync::{Arc, Weak},
+};
+use transactions::{
+    record::{TransactionRecord, TransactionalId},
+    shard::{StoredTransactions, TransactionConfig, TransactionShard},
+};
+
+/// What all shards of one broker share.
+pub(super) struct TransactionShardConfig {
+    pub limits: TransactionConfig,
+    pub coordinator: Weak<TransactionCoordinator>,
+}
+
+/// The state and the counter of one replay.
+#[derive(Default)]
+pub(super) struct TransactionLoader {
+    stored: StoredTransactions,
+    skipped: u64,
+}
+
+/// The state machine of one partition, with a running [`Completion`] for each of its decided transactions.
+pub(super) struct HostedTransactions {
+    pub transactions: TransactionShard,
+    completions: BTreeMap<TransactionalId, Completion>,
+    address: ShardAddress,
+}
+
+impl HostedTransactions {
+    /// Returns a future that is ready when the decided transaction of `id`, if any, is complete, or the shard is
+    /// closed.
+    pub fn completed(&self, id: &str) -> impl Future<Output = ()> + use<> {
+        let ended = self.completions.get(id).map(Completion::ended);
+        async {
+            if let Some(ended) = ended {
+                ended.await;
+            }
+        }
+    }
+}
+
+impl CoordinatorShard for HostedTransactions {
+    const NAME: &'static str = "transaction coordinator";
+    const TOPIC: &'static str = TRANSACTION_STATE_TOPIC;
+
+    type Config = TransactionShardConfig;
+    type Loader = TransactionLoader;
+    type Record = TransactionRecord;
+    type Response = Infallible;
+
+    fn loader(_context: &ShardContext<Self>) -> TransactionLoader {
+        TransactionLoader::default()
+    }
+
+    fn load(loader: &mut TransactionLoader, _header: &BatchHeader, records: Vec<record_batch::Record>) {
+        for record_batch::Record { key, value, .. } in records {
+            match TransactionRecord::decode(key.as_deref().unwrap_or_default(), value.as_deref()) {
+                Ok(record) => record.replay(&mut loader.stored),
+                Err(error) => {
+                    tracing::debug!(%error, "transaction coordinator failed to decode a record");
+                    loader.skipped += 1;
+                }
+            }
+        }
+    }
+
+    fn on_loaded(
+        loader: TransactionLoader,
+        context: &ShardContext<Self>,
+        end: Offset,
+        clock: CoordinatorTime,
+    ) -> Result<(Self, Vec<TransactionRecord>), ShardLoadError> {
+        let TransactionLoader { stored, skipped } = loader;
+        let ShardContext { tp, leader_epoch, .. } = *context;
+        if skipped > 0 {
+            tracing::warn!(partition = %tp, skipped, "transaction coordinator skipped undecodable records");
+        }
+        tracing::debug!(partition = %tp, %leader_epoch, ids = stored.len(), "transaction coordinator finished loading");
+        observe::emit(|| TransactionEvent::Loaded {
+            partition: tp,
+            leader_epoch,
+            end,
+            stored: Arc::new(stored.clone()),
+        });
+        let address = ShardAddress { coordinator: context.config.coordinator.clone(), tp, leader_epoch };
+        let completions = stored
+            .iter()
+            .filter(|(_, metadata)| metadata.state.prepared().is_some())
+            .map(|(id, decided)| (id.clone(), Completion::start(&address, id, decided, DecisionSource::Loaded)))
+            .collect();
+        let transactions = TransactionShard::new(context.config.limits, stored, clock);
+        Ok((Self { transactions, completions, address }, Vec::new()))
+    }
+
+    fn encode(record: &TransactionRecord) -> (Bytes, Option<Bytes>) {
+        record.encode()
+    }
+
+    fn on_batch_appended(context: &ShardContext<Self>, offsets: Range<Offset>, records: &[TransactionRecord]) {
+        observe::emit(|| TransactionEvent::Written {
+            partition: context.tp,
+            leader_epoch: context.leader_epoch,
+            base_offset: offsets.start,
+            end: offsets.end,
+            records: records.into(),
+        });
+    }
+
+    fn apply(&mut self, record: &TransactionRecord) {
+        self.transactions.apply(record, monotonic_now());
+        let id = &record.id;
+        match record.metadata.as_ref().filter(|metadata| metadata.state.prepared().is_some()) {
+            // A loaded decision has its completion already when it is written again.
+            Some(decided) => {
+                let start = || Completion::start(&self.address, id, decided, DecisionSource::Appended);
+                self.completions.entry(id.clone()).or_insert_with(start);
+            }
+            None => drop(self.completions.remove(id)),
+        }
+    }
+
+    fn next_deadline(&self) -> Option<MonotonicMillis> {
+        self.transactions.next_deadline()
+    }
+
+    fn expire(&mut self, _context: &ShardContext<Self>, clock: CoordinatorTime) -> ShardEffects<Self> {
+        let records = self.transactions.expire(clock);
+        for TransactionRecord { id, metadata } in &records {
+            if let Some(aborted) = metadata {
+                let (transactional_id, timeout_ms) = (&**id, aborted.timeout_ms);
+                tracing::info!(transactional_id, timeout_ms, "transaction coordinator aborts a transaction: timed out");
+            }
+        }
+        Effects { records, responses: Vec::new() }
+    }
+}

@@ -1,0 +1,157 @@
+//! `gregor produce --transactional-id`: writes the input in one transaction, or in one for every N records.
+
+use super::ProduceArgs;
+use crate::{commands::duration, deliveries::DeliveryReporter, output::CliError};
+use client::{Producer, TransactionError};
+use protocol::ids::PartitionIndex;
+use runtime::{
+    sync::mpsc,
+    task::TerminationSignals,
+    time::{self, Instant},
+};
+use std::{
+    io::{self, BufRead},
+    num::NonZeroU64,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+/// The number of lines that are read ahead of the producer.
+const LINES_AHEAD: usize = 256;
+/// The wait for a signal at the end of the input. Ctrl-C also ends the program that writes to the pipe, and the
+/// truncated input must not be committed.
+const SIGNAL_WAIT: Duration = Duration::from_millis(50);
+
+/// The options of a transactional producer.
+#[derive(clap::Args)]
+pub struct TransactionalArgs {
+    /// Produce in a transaction, which commits at the end of the input and aborts on an error or Ctrl-C
+    #[arg(long, value_name = "ID", conflicts_with = "acks")]
+    pub transactional_id: Option<String>,
+    /// End the transaction and begin another after this many records
+    #[arg(long, value_name = "COUNT", requires = "transactional_id")]
+    transaction_records: Option<NonZeroU64>,
+    /// Fail if a transaction takes longer than this (transaction.timeout.ms)
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration, requires = "transactional_id")]
+    pub transaction_timeout: Duration,
+    /// Write the records, but abort each transaction instead of committing it
+    #[arg(long, requires = "transactional_id")]
+    abort: bool,
+}
+
+/// The input lines, and the state of their deliveries.
+struct TransactionWriter<'a> {
+    arguments: &'a ProduceArgs,
+    producer: &'a Producer,
+    lines: mpsc::Receiver<io::Result<Vec<u8>>>,
+    deliveries: DeliveryReporter<u64>,
+    has_failed: Arc<AtomicBool>,
+    /// The number of lines that were passed to the producer.
+    sent: u64,
+}
+
+/// Produces all input. An error names the lines that are committed.
+pub async fn produce(arguments: &ProduceArgs, producer: &Producer) -> Result<(), CliError> {
+    producer.init_transactions().await.map_err(|error| failure("cannot start a transaction", &error))?;
+    let mut signal = pin!(TerminationSignals::install()?.received());
+    let has_failed = Arc::new(AtomicBool::new(false));
+    let deliveries = arguments.report_deliveries(has_failed.clone());
+    let mut writer = TransactionWriter { arguments, producer, lines: read_lines()?, deliveries, has_failed, sent: 0 };
+    let result = loop {
+        let committed = if arguments.transactional.abort { 0 } else { writer.sent };
+        producer.begin_transaction()?;
+        let filled = runtime::select! {
+            () = &mut signal => Err(CliError::new("interrupted")),
+            filled = writer.fill() => filled,
+        };
+        match writer.end(filled).await {
+            Ok(true) => {}
+            Ok(false) => break Ok(()),
+            Err(error) if committed == 0 => break Err(error),
+            Err(error) => break Err(CliError::new(format!("{error}; lines 1 to {committed} are committed"))),
+        }
+    };
+    // After a fatal error, some deliveries complete only when the producer closes.
+    producer.close(Duration::ZERO).await;
+    result.and(writer.deliveries.finish().await)
+}
+
+impl TransactionWriter<'_> {
+    /// Writes the records of one transaction. Returns whether more input may follow.
+    async fn fill(&mut self) -> Result<bool, CliError> {
+        let ProduceArgs { topic, partition, transactional, .. } = self.arguments;
+        let timeout = transactional.transaction_timeout;
+        // The coordinator's timeout starts with the first record.
+        let mut deadline: Option<Instant> = None;
+        for _ in 0..transactional.transaction_records.map_or(u64::MAX, NonZeroU64::get) {
+            let line = runtime::select! {
+                () = time::sleep_until(deadline.unwrap_or_else(time::now)), if deadline.is_some() => {
+                    return Err(CliError::new(format!(
+                        "the transaction took longer than {timeout:?} (raise --transaction-timeout, or commit sooner \
+                         with --transaction-records)"
+                    )));
+                }
+                line = self.lines.recv() => line,
+            };
+            if self.has_failed.load(Ordering::Relaxed) {
+                return Err(CliError::new("a record was not delivered"));
+            }
+            let Some(line) = line else {
+                self.producer.flush().await;
+                time::sleep(SIGNAL_WAIT).await;
+                return Ok(false);
+            };
+            let record = self.arguments.record(&line?)?;
+            let delivery = self.producer.enqueue(topic, partition.map(PartitionIndex), record).await?;
+            deadline.get_or_insert_with(|| time::now() + timeout);
+            self.sent += 1;
+            self.deliveries.push(self.sent, delivery).await;
+        }
+        self.producer.flush().await;
+        Ok(true)
+    }
+
+    /// Ends the transaction that [`Self::fill`] has written, and passes on its result.
+    async fn end(&self, filled: Result<bool, CliError>) -> Result<bool, CliError> {
+        let cause = match filled {
+            Ok(has_more) if self.arguments.transactional.abort => {
+                let aborted = self.producer.abort_transaction().await;
+                return aborted.map(|()| has_more).map_err(|error| failure("cannot abort the transaction", &error));
+            }
+            Ok(has_more) => match self.producer.commit_transaction().await {
+                Ok(()) => return Ok(has_more),
+                Err(TransactionError::Abortable(cause)) => cause.into(),
+                Err(error) => return Err(failure("the outcome of the commit is unknown", &error)),
+            },
+            Err(cause) => cause,
+        };
+        // The abort fails the records that are not sent yet, which needs no report.
+        self.has_failed.store(true, Ordering::Relaxed);
+        Err(match self.producer.abort_transaction().await {
+            Ok(()) => CliError::new(format!("{cause}: the transaction is aborted")),
+            Err(error) => failure(&format!("{cause}: the transaction is not committed"), &error),
+        })
+    }
+}
+
+/// Describes an error without its advice to the caller of the producer.
+fn failure(context: &str, error: &TransactionError) -> CliError {
+    CliError::new(match error {
+        TransactionError::Retriable(cause) | TransactionError::Abortable(cause) | TransactionError::Fatal(cause) => {
+            format!("{context}: {cause}")
+        }
+        TransactionError::Misuse(cause) => format!("{context}: {cause}"),
+    })
+}
+
+/// Reads standard input on a thread that does not delay the exit of the process.
+fn read_lines() -> io::Result<mpsc::Receiver<io::Result<Vec<u8>>>> {
+    let (sender, lines) = mpsc::channel(LINES_AHEAD);
+    let read = move || io::stdin().lock().split(b'\n').try_for_each(|line| sender.blocking_send(line));
+    std::thread::Builder::new().name("stdin".to_owned()).spawn(read)?;
+    Ok(lines)
+}

@@ -1,0 +1,38 @@
+//! Delays that the simulator injects into a connection. Outside a simulation there are none.
+
+use super::Shared;
+use bytes::{Bytes, BytesMut};
+use protocol::frame::response_correlation_id;
+use runtime::hold::{HoldPoint, injected_delay};
+use runtime::{net::Stream, rand, task, time};
+use std::{io, time::Duration};
+
+/// While the requests of an API are late, one in this many is. The others pass, so that a retry can overtake it.
+const LATE_ONE_IN: u64 = 4;
+
+impl Shared {
+    /// Returns the delay that the simulator injects for this response, if any.
+    pub(super) fn response_delay(&self, frame: &Bytes) -> Option<Duration> {
+        injected_delay(HoldPoint::Inbound, || {
+            let correlation_id = response_correlation_id(frame).ok()?;
+            self.state.lock().waiting.get(&correlation_id).map(|(key, _)| *key)
+        })
+    }
+
+    /// Returns whether the simulator delivers this request late. If so, the caller must close the connection.
+    pub(super) fn sends_late(&self, key: i16, frame: &Bytes) -> bool {
+        let delay_max = injected_delay(HoldPoint::Abandoned, || Some(key));
+        let Some(delay_max) = delay_max.filter(|_| rand::range(0..LATE_ONE_IN) == 0) else { return false };
+        let delay = Duration::from_millis(rand::range(0..delay_max.as_millis() as u64 + 1));
+        drop(task::spawn(send_late(self.address.clone(), frame.clone(), delay)));
+        true
+    }
+}
+
+/// Connects at once, so that the request reaches only the process that it was meant for, and sends it after `delay`.
+async fn send_late(address: String, frame: Bytes, delay: Duration) -> io::Result<usize> {
+    let mut stream = Stream::connect(&address).await?;
+    time::sleep(delay).await;
+    stream.send(&frame, &[]).await?;
+    stream.read(&mut BytesMut::with_capacity(1)).await
+}

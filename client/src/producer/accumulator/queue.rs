@@ -1,0 +1,201 @@
+//! Pure. The incomplete batches of one partition: their order, their sequence numbers, and what blocks the next one.
+
+use super::AccumulatorConfig;
+use crate::cluster::Leader;
+use crate::producer::batch::ProducerBatch;
+use crate::producer::outcome::{AttemptFailure, RetryAction};
+use crate::producer::sequence::{PartitionSequences, ProducerIdState, SequenceReset, SequenceStamp};
+use protocol::ids::{MonotonicMillis, TopicId};
+use std::collections::BTreeMap;
+
+#[derive(Debug)]
+pub(super) struct Queue<T> {
+    /// The batches in record order. An in-flight batch keeps its slot.
+    pub(super) slots: BTreeMap<u64, Slot<T>>,
+    pub(super) in_flight: usize,
+    pub(super) sequences: Option<PartitionSequences>,
+    /// The topic id of the newest open route.
+    pub(super) topic_id: TopicId,
+    /// The newest `topic_id` that was not zero.
+    last_known_topic_id: TopicId,
+}
+
+#[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "few batches are in flight, and a box would cost an allocation for each")]
+pub(super) enum Slot<T> {
+    Waiting(ProducerBatch<T>),
+    InFlight(Option<SequenceStamp>),
+}
+
+/// The condition that blocks a partition's next batch.
+pub(super) enum BlockedBy {
+    /// The batch can be sent.
+    None,
+    /// The batch waits for a response to an in-flight request.
+    Response,
+    /// The batch waits for a leader or a connection.
+    LeaderRoute,
+    /// The batch waits for a producer id.
+    ProducerId,
+    /// The batch waits for its linger time or retry backoff.
+    Until(MonotonicMillis),
+}
+
+/// The decision for a batch after a failed attempt.
+pub(super) enum Verdict {
+    Retry,
+    RetryAfterPredecessors,
+    Fail,
+}
+
+impl<T> Queue<T> {
+    pub(super) fn new() -> Self {
+        Self {
+            slots: BTreeMap::new(),
+            in_flight: 0,
+            sequences: None,
+            topic_id: TopicId::ZERO,
+            last_known_topic_id: TopicId::ZERO,
+        }
+    }
+
+    /// Addresses future batches to `topic_id`. Returns true if the topic was recreated and sequences must be reset.
+    ///
+    /// An empty partition accepts only sequence zero (KAFKA-15591). The producer id changes too: a cluster that lost
+    /// all data reissues it, and the leader would drop one producer's batches as duplicates of the other's.
+    pub(super) fn set_topic_id(&mut self, topic_id: TopicId) -> bool {
+        self.topic_id = topic_id;
+        if topic_id == TopicId::ZERO {
+            return false;
+        }
+        let before = std::mem::replace(&mut self.last_known_topic_id, topic_id);
+        let is_recreated = before != topic_id && before != TopicId::ZERO;
+        let Some(sequences) = self.sequences.as_mut().filter(|_| is_recreated) else { return false };
+        sequences.request_reset(SequenceReset::NewProducerId);
+        true
+    }
+
+    pub(super) fn first_waiting(&self) -> Option<&ProducerBatch<T>> {
+        self.slots.values().find_map(|slot| match slot {
+            Slot::Waiting(batch) => Some(batch),
+            Slot::InFlight(_) => None,
+        })
+    }
+
+    /// Returns the stamp of the oldest incomplete batch, if it has one.
+    fn oldest_stamp(&self) -> Option<SequenceStamp> {
+        self.slots.values().next().and_then(|slot| match slot {
+            Slot::Waiting(batch) => batch.stamp,
+            Slot::InFlight(stamp) => *stamp,
+        })
+    }
+
+    /// Returns the condition that blocks the first waiting batch from being sent to `leader`.
+    pub(super) fn blocked_by(
+        &self,
+        config: &AccumulatorConfig,
+        id_state: &ProducerIdState,
+        flushing: bool,
+        leader: Leader,
+        now: MonotonicMillis,
+    ) -> BlockedBy {
+        let batch = self.first_waiting().expect("the queue has a waiting batch");
+        if self.sequences.as_ref().is_some_and(|sequences| sequences.reset().is_some()) {
+            // A reset waits for the in-flight batches. If there are none, it is waiting for a producer id.
+            return if self.in_flight > 0 { BlockedBy::Response } else { BlockedBy::ProducerId };
+        }
+        if batch.attempts > 0 {
+            let is_newer_leader = leader.leader_epoch > batch.leader_epoch;
+            if now < batch.retry_at && !is_newer_leader {
+                return BlockedBy::Until(batch.retry_at);
+            }
+            if batch.stamp.is_some() && self.in_flight > 0 {
+                return BlockedBy::Response;
+            }
+        } else {
+            let is_full = batch.sealed || batch.bytes >= config.batch_bytes;
+            let lingers_until = batch.created.plus(config.linger_ms);
+            if !is_full && !flushing && now < lingers_until {
+                return BlockedBy::Until(lingers_until);
+            }
+        }
+        let has_room = match &self.sequences {
+            Some(sequences) => {
+                batch.stamp.is_some() || sequences.has_capacity(self.oldest_stamp(), config.in_flight_max as u64)
+            }
+            None if config.idempotent && id_state.newest().is_none() => return BlockedBy::ProducerId,
+            None => self.in_flight < config.in_flight_max,
+        };
+        if has_room { BlockedBy::None } else { BlockedBy::Response }
+    }
+
+    /// Takes the first waiting batch for sending to `leader`, and marks its slot as in flight.
+    pub(super) fn take(
+        &mut self,
+        config: &AccumulatorConfig,
+        id_state: &ProducerIdState,
+        leader: Leader,
+    ) -> ProducerBatch<T> {
+        let id = self.first_waiting().expect("the queue has a waiting batch").id;
+        let Some(Slot::Waiting(mut batch)) = self.slots.remove(&id) else {
+            unreachable!("the slot holds a waiting batch")
+        };
+        if config.idempotent {
+            let identity = id_state.newest();
+            let sequences = self.sequences.get_or_insert_with(|| {
+                PartitionSequences::new(identity.expect("the first batch waits for a producer id"))
+            });
+            if batch.stamp.is_none() {
+                batch.stamp = Some(sequences.stamp(batch.record_count()));
+            }
+        }
+        batch.sealed = true;
+        batch.attempts += 1;
+        batch.sent_behind = self.in_flight > 0;
+        batch.leader_epoch = leader.leader_epoch;
+        batch.addressed = self.topic_id;
+        self.in_flight += 1;
+        self.slots.insert(id, Slot::InFlight(batch.stamp));
+        batch
+    }
+
+    /// Decides whether to retry a batch after a failed attempt. A real sequence gap requests a sequence reset.
+    pub(super) fn verdict(
+        &mut self,
+        config: &AccumulatorConfig,
+        batch: &ProducerBatch<T>,
+        failure: &AttemptFailure,
+    ) -> Verdict {
+        let reset = match failure.action {
+            RetryAction::Retry => return Verdict::Retry,
+            RetryAction::SequenceGap | RetryAction::Fenced if batch.stamp.is_none() => return Verdict::Fail,
+            RetryAction::Fail => return Verdict::Fail,
+            RetryAction::SequenceGap if batch.sent_behind => return Verdict::RetryAfterPredecessors,
+            RetryAction::SequenceGap => SequenceReset::BumpEpoch,
+            RetryAction::Fenced => SequenceReset::NewProducerId,
+        };
+        if let Some(sequences) = &mut self.sequences {
+            sequences.request_reset(reset);
+        }
+        // The reset either retries the batch with new sequences, or fails it if it may have been appended. A
+        // transaction cannot change its epoch, and must be aborted.
+        if config.transactional { Verdict::Fail } else { Verdict::Retry }
+    }
+
+    pub(super) fn pending_reset(&self) -> Option<(&PartitionSequences, SequenceReset)> {
+        let sequences = self.sequences.as_ref().filter(|_| self.in_flight == 0)?;
+        Some((sequences, sequences.reset()?))
+    }
+
+    pub(super) fn take_waiting(&mut self, predicate: impl Fn(&ProducerBatch<T>) -> bool) -> Vec<ProducerBatch<T>> {
+        let wanted = |slot: &Slot<T>| matches!(slot, Slot::Waiting(batch) if predicate(batch));
+        let ids: Vec<u64> = self.slots.iter().filter(|(_, slot)| wanted(slot)).map(|(id, _)| *id).collect();
+        let taken = ids.into_iter().filter_map(|id| self.slots.remove(&id));
+        taken
+            .filter_map(|slot| match slot {
+                Slot::Waiting(batch) => Some(batch),
+                Slot::InFlight(_) => None,
+            })
+            .collect()
+    }
+}

@@ -1,0 +1,28 @@
+//! Pure. Repeatable reads with `read_committed`: a consumer that reads a partition from its beginning passes over no
+//! record that another such consumer receives, before or after it, unless the record was removed in between. A wrong
+//! entry in one replica's transaction index, or one marker too few after compaction, violates this.
+
+use super::transaction_property::TransactionProperty;
+use crate::transaction_history::AnomalyKind;
+
+/// Detects records that only some `read_committed` consumers receive.
+pub const INVARIANT: TransactionProperty = TransactionProperty {
+    name: "committed_records_are_not_skipped",
+    description: "29: all consumers with read_committed receive the same records",
+    forbids: &[AnomalyKind::SkippedRecord],
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transaction_history::fixture::Script;
+
+    #[test]
+    fn check_fails_when_consumers_disagree_in_either_order() {
+        let written = || Script::new().init(1).begin(1).send(1, 0).commit(1).begin(1).send(1, 2).commit(1);
+        assert!(written().read(8, 0).read(8, 2).read(9, 0).read(9, 2).check(INVARIANT).is_ok());
+        assert!(written().read(8, 0).read(9, 2).check(INVARIANT).is_err());
+        assert!(written().read(9, 2).read(8, 0).check(INVARIANT).is_err());
+        assert!(written().read(8, 0).join(9).read(9, 2).check(INVARIANT).is_ok(), "a member resumes at an offset");
+    }
+}

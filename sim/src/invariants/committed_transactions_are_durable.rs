@@ -1,0 +1,44 @@
+//! Pure. Commit durability: once a commit has succeeded, `read_committed` consumers receive every record of the
+//! transaction, unless retention, compaction or a deletion removed it first (KIP-98).
+
+use super::transaction_property::TransactionProperty;
+use crate::transaction_history::AnomalyKind;
+
+/// Detects records of committed transactions that the final read does not return.
+pub const INVARIANT: TransactionProperty = TransactionProperty {
+    name: "committed_transactions_are_durable",
+    description: "44: all records of a transaction whose commit succeeded become visible",
+    forbids: &[AnomalyKind::LostCommit],
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::{
+        RunEnd,
+        fixture::{Fixture, orders},
+    };
+    use crate::transaction_history::fixture::Script;
+    use protocol::ids::Offset;
+    use storage::event::LogEvent;
+
+    fn committed() -> Script {
+        Script::new().init(1).begin(1).send(1, 0).send(1, 1).commit(1)
+    }
+
+    #[test]
+    fn check_fails_when_committed_record_is_never_read() {
+        assert!(committed().read(9, 0).read(9, 1).final_read().check(INVARIANT).is_ok());
+        assert!(committed().read(9, 1).final_read().check(INVARIANT).is_err());
+        assert!(committed().final_read().check(INVARIANT).is_err());
+    }
+
+    #[test]
+    fn check_allows_deleted_records_to_be_missing() {
+        let deleted_below = |to| {
+            let deleted = LogEvent::StartAdvanced { partition: orders(), to: Offset(to), kept_bytes: 0 };
+            committed().final_read().play(Fixture::new(INVARIANT).cluster()).log(1, deleted).end(&RunEnd::default())
+        };
+        assert!(deleted_below(2).is_ok() && deleted_below(1).is_err());
+    }
+}

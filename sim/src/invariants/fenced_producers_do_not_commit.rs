@@ -1,0 +1,39 @@
+//! Pure. Zombie fencing: once `init_transactions` has succeeded, no earlier producer of that transactional id commits a
+//! transaction (KIP-98).
+//!
+//! Exemption: a transaction without records and offsets, which a producer commits without a request.
+
+use super::transaction_property::TransactionProperty;
+use crate::transaction_history::AnomalyKind;
+
+/// Detects commits that were invoked after the producer was fenced, and took effect.
+pub const INVARIANT: TransactionProperty = TransactionProperty {
+    name: "fenced_producers_do_not_commit",
+    description: "50: a producer commits nothing after a later one was initialized with its transactional id",
+    forbids: &[AnomalyKind::FencedCommit],
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transaction_history::fixture::Script;
+
+    fn first() -> Script {
+        Script::new().init_as(1, "a", (7, 0)).begin(1)
+    }
+
+    #[test]
+    fn check_fails_when_zombie_commits() {
+        let zombie = |successor| first().send(1, 0).init_as(2, "a", successor);
+        assert!(zombie((7, 1)).commit(1).check(INVARIANT).is_err());
+        assert!(zombie((8, 0)).commit(1).check(INVARIANT).is_err());
+        assert!(zombie((7, 1)).invoke_commit(1).check(INVARIANT).is_ok());
+        assert!(zombie((7, 1)).invoke_commit(1).read(9, 0).check(INVARIANT).is_err());
+    }
+
+    #[test]
+    fn check_allows_concurrent_commit_and_empty_commit() {
+        assert!(first().send(1, 0).invoke_commit(1).init_as(2, "a", (7, 1)).read(9, 0).check(INVARIANT).is_ok());
+        assert!(first().init_as(2, "a", (7, 1)).commit(1).check(INVARIANT).is_ok());
+    }
+}

@@ -1,0 +1,50 @@
+//! Pure. Once a transaction is committed or one of its records was read, a fetch of stable offsets returns the offsets
+//! of that transaction or newer ones. An ordinary commit that follows pending offsets stays the newer one when the
+//! transaction ends (KIP-447).
+//!
+//! Exemption: an offset that the coordinator deleted after the commit was invoked, which `active_offsets_do_not_expire`
+//! checks.
+
+use super::transaction_property::TransactionProperty;
+use crate::transaction_history::AnomalyKind;
+
+/// Detects offset fetches that return less than a committed offset.
+pub const INVARIANT: TransactionProperty = TransactionProperty {
+    name: "group_offsets_advance",
+    description: "43, 57: a group offset that was committed in or during a transaction is never older later",
+    forbids: &[AnomalyKind::StaleOffset],
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transaction_history::fixture::Script;
+    use crate::{event::TransactionAction, invariants::fixture::orders_name};
+    use protocol::ids::Offset;
+
+    /// Returns a history in which offset 5 is committed and offset 6 is pending.
+    fn pending() -> Script {
+        Script::new().init(1).begin(1).send_offset(1, 5).commit(1).begin(1).send(1, 0).send_offset(1, 6)
+    }
+
+    fn fetch(script: Script, fetched: Option<(i64, u32)>) -> Result<(), String> {
+        script.invoke_fetch().fetched(fetched).check(INVARIANT)
+    }
+
+    #[test]
+    fn check_fails_when_fetch_misses_offset_of_visible_transaction() {
+        assert!(fetch(pending().commit(1), Some((6, 1))).is_ok());
+        assert!(fetch(pending().commit(1), Some((5, 0))).is_err());
+        assert!(fetch(pending().abort(1), None).is_err());
+        assert!(fetch(pending().invoke_commit(1), Some((5, 0))).is_ok());
+        assert!(fetch(pending().invoke_commit(1).read(9, 0), Some((5, 0))).is_err());
+        assert!(pending().invoke_fetch().commit(1).fetched(Some((5, 0))).check(INVARIANT).is_ok());
+    }
+
+    #[test]
+    fn check_fails_when_transaction_replaces_later_ordinary_commit() {
+        let offsets = [(orders_name(), Offset(7))].into();
+        let overwritten = pending().act(1, TransactionAction::OffsetsOverwritten { group: "readers".into(), offsets });
+        assert!(fetch(overwritten.commit(1), Some((6, 1))).is_err());
+    }
+}

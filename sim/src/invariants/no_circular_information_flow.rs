@@ -1,0 +1,30 @@
+//! Pure. G1c: transactions do not read each other's records in a cycle. Only write-read edges count, because Kafka lets
+//! the writes of concurrent transactions interleave (Jepsen, `kafka.clj`). Every such cycle includes a read of an open
+//! transaction, which `only_committed_transactions_are_read` reports at once; this check names the whole cycle.
+
+use super::transaction_property::TransactionProperty;
+use crate::transaction_history::AnomalyKind;
+
+/// Detects cycles of transactions that read from each other.
+pub const INVARIANT: TransactionProperty = TransactionProperty {
+    name: "no_circular_information_flow",
+    description: "51: transactions do not read from each other in a cycle",
+    forbids: &[AnomalyKind::CircularInformationFlow],
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transaction_history::fixture::Script;
+
+    #[test]
+    fn check_fails_with_shortest_cycle() {
+        let open = |script: Script, client| script.init(client).begin(client).send(client, i64::from(client));
+        let chain = || (1..=3).fold(Script::new(), open).read(1, 2).read(2, 3);
+        assert!(chain().read(1, 3).check(INVARIANT).is_ok());
+        let cycle = chain().read(3, 1).check(INVARIANT).expect_err("the reads form a cycle");
+        assert!(cycle.starts_with("T1.0 read from T2.0, which read from T3.0, which read from T1.0;"), "{cycle}");
+        let cycle = chain().read(1, 3).read(3, 1).check(INVARIANT).expect_err("the reads form a cycle");
+        assert!(cycle.starts_with("T1.0 read from T3.0, which read from T1.0;"), "{cycle}");
+    }
+}

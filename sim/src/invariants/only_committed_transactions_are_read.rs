@@ -1,0 +1,44 @@
+//! Pure. No aborted read and no dirty read: neither a `read_committed` consumer nor a fetch of stable offsets returns
+//! anything of a transaction that its producer has not committed. This includes the consumer of the producer's own
+//! client (KIP-98, KIP-447; Adya's G1a).
+
+use super::transaction_property::TransactionProperty;
+use crate::transaction_history::AnomalyKind;
+
+/// Detects reads of aborted and of open transactions.
+pub const INVARIANT: TransactionProperty = TransactionProperty {
+    name: "only_committed_transactions_are_read",
+    description: "44, 45: read_committed never returns a record or offset of an aborted or open transaction",
+    forbids: &[AnomalyKind::AbortedRead, AnomalyKind::UndecidedRead],
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::event::TransactionAction;
+    use crate::transaction_history::fixture::Script;
+
+    fn open() -> Script {
+        Script::new().init(1).begin(1).send(1, 0).send_offset(1, 5)
+    }
+
+    #[test]
+    fn check_fails_when_record_is_read_before_commit_or_after_abort() {
+        assert!(open().invoke_commit(1).read(9, 0).check(INVARIANT).is_ok());
+        assert!(open().read(1, 0).commit(1).check(INVARIANT).is_err());
+        assert!(open().abort(1).read(9, 0).check(INVARIANT).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_commit_is_rejected_after_record_was_read() {
+        let rejected = TransactionAction::CommitRejected { error: "timed out".into() };
+        assert!(open().invoke_commit(1).read(9, 0).act(1, rejected).check(INVARIANT).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_pending_or_aborted_offset_is_fetched() {
+        let fetch = |script: Script| script.invoke_fetch().fetched(Some((5, 0))).check(INVARIANT);
+        assert!(fetch(open().commit(1)).is_ok());
+        assert!(fetch(open()).is_err() && fetch(open().abort(1)).is_err());
+    }
+}

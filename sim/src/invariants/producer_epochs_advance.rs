@@ -1,0 +1,35 @@
+//! Pure. Producer identities as clients see them: a producer id belongs to one transactional id, and each of its epochs
+//! to one producer. An epoch is never negative, never decreases, and increases with every `init_transactions` (KIP-98,
+//! KIP-360).
+
+use super::transaction_property::TransactionProperty;
+use crate::transaction_history::AnomalyKind;
+
+/// Detects producer ids and epochs that are reused, negative or decreasing.
+pub const INVARIANT: TransactionProperty = TransactionProperty {
+    name: "producer_epochs_advance",
+    description: "41: no two producers get the same id and epoch, and an epoch is never negative and never decreases",
+    forbids: &[AnomalyKind::InvalidProducerEpoch],
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transaction_history::fixture::Script;
+
+    #[test]
+    fn check_fails_when_successor_gets_used_or_invalid_identity() {
+        let second = |id, producer| Script::new().init_as(1, "a", (7, 3)).init_as(2, id, producer).check(INVARIANT);
+        assert!(second("a", (7, 4)).is_ok() && second("a", (8, 0)).is_ok() && second("b", (8, 0)).is_ok());
+        for (id, producer) in [("a", (7, 3)), ("a", (7, 2)), ("b", (7, 4)), ("a", (8, i16::MIN))] {
+            assert!(second(id, producer).is_err(), "{id} {producer:?}");
+        }
+    }
+
+    #[test]
+    fn check_fails_when_epoch_decreases_between_transactions() {
+        let next = |epoch| Script::new().init_as(1, "a", (7, 3)).begin(1).commit(1).epoch(1, epoch).begin(1);
+        assert!(next(3).check(INVARIANT).is_ok() && next(4).check(INVARIANT).is_ok());
+        assert!(next(2).check(INVARIANT).is_err());
+    }
+}

@@ -1,0 +1,36 @@
+//! Pure. Atomicity: if a producer never learns the result of its commit, `read_committed` consumers still see all of
+//! the transaction or none of it (KIP-98; a torn transaction in Jepsen's analyses). A record or a group offset that is
+//! visible obliges all records to be. `group_offsets_advance` checks the other direction.
+
+use super::transaction_property::TransactionProperty;
+use crate::transaction_history::AnomalyKind;
+
+/// Detects transactions of which only a part is visible.
+pub const INVARIANT: TransactionProperty = TransactionProperty {
+    name: "transactions_are_atomic",
+    description: "43: a consumer with read_committed sees all records and offsets of a transaction, or none",
+    forbids: &[AnomalyKind::TornTransaction],
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transaction_history::fixture::Script;
+
+    fn unknown() -> Script {
+        Script::new().init(1).begin(1).send(1, 0).send(1, 1).send_offset(1, 5).invoke_commit(1)
+    }
+
+    #[test]
+    fn check_fails_when_only_some_records_are_visible() {
+        assert!(unknown().final_read().check(INVARIANT).is_ok());
+        assert!(unknown().read(9, 0).read(9, 1).final_read().check(INVARIANT).is_ok());
+        assert!(unknown().read(9, 0).final_read().check(INVARIANT).is_err());
+        assert!(unknown().read(9, 0).check(INVARIANT).is_ok(), "the run ended before the final read");
+    }
+
+    #[test]
+    fn check_fails_when_only_offsets_are_visible() {
+        assert!(unknown().invoke_fetch().fetched(Some((5, 0))).final_read().check(INVARIANT).is_err());
+    }
+}

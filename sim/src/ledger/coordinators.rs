@@ -1,0 +1,120 @@
+//! Pure. The contents of `__transaction_state`: every batch that a transaction coordinator has appended, and the state
+//! of each transactional id according to the committed ones.
+
+use super::{Batch, CommittedLog, Ledger};
+use broker::transaction_coordinator::event::TransactionEvent;
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+use transactions::{
+    metadata::{TransactionMetadata, TransactionState},
+    record::{TransactionRecord, TransactionalId},
+};
+
+/// A committed change to the state of one transactional id.
+#[derive(Clone, Debug)]
+pub struct TransactionTransition {
+    /// The transactional id.
+    pub id: TransactionalId,
+    /// The partition of `__transaction_state` that has the record.
+    pub partition: TopicPartition,
+    /// The previous state, or `None` if the id was unknown.
+    pub before: Option<Arc<TransactionMetadata>>,
+    /// The new state, or `None` if the id expired.
+    pub after: Option<Arc<TransactionMetadata>>,
+}
+
+/// The records of all partitions of `__transaction_state`.
+#[derive(Clone, Debug, Default)]
+pub struct TransactionLogs {
+    /// The transitions that the latest event committed.
+    pub newly_committed: Vec<TransactionTransition>,
+    /// The broker that appended the latest record.
+    pub last_writer: Option<BrokerId>,
+    /// Whether a batch with unknown contents was committed: a write that failed may be in the log, although its
+    /// broker never reported it. The state of the transactional ids is unknown from then on.
+    pub is_incomplete: bool,
+    /// The number of records that were appended with each state.
+    counts: BTreeMap<TransactionState, u64>,
+    /// Every batch that was ever appended, by partition, leader epoch and base offset.
+    appended: BTreeMap<(TopicPartition, LeaderEpoch, Offset), Arc<[TransactionRecord]>>,
+    /// The offset up to which each partition's committed log has been applied to `stored`.
+    applied: BTreeMap<TopicPartition, Offset>,
+    /// The partitions that have had a failed write.
+    pub(super) failed: BTreeSet<TopicPartition>,
+    stored: BTreeMap<TransactionalId, Arc<TransactionMetadata>>,
+    /// The transactional id that last had each producer id.
+    owners: BTreeMap<ProducerId, TransactionalId>,
+}
+
+impl TransactionLogs {
+    /// Returns the records of a batch in a partition of `__transaction_state`, if a coordinator reported them.
+    pub fn written(&self, tp: TopicPartition, batch: &Batch) -> Option<&[TransactionRecord]> {
+        self.appended.get(&(tp, batch.leader_epoch, batch.base_offset)).map(AsRef::as_ref)
+    }
+
+    /// Returns the number of records with this state that coordinators have appended.
+    pub fn count(&self, state: TransactionState) -> u64 {
+        self.counts.get(&state).copied().unwrap_or(0)
+    }
+
+    /// Returns the committed state of the transactional id that currently has this producer id.
+    pub fn of_producer(&self, producer_id: ProducerId) -> Option<&TransactionMetadata> {
+        let metadata = self.stored.get(self.owners.get(&producer_id)?)?;
+        (metadata.producer.id == producer_id).then_some(metadata)
+    }
+
+    /// Applies the records that a partition has committed since the last call. A sole replica commits a batch before
+    /// its coordinator reports the records.
+    pub(super) fn apply_committed(&mut self, tp: TopicPartition, committed: &CommittedLog) {
+        let Some(applied) = self.applied.get_mut(&tp) else { return };
+        for batch in committed.log.between(*applied, committed.log.end()) {
+            let Some(records) = self.appended.get(&(tp, batch.leader_epoch, batch.base_offset)) else {
+                self.is_incomplete |= self.failed.contains(&tp);
+                return;
+            };
+            *applied = batch.end();
+            for TransactionRecord { id, metadata } in records.iter().cloned() {
+                self.owners.extend(metadata.as_ref().map(|metadata| (metadata.producer.id, id.clone())));
+                let before = match metadata.clone() {
+                    Some(metadata) => self.stored.insert(id.clone(), metadata),
+                    None => self.stored.remove(&id),
+                };
+                self.newly_committed.push(TransactionTransition { id, partition: tp, before, after: metadata });
+            }
+        }
+    }
+}
+
+/// Returns whether a transaction has begun and is not complete.
+pub fn is_in_progress(metadata: &TransactionMetadata) -> bool {
+    matches!(
+        metadata.state,
+        TransactionState::Ongoing | TransactionState::PrepareCommit | TransactionState::PrepareAbort
+    )
+}
+
+impl Ledger {
+    pub(super) fn coordinator_event(&mut self, broker: BrokerId, event: &TransactionEvent) {
+        let TransactionEvent::Written { partition, leader_epoch, base_offset, records, .. } = event else { return };
+        let logs = &mut self.transactions;
+        logs.last_writer = Some(broker);
+        for metadata in records.iter().filter_map(|record| record.metadata.as_ref()) {
+            *logs.counts.entry(metadata.state).or_default() += 1;
+        }
+        logs.appended.insert((*partition, *leader_epoch, *base_offset), records.clone());
+        logs.applied.entry(*partition).or_default();
+        if let Some(committed) = self.committed.get(partition) {
+            logs.apply_committed(*partition, committed);
+        }
+    }
+
+    /// Returns whether a transaction is in progress, in a partition or at a coordinator.
+    pub fn has_transactions_in_progress(&self) -> bool {
+        let logs = &self.transactions;
+        self.open_transactions().next().is_some()
+            || !logs.is_incomplete && logs.stored.values().any(|metadata| is_in_progress(metadata))
+    }
+}

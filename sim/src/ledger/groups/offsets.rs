@@ -1,0 +1,129 @@
+//! Pure. What the log of a group coordinator says about committed and pending offsets.
+//!
+//! This is a second statement of the rule, independent of the `groups` crate: read the log backwards, and the first
+//! record that is neither aborted nor in an open transaction is the committed offset. Compaction keeps the same record.
+
+use super::{BatchContents, GroupBatch};
+use crate::ledger::Ledger;
+use groups::record::{CommittedOffset, Record};
+use protocol::{
+    ids::{BrokerId, Offset, ProducerId, TopicPartition},
+    transaction::TransactionResult,
+};
+use std::collections::BTreeMap;
+
+/// A group's offset for one partition, according to a log.
+#[derive(Debug)]
+pub struct LoggedOffset<'a> {
+    /// The offset that is in effect.
+    pub committed: Option<&'a CommittedOffset>,
+    /// The producer of an open transaction that has a later offset, for a topic that still exists.
+    pub pending: Option<ProducerId>,
+}
+
+/// Returns whether two records are offsets with the same key.
+fn has_same_key(one: &Record, other: &Record) -> bool {
+    match (one, other) {
+        (Record::Offset { group, topic, partition, .. }, Record::Offset { group: g, topic: t, partition: p, .. }) => {
+            (partition, topic, group) == (p, t, g)
+        }
+        _ => false,
+    }
+}
+
+/// Returns the records of these batches that are not aborted, from last to first. Each comes with its producer, if it
+/// is transactional, and with whether its transaction is open. `None` stands for a batch whose contents are unknown.
+fn latest_first<'a>(
+    batches: impl DoubleEndedIterator<Item = Option<&'a BatchContents>>,
+) -> impl Iterator<Item = Option<(&'a Record, Option<ProducerId>, bool)>> {
+    let mut next_markers = BTreeMap::new();
+    batches.rev().flat_map(move |contents| {
+        let (records, producer, is_open): (&[Record], _, _) = match contents {
+            Some(BatchContents::Plain(records)) => (records, None, false),
+            Some(BatchContents::Transactional(producer, records)) => match next_markers.get(producer) {
+                Some(TransactionResult::Abort) => (&[], None, false),
+                result => (records, Some(*producer), result.is_none()),
+            },
+            Some(BatchContents::Marker(producer, result)) => {
+                next_markers.insert(*producer, *result);
+                (&[], None, false)
+            }
+            None => (&[], None, false),
+        };
+        let known = records.iter().rev().map(move |record| Some((record, producer, is_open)));
+        known.chain(contents.is_none().then_some(None))
+    })
+}
+
+/// Returns the records of a producer's open transaction that take effect if a commit marker follows `batches`.
+pub(super) fn taking_effect(batches: &[GroupBatch], producer: ProducerId) -> Vec<Record> {
+    let is_marker = |batch: &GroupBatch| matches!(batch.contents, BatchContents::Marker(id, _) if id == producer);
+    let start = batches.iter().rposition(is_marker).map_or(0, |previous| previous + 1);
+    let (mut later, mut effective) = (Vec::<&Record>::new(), Vec::new());
+    for (record, writer, is_open) in latest_first(batches[start..].iter().map(|batch| Some(&batch.contents))).flatten()
+    {
+        let is_own = writer == Some(producer);
+        if matches!(record, Record::Offset { .. })
+            && (is_own || !is_open)
+            && !later.iter().any(|other| has_same_key(record, other))
+        {
+            later.push(record);
+            effective.extend(is_own.then(|| record.clone()));
+        }
+    }
+    effective
+}
+
+impl Ledger {
+    /// Returns the batches of a replica below `end` as if its log had never been compacted. A batch that no
+    /// coordinator has reported is `None`.
+    pub fn coordinator_log(
+        &self,
+        broker: BrokerId,
+        tp: TopicPartition,
+        end: Offset,
+    ) -> impl DoubleEndedIterator<Item = Option<&BatchContents>> {
+        let log = self.replica(broker, tp).map(|replica| replica.log.between(Offset::ZERO, end));
+        log.into_iter()
+            .flatten()
+            .map(move |batch| self.groups.appended.get(&(tp, batch.leader_epoch, batch.base_offset)))
+    }
+
+    /// Returns what a replica's log below `end` holds for the key of an offset record; `None` if a batch with unknown
+    /// contents may decide it.
+    pub fn logged_offset(
+        &self,
+        broker: BrokerId,
+        tp: TopicPartition,
+        end: Offset,
+        key: &Record,
+    ) -> Option<LoggedOffset<'_>> {
+        let mut pending = None;
+        for entry in latest_first(self.coordinator_log(broker, tp, end)) {
+            let (record, producer, is_open) = entry?;
+            match record {
+                Record::Offset { value, .. } if has_same_key(record, key) => {
+                    if !is_open {
+                        return Some(LoggedOffset { committed: value.as_ref(), pending });
+                    }
+                    let is_live = value.as_ref().is_some_and(|value| !self.is_of_deleted_topic(value));
+                    pending = pending.or(producer.filter(|_| is_live));
+                }
+                _ => {}
+            }
+        }
+        Some(LoggedOffset { committed: None, pending })
+    }
+
+    /// Returns the records that belong to open transactions in a replica's log below `end`.
+    pub fn open_offsets(&self, broker: BrokerId, tp: TopicPartition, end: Offset) -> impl Iterator<Item = &Record> {
+        let records = latest_first(self.coordinator_log(broker, tp, end));
+        records.map_while(|entry| entry).filter_map(|(record, _, is_open)| is_open.then_some(record))
+    }
+
+    /// Returns whether an offset was committed for a topic that is deleted. A coordinator forgets such an offset before
+    /// it can write the tombstone.
+    pub fn is_of_deleted_topic(&self, offset: &CommittedOffset) -> bool {
+        offset.topic_id.is_some_and(|id| self.image.topic(id).is_none())
+    }
+}

@@ -1,0 +1,191 @@
+//! Pure. The transactions in a partition's log, derived from its batches alone: a transaction begins with a producer's
+//! first transactional batch, and ends with that producer's next marker (KIP-98).
+//!
+//! The last stable offset depends only on the batches below the high watermark, so the committed log determines it for
+//! every replica.
+
+use super::{Batch, Ledger};
+use protocol::{
+    ids::{Offset, ProducerId, TopicPartition},
+    transaction::{ProducerIdAndEpoch, TransactionResult},
+};
+use std::collections::BTreeMap;
+use storage::event::BatchKind;
+
+/// What a `read_committed` consumer does with the record at an offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Visibility {
+    /// It returns the record, which is in a committed transaction or in none.
+    Visible,
+    /// It waits, because the record's transaction has no marker yet.
+    Undecided,
+    /// It skips the record, because its transaction was aborted.
+    Aborted,
+    /// It skips the record, because it is a marker.
+    Marker,
+}
+
+/// The part of one transaction that is in one partition.
+#[derive(Clone, Debug)]
+pub struct PartitionTransaction {
+    /// The data batches, in offset order. There is at least one.
+    pub batches: Vec<Batch>,
+    /// The marker that ended the transaction.
+    pub marker: Option<Batch>,
+}
+
+impl PartitionTransaction {
+    /// Returns the producer of the first batch.
+    pub fn producer(&self) -> ProducerIdAndEpoch {
+        self.batches[0].producer()
+    }
+
+    /// Returns the offset of the first record.
+    pub fn first_offset(&self) -> Offset {
+        self.batches[0].base_offset
+    }
+
+    /// Returns the result that the marker states.
+    pub fn result(&self) -> Option<TransactionResult> {
+        Some(self.marker?.marker()?.result)
+    }
+
+    /// Returns the base offset of the first batch that starts at or after `offset`.
+    pub fn first_offset_from(&self, offset: Offset) -> Option<Offset> {
+        self.batches.iter().map(|batch| batch.base_offset).find(|base_offset| *base_offset >= offset)
+    }
+}
+
+/// The transactions of one log.
+#[derive(Clone, Debug, Default)]
+pub struct PartitionTransactions {
+    /// All transactions, in the order of their first offsets. The other fields hold indexes into it.
+    all: Vec<PartitionTransaction>,
+    /// The transaction of each data batch, and of each marker that ended one, by base offset.
+    of_batch: BTreeMap<Offset, usize>,
+    open: BTreeMap<ProducerId, usize>,
+    /// The transactions that have ended, in the order of their markers.
+    ended: Vec<usize>,
+}
+
+impl PartitionTransactions {
+    /// Replays a log from its first batch.
+    pub fn replay(batches: &[Batch]) -> Self {
+        let mut transactions = Self::default();
+        batches.iter().for_each(|batch| transactions.push(batch));
+        transactions
+    }
+
+    pub(super) fn push(&mut self, batch: &Batch) {
+        match batch.kind {
+            BatchKind::Plain => {}
+            BatchKind::Transactional => {
+                let index = *self.open.entry(batch.producer_id).or_insert_with(|| {
+                    self.all.push(PartitionTransaction { batches: Vec::new(), marker: None });
+                    self.all.len() - 1
+                });
+                self.all[index].batches.push(*batch);
+                self.of_batch.insert(batch.base_offset, index);
+            }
+            BatchKind::Control(_) => {
+                let Some(index) = self.open.remove(&batch.producer_id) else { return };
+                self.all[index].marker = Some(*batch);
+                self.of_batch.insert(batch.base_offset, index);
+                self.ended.push(index);
+            }
+        }
+    }
+
+    /// Returns the transaction that a data batch belongs to, or that a marker ended.
+    pub fn of(&self, batch: &Batch) -> Option<&PartitionTransaction> {
+        self.of_batch.get(&batch.base_offset).map(|index| &self.all[*index])
+    }
+
+    /// Returns the transactions without a marker.
+    pub fn open(&self) -> impl Iterator<Item = &PartitionTransaction> {
+        self.open.values().map(|index| &self.all[*index])
+    }
+
+    /// Returns the transactions that have no marker below `offset`.
+    pub fn not_ended_below(&self, offset: Offset) -> impl Iterator<Item = &PartitionTransaction> {
+        let latest_first = self.ended.iter().rev().map(|index| &self.all[*index]);
+        let ends_later = move |ended: &&PartitionTransaction| ended.marker.is_some_and(|marker| marker.end() > offset);
+        self.open().chain(latest_first.take_while(ends_later))
+    }
+
+    /// Returns the last stable offset of a replica with this high watermark.
+    pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
+        self.not_ended_below(high_watermark).map(PartitionTransaction::first_offset).fold(high_watermark, Offset::min)
+    }
+}
+
+impl Ledger {
+    /// Returns the visibility of a committed record. An offset that is not committed counts as visible.
+    pub fn visibility(&self, tp: TopicPartition, offset: Offset) -> Visibility {
+        let Some(committed) = self.committed.get(&tp) else { return Visibility::Visible };
+        let Some(batch) = committed.log.containing(offset) else { return Visibility::Visible };
+        match batch.kind {
+            BatchKind::Plain => Visibility::Visible,
+            BatchKind::Control(_) => Visibility::Marker,
+            BatchKind::Transactional => match committed.transactions.of(batch).and_then(PartitionTransaction::result) {
+                Some(TransactionResult::Commit) => Visibility::Visible,
+                Some(TransactionResult::Abort) => Visibility::Aborted,
+                None => Visibility::Undecided,
+            },
+        }
+    }
+
+    /// Returns whether `read_committed` consumers skip this offset: it holds a marker or an aborted record.
+    pub fn is_skipped(&self, tp: TopicPartition, offset: Offset) -> bool {
+        matches!(self.visibility(tp, offset), Visibility::Aborted | Visibility::Marker)
+    }
+
+    /// Returns the last stable offset of the committed log.
+    pub fn true_last_stable_offset(&self, tp: TopicPartition) -> Offset {
+        let committed = self.committed.get(&tp);
+        committed
+            .map_or(Offset::ZERO, |committed| committed.transactions.last_stable_offset(committed.true_high_watermark))
+    }
+
+    /// Returns the highest last stable offset that a replica may have. It exceeds the true one if the first batches of
+    /// an open transaction were deleted, because a replica need not know of them.
+    pub fn last_stable_offset_max(&self, tp: TopicPartition) -> Offset {
+        let Some(committed) = self.committed.get(&tp) else { return Offset::ZERO };
+        let retained = committed.transactions.open().filter_map(|open| open.first_offset_from(self.deleted_below(tp)));
+        retained.fold(committed.true_high_watermark, Offset::min)
+    }
+
+    /// Returns the transactions without a committed marker, in the partitions that exist.
+    pub fn open_transactions(&self) -> impl Iterator<Item = (TopicPartition, &PartitionTransaction)> {
+        let existing = self.committed.iter().filter(|(tp, _)| !self.is_topic_deleted(**tp));
+        existing.flat_map(|(tp, committed)| committed.transactions.open().map(|open| (*tp, open)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, NoInvariant, orders, producer};
+
+    /// Producer 1 aborts offset 0 at 2 and leaves offset 4 open. Producer 2 commits offset 1 at 3.
+    fn ledger() -> Ledger {
+        let fixture = Fixture::new(NoInvariant).cluster().data(producer(1, 0)).data(producer(2, 0));
+        let fixture = fixture.marker(producer(1, 0), TransactionResult::Abort);
+        fixture.marker(producer(2, 0), TransactionResult::Commit).data(producer(1, 0)).ledger
+    }
+
+    #[test]
+    fn visibility_follows_next_marker_of_same_producer() {
+        use Visibility::{Aborted, Marker, Undecided, Visible};
+        let ledger = ledger();
+        let visibilities = [0, 1, 2, 3, 4].map(|offset| ledger.visibility(orders(), Offset(offset)));
+        assert_eq!(visibilities, [Aborted, Visible, Marker, Marker, Undecided]);
+    }
+
+    #[test]
+    fn last_stable_offset_waits_for_markers_below_high_watermark() {
+        let ledger = ledger();
+        let transactions = &ledger.committed[&orders()].transactions;
+        assert_eq!([0, 1, 2, 3, 4, 5].map(|to| transactions.last_stable_offset(Offset(to)).0), [0, 0, 0, 1, 4, 4]);
+    }
+}

@@ -1,0 +1,30 @@
+//! Pure. Describes the events of transaction coordinators.
+
+use super::EventText;
+use broker::transaction_coordinator::event::TransactionEvent;
+use runtime::observe::Event;
+use transactions::record::TransactionRecord;
+
+pub(super) fn describe(event: &TransactionEvent) -> EventText {
+    let (partition, notable, what) = match event {
+        TransactionEvent::Loaded { partition, leader_epoch, end, .. } => {
+            (partition, true, format!("loads transactions up to offset {end} in epoch {leader_epoch}"))
+        }
+        TransactionEvent::Written { partition, leader_epoch, base_offset, records, .. } => {
+            let records: Vec<String> = records.iter().map(record).collect();
+            (
+                partition,
+                false,
+                format!("writes at offset {base_offset} in epoch {leader_epoch}: {}", records.join(", ")),
+            )
+        }
+    };
+    EventText { event: event.kind(), partition: Some(*partition), what, notable }
+}
+
+fn record(TransactionRecord { id, metadata }: &TransactionRecord) -> String {
+    match metadata {
+        Some(metadata) => format!("{id} is {} with {}", metadata.state, metadata.producer),
+        None => format!("{id} has expired"),
+    }
+}

@@ -1,0 +1,130 @@
+//! Pure. The keys of a workload that concern transactions.
+
+use super::{Scenario, TimeSpan, Workload, WorkloadKind};
+use serde::{Deserialize, Serialize};
+
+/// A consumer's `isolation.level`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Isolation {
+    /// Reads all records below the high watermark.
+    #[default]
+    ReadUncommitted,
+    /// Reads up to the last stable offset, and skips aborted records.
+    ReadCommitted,
+}
+
+/// The transaction protocol that a producer uses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum TransactionProtocol {
+    /// Follows the cluster's `transaction.version`, as the Java client does.
+    #[default]
+    Automatic,
+    /// Always uses the original protocol, as librdkafka does.
+    V1,
+}
+
+/// The transactions of a `transact` or `pipeline` workload.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct TransactionSpec {
+    /// The further topics to which `transact` writes, or the output topics of a `pipeline`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub topics: Vec<String>,
+    /// The producers' `transaction.timeout.ms`.
+    pub timeout: TimeSpan,
+    /// The protocol of the producers.
+    pub protocol: TransactionProtocol,
+    /// The percentage of transactions that the application aborts.
+    pub abort_percent: u32,
+    /// The percentage of transactions in which the application pauses for longer than the timeout.
+    pub pause_percent: u32,
+    /// The percentage of `transact` transactions that also send an offset to a group without members.
+    pub offsets_percent: u32,
+    /// Whether all `transact` clients have the same transactional id, and so fence each other.
+    pub shares_id: bool,
+}
+
+impl Default for TransactionSpec {
+    fn default() -> Self {
+        Self {
+            topics: Vec::new(),
+            timeout: TimeSpan::millis(8_000),
+            protocol: TransactionProtocol::Automatic,
+            abort_percent: 20,
+            pause_percent: 1,
+            offsets_percent: 0,
+            shares_id: false,
+        }
+    }
+}
+
+impl Workload {
+    /// Returns all topics that the clients use, starting with [`Workload::topic`].
+    pub fn topics(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.topic).chain(self.transactions.topics.iter().filter(|_| self.is_transactional()))
+    }
+
+    /// Returns whether the clients are transactional producers.
+    pub fn is_transactional(&self) -> bool {
+        matches!(self.kind, WorkloadKind::Transact | WorkloadKind::Pipeline)
+    }
+}
+
+impl Scenario {
+    /// Returns whether any workload uses transactions.
+    pub fn has_transactions(&self) -> bool {
+        self.workloads.iter().any(Workload::is_transactional)
+    }
+
+    /// Rejects a transactional workload whose history could not be checked.
+    pub(super) fn check_transactions(&self, workload: &Workload) -> Result<(), String> {
+        let TransactionSpec { topics, abort_percent, offsets_percent, shares_id, .. } = &workload.transactions;
+        let count = |kind, topic| self.workloads.iter().filter(|load| load.kind == kind && load.topic == topic).count();
+        let is_recreated = |topic: &String| count(WorkloadKind::Recreate, topic.clone()) > 0;
+        let problem = match workload.kind {
+            _ if !workload.is_transactional() => return Ok(()),
+            _ if *abort_percent >= 100 => "it commits nothing: write an 'abort_percent' below 100",
+            WorkloadKind::Transact if *offsets_percent > 0 && is_recreated(&workload.topic) => {
+                "a 'recreate' workload deletes its offsets: remove 'offsets_percent'"
+            }
+            WorkloadKind::Transact => return Ok(()),
+            _ if topics.is_empty() || topics.contains(&workload.topic) => {
+                "it needs other topics for its output: write transactions = { topics = [\"NAME\"] }"
+            }
+            _ if *shares_id => "only 'transact' clients can share a transactional id",
+            _ if workload.topics().any(is_recreated) => "a 'recreate' workload uses one of its topics",
+            _ if count(WorkloadKind::Pipeline, workload.topic.clone()) > 1 => "another pipeline has the same input",
+            _ => return Ok(()),
+        };
+        Err(format!("the transactional workload on '{}' is invalid: {problem}", workload.topic))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(kind: &str, transactions: &str) -> Result<Scenario, String> {
+        Scenario::parse(&format!(
+            "title = \"t\"\nlasts = \"1s\"\ntopic = [{{ name = \"in\" }}, {{ name = \"out\" }}]\n\
+             workload = [{{ kind = \"{kind}\", topic = \"in\", transactions = {{ {transactions} }} }}]"
+        ))
+    }
+
+    #[test]
+    fn transactional_workload_round_trips_through_toml() {
+        let scenario = parse("pipeline", "topics = [\"out\"], protocol = \"v1\"").expect("the scenario is valid");
+        assert_eq!(scenario.workloads[0].transactions.abort_percent, 20);
+        assert_eq!(Scenario::parse(&scenario.to_toml()), Ok(scenario));
+    }
+
+    #[test]
+    fn parse_rejects_pipeline_without_separate_output_and_unknown_topic() {
+        assert!(parse("transact", "").is_ok());
+        for transactions in ["", "topics = [\"in\"]", "topics = [\"other\"]", "topics = [\"out\"], shares_id = true"] {
+            assert!(parse("pipeline", transactions).is_err(), "{transactions}");
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! Test fixture: writes the client history of transactions on the partition `orders-0`.
+
+use super::TransactionHistory;
+use crate::{
+    event::{ClientEvent, RecordTag, TransactionAction, TransactionEvent, TransactionName},
+    invariants::{
+        Invariant, RunEnd,
+        fixture::{Fixture, named_partition, orders_name},
+    },
+    observed::AnyEvent,
+};
+use client::{ClientError, TransactionError, UnansweredRequests};
+use protocol::{
+    error_code::ErrorCode,
+    ids::{Offset, ProducerEpoch, ProducerId},
+    transaction::{ProducerIdAndEpoch, TransactionVersion},
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+enum Step {
+    Record(ClientEvent),
+    Transaction(TransactionEvent),
+}
+
+/// A history under construction. The operation number of a record is its offset.
+#[derive(Default)]
+pub struct Script {
+    steps: Vec<Step>,
+    version: TransactionVersion,
+    unanswered: UnansweredRequests,
+    producers: BTreeMap<u32, ProducerIdAndEpoch>,
+    begun: BTreeMap<u32, u32>,
+    writers: BTreeMap<i64, u32>,
+    readers: BTreeSet<u32>,
+}
+
+impl Script {
+    pub fn new() -> Self {
+        Self { version: TransactionVersion::V2, ..Self::default() }
+    }
+
+    /// Sets the protocol of the transactions that begin from now on.
+    pub fn version(self, version: TransactionVersion) -> Self {
+        Self { version, ..self }
+    }
+
+    /// Sets the totals that producers report from now on.
+    pub fn unanswered(self, unanswered: UnansweredRequests) -> Self {
+        Self { unanswered, ..self }
+    }
+
+    /// Sets the epoch of a client's next transaction.
+    pub fn epoch(mut self, client: u32, epoch: i16) -> Self {
+        self.producers.entry(client).and_modify(|producer| producer.epoch = ProducerEpoch(epoch));
+        self
+    }
+
+    pub fn record(mut self, event: ClientEvent) -> Self {
+        self.steps.push(Step::Record(event));
+        self
+    }
+
+    pub fn act(mut self, client: u32, action: TransactionAction) -> Self {
+        self.steps.push(Step::Transaction(TransactionEvent { client, action }));
+        self
+    }
+
+    /// Initializes a producer with a transactional id and a producer id of its own.
+    pub fn init(self, client: u32) -> Self {
+        self.init_as(client, &format!("id-{client}"), (i64::from(client), 0))
+    }
+
+    pub fn init_as(mut self, client: u32, transactional_id: &str, (id, epoch): (i64, i16)) -> Self {
+        let (producer, unanswered) =
+            (ProducerIdAndEpoch { id: ProducerId(id), epoch: ProducerEpoch(epoch) }, self.unanswered);
+        self.producers.insert(client, producer);
+        self.act(client, TransactionAction::InitInvoked { transactional_id: transactional_id.into() })
+            .act(client, TransactionAction::Initialized { producer, unanswered })
+    }
+
+    pub fn begin(mut self, client: u32) -> Self {
+        let number = *self.begun.entry(client).and_modify(|number| *number += 1).or_default();
+        let (producer, version, unanswered) = (self.producers[&client], self.version, self.unanswered);
+        self.act(client, TransactionAction::Began { number, producer, version, unanswered })
+    }
+
+    /// Sends a record that is acknowledged at this offset.
+    pub fn send(mut self, client: u32, offset: i64) -> Self {
+        self.writers.insert(offset, client);
+        let tag = RecordTag { writer: client, operation: offset as u64 };
+        let (to, offset) = (named_partition(), Some(Offset(offset)));
+        self.record(ClientEvent::SendInvoked { to: to.clone(), tag, safe: true, keyed: None })
+            .record(ClientEvent::SendAcknowledged { to, tag, offset, safe: true })
+    }
+
+    pub fn send_offset(self, client: u32, offset: i64) -> Self {
+        let offsets = [(orders_name(), Offset(offset))].into();
+        self.act(client, TransactionAction::OffsetsSent { group: "readers".into(), offsets })
+    }
+
+    pub fn invoke_commit(self, client: u32) -> Self {
+        self.act(client, TransactionAction::CommitInvoked)
+    }
+
+    pub fn commit(self, client: u32) -> Self {
+        self.invoke_commit(client).act(client, TransactionAction::Committed)
+    }
+
+    pub fn abort(self, client: u32) -> Self {
+        self.act(client, TransactionAction::AbortInvoked).act(client, TransactionAction::Aborted)
+    }
+
+    pub fn fail(self, client: u32, code: ErrorCode) -> Self {
+        let error = TransactionError::Fatal(ClientError::from_code(code.code(), None).expect("the code is an error"));
+        let unanswered = self.unanswered;
+        self.act(client, TransactionAction::Failed { error, unanswered })
+    }
+
+    /// Makes the client's consumer a member of the group.
+    pub fn join(mut self, client: u32) -> Self {
+        self.readers.insert(client);
+        self.act(client, TransactionAction::ReadsCommitted { reader: client, group: Some("readers".into()) })
+    }
+
+    /// The client's `read_committed` consumer receives the record at this offset.
+    pub fn read(mut self, client: u32, offset: i64) -> Self {
+        if self.readers.insert(client) {
+            self = self.act(client, TransactionAction::ReadsCommitted { reader: client, group: None });
+        }
+        let tag = RecordTag { writer: self.writers.get(&offset).copied().unwrap_or(0), operation: offset as u64 };
+        self.record(ClientEvent::Polled { from: named_partition(), offset: Offset(offset), tag, reader: client })
+    }
+
+    pub fn invoke_fetch(self) -> Self {
+        self.act(0, TransactionAction::OffsetFetchInvoked { group: "readers".into() })
+    }
+
+    /// An offset fetch returns this offset, which the transaction with this number of client 1 sent.
+    pub fn fetched(self, fetched: Option<(i64, u32)>) -> Self {
+        let value = fetched.map(|(offset, number)| (Offset(offset), TransactionName { client: 1, number }.to_string()));
+        self.act(0, TransactionAction::OffsetsFetched { offsets: [(orders_name(), value)].into() })
+    }
+
+    pub fn final_read(self) -> Self {
+        self.act(0, TransactionAction::FinalReadCompleted)
+    }
+
+    /// Checks the history of a cluster that removes no records.
+    pub fn history(self) -> TransactionHistory {
+        let mut history = TransactionHistory::default();
+        for step in &self.steps {
+            match step {
+                Step::Record(event) => history.observe_record(event, &|_, _| false),
+                Step::Transaction(event) => history.observe(event),
+            }
+        }
+        history.finish(&|_, _| false);
+        history
+    }
+
+    /// Passes the events to an invariant's fixture.
+    pub fn play<I: Invariant>(self, fixture: Fixture<I>) -> Fixture<I> {
+        self.steps.iter().fold(fixture, |fixture, step| match step {
+            Step::Record(event) => fixture.observe(-1, AnyEvent::Client(event)),
+            Step::Transaction(event) => fixture.observe(-1, AnyEvent::Transaction(event)),
+        })
+    }
+
+    /// Returns the verdict of an invariant on this history.
+    pub fn check(self, invariant: impl Invariant) -> Result<(), String> {
+        self.play(Fixture::new(invariant).cluster()).end(&RunEnd::default())
+    }
+}

@@ -1,0 +1,97 @@
+//! Starts the [`transact`] and [`pipeline`] clients of a scenario.
+
+use super::{member, produce};
+use crate::{
+    clients::{
+        PendingOperations, TransactionOptions, TransactionalProducer,
+        pipeline::{self, PipelineOptions},
+        transact::{self, TransactOptions},
+    },
+    scenario::{Scenario, TransactionProtocol, Workload, WorkloadKind},
+};
+use client::{GroupOptions, ProducerOptions, cluster::Cluster};
+use protocol::transaction::TransactionVersion;
+use runtime::sync::Shutdown;
+use std::time::Duration;
+
+/// The `max.block.ms`, after which the client calls an operation again.
+const BLOCK_MAX: Duration = Duration::from_secs(10);
+/// The maximum number of records in a `transact` transaction, and in a `pipeline` transaction.
+const TRANSACT_RECORDS_MAX: usize = 8;
+const PIPELINE_RECORDS_MAX: usize = 50;
+/// How long a `transact` client may take to end its last transaction, and a pipeline to process the rest of its input.
+const TRANSACT_STOP_TIMEOUT: Duration = Duration::from_secs(30);
+const PIPELINE_STOP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What all processes of one client have in common.
+#[derive(Clone)]
+pub(super) struct TransactionalClient {
+    transactional_id: String,
+    /// The name and initial partition count of each of [`Workload::topics`].
+    topics: Vec<(String, i32)>,
+}
+
+impl TransactionalClient {
+    /// Describes a client of the workload with this index.
+    pub(super) fn new(scenario: &Scenario, index: usize, client: i32) -> Self {
+        let workload = &scenario.workloads[index];
+        let kind = if workload.kind == WorkloadKind::Pipeline { "pipeline" } else { "transact" };
+        let client = if workload.transactions.shares_id { 0 } else { client };
+        let topics = workload.topics().filter_map(|name| scenario.topic(name));
+        Self {
+            transactional_id: format!("{kind}-{index}-{client}"),
+            topics: topics.map(|topic| (topic.name.clone(), topic.partitions)).collect(),
+        }
+    }
+
+    /// Runs one process. `writer` is the writer id in the tags of its records.
+    pub(super) async fn run(
+        mut self,
+        cluster: Cluster,
+        workload: &Workload,
+        (writer, pending): (u32, PendingOperations),
+        (healed, stopping): (Shutdown, Shutdown),
+    ) {
+        let spec = &workload.transactions;
+        let options = TransactionOptions {
+            producer: ProducerOptions {
+                transactional_id: Some(self.transactional_id),
+                transaction_timeout: spec.timeout.0,
+                transaction_version_max: match spec.protocol {
+                    TransactionProtocol::Automatic => TransactionVersion::LATEST,
+                    TransactionProtocol::V1 => TransactionVersion::V1,
+                },
+                block_max: BLOCK_MAX,
+                ..produce::timeouts(workload)
+            },
+            keys: workload.keys,
+            abort_percent: spec.abort_percent,
+            pause_percent: spec.pause_percent,
+        };
+        let producer = TransactionalProducer::new(cluster, writer, options, pending, healed);
+        if workload.kind == WorkloadKind::Transact {
+            let options = TransactOptions {
+                topics: self.topics,
+                rate_per_s: workload.rate_per_s,
+                records: workload.records,
+                records_max: TRANSACT_RECORDS_MAX,
+                offsets_percent: spec.offsets_percent,
+                stop_timeout: TRANSACT_STOP_TIMEOUT,
+            };
+            transact::run(producer, options, stopping).await;
+            return;
+        }
+        let options = PipelineOptions {
+            group: GroupOptions {
+                protocol: member::group_protocol(workload),
+                max_poll_interval: member::POLL_INTERVAL_MAX,
+                ..GroupOptions::new(&workload.group())
+            },
+            input: self.topics.remove(0),
+            outputs: self.topics,
+            records_max: PIPELINE_RECORDS_MAX,
+            stop_timeout: PIPELINE_STOP_TIMEOUT,
+        };
+        pipeline::run(producer, options, stopping).await;
+    }
+}

@@ -1,0 +1,73 @@
+//! Transaction index recovery: verifies the indexes of the segments that are not scanned, and rebuilds the others by
+//! replaying their batches onto an earlier producer snapshot (`LogSegment.recover`).
+//!
+//! Without such a snapshot the replay starts at the first segment. A transaction that began before that then starts at
+//! its first remaining batch, which makes no difference to a consumer. A log without transactions is not read.
+
+use super::{
+    LogLoader,
+    producers::{latest_snapshot, replay},
+};
+use crate::{
+    error::LogError, log::Log, producer_state::ProducerState, segment::Segment, transaction_index::TransactionIndex,
+};
+use protocol::ids::{Offset, WallMillis};
+
+impl LogLoader {
+    /// Opens the transaction index of a segment whose other indexes are open or were rebuilt.
+    pub(super) fn open_transaction_index(&mut self, segment: &mut Segment) -> Result<(), LogError> {
+        if !self.transaction_indexes.contains(&segment.base_offset) {
+            self.discard_transaction_index(segment);
+            return Ok(());
+        }
+        let (offsets, last_batch) = (segment.base_offset..segment.end_offset, segment.last_batch_checksum());
+        let (index, created_file) = TransactionIndex::open(&self.disk, segment.stem(), offsets, last_batch)?;
+        segment.transaction_index = index;
+        self.dir_changed |= created_file;
+        Ok(())
+    }
+
+    /// Schedules the transaction index of a scanned segment for a rebuild, if the segment has markers or index files.
+    pub(super) fn discard_transaction_index(&self, segment: &mut Segment) {
+        if segment.transaction_index.has_markers() || self.transaction_indexes.contains(&segment.base_offset) {
+            segment.transaction_index = TransactionIndex::unknown();
+        }
+    }
+}
+
+impl Log {
+    /// Rebuilds the unknown transaction indexes. Those of closed segments are durable after the next flush.
+    pub(crate) fn rebuild_transaction_indexes(&mut self, now: WallMillis) -> Result<(), LogError> {
+        let mut producers = ProducerState::new(Offset::ZERO);
+        for at in 0..self.segments.len() {
+            if !self.segments[at].transaction_index.is_unknown() {
+                continue;
+            }
+            runtime::reachable!("a transaction index was rebuilt from the log");
+            self.advance_to_segment(&mut producers, at, now)?;
+            let is_closed = at + 1 < self.segments.len();
+            let (segment, mut index) = (&mut self.segments[at], TransactionIndex::from_entries([]));
+            replay(segment, &mut producers, |aborted| index.append(aborted))?;
+            if is_closed {
+                let files = index.store(&self.disk, (segment.stem(), ""), segment.last_batch_checksum())?;
+                files.into_iter().for_each(|file| self.durability.register_aux_file(segment.end_offset, file));
+                self.durability.dir_changed();
+            }
+            segment.transaction_index = index;
+        }
+        Ok(())
+    }
+
+    /// Advances `producers` to the base offset of segment number `at`, by way of the latest snapshot in between.
+    fn advance_to_segment(&self, producers: &mut ProducerState, at: usize, now: WallMillis) -> Result<(), LogError> {
+        let later = producers.end_offset().plus(1)..=self.segments[at].base_offset;
+        if let Some(snapshot) = latest_snapshot(self, later, now)? {
+            *producers = snapshot;
+        }
+        for segment in &self.segments[..at] {
+            replay(segment, producers, |_| {})?;
+            producers.remove_transactions_below(segment.end_offset);
+        }
+        Ok(())
+    }
+}

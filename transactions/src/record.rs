@@ -1,0 +1,168 @@
+//! Pure. The records of `__transaction_state`, in Kafka's schemas `TransactionLogKey` and `TransactionLogValue`.
+//!
+//! Values are read in versions 0 and 1. They are always written in version 1, which Kafka reads since 3.5 (KIP-915),
+//! because the next coordinator needs its tagged fields to recognize a producer's retry.
+
+use crate::{
+    metadata::{TransactionMetadata, TransactionState},
+    shard::StoredTransactions,
+};
+use bytes::{BufMut, Bytes};
+use instrumentation::mutated;
+use protocol::{
+    coordinator::wire::{RecordReader, RecordWriter},
+    ids::{PartitionIndex, ProducerEpoch, ProducerId, WallMillis},
+    transaction::{ProducerIdAndEpoch, TransactionVersion},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+pub use protocol::coordinator::wire::RecordError;
+
+const KEY_VERSION: i16 = 0;
+const VALUE_VERSION: i16 = 1;
+const PREVIOUS_PRODUCER_ID_TAG: usize = 0;
+const NEXT_PRODUCER_ID_TAG: usize = 1;
+const CLIENT_TRANSACTION_VERSION_TAG: usize = 2;
+/// Kafka stores this field since KAFKA-20357. Older versions skip it.
+const LAST_PRODUCER_EPOCH_TAG: usize = 4;
+
+/// The maximum length of a transactional id in bytes, since the key stores the length as an `i16`.
+pub const ID_BYTES_MAX: usize = i16::MAX as usize;
+/// An upper bound for the size of a record without its id and its partitions, including the framing in a batch.
+const FIXED_BYTES: usize = 100;
+
+/// A producer's `transactional.id`.
+pub type TransactionalId = Arc<str>;
+/// A set of partitions, grouped by topic name.
+pub type TransactionPartitions = BTreeMap<Arc<str>, BTreeSet<PartitionIndex>>;
+
+/// A record of `__transaction_state`. It replaces the whole state of one transactional id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TransactionRecord {
+    /// The key.
+    pub id: TransactionalId,
+    /// The new state, or `None` in the tombstone of an expired id.
+    pub metadata: Option<Arc<TransactionMetadata>>,
+}
+
+#[instrumentation::mutate]
+impl TransactionRecord {
+    pub(crate) fn new(id: &TransactionalId, metadata: TransactionMetadata) -> Self {
+        Self { id: id.clone(), metadata: Some(Arc::new(metadata)) }
+    }
+
+    /// Returns the key and the value.
+    pub fn encode(&self) -> (Bytes, Option<Bytes>) {
+        let mut key = RecordWriter::new(KEY_VERSION, false);
+        key.string(&self.id);
+        (key.finish(), self.metadata.as_deref().map(encode_value))
+    }
+
+    /// Decodes a record that gregor or Kafka wrote.
+    ///
+    /// # Errors
+    /// See [`RecordError`].
+    pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, RecordError> {
+        let mut key = RecordReader::new(key);
+        let version = key.i16()?;
+        if version != KEY_VERSION {
+            return Err(RecordError::UnknownKey(version));
+        }
+        Ok(Self { id: key.string()?.into(), metadata: value.map(decode_value).transpose()?.map(Arc::new) })
+    }
+
+    /// Applies the record while the log is replayed.
+    pub fn replay(self, stored: &mut StoredTransactions) {
+        match self.metadata {
+            Some(metadata) => stored.insert(self.id, metadata),
+            None => stored.remove(&self.id),
+        };
+    }
+
+    /// Returns an upper bound for the bytes that the record takes in a batch, also in later states of its transaction.
+    pub(crate) fn bytes_max(&self) -> usize {
+        let topics = self.metadata.iter().flat_map(|metadata| &metadata.partitions);
+        FIXED_BYTES + self.id.len() + topics.map(|(name, indexes)| 8 + name.len() + 4 * indexes.len()).sum::<usize>()
+    }
+}
+
+#[instrumentation::mutate]
+fn encode_value(metadata: &TransactionMetadata) -> Bytes {
+    let TransactionMetadata { producer, last_producer, version, .. } = *metadata;
+    let mut writer = RecordWriter::new(VALUE_VERSION, true);
+    writer.bytes.put_i64(producer.id.0);
+    writer.bytes.put_i16(producer.epoch.0);
+    writer.bytes.put_i32(metadata.timeout_ms);
+    writer.bytes.put_i8(metadata.state as i8);
+    if metadata.state == TransactionState::Empty {
+        writer.null_list();
+    } else {
+        writer.list(metadata.partitions.iter(), |writer, (topic, indexes)| {
+            writer.string(topic);
+            writer.list(indexes.iter(), |writer, index| writer.bytes.put_i32(index.0));
+            writer.no_tagged();
+        });
+    }
+    writer.bytes.put_i64(metadata.last_update.0);
+    writer.bytes.put_i64(metadata.start.map_or(-1, |start| start.0));
+    let previous_id = last_producer.filter(|last| last.id != producer.id).map(|last| last.id.0.to_be_bytes());
+    let next_id = mutated!("T02", metadata.next_producer_id, None).map(|id| id.0.to_be_bytes());
+    let version = (version != TransactionVersion::V0).then(|| version.level().to_be_bytes());
+    let last_epoch = last_producer.map(|last| last.epoch.0.to_be_bytes());
+    writer.tagged_values(&[
+        (PREVIOUS_PRODUCER_ID_TAG, previous_id.as_ref().map(|bytes| &bytes[..])),
+        (NEXT_PRODUCER_ID_TAG, next_id.as_ref().map(|bytes| &bytes[..])),
+        (CLIENT_TRANSACTION_VERSION_TAG, version.as_ref().map(|bytes| &bytes[..])),
+        (LAST_PRODUCER_EPOCH_TAG, last_epoch.as_ref().map(|bytes| &bytes[..])),
+    ]);
+    writer.finish()
+}
+
+#[instrumentation::mutate]
+fn decode_value(value: &[u8]) -> Result<TransactionMetadata, RecordError> {
+    let mut reader = RecordReader::new(value);
+    reader.flexible = match reader.i16()? {
+        0 => false,
+        VALUE_VERSION => true,
+        unknown => return Err(RecordError::UnknownValue(unknown)),
+    };
+    let producer = ProducerIdAndEpoch { id: ProducerId(reader.i64()?), epoch: ProducerEpoch(reader.i16()?) };
+    let (timeout_ms, code) = (reader.i32()?, reader.i8()?);
+    let state = TransactionState::ALL.into_iter().find(|state| *state as i8 == code).ok_or(RecordError::Malformed)?;
+    let topics = reader.nullable_list(|reader| {
+        let topic = (reader.string()?.into(), reader.list(|reader| reader.i32().map(PartitionIndex))?);
+        reader.skip_tagged()?;
+        Ok(topic)
+    })?;
+    let (last_update, start) = (WallMillis(reader.i64()?), reader.i64()?);
+    let (mut previous_id, mut next_id, mut level, mut last_epoch) = (-1, -1, 0, -1);
+    reader.tagged(|tag, field| {
+        match tag {
+            PREVIOUS_PRODUCER_ID_TAG => previous_id = field.i64()?,
+            NEXT_PRODUCER_ID_TAG => next_id = field.i64()?,
+            CLIENT_TRANSACTION_VERSION_TAG => level = field.i16()?,
+            LAST_PRODUCER_EPOCH_TAG => last_epoch = field.i16()?,
+            _ => {}
+        }
+        Ok(())
+    })?;
+    let present = |id| (id >= 0).then_some(ProducerId(id));
+    let last = ProducerIdAndEpoch { id: present(previous_id).unwrap_or(producer.id), epoch: ProducerEpoch(last_epoch) };
+    Ok(TransactionMetadata {
+        producer,
+        last_producer: (last_epoch >= 0).then_some(last),
+        next_producer_id: present(next_id),
+        timeout_ms,
+        state,
+        partitions: topics.into_iter().flatten().map(|(name, indexes)| (name, BTreeSet::from_iter(indexes))).collect(),
+        start: (start != -1).then_some(WallMillis(start)),
+        last_update,
+        version: TransactionVersion::from_level(level).ok_or(RecordError::Malformed)?,
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,112 @@
+//! Pure. InitProducerId with a transactional id: fences earlier producer instances, or gives the same instance a new
+//! epoch (KIP-98, KIP-360, `TransactionCoordinator.handleInitProducerId`).
+//!
+//! Unlike Kafka, the coordinator checks the expected epoch before it aborts an open transaction, so neither a fenced
+//! instance nor a delayed request can abort the transaction of the current one.
+
+use super::{SentEpoch, TransactionError, TransactionShard};
+use crate::{
+    metadata::{PRODUCER_EPOCH_MAX, TransactionMetadata, TransactionState, first_epoch},
+    record::{ID_BYTES_MAX, TransactionPartitions, TransactionRecord, TransactionalId},
+};
+use instrumentation::{buggify, mutated, reachable, sometimes};
+use protocol::{
+    ids::{ProducerEpoch, ProducerId, WallMillis},
+    transaction::{ProducerIdAndEpoch, TransactionVersion},
+};
+
+/// A request for a producer id and a new epoch.
+#[derive(Clone, Debug)]
+pub struct InitProducerId {
+    /// The producer's `transactional.id`.
+    pub id: TransactionalId,
+    /// The producer's `transaction.timeout.ms`.
+    pub timeout_ms: i32,
+    /// The id and epoch that the producer has, or `None` from a new instance.
+    pub expected: Option<ProducerIdAndEpoch>,
+}
+
+#[instrumentation::mutate]
+impl TransactionShard {
+    /// Returns the id and epoch for the producer's next transaction. `unused_id` serves a new transactional id, or
+    /// replaces a producer id whose epochs are exhausted.
+    ///
+    /// # Errors
+    /// See [`TransactionError`]. If a transaction is open, the error is `Completing`, and a record aborts it.
+    pub fn init_producer_id(
+        &self,
+        request: &InitProducerId,
+        unused_id: Option<ProducerId>,
+        now: WallMillis,
+        records: &mut Vec<TransactionRecord>,
+    ) -> Result<ProducerIdAndEpoch, TransactionError> {
+        self.validate(request)?;
+        let InitProducerId { ref id, timeout_ms, expected } = *request;
+        let new_id = || unused_id.map(initial_epoch).ok_or(TransactionError::NeedsProducerId);
+        let producer = if let Some(metadata) = self.get(id) {
+            let sent = expected.map(|expected| self.owned_by(id, expected)).transpose();
+            let sent = sent.map_err(|_| TransactionError::Fenced)?.map(|(_, sent)| sent);
+            if metadata.state == TransactionState::Ongoing {
+                sometimes!(expected.is_none(), "new producer instance aborts an open transaction");
+                sometimes!(expected.is_some(), "producer aborts its transaction with InitProducerId");
+                records.push(TransactionRecord::new(id, metadata.fence(expected, now)));
+                return Err(TransactionError::Completing);
+            }
+            if metadata.state.prepared().is_some() {
+                if mutated!("T09", false, expected.is_some() && !metadata.version.bumps_epoch()) {
+                    return Ok(metadata.producer);
+                }
+                return Err(TransactionError::Completing);
+            }
+            // No transaction has used the current epoch: the first one would have cleared `last_producer`.
+            if let (Some(SentEpoch::Last), Some(current)) = (sent, metadata.current_producer()) {
+                reachable!("InitProducerId returns the epoch of an earlier bump");
+                return Ok(current);
+            }
+            sometimes!(metadata.is_exhausted(), "InitProducerId replaces an exhausted producer id");
+            sometimes!(expected.is_none(), "new producer instance takes over a transactional id");
+            sometimes!(expected.is_some(), "producer bumps its epoch with InitProducerId");
+            if metadata.is_exhausted() { new_id()? } else { metadata.bumped() }
+        } else {
+            new_id()?
+        };
+        let metadata = TransactionMetadata {
+            producer,
+            last_producer: expected,
+            next_producer_id: None,
+            timeout_ms,
+            state: TransactionState::Empty,
+            partitions: TransactionPartitions::new(),
+            start: None,
+            last_update: now,
+            version: TransactionVersion::V0,
+        };
+        records.push(TransactionRecord::new(id, metadata));
+        Ok(producer)
+    }
+
+    fn validate(&self, request: &InitProducerId) -> Result<(), TransactionError> {
+        // The other half of a record is left for the partitions.
+        let id_bytes_max = ID_BYTES_MAX.min(self.config.record_bytes_max / 2);
+        let is_negative = |expected: ProducerIdAndEpoch| expected.id.0 < 0 || expected.epoch.0 < 0;
+        if !(1..=id_bytes_max).contains(&request.id.len()) || request.expected.is_some_and(is_negative) {
+            return Err(TransactionError::InvalidRequest);
+        }
+        if !(1..=self.config.timeout_ms_max).contains(&request.timeout_ms) {
+            return Err(TransactionError::InvalidTimeout);
+        }
+        Ok(())
+    }
+}
+
+/// Returns a new producer id with its first epoch. No simulated run is long enough to exhaust the epochs from 0.
+#[instrumentation::mutate]
+fn initial_epoch(id: ProducerId) -> ProducerIdAndEpoch {
+    if buggify!("producer id starts in its last epoch") {
+        ProducerIdAndEpoch { id, epoch: PRODUCER_EPOCH_MAX }
+    } else if buggify!("producer id starts near its last epoch") {
+        ProducerIdAndEpoch { id, epoch: ProducerEpoch(PRODUCER_EPOCH_MAX.0 - 3) }
+    } else {
+        first_epoch(id)
+    }
+}
