@@ -146,13 +146,13 @@ pub fn dump_producer_snapshot(
         let open = open.map_or_else(|| "OptionalLong.empty".to_owned(), |offset| format!("OptionalLong[{offset}]"));
         write!(
             out,
-            "producerId: {producer_id} producerEpoch: {} coordinatorEpoch: {} currentTxnFirstOffset: {open} lastTimestamp: {} ",
+            "producerId: {producer_id} producerEpoch: {} coordinatorEpoch: {} currentTxnFirstOffset: {open} lastTimestamp: {}",
             entry.producer_epoch.0, entry.coordinator_epoch.0, entry.last_timestamp.0,
         )?;
         if let Some(batch) = entry.last_batch() {
             write!(
                 out,
-                "firstSequence: {} lastSequence: {} lastOffset: {} offsetDelta: {} timestamp: {}",
+                " firstSequence: {} lastSequence: {} lastOffset: {} offsetDelta: {} timestamp: {}",
                 batch.first_sequence().0,
                 batch.last_sequence.0,
                 batch.last_offset,
