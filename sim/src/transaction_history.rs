@@ -9,7 +9,7 @@
 //! from each other, so write cycles (G0) are allowed.
 //!
 //! Before transaction version 2, a producer keeps its epoch between transactions. A delayed EndTxn can then end the
-//! producer's next transaction, and a delayed write can join it (KAFKA-17754). [`forgiveness`] excuses exactly this.
+//! producer's next transaction, and a delayed write can join it (KAFKA-17754). `forgiveness.rs` excuses exactly this.
 
 mod anomaly;
 mod cycles;
