@@ -23,8 +23,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::{LogError, LogSlice, ReadError, StrayCopy};
 
-/// The number of bytes to copy per step.
-const CHUNK_BYTES: usize = 1 << 20;
+/// The number of bytes to load into the page cache before a segment is located under the replica's lock.
+const PREFETCH_BYTES: usize = 1 << 20;
 /// The fetcher's poll interval while replicated records are being flushed.
 const FLUSH_PAUSE: Duration = Duration::from_millis(5);
 /// The fetcher's poll interval while records are being quarantined.
@@ -187,7 +187,7 @@ impl Partition {
         copy.check_space(self.replica.lock().log.size_from(from))?;
         let (mut at, disk) = (from, self.disk());
         let copied = loop {
-            self.prefetch(DiskWork::Maintenance, at..start.log_end_offset, CHUNK_BYTES).await;
+            self.prefetch(DiskWork::Maintenance, at..start.log_end_offset, PREFETCH_BYTES).await;
             let chunk = match self.next_chunk(at, start) {
                 Ok(Some(chunk)) => chunk,
                 Ok(None) => break copy.finish().await.map_err(QuarantineError::Log),
@@ -211,8 +211,8 @@ impl Partition {
         copied
     }
 
-    /// Returns the next chunk to copy, from `from` or the current log start offset if higher. A corrupt segment is
-    /// copied in full.
+    /// Returns the rest of the segment at `from`, or at the current log start offset if higher. A corrupt segment is
+    /// copied in full. A smaller chunk would end at an offset from a batch header, which may be corrupt and too high.
     fn next_chunk(&self, from: Offset, start: CopyStart) -> Result<Option<Chunk>, QuarantineError> {
         let replica = self.replica.lock();
         let is_same = replica.truncations == start.truncations && replica.state.leader_epoch() == start.leader_epoch;
@@ -221,7 +221,7 @@ impl Partition {
         }
         let mut at = from.max(replica.log.log_start_offset());
         while at < start.log_end_offset {
-            match replica.log.read(at, start.log_end_offset, CHUNK_BYTES, true) {
+            match replica.log.read(at, start.log_end_offset, usize::MAX, true) {
                 Ok(slice) if slice.slice.is_empty() => at = slice.next_offset.max(at.plus(1)),
                 Ok(LogSlice { slice, base_offset, next_offset, .. }) => {
                     let bytes = slice.position..slice.position + slice.length;

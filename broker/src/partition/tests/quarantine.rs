@@ -5,7 +5,7 @@ use crate::partition::replicating::LeaderData;
 use crate::partition::state::Truncation;
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::DirectoryId;
-use runtime::simulation::disk::DiskFaults;
+use runtime::simulation::disk::{DiskFaults, FileCorruption};
 
 /// Returns a follower in leader epoch 1 with four records and a high watermark of 2.
 async fn follower() -> Fixture {
@@ -155,4 +155,29 @@ fn follower_defers_truncation_when_disk_has_no_space_for_quarantine() {
         wait_for_copy().await;
         assert_eq!((truncate(&fixture, 1), strays(&fixture)), (1, 1));
     });
+}
+
+#[test]
+fn follower_quarantines_all_later_batches_when_base_offset_is_corrupt() {
+    for corrupt in 2..5 {
+        run(move || async move {
+            let fixture = Fixture::leading(&[1]).await;
+            let log_file = "orders-0/00000000000000000000.log";
+            for _ in 0..6 {
+                append(&fixture.partition, &[0; 400_000], Acks::None).unwrap();
+            }
+            let size = fixture.sim_disk.written(log_file).unwrap().len() / 6;
+            // The segment caches the positions of its last 128 batches.
+            (0..128).for_each(|_| drop(fixture.append(Acks::None).unwrap()));
+            fixture.update(3, 1, 1, &[3]);
+            let flip = FileCorruption::FlipBit { position: (corrupt * size + 3) as u64, bit: 0 };
+            assert!(fixture.sim_disk.corrupt(log_file, flip));
+            assert_eq!(truncate(&fixture, 1), 134, "the quarantine copy is in progress");
+            wait_for_copy().await;
+            let files = fixture.sim_disk.files();
+            let copies = files.iter().filter(|path| path.contains("-stray/") && path.ends_with(".log"));
+            let copied: usize = copies.map(|path| fixture.sim_disk.written(path).unwrap().len()).sum();
+            assert!(copied >= 5 * size, "{copied} bytes were copied when batch {corrupt} is corrupt");
+        });
+    }
 }
