@@ -20,9 +20,9 @@ use metadata::{
     image::{Image, TopicImage},
 };
 use protocol::{
-    coordinator::{CoordinatorTime, Effects},
+    coordinator::{CoordinatorTime, Effects, wire::RecordError},
     ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionIndex, TopicPartition},
-    record_batch::{self, BatchHeader},
+    record_batch::BatchHeader,
 };
 use runtime::{sync::Lock, task};
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
@@ -52,8 +52,16 @@ pub trait CoordinatorShard: Send + Sized + 'static {
     /// Returns the state before the first batch of the log.
     fn loader(context: &ShardContext<Self>) -> Self::Loader;
 
-    /// Replays the next batch of the log. The log is compacted, and may hold batches that no coordinator wrote.
-    fn load(loader: &mut Self::Loader, header: &BatchHeader, records: Vec<record_batch::Record>);
+    /// Replays the next record of the log. The log is compacted, and may hold batches that no coordinator wrote.
+    ///
+    /// # Errors
+    /// If the record cannot be decoded. The runtime then skips it.
+    fn load(
+        loader: &mut Self::Loader,
+        batch: &BatchHeader,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<(), RecordError>;
 
     /// Completes loading at the offset `end`. Also returns records that are applied already and have yet to be
     /// appended, as [`Shard::update`] does.

@@ -33,7 +33,7 @@ use shard::{HostedTransactions, TransactionShardConfig};
 use std::{future, pin::pin, sync::Arc, time::Duration};
 use transactions::{
     metadata::{TransactionMetadata, TransactionState},
-    record::{TransactionPartitions, TransactionRecord},
+    record::{TransactionPartitions, TransactionRecord, TransactionalId},
     shard::{
         AddMode, AddPartitions, EndTransaction, InitProducerId, StoredTransactions, TransactionConfig,
         TransactionError, TransactionShard,
@@ -56,14 +56,14 @@ pub struct TransactionCoordinator {
 
 /// How one request is run.
 struct Execution<'a> {
-    transactional_id: &'a str,
+    transactional_id: &'a TransactionalId,
     markers_wait: Duration,
     deadline: Instant,
     awaits_commit: bool,
 }
 
 impl<'a> Execution<'a> {
-    fn new(transactional_id: &'a str, markers_wait: Duration, deadline: Instant) -> Self {
+    fn new(transactional_id: &'a TransactionalId, markers_wait: Duration, deadline: Instant) -> Self {
         Self { transactional_id, markers_wait, deadline, awaits_commit: true }
     }
 }
@@ -242,7 +242,11 @@ impl TransactionCoordinator {
         loop {
             let (result, barrier) = shard.execute(|hosted, clock| {
                 let mut effects = Effects::default();
-                (operation(&hosted.transactions, unused_id, clock.wall, &mut effects.records), effects)
+                let result = operation(&hosted.transactions, unused_id, clock.wall, &mut effects.records);
+                if result.as_ref().is_err_and(|error| error.needs_confirmation()) {
+                    effects.records.push(TransactionRecord::no_op());
+                }
+                (result, effects)
             })?;
             match result {
                 Err(TransactionError::NeedsProducerId) if unused_id.is_none() => {

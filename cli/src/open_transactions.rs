@@ -10,7 +10,7 @@ use client::{
 };
 use protocol::{
     error_code::ErrorCode,
-    ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId},
+    ids::{BrokerId, Offset, PartitionIndex, ProducerId},
     transaction::TRANSACTION_STATE_TOPIC,
 };
 use runtime::time;
@@ -152,11 +152,13 @@ pub async fn find_at(
 /// Asks the coordinators about open transactions, and omits those that have ended meanwhile.
 ///
 /// A coordinator forgets a partition only after the leader has its marker. A transaction is therefore hanging if the
-/// coordinator does not know it, and the leader still has it afterwards.
+/// coordinator does not know it, and the leader still has it afterwards. That holds only if all brokers agree on the
+/// coordinators throughout; otherwise this fails.
 pub async fn diagnose(admin: &Admin, open: Vec<OpenTransaction>) -> Result<Vec<Diagnosis>, CliError> {
     if open.is_empty() {
         return Ok(Vec::new());
     }
+    let epochs = admin.coordinator_epochs().await?;
     let ids = transactional_ids(admin, open.iter().map(|open| open.state.producer.id).collect()).await?;
     let diagnose =
         |open: OpenTransaction| Diagnosis { transactional_id: ids.get(&open.state.producer.id).cloned(), open };
@@ -166,42 +168,37 @@ pub async fn diagnose(admin: &Admin, open: Vec<OpenTransaction>) -> Result<Vec<D
     let key = |open: &OpenTransaction| (open.partition.clone(), open.start_offset, open.state.producer);
     let still_open: BTreeSet<_> = still_open.iter().map(key).collect();
     diagnoses.retain(|one| one.owner().is_some() || still_open.contains(&key(&one.open)));
+    let is_any_hanging = diagnoses.iter().any(|one| one.owner().is_none());
+    if is_any_hanging && (epochs.is_none() || epochs != admin.coordinator_epochs().await?) {
+        return Err(coordinator_moved());
+    }
     Ok(diagnoses)
 }
 
-/// Returns the transactional id of each producer that has one. Fails unless all coordinators have answered.
+/// Returns the transactional id of each producer that has one.
 async fn transactional_ids(
     admin: &Admin,
     producer_ids: BTreeSet<ProducerId>,
 ) -> Result<BTreeMap<ProducerId, (String, TransactionDescription)>, CliError> {
-    let (count, epochs) = (producer_ids.len(), coordinator_epochs(admin).await?);
     let listed = admin.list_transactions(&TransactionFilter { producer_ids, ..TransactionFilter::default() }).await?;
-    if listed.len() < count && (epochs.contains(&None) || epochs != coordinator_epochs(admin).await?) {
-        return Err(CliError::new(format!(
-            "a transaction coordinator is offline or has just moved: retry when every partition of \
-             {TRANSACTION_STATE_TOPIC} has a leader"
-        )));
-    }
     let mut ids = BTreeMap::new();
-    for (id, outcome) in admin.describe_transactions(&listed.into_keys().collect()).await {
+    for (id, outcome) in admin.describe_transactions(&listed.keys().cloned().collect()).await {
         match outcome {
+            // A fenced broker lists nothing, but may still take itself for the coordinator.
+            Ok(described) if described.coordinator != listed[&id].coordinator => return Err(coordinator_moved()),
             Ok(described) => drop(ids.insert(described.producer.id, (id, described))),
-            Err(error) if error.code() == Some(ErrorCode::TransactionalIdNotFound) => {}
+            Err(error) if error.code() == Some(ErrorCode::TransactionalIdNotFound) => return Err(coordinator_moved()),
             Err(error) => return Err(CliError::new(format!("transactional id {id}: {error}"))),
         }
     }
     Ok(ids)
 }
 
-/// Returns the leader epoch of each partition of `__transaction_state`, or `None` for one without a leader.
-async fn coordinator_epochs(admin: &Admin) -> Result<Vec<Option<LeaderEpoch>>, CliError> {
-    match admin.describe_topics(&[TRANSACTION_STATE_TOPIC.to_owned()]).await?.into_values().next() {
-        Some(Ok(topic)) => Ok(topic.partitions.iter().map(|one| one.leader.map(|_| one.leader_epoch)).collect()),
-        Some(Err(error)) if error.code() != Some(ErrorCode::UnknownTopicOrPartition) => {
-            Err(CliError::new(format!("topic {TRANSACTION_STATE_TOPIC}: {error}")))
-        }
-        _ => Ok(Vec::new()),
-    }
+fn coordinator_moved() -> CliError {
+    CliError::new(format!(
+        "a transaction coordinator is offline or has just moved: retry when every partition of \
+         {TRANSACTION_STATE_TOPIC} has a leader"
+    ))
 }
 
 /// Prints to standard error which transaction holds back the `read_committed` consumers of each partition. Prints

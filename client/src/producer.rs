@@ -383,8 +383,9 @@ impl Shared {
     /// Checks that the producer accepts records. Returns the number of the open transaction, if it is transactional.
     fn start_send(&self) -> Result<Option<u64>, ClientError> {
         let mut state = self.state.lock();
-        state.stopped.clone().map_or(Ok(()), Err)?;
-        state.transactions.as_mut().map(|manager| manager.start_send()).transpose()
+        // The manager counts the send first, so that a record that `close` rejects prevents the commit too.
+        let number = state.transactions.as_mut().map(|manager| manager.start_send()).transpose();
+        state.stopped.clone().map_or(number, Err)
     }
 
     /// Waits for the topic's metadata, and selects the partition for a record.

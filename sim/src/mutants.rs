@@ -27,6 +27,14 @@ pub struct Mutant {
     pub seeds_max: u64,
 }
 
+#[cfg(madsim)]
+impl Mutant {
+    /// Returns whether a run of this scenario can execute the mutated code.
+    pub fn is_reachable_in(&self, scenario: &crate::scenario::Scenario) -> bool {
+        scenario.has_transactions() || transactions::ALL.iter().all(|mutant| mutant.id != self.id)
+    }
+}
+
 /// Returns all mutants.
 pub fn all() -> impl Iterator<Item = &'static Mutant> {
     historic::ALL.iter().chain(transactions::ALL).chain(likely::ALL)

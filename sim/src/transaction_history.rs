@@ -180,7 +180,7 @@ impl TransactionHistory {
             TransactionAction::Began { number, producer, version, unanswered } => {
                 let name = TransactionName { client, number: *number };
                 let late = self.late_requests(name, (*producer, *version), *unanswered);
-                self.producer_began(name, *producer, *unanswered);
+                self.producer_began(name, (*producer, *version), *unanswered);
                 self.begin(name, (*producer, *version), late);
             }
             TransactionAction::OffsetsSent { group, offsets } => {

@@ -17,6 +17,8 @@ enum Measure {
     PartitionEpoch,
     /// The number of records with this state that have been appended to any partition of `__transaction_state`.
     TransactionRecords(TransactionState),
+    /// The number of such records, in any state, that replace an exhausted producer id.
+    NextProducerIds,
 }
 
 /// The test that a condition applies to the property's value.
@@ -40,6 +42,7 @@ impl Measure {
             Self::Isr => state.isr.len() as i64,
             Self::PartitionEpoch => i64::from(state.partition_epoch.0),
             Self::TransactionRecords(state) => ledger.transactions.count(state) as i64,
+            Self::NextProducerIds => ledger.transactions.next_producer_ids as i64,
         })
     }
 }
@@ -76,8 +79,12 @@ impl StepCondition {
         };
         let (measure, place) = what.strip_suffix(')').and_then(|what| what.split_once('(')).ok_or_else(invalid)?;
         if measure == "transaction_records" {
-            let state = TransactionState::ALL.into_iter().find(|state| state.name() == place).ok_or_else(invalid)?;
-            let (measure, topic) = (Measure::TransactionRecords(state), TRANSACTION_STATE_TOPIC.into());
+            let measure = match TransactionState::ALL.into_iter().find(|state| state.name() == place) {
+                Some(state) => Measure::TransactionRecords(state),
+                None if place == "NextProducerId" => Measure::NextProducerIds,
+                None => return Err(invalid()),
+            };
+            let topic = TRANSACTION_STATE_TOPIC.into();
             return Ok(Self { measure, topic, partition: PartitionIndex(0), comparison, first: None });
         }
         let (topic, partition) = place.rsplit_once('-').ok_or_else(invalid)?;
@@ -118,7 +125,7 @@ impl StepCondition {
             Measure::HighWatermark => high_watermark,
             Measure::LeaderEpoch => i64::from(leader_epoch),
             Measure::Isr => in_sync as i64,
-            Measure::PartitionEpoch | Measure::TransactionRecords(_) => 0,
+            Measure::PartitionEpoch | Measure::TransactionRecords(_) | Measure::NextProducerIds => 0,
         })
     }
 
@@ -163,6 +170,7 @@ mod tests {
                 .is_ok_and(|condition| condition.waits_for_change())
         );
         assert!(StepCondition::parse("transaction_records(PrepareCommit) changes").is_ok());
+        assert!(StepCondition::parse("transaction_records(NextProducerId) changes").is_ok());
         assert!(StepCondition::parse("transaction_records(Dead) changes").is_err());
         for invalid in ["", "high_watermark >= 4", "lag(orders-0) >= 4", "isr(orders) <= 2", "isr(orders-0) = 2"] {
             assert!(StepCondition::parse(invalid).is_err(), "{invalid}");

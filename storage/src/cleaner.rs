@@ -46,7 +46,7 @@ use crate::{
     producer_state::{AbortedTransaction, ProducerState},
     recovery,
     segment::{HeaderIterator, Segment, corrupt, stem, suffixes},
-    transaction_index::TransactionIndex,
+    transaction_index::{TXN_INDEX, TransactionIndex},
 };
 use filter::{FilterResult, RecordFilter, StoredBatch};
 use offset_map::OffsetMap;
@@ -92,9 +92,12 @@ impl Default for CleanerConfig {
 /// The reason why a compaction did not complete.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CleanError {
-    /// The log was truncated, closed or moved during the compaction. It is compacted again later.
+    /// The log was truncated, closed or moved, or a segment deleted, during the compaction. It is retried later.
     #[error("the log changed during compaction")]
     Changed,
+    /// Nothing can be compacted, because the dirty records start with a transaction whose marker is not in the log.
+    #[error("the transaction at offset {0} has no marker")]
+    Blocked(Offset),
     /// Reading the log or writing a cleaned segment failed.
     #[error(transparent)]
     Log(#[from] LogError),
@@ -202,9 +205,17 @@ impl LogCompaction {
         Ok(())
     }
 
-    /// Replaces `error` with `Changed` if the log was truncated, renamed or closed: errors are expected in that case.
+    /// Replaces `error` with `Changed` if the log was truncated, renamed or closed, or if retention has deleted the
+    /// segment that failed: errors are expected in those cases.
     fn unless_changed(&self, error: CleanError) -> CleanError {
-        self.log.check().err().unwrap_or(error)
+        let is_deleted = match &error {
+            CleanError::Log(LogError::CorruptTransactionIndex { path, .. }) => {
+                !self.disk.exists(&format!("{}log", path.trim_end_matches(TXN_INDEX)))
+            }
+            CleanError::Log(error) => error.is_removed_file(),
+            CleanError::Changed | CleanError::Blocked(_) => false,
+        };
+        if is_deleted { CleanError::Changed } else { self.log.check().err().unwrap_or(error) }
     }
 
     fn build_plan(&mut self) -> Result<CompactionPlan, CleanError> {

@@ -43,6 +43,15 @@ pub enum LogError {
         /// A description of the corruption.
         reason: String,
     },
+    /// A transaction index changed while the log was open. The records are not affected: see
+    /// [`crate::Log::repair_transaction_index`].
+    #[error("{path} is corrupt: {reason}")]
+    CorruptTransactionIndex {
+        /// The index file.
+        path: String,
+        /// A description of the corruption.
+        reason: &'static str,
+    },
     /// A metadata or checkpoint file cannot be parsed.
     #[error("{path} is malformed: {reason}")]
     Malformed {
@@ -97,7 +106,7 @@ impl LogError {
     }
 
     /// Whether stored data is corrupt although the disk works. This log is unusable, but the others in its log
-    /// directory are not affected.
+    /// directory are not affected. A corrupt transaction index does not count, because it can be rebuilt.
     pub fn is_corruption(&self) -> bool {
         matches!(self, Self::Corrupt { .. } | Self::Malformed { .. })
     }

@@ -87,6 +87,9 @@ pub struct Log {
     pub(crate) producers: ProducerState,
     /// The offsets of the producer snapshots in the directory.
     pub(crate) snapshots: BTreeSet<Offset>,
+    /// An offset in each segment that has aborted transactions, at or below its first ABORT marker. Each was a base
+    /// offset, and stays valid when compaction merges segments. Lookups skip all other segments.
+    pub(crate) segments_with_aborts: BTreeSet<Offset>,
     pub(crate) durability: Arc<Durability>,
     /// Whether offset gaps between batches are allowed. A marker file in the directory records this.
     pub(crate) gaps: bool,

@@ -137,6 +137,11 @@ impl TransactionIndex {
         matches!(self.entries, Entries::Unknown)
     }
 
+    /// Whether the segment is known to have no aborted transactions.
+    pub fn is_empty(&self) -> bool {
+        matches!(&self.entries, Entries::Memory(bytes) if bytes.is_empty())
+    }
+
     /// Whether lookups read the index file.
     pub fn is_stored(&self) -> bool {
         matches!(self.entries, Entries::Stored(..))
@@ -178,7 +183,7 @@ impl TransactionIndex {
         if self.has_markers && !self.is_unknown() {
             *self = match self.entries(stem) {
                 Ok(entries) => Self::from_entries(entries.into_iter().filter(|entry| entry.last_offset < end_offset)),
-                Err(LogError::Corrupt { .. }) => Self::unknown(),
+                Err(LogError::CorruptTransactionIndex { .. }) => Self::unknown(),
                 Err(error) => return Err(error),
             };
         }
@@ -213,7 +218,7 @@ impl TransactionIndex {
         match &self.entries {
             Entries::Memory(bytes) => found.extend(decode(&bytes[self.blocks.len() * BLOCK_BYTES..]).filter(overlaps)),
             Entries::Stored(..) => {}
-            Entries::Unknown => return Err(corrupt(stem, 0, "the index could not be rebuilt")),
+            Entries::Unknown => return Err(corrupt(stem, "the index could not be rebuilt")),
         }
         Ok(ControlFlow::Continue(()))
     }
@@ -228,8 +233,8 @@ impl TransactionIndex {
         let mut block = vec![0; (length - position).min(BLOCK_BYTES)];
         match file.read_exact_at(&mut block, position as u64) {
             Ok(()) if crc32c(&block) == self.blocks[at].crc => Ok(Cow::Owned(block)),
-            Ok(()) => Err(corrupt(stem, position, "checksum mismatch")),
-            Err(error) if is_lost(&error) => Err(corrupt(stem, position, "the file was truncated or deleted")),
+            Ok(()) => Err(corrupt(stem, "checksum mismatch")),
+            Err(error) if is_lost(&error) => Err(corrupt(stem, "the file was truncated or deleted")),
             Err(error) => Err(LogError::io("read", format!("{stem}.{TXN_INDEX}"), error)),
         }
     }
@@ -264,6 +269,15 @@ impl TransactionIndex {
         }
         Ok(files)
     }
+}
+
+/// Returns the entries in the index file of a segment that has lost batches, or none if the file does not match its
+/// checksum. The segment's last batch is not compared, because it may be among the lost ones.
+pub(crate) fn salvage(disk: &Disk, stem: &str) -> Result<Vec<AbortedTransaction>, LogError> {
+    let bytes = read_if_present(disk, &format!("{stem}.{TXN_INDEX}"))?.unwrap_or_default();
+    let stored = read_if_present(disk, &format!("{stem}.{TXN_CHECKSUM}"))?;
+    let is_intact = stored.is_none_or(|stored| stored.ends_with(&crc32c(&bytes).to_be_bytes()));
+    Ok(decode(&bytes).filter(|_| is_intact).collect())
 }
 
 fn decode(bytes: &[u8]) -> impl DoubleEndedIterator<Item = AbortedTransaction> {
@@ -305,6 +319,6 @@ fn write_file(disk: &Disk, path: &str, bytes: &[u8]) -> Result<File, LogError> {
     write().map_err(|error| LogError::io("write", path, error))
 }
 
-fn corrupt(stem: &str, position: usize, reason: &str) -> LogError {
-    LogError::Corrupt { path: format!("{stem}.{TXN_INDEX}"), position: position as u64, reason: reason.to_owned() }
+fn corrupt(stem: &str, reason: &'static str) -> LogError {
+    LogError::CorruptTransactionIndex { path: format!("{stem}.{TXN_INDEX}"), reason }
 }

@@ -54,6 +54,19 @@ impl TransactionRecord {
         Self { id: id.clone(), metadata: Some(Arc::new(metadata)) }
     }
 
+    /// Returns a record that changes nothing: the tombstone of the empty id, which no producer may use.
+    ///
+    /// Its commit confirms that the coordinator had not been deposed when it answered from its state. Kafka omits this,
+    /// so a deposed coordinator takes a producer's next commit for a retry of the last one.
+    pub fn no_op() -> Self {
+        Self { id: "".into(), metadata: None }
+    }
+
+    /// Returns whether this is [`Self::no_op`].
+    pub fn is_no_op(&self) -> bool {
+        self.id.is_empty() && self.metadata.is_none()
+    }
+
     /// Returns the key and the value.
     pub fn encode(&self) -> (Bytes, Option<Bytes>) {
         let mut key = RecordWriter::new(KEY_VERSION, false);

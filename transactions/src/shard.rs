@@ -4,6 +4,9 @@
 //! An operation only reads the shard, and adds at most one record for each transactional id to `records`. The caller
 //! appends and applies them before the next operation, so no transition is ever pending, and a failed append needs no
 //! undo. It returns a result, even an error, only when everything that was appended before is committed.
+//!
+//! A deposed coordinator can commit nothing more, but has committed all that it has. Where its stale state would give a
+//! wrong answer, the operation therefore appends [`TransactionRecord::no_op`].
 
 mod add_partitions;
 mod end_transaction;
@@ -77,6 +80,12 @@ pub enum TransactionError {
 
 #[instrumentation::mutate]
 impl TransactionError {
+    /// Returns whether the error stops a producer, and a deposed coordinator might return it to a correct one. The
+    /// caller must then commit [`TransactionRecord::no_op`] before it returns the error.
+    pub fn needs_confirmation(self) -> bool {
+        matches!(self, Self::UnknownProducerId | Self::Fenced | Self::InvalidState)
+    }
+
     /// Returns the error code for the response.
     ///
     /// A producer whose transaction timed out gets `INVALID_PRODUCER_EPOCH` (KIP-588), which most clients treat like

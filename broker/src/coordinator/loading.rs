@@ -1,14 +1,14 @@
 //! Coordinator loading: rebuilds a shard by replaying the log of its partition.
 //!
 //! The whole log is replayed, including records above the high watermark: this leader will either commit them or lose
-//! leadership. A batch that cannot be decoded is counted and skipped; it never prevents the coordinator from serving
-//! (`CoordinatorLoaderImpl`).
+//! leadership. A batch or record that cannot be decoded is counted and skipped; it never prevents the coordinator from
+//! serving (`CoordinatorLoaderImpl`).
 
 use super::{CoordinatorShard, ShardContext};
 use crate::partition::{Partition, fetching::FetchError};
 use protocol::{
     ids::Offset,
-    record_batch::{batches, records},
+    record_batch::{Record, batches, records},
 };
 use runtime::disk::DiskWork;
 use runtime::{buggify, rand, sometimes, task, time};
@@ -85,13 +85,13 @@ pub(super) async fn load<S: CoordinatorShard>(
         task::yield_now().await;
     }
     if skipped > 0 {
-        tracing::warn!(partition = %tp, skipped, "{} skipped undecodable batches", S::NAME);
+        tracing::warn!(partition = %tp, skipped, "{} skipped undecodable batches or records", S::NAME);
     }
     sometimes!(reads > 1, "coordinator loads its log in several reads");
     Ok(ReplayedLog { replica, loader, end })
 }
 
-/// Replays the batches of one read, and returns how many of them cannot be decoded.
+/// Replays the batches of one read, and returns how many batches and records cannot be decoded.
 fn replay<S: CoordinatorShard>(bytes: &[u8], loader: &mut S::Loader, earlier_reads: u64) -> u64 {
     let mut skipped = 0;
     for batch in batches(bytes) {
@@ -103,7 +103,12 @@ fn replay<S: CoordinatorShard>(bytes: &[u8], loader: &mut S::Loader, earlier_rea
         if runtime::mutated!("S32", false, earlier_reads > 0 && decoded.iter().any(|record| record.value.is_none())) {
             decoded.retain(|record| record.value.is_some());
         }
-        S::load(loader, &header, decoded);
+        for Record { key, value, .. } in decoded {
+            if let Err(error) = S::load(loader, &header, key.as_deref().unwrap_or_default(), value.as_deref()) {
+                tracing::debug!(%error, "{} failed to decode a record", S::NAME);
+                skipped += 1;
+            }
+        }
     }
     skipped
 }

@@ -42,8 +42,9 @@ impl CoordinatorShard for Counter {
         Self::default()
     }
 
-    fn load(counter: &mut Self, _: &BatchHeader, records: Vec<record_batch::Record>) {
-        records.iter().filter_map(|record| record.value.as_ref()).for_each(|value| counter.apply(&value[0]));
+    fn load(counter: &mut Self, _: &BatchHeader, _: &[u8], value: Option<&[u8]>) -> Result<(), RecordError> {
+        value.into_iter().for_each(|value| counter.apply(&value[0]));
+        Ok(())
     }
 
     fn on_loaded(

@@ -1,8 +1,5 @@
 //! The groups of one `__consumer_offsets` partition as a shard of the coordinator runtime: how they are loaded, which
 //! records are atomic, and how metadata changes reach them.
-//!
-//! A record that cannot be decoded is counted and skipped; it never prevents the coordinator from serving
-//! (`CoordinatorLoaderImpl`).
 
 use super::{CoordinatorConfig, OFFSETS_TOPIC, partition_for, topics::ClusterTopics};
 use crate::coordinator::{CoordinatorShard, Shard, ShardContext, ShardEffects, ShardLoadError};
@@ -14,9 +11,9 @@ use groups::{
 };
 use metadata::record::ConfigResource;
 use protocol::{
-    coordinator::CoordinatorTime,
+    coordinator::{CoordinatorTime, wire::RecordError},
     ids::{MonotonicMillis, Offset},
-    record_batch::{self, BatchHeader, EndTransactionMarker},
+    record_batch::{BatchHeader, EndTransactionMarker},
 };
 use runtime::{observe, sometimes};
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
@@ -25,7 +22,6 @@ use std::{collections::BTreeSet, ops::Range, sync::Arc};
 pub struct GroupLoader {
     groups: GroupShard,
     records: u64,
-    skipped: u64,
     /// Tombstones for groups that have no earlier record left after compaction.
     orphan_tombstones: u64,
 }
@@ -41,34 +37,31 @@ impl CoordinatorShard for GroupShard {
 
     fn loader(context: &ShardContext<Self>) -> GroupLoader {
         let groups = GroupShard::new(context.config.groups.clone());
-        GroupLoader { groups, records: 0, skipped: 0, orphan_tombstones: 0 }
+        GroupLoader { groups, records: 0, orphan_tombstones: 0 }
     }
 
-    fn load(loader: &mut GroupLoader, header: &BatchHeader, records: Vec<record_batch::Record>) {
-        for record_batch::Record { key, value, .. } in records {
-            // Compaction empties or removes a marker only after the records of its transaction.
-            if header.is_control() {
-                if let Some(marker) = EndTransactionMarker::from_record(key.as_deref(), value.as_deref()) {
-                    loader.groups.end_transaction(header.producer_id, marker.result);
-                }
-                continue;
+    fn load(
+        loader: &mut GroupLoader,
+        batch: &BatchHeader,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<(), RecordError> {
+        // Compaction empties or removes a marker only after the records of its transaction.
+        if batch.is_control() {
+            if let Some(marker) = EndTransactionMarker::from_record(Some(key), value) {
+                loader.groups.end_transaction(batch.producer_id, marker.result);
             }
-            match Record::decode(key.as_deref().unwrap_or_default(), value.as_deref()) {
-                Ok(record) if header.is_transactional() => {
-                    loader.records += 1;
-                    loader.groups.load_transactional(header.producer_id, record);
-                }
-                Ok(record) => {
-                    loader.records += 1;
-                    loader.orphan_tombstones += u64::from(value.is_none() && !loader.groups.has_loaded(record.group()));
-                    loader.groups.load(record);
-                }
-                Err(error) => {
-                    tracing::debug!(%error, "group coordinator failed to decode a record");
-                    loader.skipped += 1;
-                }
-            }
+            return Ok(());
         }
+        let record = Record::decode(key, value)?;
+        loader.records += 1;
+        if batch.is_transactional() {
+            loader.groups.load_transactional(batch.producer_id, record);
+        } else {
+            loader.orphan_tombstones += u64::from(value.is_none() && !loader.groups.has_loaded(record.group()));
+            loader.groups.load(record);
+        }
+        Ok(())
     }
 
     fn on_loaded(
@@ -77,13 +70,10 @@ impl CoordinatorShard for GroupShard {
         end: Offset,
         clock: CoordinatorTime,
     ) -> Result<(Self, Vec<Record>), ShardLoadError> {
-        let GroupLoader { mut groups, records, skipped, orphan_tombstones } = loader;
+        let GroupLoader { mut groups, records, orphan_tombstones } = loader;
         let ShardContext { tp, leader_epoch, .. } = *context;
         if runtime::mutated!("S30", false, orphan_tombstones > 0) {
             return Err(ShardLoadError::Unreadable);
-        }
-        if skipped > 0 {
-            tracing::warn!(partition = %tp, skipped, "group coordinator skipped undecodable records");
         }
         sometimes!(records > 0, "group coordinator loads records");
         sometimes!(!groups.pending_offsets().is_empty(), "group coordinator loads pending offsets");

@@ -77,7 +77,8 @@ impl Partition {
     /// Handles a failed compaction. Corruption and disk failures are treated as on a read; other errors of a single
     /// file do not affect the log.
     pub fn on_compaction_failure(&self, error: &LogError) {
-        if error.is_corruption() || error.is_disk_failure() {
+        if error.is_corruption() || error.is_disk_failure() || matches!(error, LogError::CorruptTransactionIndex { .. })
+        {
             self.on_failure(error);
         }
     }

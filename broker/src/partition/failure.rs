@@ -20,9 +20,12 @@
 //! `storage/src/log/gaps.rs`). A follower fetches from the start of the gap. If the leader has the records, the
 //! follower quarantines its log from there on, truncates it and re-replicates the rest. A replica that is elected with
 //! gaps accepts them, and readers skip them.
+//!
+//! A corrupt transaction index is not corruption of the log. The fetch or compaction that finds it fails, the replica
+//! rebuilds the index from its own records, and the retry succeeds.
 
 use super::appending::AckError;
-use super::context::{DirAssignment, monotonic_now};
+use super::context::{DirAssignment, monotonic_now, wall_now};
 use super::replicating::LeaderData;
 use super::state::ReplicaRole;
 use super::{Partition, Replica};
@@ -70,6 +73,17 @@ impl Partition {
             return;
         }
         if mutated!("S14", false, true) {
+            return;
+        }
+        if let LogError::CorruptTransactionIndex { path, .. } = error {
+            if replica.corruption_reported_at.is_some() {
+                // The log is corrupt too, so every retry could scan a segment in vain.
+                self.report_corruption(replica, error);
+            } else if !replica.is_frozen
+                && let Err(error) = replica.log.repair_transaction_index(path, wall_now())
+            {
+                self.fail(replica, &error);
+            }
             return;
         }
         if error.is_corruption() {

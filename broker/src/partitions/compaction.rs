@@ -4,6 +4,7 @@
 //! The log decides which records to remove. The first dirty offset is written to `cleaner-offset-checkpoint` only after
 //! the cleaned segments are durable. A log that changes during compaction is retried in the next round. A log with
 //! unreadable records is marked uncleanable, as in Kafka, until the broker restarts or the log is re-replicated.
+//! A log that is blocked by a transaction without a marker is skipped for the rest of the round.
 
 use super::ReplicaManager;
 use crate::partition::Partition;
@@ -13,7 +14,7 @@ use protocol::ids::{MonotonicMillis, TopicPartition};
 use runtime::disk::DiskWork;
 use runtime::sync::Shutdown;
 use runtime::time;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use storage::{CleanError, CleanerConfig, LogCompaction, LogError};
@@ -79,10 +80,15 @@ impl ReplicaManager {
 
     /// Compacts the logs that are due, dirtiest first, until none is left or a compaction fails.
     pub async fn compact_due_logs(&self) {
-        while let Some(partition) = self.dirtiest() {
+        let mut skipped = BTreeSet::new();
+        while let Some(partition) = self.dirtiest(&skipped) {
             let (tp, directory) = (partition.id(), partition.directory());
             match self.compact(&partition).await {
                 Ok(()) => {}
+                Err(error @ CleanError::Blocked(_)) => {
+                    tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "log compaction skipped");
+                    skipped.insert(tp);
+                }
                 Err(CleanError::Changed) => {
                     tracing::debug!(partition = %tp, topic = %partition.topic(), "log compaction aborted: log changed");
                     return;
@@ -91,6 +97,11 @@ impl ReplicaManager {
                 Err(CleanError::Log(error)) if partition.directory() != directory || error.is_disk_full() => {
                     tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "log compaction postponed");
                     return;
+                }
+                // The replica rebuilds the index, and the next round retries.
+                Err(CleanError::Log(error @ LogError::CorruptTransactionIndex { .. })) if !partition.is_corrupt() => {
+                    partition.on_compaction_failure(&error);
+                    skipped.insert(tp);
                 }
                 Err(error) => {
                     tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "log compaction failed; marking partition uncleanable");
@@ -104,15 +115,17 @@ impl ReplicaManager {
         }
     }
 
-    /// Returns the dirtiest log that is due, and drops the uncleanable marks of logs that no longer exist.
-    fn dirtiest(&self) -> Option<Arc<Partition>> {
+    /// Returns the dirtiest log that is due and not skipped, and drops the uncleanable marks of logs that are gone.
+    fn dirtiest(&self, skipped: &BTreeSet<TopicPartition>) -> Option<Arc<Partition>> {
         let mut status = self.cleaner();
         status.uncleanable.retain(|_, known| known.strong_count() > 0);
         let candidates = self.all().into_iter().filter(|partition| !status.is_uncleanable(partition));
         let due =
             candidates.filter_map(|partition| partition.due_compaction().map(|due| (due.dirty_ratio(), partition)));
-        let dirtiest = due.max_by(|(one, _), (other, _)| one.total_cmp(other));
-        status.max_dirty_ratio = dirtiest.as_ref().map_or(0.0, |(ratio, _)| *ratio);
+        let mut due: Vec<_> = due.collect();
+        status.max_dirty_ratio = due.iter().map(|(ratio, _)| *ratio).fold(0.0, f64::max);
+        due.retain(|(_, partition)| !skipped.contains(&partition.id()));
+        let dirtiest = due.into_iter().max_by(|(one, _), (other, _)| one.total_cmp(other));
         status.checked_at = Some(monotonic_now());
         *self.cleaner.lock() = status;
         dirtiest.map(|(_, partition)| partition)
@@ -126,8 +139,7 @@ impl ReplicaManager {
         let (mut compaction, prepared) = on_disk_thread(partition, compaction, LogCompaction::prepare).await?;
         prepared?;
         if compaction.end() <= compaction.cleanable().first_dirty {
-            // The dirty range is blocked by an open transaction. Stop, or the cleaner would select this log in a loop.
-            return Err(CleanError::Changed);
+            return Err(CleanError::Blocked(compaction.end()));
         }
         let (started, mut bytes_read, mut bytes_written) = (time::now(), 0, 0);
         loop {

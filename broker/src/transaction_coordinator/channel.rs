@@ -2,14 +2,14 @@
 //!
 //! A call is sent at once if the destination has a free connection. Calls that arrive while all of them are busy share
 //! the next request. Each destination has its own task and connections, which exist only while it gets calls, so a slow
-//! broker delays no other. The channel never retries.
+//! destination delays no other. The channel never retries.
 
 use crate::config::BrokerConfig;
 use client::{ClientError, Connection, ConnectionOptions};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use metadata::image::Image;
 use protocol::{
-    ids::{BrokerEpoch, BrokerId},
+    ids::{BrokerEpoch, BrokerId, PartitionIndex},
     messages::Request,
 };
 use runtime::{
@@ -23,7 +23,7 @@ use std::{
 
 /// The lock-order rank of the table of destinations. No lock is taken under it.
 const RANK: u8 = 90;
-/// The maximum number of connections to one broker. Each has one request in flight, because a broker responds in order.
+/// The maximum number of connections to a destination. Each has one request in flight: a broker responds in order.
 const CONNECTIONS_MAX: usize = 4;
 /// The number of partitions at which a request is full.
 const PARTITIONS_MAX: usize = 1_000;
@@ -50,14 +50,18 @@ pub(super) trait BatchedCall: Sized + Send + 'static {
 /// A call and the channel for its result. Dropping it fails the call.
 type QueuedCall<C> = (C, oneshot::Sender<<C as BatchedCall>::Result>);
 
-/// The queue of the task that serves one registration of a broker.
-type Destination<C> = (BrokerEpoch, mpsc::UnboundedSender<QueuedCall<C>>);
+/// A broker, and the partition of `__transaction_state` that the calls wait for there, if any. A response waits for all
+/// its calls, so those for different partitions share no request and no connection.
+pub(super) type Destination = (BrokerId, Option<PartitionIndex>);
+
+/// The queue of the task that serves a destination during one registration of its broker.
+type CallQueue<C> = (BrokerEpoch, mpsc::UnboundedSender<QueuedCall<C>>);
 
 /// Sends calls of one type to the inter-broker listeners of other brokers.
 pub(super) struct BrokerChannel<C: BatchedCall> {
     listener: String,
     client_id: String,
-    destinations: Lock<BTreeMap<BrokerId, Destination<C>>>,
+    destinations: Lock<BTreeMap<Destination, CallQueue<C>>>,
 }
 
 impl<C: BatchedCall> BrokerChannel<C> {
@@ -71,18 +75,18 @@ impl<C: BatchedCall> BrokerChannel<C> {
     }
 
     /// Sends `call` to a broker. Returns `None` if no result arrives, in which case the call may still take effect.
-    pub async fn call(&self, image: &Image, broker_id: BrokerId, call: C) -> Option<C::Result> {
+    pub async fn call(&self, image: &Image, destination: Destination, call: C) -> Option<C::Result> {
         let (sender, result) = oneshot::channel();
-        self.enqueue(image, broker_id, (call, sender))?;
+        self.enqueue(image, destination, (call, sender))?;
         result.await.ok()
     }
 
-    fn enqueue(&self, image: &Image, broker_id: BrokerId, mut call: QueuedCall<C>) -> Option<()> {
-        let broker = image.broker(broker_id)?;
+    fn enqueue(&self, image: &Image, destination: Destination, mut call: QueuedCall<C>) -> Option<()> {
+        let broker = image.broker(destination.0)?;
         let endpoint = broker.listener(&self.listener)?;
         let mut destinations = self.destinations.lock();
         // A restarted broker may have another address, and never closed the connections of a host that lost power.
-        if let Some((_, queue)) = destinations.get(&broker_id).filter(|(epoch, _)| *epoch >= broker.epoch) {
+        if let Some((_, queue)) = destinations.get(&destination).filter(|(epoch, _)| *epoch >= broker.epoch) {
             match queue.send(call) {
                 Ok(()) => return Some(()),
                 Err(closed) => call = closed.0,
@@ -90,7 +94,7 @@ impl<C: BatchedCall> BrokerChannel<C> {
         }
         let (queue, calls) = mpsc::unbounded_channel();
         queue.send(call).ok()?;
-        destinations.insert(broker_id, (broker.epoch, queue));
+        destinations.insert(destination, (broker.epoch, queue));
         drop(destinations);
         let options = ConnectionOptions {
             client_id: self.client_id.clone(),

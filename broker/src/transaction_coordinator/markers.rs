@@ -203,7 +203,7 @@ impl MarkerTransport {
         // The controller replaces a dead leader long before a request to it times out.
         let has_moved = |latest: &Image| partitions.iter().any(|addressee| !addressee.is_current(latest));
         let result = runtime::select! {
-            result = channel.call(image, leader, to_wire(&marker, partitions)) => result,
+            result = channel.call(image, (leader, None), to_wire(&marker, partitions)) => result,
             _ = self.metadata.wait_until(time::now() + ATTEMPT_MAX, has_moved) => None,
         };
         let mut codes = BTreeMap::new();

@@ -1,7 +1,5 @@
 //! The transactional ids of one `__transaction_state` partition as a shard of the coordinator runtime: how they are
 //! loaded, and which of them have markers to write.
-//!
-//! A record that cannot be decoded is counted and skipped; it never prevents the coordinator from serving.
 
 use super::{
     TransactionCoordinator,
@@ -12,9 +10,9 @@ use crate::coordinator::{CoordinatorShard, ShardContext, ShardEffects, ShardLoad
 use crate::partition::context::monotonic_now;
 use bytes::Bytes;
 use protocol::{
-    coordinator::{CoordinatorTime, Effects},
+    coordinator::{CoordinatorTime, Effects, wire::RecordError},
     ids::{MonotonicMillis, Offset},
-    record_batch::{self, BatchHeader},
+    record_batch::BatchHeader,
     transaction::TRANSACTION_STATE_TOPIC,
 };
 use runtime::observe;
@@ -33,13 +31,6 @@ use transactions::{
 pub(super) struct TransactionShardConfig {
     pub limits: TransactionConfig,
     pub coordinator: Weak<TransactionCoordinator>,
-}
-
-/// The state and the counter of one replay.
-#[derive(Default)]
-pub(super) struct TransactionLoader {
-    stored: StoredTransactions,
-    skipped: u64,
 }
 
 /// The state machine of one partition, with a running [`Completion`] for each of its decided transactions.
@@ -67,37 +58,25 @@ impl CoordinatorShard for HostedTransactions {
     const TOPIC: &'static str = TRANSACTION_STATE_TOPIC;
 
     type Config = TransactionShardConfig;
-    type Loader = TransactionLoader;
+    type Loader = StoredTransactions;
     type Record = TransactionRecord;
     type Response = Infallible;
 
-    fn loader(_context: &ShardContext<Self>) -> TransactionLoader {
-        TransactionLoader::default()
+    fn loader(_context: &ShardContext<Self>) -> StoredTransactions {
+        StoredTransactions::new()
     }
 
-    fn load(loader: &mut TransactionLoader, _header: &BatchHeader, records: Vec<record_batch::Record>) {
-        for record_batch::Record { key, value, .. } in records {
-            match TransactionRecord::decode(key.as_deref().unwrap_or_default(), value.as_deref()) {
-                Ok(record) => record.replay(&mut loader.stored),
-                Err(error) => {
-                    tracing::debug!(%error, "transaction coordinator failed to decode a record");
-                    loader.skipped += 1;
-                }
-            }
-        }
+    fn load(stored: &mut Self::Loader, _: &BatchHeader, key: &[u8], value: Option<&[u8]>) -> Result<(), RecordError> {
+        TransactionRecord::decode(key, value).map(|record| record.replay(stored))
     }
 
     fn on_loaded(
-        loader: TransactionLoader,
+        stored: StoredTransactions,
         context: &ShardContext<Self>,
         end: Offset,
         clock: CoordinatorTime,
     ) -> Result<(Self, Vec<TransactionRecord>), ShardLoadError> {
-        let TransactionLoader { stored, skipped } = loader;
         let ShardContext { tp, leader_epoch, .. } = *context;
-        if skipped > 0 {
-            tracing::warn!(partition = %tp, skipped, "transaction coordinator skipped undecodable records");
-        }
         tracing::debug!(partition = %tp, %leader_epoch, ids = stored.len(), "transaction coordinator finished loading");
         observe::emit(|| TransactionEvent::Loaded {
             partition: tp,

@@ -220,8 +220,10 @@ impl TransactionVerifier {
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
         let has_moved =
             |latest: &Image| coordinator_and_epoch(latest, transaction.id).is_none_or(|(id, _)| id != broker_id);
+        let topic = image.topic_by_name(TRANSACTION_STATE_TOPIC);
+        let destination = (broker_id, topic.map(|topic| partition_for(transaction.id, topic.partition_count())));
         let result = runtime::select! {
-            result = self.channel.call(image, broker_id, to_wire(transaction, replicas)) => result,
+            result = self.channel.call(image, destination, to_wire(transaction, replicas)) => result,
             _ = self.metadata.wait_until(deadline, has_moved) => None,
         };
         let (result, mut codes) = (result.ok_or(ErrorCode::NetworkException)?, BTreeMap::new());

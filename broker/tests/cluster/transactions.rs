@@ -1,22 +1,29 @@
 //! Tests of transactions in both protocols with raw requests: verification, markers, fencing, timeouts and failover.
 
 use crate::data::fetch_request;
+use crate::groups;
 use crate::support::{Cluster, connect, create_topic, default_deadline, eventually, metadata, produce_request, run};
 use client::Connection;
+use futures_util::future::join_all;
 use protocol::{
     compression::Compression,
     error_code::ErrorCode,
     ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TopicId, WallMillis},
     internal::{with_decision, with_leader_epochs},
     messages::{
-        AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, Request, StrBytes,
-        TransactionalId, WriteTxnMarkersRequest,
+        AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, CreateTopicsRequest, EndTxnRequest, FindCoordinatorRequest,
+        GroupId, InitProducerIdRequest, OffsetFetchRequest, Request, StrBytes, TransactionalId, TxnOffsetCommitRequest,
+        WriteTxnMarkersRequest,
         add_partitions_to_txn_request::AddPartitionsToTxnTopic,
+        create_topics_request::{CreatableReplicaAssignment, CreatableTopic},
+        offset_fetch_request::OffsetFetchRequestTopic,
         topic_name,
+        txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
         write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
     },
     record_batch::{BatchBuilder, BatchHeader, records},
     transaction::{
+        TRANSACTION_STATE_TOPIC,
         TransactionResult::{self, Abort, Commit},
         TransactionVersion::{self, V1, V2},
     },
@@ -25,6 +32,7 @@ use runtime::time;
 use std::time::Duration;
 
 const TOPIC: &str = "orders";
+const GROUP: &str = "readers";
 /// Each broker leads one partition, so that every test has a local and a remote coordinator.
 const PARTITIONS: [i32; 3] = [0, 1, 2];
 
@@ -150,6 +158,41 @@ impl TestClient {
         produced.await.map(drop)
     }
 
+    /// Adds the group to the transaction, unless the protocol leaves that to the group coordinator.
+    async fn add_offsets(&self) {
+        if self.version == V1 {
+            let request = AddOffsetsToTxnRequest::default()
+                .with_transactional_id(self.transactional_id.clone())
+                .with_producer_id(self.id.into())
+                .with_producer_epoch(self.epoch)
+                .with_group_id(GroupId(text(GROUP)));
+            self.call(None, 3, &request, |response| response.error_code).await.unwrap();
+        }
+    }
+
+    /// Commits `offset` for an unknown partition and for partition 0, and returns the final code of the latter.
+    async fn commit_offset(&self, coordinator: &Connection, version: i16, generation: i32, offset: i64) -> ErrorCode {
+        let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(offset);
+        let partitions = [99, 0].map(|index| partition.clone().with_partition_index(index));
+        let topic = TxnOffsetCommitRequestTopic::default().with_name(topic_name(TOPIC));
+        let request = TxnOffsetCommitRequest::default()
+            .with_transactional_id(self.transactional_id.clone())
+            .with_producer_id(self.id.into())
+            .with_producer_epoch(self.epoch)
+            .with_group_id(GroupId(text(GROUP)))
+            .with_generation_id(generation)
+            .with_topics(vec![topic.with_partitions(partitions.into())]);
+        let mut code = ErrorCode::None;
+        eventually("the outcome of TxnOffsetCommit", async || {
+            let partitions = coordinator.call_at(version, &request).await.unwrap().topics.remove(0).partitions;
+            assert_eq!(ErrorCode::from_wire(partitions[0].error_code), ErrorCode::UnknownTopicOrPartition);
+            code = ErrorCode::from_wire(partitions[1].error_code);
+            !code.is_retriable()
+        })
+        .await;
+        code
+    }
+
     async fn end(&mut self, result: TransactionResult) -> Result<(), ErrorCode> {
         let request = EndTxnRequest::default()
             .with_transactional_id(self.transactional_id.clone())
@@ -214,6 +257,30 @@ impl TestClient {
 async fn write_marker(connection: &Connection, marker: WritableTxnMarker) -> ErrorCode {
     let response = connection.call(&WriteTxnMarkersRequest::default().with_markers(vec![marker])).await.unwrap();
     ErrorCode::from_wire(response.markers[0].topics[0].partitions[0].error_code)
+}
+
+/// Returns the group's offset for partition 0, unless an open transaction may change it.
+async fn stable_offset(coordinator: &Connection) -> Result<i64, ErrorCode> {
+    let topic = OffsetFetchRequestTopic::default().with_name(topic_name(TOPIC)).with_partition_indexes(vec![0]);
+    let request = OffsetFetchRequest::default().with_group_id(GroupId(text(GROUP))).with_topics(Some(vec![topic]));
+    let response = coordinator.call_at(7, &request.with_require_stable(true)).await.unwrap();
+    let partition = &response.topics[0].partitions[0];
+    match ErrorCode::from_wire(partition.error_code) {
+        ErrorCode::None => Ok(partition.committed_offset),
+        error => Err(error),
+    }
+}
+
+/// Creates a topic with these replicas for each partition.
+async fn create_assigned(name: &str, replicas: &[&[i32]]) {
+    let assignments = (0..).zip(replicas).map(|(partition, brokers)| {
+        let brokers = brokers.iter().map(|id| (*id).into()).collect();
+        CreatableReplicaAssignment::default().with_partition_index(partition).with_broker_ids(brokers)
+    });
+    let topic = CreatableTopic::default().with_name(topic_name(name)).with_assignments(assignments.collect());
+    let topics = vec![topic.with_num_partitions(-1).with_replication_factor(-1)];
+    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(20_000);
+    assert_eq!(Cluster::connect(1).await.call(&request).await.unwrap().topics[0].error_code, 0);
 }
 
 fn run_both<F: Future<Output = ()> + 'static>(seed: u64, test: fn(TransactionVersion) -> F) {
@@ -360,6 +427,32 @@ fn transaction_commits_after_coordinator_failover() {
 }
 
 #[test]
+fn isolated_coordinator_neither_acknowledges_commit_nor_fences_producer() {
+    run(11, || async {
+        let mut cluster = start(3, &[]).await;
+        let mut client = TestClient::init("payments", V1, 120_000).await;
+        client.send(&[0], "first").await;
+        client.end(Commit).await.unwrap();
+        client.await_values(&[0], &["first"]).await;
+        let coordinator = client.coordinator().await.unwrap();
+        let connection = Cluster::connect(coordinator).await;
+        time::sleep(Duration::from_secs(1)).await;
+        // For all that the coordinator knows, another one has opened the next transaction, or bumped the epoch.
+        (1..=3).filter(|id| *id != coordinator).for_each(|id| cluster.power_off(id));
+        // The hash of the unknown id is that of "payments", so it has the same coordinator.
+        for (id, epoch) in [("payments", client.epoch), ("payments", client.epoch + 1), ("paymenuT", client.epoch)] {
+            let request = EndTxnRequest::default()
+                .with_transactional_id(text(id).into())
+                .with_producer_id(client.id.into())
+                .with_producer_epoch(epoch)
+                .with_committed(true);
+            let code = ErrorCode::from_wire(connection.call_at(4, &request).await.unwrap().error_code);
+            assert!(code.is_retriable(), "{code:?} for {id} in epoch {epoch}");
+        }
+    });
+}
+
+#[test]
 fn leaderless_partition_gets_marker_from_next_coordinator_and_delays_no_other_transaction() {
     run_both(9, |version| async move {
         let mut cluster = start(1, &[]).await;
@@ -384,5 +477,69 @@ fn leaderless_partition_gets_marker_from_next_coordinator_and_delays_no_other_tr
         cluster.boot(stopped);
         client.bootstrap = stopped;
         client.await_values(&[leaderless], &["payment"]).await;
+    });
+}
+
+#[test]
+fn stalled_transaction_state_partition_delays_no_verification_in_another() {
+    run(10, || async {
+        let mut cluster = Cluster::start_with(3, &[("replica.lag.time.max.ms", "30000")]);
+        cluster.await_brokers().await;
+        create_assigned(TRANSACTION_STATE_TOPIC, &[&[1, 2], &[1, 3]]).await;
+        create_assigned(TOPIC, &[&[3]]).await;
+        // A one-letter id is in partition 0 if its character code is even.
+        let stalled = join_all(["b", "d", "f", "h", "j"].map(|id| TestClient::init(id, V2, 60_000))).await;
+        let healthy = TestClient::init("a", V2, 60_000).await;
+        time::sleep(Duration::from_secs(1)).await;
+        cluster.power_off(2);
+        // Each verification arrives alone, so that they take all connections that they can get.
+        let waiting = join_all((0..).zip(&stalled).map(async |(at, client)| {
+            time::sleep(Duration::from_millis(100 * at)).await;
+            client.produce(0, "stalled", 12).await
+        }));
+        let produced = async {
+            time::sleep(Duration::from_secs(1)).await;
+            time::timeout_at(time::now() + Duration::from_secs(1), healthy.produce(0, "healthy", 12)).await.ok()
+        };
+        runtime::select! {
+            outcomes = waiting => panic!("partition 0 is not stalled: {outcomes:?}"),
+            outcome = produced => assert_eq!(outcome, Some(Ok(()))),
+        }
+    });
+}
+
+#[test]
+fn txn_offset_commit_is_pending_until_transaction_ends() {
+    run_both(11, |version| async move {
+        let _cluster = start(3, &[("offsets.topic.num.partitions", "1")]).await;
+        let (_, coordinator) = groups::coordinator(1, GROUP, None).await;
+        let mut client = TestClient::init("payments", version, 60_000).await;
+        for (offset, result, expected) in [(3, Abort, -1), (5, Commit, 5), (9, Abort, 5)] {
+            client.add_offsets().await;
+            let code = client.commit_offset(&coordinator, if version == V1 { 4 } else { 5 }, -1, offset).await;
+            assert_eq!(code, ErrorCode::None);
+            assert_eq!(stable_offset(&coordinator).await, Err(ErrorCode::UnstableOffsetCommit));
+            client.end(result).await.unwrap();
+            eventually("the marker", async || stable_offset(&coordinator).await.is_ok()).await;
+            assert_eq!(stable_offset(&coordinator).await, Ok(expected));
+        }
+    });
+}
+
+#[test]
+fn txn_offset_commit_is_rejected_outside_transaction_and_for_stale_member_or_producer() {
+    run(12, || async {
+        let _cluster = start(3, &[("offsets.topic.num.partitions", "1")]).await;
+        let (_, coordinator) = groups::coordinator(1, GROUP, None).await;
+        let mut client = TestClient::init("payments", V1, 60_000).await;
+        assert_eq!(client.commit_offset(&coordinator, 3, -1, 5).await, ErrorCode::InvalidTxnState);
+        assert_eq!(client.commit_offset(&coordinator, 4, -1, 5).await, ErrorCode::TransactionAbortable);
+        client.add_offsets().await;
+        assert_eq!(client.commit_offset(&coordinator, 4, 7, 5).await, ErrorCode::IllegalGeneration);
+        TestClient::init("payments", V1, 60_000).await;
+        assert_eq!(client.commit_offset(&coordinator, 4, -1, 5).await, ErrorCode::InvalidProducerEpoch);
+        client.id = -1;
+        assert_eq!(client.commit_offset(&coordinator, 4, -1, 5).await, ErrorCode::InvalidProducerIdMapping);
+        assert_eq!(stable_offset(&coordinator).await, Ok(-1));
     });
 }

@@ -42,7 +42,7 @@ enum Command {
         after_help = "Examples:\n  gregor transaction list\n  gregor transaction list --state ongoing --running-for 30s -o json"
     )]
     List {
-        /// List only the ids in these states
+        /// List only the ids in these states: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort
         #[arg(long, value_name = "STATE,..", value_delimiter = ',', value_parser = state)]
         state: Vec<String>,
         /// List only the ids of these producers
@@ -212,7 +212,12 @@ async fn find_hanging(
         ]
     };
     let headings = ["TOPIC", "PARTITION", "START-OFFSET", "PRODUCER-ID", "EPOCH", "TRANSACTIONAL-ID", "LAST-WRITTEN"];
-    output::print_rows(format, &headings, &hanging.map(row).collect::<Vec<_>>())
+    let rows: Vec<_> = hanging.map(row).collect();
+    if rows.is_empty() && format == OutputFormat::Table {
+        println!("no hanging transaction in {} partitions", partitions.len());
+        return Ok(());
+    }
+    output::print_rows(format, &headings, &rows)
 }
 
 impl AbortArgs {

@@ -4,11 +4,12 @@
 //! partition to its leader.
 
 use super::coordinators::{AdminApiHandler, CONNECT_TIMEOUT};
-use super::{Admin, AdminResults, LeaderResults, back_off};
+use super::{Admin, AdminResults, LeaderResults, TopicDescription, back_off, metadata_request};
 use crate::PartitionName;
 use crate::cluster::coordinator::CoordinatorType;
 use crate::error::ClientError;
 use crate::wire::{indexes_by_topic, millis, text};
+use protocol::error_code::ErrorCode;
 use protocol::ids::{
     BrokerId, CoordinatorEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, WallMillis,
 };
@@ -19,7 +20,7 @@ use protocol::messages::{
     InitProducerIdRequest, InitProducerIdResponse, ListTransactionsRequest, TransactionalId, WriteTxnMarkersRequest,
     WriteTxnMarkersResponse, describe_producers_response, describe_transactions_response,
 };
-use protocol::transaction::ProducerIdAndEpoch;
+use protocol::transaction::{ProducerIdAndEpoch, TRANSACTION_STATE_TOPIC};
 use runtime::time::{self, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -122,6 +123,29 @@ impl Admin {
             }
         }
         Ok(listed)
+    }
+
+    /// Returns the coordinator epoch of each partition of `__transaction_state`, or `None` if one has no leader or the
+    /// brokers disagree. A broker that has not learnt of its election lists none of that partition's ids.
+    ///
+    /// # Errors
+    /// When any broker does not respond, or does not describe the topic.
+    pub async fn coordinator_epochs(&self) -> Result<Option<BTreeMap<PartitionIndex, CoordinatorEpoch>>, ClientError> {
+        let (request, deadline) = (metadata_request([TRANSACTION_STATE_TOPIC].into_iter()), time::now() + self.timeout);
+        let mut views = BTreeSet::new();
+        for broker in self.describe_cluster().await?.brokers {
+            let connect = |remaining: Duration| self.connection_to(broker.broker_id, remaining.min(CONNECT_TIMEOUT));
+            let response = self.call_once(&|_| request.clone(), deadline, &connect).await?;
+            let partitions = match response.topics.first().and_then(TopicDescription::from_metadata) {
+                Some((_, Ok(topic))) => topic.partitions,
+                Some((_, Err(error))) if error.code() != Some(ErrorCode::UnknownTopicOrPartition) => return Err(error),
+                _ => Vec::new(),
+            };
+            let epochs =
+                partitions.iter().map(|one| one.leader.map(|_| (one.partition, CoordinatorEpoch(one.leader_epoch.0))));
+            views.insert(epochs.collect::<Option<BTreeMap<_, _>>>());
+        }
+        Ok(views.pop_first().filter(|_| views.is_empty()).flatten())
     }
 
     /// Describes transactional ids (DescribeTransactions).

@@ -256,8 +256,8 @@ impl Consumer {
 
     /// Discards the positions and buffered records of all partitions, as a consume-transform-produce loop must after it
     /// aborts a transaction. The next poll resumes at the group's committed offsets, once no transaction has pending
-    /// offsets for them. A partition without a committed offset follows the offset reset strategy. Has no effect
-    /// without a group.
+    /// offsets for them. A partition without a committed offset follows the offset reset strategy, as it does after a
+    /// rebalance, so `Latest` skips the records of the aborted transaction. Has no effect without a group.
     pub fn rewind_to_committed(&self) {
         if self.shared.options.group.is_some() {
             self.shared.state.lock().positions.rewind_to_committed();

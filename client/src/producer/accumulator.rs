@@ -18,7 +18,7 @@ use protocol::compression::Compression;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, MonotonicMillis, Offset, TopicId, WallMillis};
 use protocol::record_batch::BatchBuilder;
-use protocol::transaction::ProducerIdAndEpoch;
+use protocol::transaction::{ProducerIdAndEpoch, TransactionVersion};
 use queue::{BlockedBy, Queue, Slot, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -382,10 +382,11 @@ impl<T> RecordAccumulator<T> {
     ///
     /// # Panics
     /// If a batch is incomplete.
-    pub fn restart_sequences(&mut self, identity: ProducerIdAndEpoch) {
+    pub fn restart_sequences(&mut self, identity: ProducerIdAndEpoch, version: TransactionVersion) {
         assert!(self.is_empty(), "cannot change to {identity} while batches {:?} are incomplete", self.unfinished);
         self.queues.clear();
         self.id_state.set(identity);
+        self.id_state.is_start_checked = version.bumps_epoch();
     }
 
     /// Returns whether a partition cannot continue its sequence numbers in the current producer epoch.

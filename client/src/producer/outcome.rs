@@ -11,7 +11,8 @@ use protocol::ids::{Offset, PartitionIndex, TopicId, WallMillis};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordMetadata {
     /// The topic id, which distinguishes the topic from an earlier or later one with the same name; zero if the cluster
-    /// has no topic ids.
+    /// has no topic ids. Before Produce v13, which transactions of version 1 never use, it is the id in the client's
+    /// metadata and may be stale.
     pub topic_id: TopicId,
     /// The partition to which the record was sent.
     pub partition: PartitionIndex,

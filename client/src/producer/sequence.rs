@@ -37,6 +37,9 @@ pub enum SequenceReset {
 #[derive(Clone, Debug, Default)]
 pub struct ProducerIdState {
     newest: Option<ProducerIdAndEpoch>,
+    /// Whether leaders require the first batch to have sequence zero, as in TV2 (KAFKA-18202). One that does not may
+    /// accept a later batch, but then rejects the first, so the transaction cannot commit.
+    pub is_start_checked: bool,
 }
 
 impl ProducerIdState {
@@ -76,13 +79,19 @@ pub struct PartitionSequences {
     next: Sequence,
     stamped: u64,
     reset: Option<SequenceReset>,
-    has_acknowledged: bool,
+    /// Whether the leader is known to check the next sequence number.
+    is_checked: bool,
 }
 
 impl PartitionSequences {
     /// Starts at sequence zero under `identity`.
     pub fn new(identity: ProducerIdAndEpoch) -> Self {
-        Self { identity, next: Sequence(0), stamped: 0, reset: None, has_acknowledged: false }
+        Self { identity, next: Sequence(0), stamped: 0, reset: None, is_checked: false }
+    }
+
+    /// Allows several batches in flight before the first acknowledgement, for a leader that requires sequence zero.
+    pub fn with_checked_start(self, is_checked: bool) -> Self {
+        Self { is_checked, ..self }
     }
 
     /// Returns the producer id and epoch with which the partition's batches are sent.
@@ -98,11 +107,11 @@ impl PartitionSequences {
     /// Returns whether another batch may be stamped while `oldest` is the oldest unresolved batch.
     ///
     /// The leader detects duplicates only among the last `retained` batches of a producer, so the oldest batch must
-    /// stay in that window to be retried safely. Until the first acknowledgement, only one batch may be in flight: a
-    /// leader without state for the producer id accepts any sequence number, so it could reject the first batch, accept
-    /// the second and break their order.
+    /// stay in that window to be retried safely. Without a checked start, only one batch may be in flight until the
+    /// first acknowledgement: a leader without state for the producer id accepts any sequence number, so it could
+    /// reject the first batch, accept the second and break their order.
     pub fn has_capacity(&self, oldest: Option<SequenceStamp>, retained: u64) -> bool {
-        let window = if self.has_acknowledged { retained } else { 1 };
+        let window = if self.is_checked { retained } else { 1 };
         oldest.is_none_or(|oldest| self.stamped - oldest.ordinal < window)
     }
 
@@ -121,7 +130,7 @@ impl PartitionSequences {
 
     /// Records that the leader acknowledged the batch with `stamp`.
     pub fn acknowledged(&mut self, stamp: SequenceStamp) {
-        self.has_acknowledged |= stamp.identity == self.identity;
+        self.is_checked |= stamp.identity == self.identity;
     }
 
     /// Releases the sequence numbers of a batch that was definitely not appended. Returns false if it is not the newest

@@ -147,9 +147,9 @@ impl Shared {
             let manager = state.transactions.as_deref_mut()?;
             let before = manager.identity().producer;
             let result = change(manager);
-            let after = manager.identity().producer;
-            if after != before {
-                state.batches.restart_sequences(after);
+            let after = manager.identity();
+            if after.producer != before {
+                state.batches.restart_sequences(after.producer, after.version);
             }
             state.propagate_failures(&mut finished);
             result

@@ -38,6 +38,9 @@ const CATCH_UP_MAX: Duration = Duration::from_millis(100);
 pub struct TransactOptions {
     /// The name and initial partition count of each topic that it writes. It reads the first.
     pub topics: Vec<(String, i32)>,
+    /// Further topics, which are deleted and recreated. Only transactions of version 2 write them: the others address
+    /// topics by name, so the history could not say which topic has a record.
+    pub recreated_topics: Vec<(String, i32)>,
     /// The records per second.
     pub rate_per_s: u32,
     /// The number of records after which it begins no further transaction.
@@ -83,13 +86,17 @@ struct Transactor {
 
 impl Transactor {
     async fn transact(&mut self) {
+        let recreated = self.options.recreated_topics.iter().filter(|_| self.producer.addresses_topics_by_id());
+        let topics: Vec<_> = self.options.topics.iter().chain(recreated).collect();
         let destinations: Vec<PartitionName> = (0..rand::range(1..PARTITIONS_MAX + 1))
             .map(|_| {
-                let (topic, count) = pick(&self.options.topics);
+                let (topic, count) = pick(&topics);
                 pick(&partitions_of(&self.producer.cluster, topic, *count)).clone()
             })
             .collect();
         let records = if chance(EMPTY_PERCENT) { 0 } else { rand::range(1..self.options.records_max as u64 + 1) };
+        // The liveness check waits for a commit, and a long transaction of a slow client may time out.
+        let records = if self.producer.healed.is_requested() { 1 } else { records };
         let reads_after = rand::range(0..records + 1);
         for sent in 0..=records {
             if sent > 0 {

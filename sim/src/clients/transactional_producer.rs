@@ -33,7 +33,7 @@ pub struct TransactionalProducer {
     pub(super) cluster: Cluster,
     /// The writer id of the process.
     pub(super) client: u32,
-    /// Signalled when the faults have ended. From then on the client does not pause.
+    /// Signalled when the faults have ended. From then on the client neither pauses nor aborts by choice.
     pub(super) healed: Shutdown,
     /// The number of records sent so far, which is the operation number of the next.
     pub(super) sent: u64,
@@ -115,6 +115,12 @@ impl TransactionalProducer {
         self.producer.as_ref().filter(|_| !self.must_abort)
     }
 
+    /// Returns whether the current transaction's Produce requests can carry topic ids.
+    pub(super) fn addresses_topics_by_id(&self) -> bool {
+        let identity = self.producer.as_ref().and_then(Producer::transaction_identity);
+        identity.is_some_and(|identity| identity.version.bumps_epoch())
+    }
+
     /// Returns how many of the producer's writes got no response, or `None` if its transaction cannot commit.
     pub(super) fn unanswered_writes(&self) -> Option<u32> {
         self.usable().map(|producer| producer.unanswered_requests().writes)
@@ -170,7 +176,8 @@ impl TransactionalProducer {
 
     /// Commits or aborts the transaction. Returns whether it is known to have committed.
     pub(super) async fn end(&mut self) -> bool {
-        if let Some(producer) = self.usable().filter(|_| !chance(self.options.abort_percent)) {
+        let commits = || self.healed.is_requested() || !chance(self.options.abort_percent);
+        if let Some(producer) = self.usable().filter(|_| commits()) {
             self.emit(TransactionAction::CommitInvoked);
             match complete!(producer.commit_transaction()) {
                 Ok(()) => {

@@ -1,6 +1,7 @@
 //! Pure. Producer identities as clients see them: a producer id belongs to one transactional id, and each of its epochs
 //! to one producer. An epoch is never negative, never decreases, and increases with every `init_transactions` (KIP-98,
-//! KIP-360).
+//! KIP-360). It also increases when a producer changes its transaction protocol, so that no request or marker of the
+//! old protocol is valid under the new one (KAFKA-18227).
 
 use super::transaction_property::TransactionProperty;
 use crate::transaction_history::AnomalyKind;
@@ -16,6 +17,7 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
 mod tests {
     use super::*;
     use crate::transaction_history::fixture::Script;
+    use protocol::transaction::TransactionVersion::{V1, V2};
 
     #[test]
     fn check_fails_when_successor_gets_used_or_invalid_identity() {
@@ -31,5 +33,11 @@ mod tests {
         let next = |epoch| Script::new().init_as(1, "a", (7, 3)).begin(1).commit(1).epoch(1, epoch).begin(1);
         assert!(next(3).check(INVARIANT).is_ok() && next(4).check(INVARIANT).is_ok());
         assert!(next(2).check(INVARIANT).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_protocol_changes_within_epoch() {
+        let next = |epoch| Script::new().version(V1).init(1).begin(1).commit(1).version(V2).epoch(1, epoch).begin(1);
+        assert!(next(1).check(INVARIANT).is_ok() && next(0).check(INVARIANT).is_err());
     }
 }

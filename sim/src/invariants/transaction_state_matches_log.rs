@@ -1,6 +1,8 @@
 //! Pure. Coordinator loading: a transaction coordinator loads the last state that was written for each transactional
-//! id, regardless of log compaction. A field that the record does not preserve shows as a difference
-//! (`TransactionStateManager.loadTransactionMetadata`, KAFKA-20310).
+//! id, regardless of log compaction (`TransactionStateManager.loadTransactionMetadata`).
+//!
+//! Any record may be the last before a failover, but some are replaced within milliseconds. Each must therefore decode
+//! to the state that was written, whether or not a coordinator loads it (KAFKA-20310).
 //!
 //! Exemption: a write that failed may be in the log although the coordinator never reported it.
 
@@ -12,6 +14,7 @@ use crate::{
 use broker::transaction_coordinator::event::TransactionEvent;
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
+use transactions::record::TransactionRecord;
 
 /// Compares the state that a transaction coordinator loads with the uncompacted log.
 pub struct TransactionStateMatchesLog;
@@ -30,6 +33,9 @@ impl Invariant for TransactionStateMatchesLog {
     }
 
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Coordinator(TransactionEvent::Written { records, .. }) = observed.event {
+            return records.iter().try_for_each(check_preserved);
+        }
         let AnyEvent::Coordinator(TransactionEvent::Loaded { partition, end, stored, .. }) = observed.event else {
             return Ok(());
         };
@@ -52,6 +58,14 @@ impl Invariant for TransactionStateMatchesLog {
     }
 }
 
+fn check_preserved(record: &TransactionRecord) -> Result<(), String> {
+    let (key, value) = record.encode();
+    match TransactionRecord::decode(&key, value.as_deref()) {
+        Ok(decoded) if decoded == *record => Ok(()),
+        decoded => Err(format!("{record:?} was written, but a coordinator would load {decoded:?}")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::{
@@ -60,7 +74,10 @@ mod tests {
     };
     use protocol::ids::LeaderEpoch;
     use std::sync::Arc;
-    use transactions::metadata::TransactionState::{Empty, Ongoing};
+    use transactions::metadata::{
+        TransactionMetadata,
+        TransactionState::{Empty, Ongoing},
+    };
 
     #[test]
     fn check_fails_when_loaded_state_is_not_last_written() {
@@ -75,5 +92,13 @@ mod tests {
         };
         assert!(loads(2, Some(Ongoing)).is_ok() && loads(3, None).is_ok());
         assert!(loads(2, Some(Empty)).is_err() && loads(2, None).is_err() && loads(3, Some(Ongoing)).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_record_does_not_preserve_state() {
+        // The record of the state `Empty` has no partitions.
+        let metadata = TransactionMetadata { state: Empty, ..transaction(Ongoing, producer(1, 0)) };
+        let fixture = Fixture::new(TransactionStateMatchesLog).cluster().stored_as("payments", Some(metadata));
+        assert!(fixture.verdict.is_err());
     }
 }

@@ -36,6 +36,8 @@ pub struct TransactionLogs {
     /// Whether a batch with unknown contents was committed: a write that failed may be in the log, although its
     /// broker never reported it. The state of the transactional ids is unknown from then on.
     pub is_incomplete: bool,
+    /// The number of records that were appended with the successor of an exhausted producer id.
+    pub next_producer_ids: u64,
     /// The number of records that were appended with each state.
     counts: BTreeMap<TransactionState, u64>,
     /// Every batch that was ever appended, by partition, leader epoch and base offset.
@@ -76,7 +78,7 @@ impl TransactionLogs {
                 return;
             };
             *applied = batch.end();
-            for TransactionRecord { id, metadata } in records.iter().cloned() {
+            for TransactionRecord { id, metadata } in records.iter().filter(|record| !record.is_no_op()).cloned() {
                 self.owners.extend(metadata.as_ref().map(|metadata| (metadata.producer.id, id.clone())));
                 let before = match metadata.clone() {
                     Some(metadata) => self.stored.insert(id.clone(), metadata),
@@ -103,6 +105,7 @@ impl Ledger {
         logs.last_writer = Some(broker);
         for metadata in records.iter().filter_map(|record| record.metadata.as_ref()) {
             *logs.counts.entry(metadata.state).or_default() += 1;
+            logs.next_producer_ids += u64::from(metadata.next_producer_id.is_some());
         }
         logs.appended.insert((*partition, *leader_epoch, *base_offset), records.clone());
         logs.applied.entry(*partition).or_default();

@@ -33,12 +33,14 @@ pub const CLIENT_APIS: [&str; 8] = [
 ];
 /// The transaction APIs between brokers.
 const BROKER_APIS: [&str; 3] = ["WriteTxnMarkers", "WriteTxnMarkers", "AddPartitionsToTxn"];
+/// The time within which most producers notice a new `transaction.version`, in milliseconds.
+const UPGRADE_MS: u64 = 8_000;
 /// The topic that only transactions write.
 const PAYMENTS: &str = "payments";
 /// The output topic of the pipeline.
 const INVOICES: &str = "invoices";
 
-/// Adds transactions to some scenarios. A restore of the quorum would reissue producer ids, so it excludes them.
+/// Adds transactions to some scenarios. A restore of the quorum may delete `__transaction_state`, so it excludes them.
 pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     let restores = scenario.timeline.iter().any(|step| step.fault.as_deref() == Some("restore-quorum"));
     if restores || !draws.chance("transactions", 0, TRANSACTIONS_PERCENT) {
@@ -59,7 +61,15 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     let client =
         |key, nth| format!("client {}", draws.between(key, nth, *clients.start() as u64, *clients.end() as u64));
     let timeline = &mut scenario.timeline;
-    timeline.extend(count("coordinator-faults", 4).map(|nth| steps.coordinator_fault(nth)));
+    timeline.extend(count("coordinator-faults", 4).map(|nth| {
+        let state = steps.pick("coordinator-fault-state", nth, &TransactionState::ALL);
+        steps.coordinator_fault("coordinator-fault", nth, state.name())
+    }));
+    // Few runs replace an exhausted producer id, and only once or twice, so this fault waits from the start.
+    timeline.extend(draws.chance("exhaustion-fault", 0, 75).then(|| TimelineStep {
+        at: Some(TimeSpan::millis(QUIET_MS)),
+        ..steps.coordinator_fault("exhaustion-fault", 0, "NextProducerId")
+    }));
     timeline.extend(
         count("late-clients", 4).map(|nth| steps.late("late-client", nth, client("late-client-is", nth), &CLIENT_APIS)),
     );
@@ -187,13 +197,20 @@ fn set_limits(draws: &KeyedRng, scenario: &mut Scenario) {
     }
 }
 
-/// Starts the cluster with `transaction.version` 0 or 1. Mostly an operator finalizes level 2 during the run.
+/// Starts the cluster with `transaction.version` 0 or 1. Mostly an operator finalizes level 2 during the run, often
+/// while markers are slow, so that the transactions of the two protocols overlap.
 fn start_below_version_2(draws: &KeyedRng, scenario: &mut Scenario) {
     set_property(scenario, "gregor.transaction.version.initial", draws.between("transaction-version-is", 0, 0, 1));
     if draws.chance("transaction-upgrade", 0, 75) {
         let at = draws.between("transaction-upgrade-at", 0, QUIET_MS, scenario.lasts.0.as_millis() as u64 / 2);
         let operation = Some("finalize transaction.version=2".to_owned());
         scenario.timeline.push(TimelineStep { at: Some(TimeSpan::millis(at)), operation, ..TimelineStep::default() });
+        let steps = Steps { draws, end_ms: at };
+        scenario.timeline.extend(draws.chance("upgrade-markers", 0, 50).then(|| TimelineStep {
+            at: Some(TimeSpan::millis(at)),
+            lasts: Some(TimeSpan::millis(UPGRADE_MS)),
+            ..steps.late("upgrade", 0, COORDINATOR.into(), &["WriteTxnMarkers"])
+        }));
     }
 }
 
@@ -216,15 +233,14 @@ struct Steps<'a> {
 }
 
 impl Steps<'_> {
-    /// Returns a fault that hits a coordinator just after it has appended a record with some state.
-    fn coordinator_fault(&self, nth: u64) -> TimelineStep {
-        let state = self.pick("coordinator-fault-state", nth, &TransactionState::ALL);
-        let kind = self.pick("coordinator-fault-kind", nth, &COORDINATOR_FAULTS);
-        let after = TimeSpan::millis(self.draws.log_between("coordinator-fault-after-ms", nth, 1, 100));
+    /// Returns a fault that hits a coordinator just after it has appended a record of this kind.
+    fn coordinator_fault(&self, key: &str, nth: u64, record: &str) -> TimelineStep {
+        let kind = self.pick(&format!("{key}-kind"), nth, &COORDINATOR_FAULTS);
+        let after = TimeSpan::millis(self.draws.log_between(&format!("{key}-after-ms"), nth, 1, 100));
         TimelineStep {
-            when: Some(format!("transaction_records({state}) changes")),
-            after: self.draws.chance("coordinator-fault-after", nth, 60).then_some(after),
-            ..self.fault("coordinator-fault", nth, kind, COORDINATOR.into())
+            when: Some(format!("transaction_records({record}) changes")),
+            after: self.draws.chance(&format!("{key}-after"), nth, 60).then_some(after),
+            ..self.fault(key, nth, kind, COORDINATOR.into())
         }
     }
 

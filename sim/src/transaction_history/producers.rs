@@ -7,7 +7,7 @@ use client::{TransactionError, UnansweredRequests};
 use protocol::{
     error_code::ErrorCode,
     ids::{ProducerEpoch, ProducerId},
-    transaction::ProducerIdAndEpoch,
+    transaction::{ProducerIdAndEpoch, TransactionVersion},
 };
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -21,6 +21,8 @@ struct Instance {
     /// Its id and epoch. Until it is initialized, the latest that its predecessors had.
     producer: Option<ProducerIdAndEpoch>,
     is_initialized: bool,
+    /// The protocol of its latest transaction.
+    version: Option<TransactionVersion>,
     /// The totals at the beginning of its latest transaction.
     unanswered: UnansweredRequests,
 }
@@ -106,6 +108,7 @@ impl TransactionHistory {
             predecessors: id.initializations.len(),
             producer: id.latest,
             is_initialized: false,
+            version: None,
             unanswered: UnansweredRequests::default(),
         };
         self.producers.instances.insert(client, instance);
@@ -126,14 +129,18 @@ impl TransactionHistory {
     pub(super) fn producer_began(
         &mut self,
         name: TransactionName,
-        producer: ProducerIdAndEpoch,
+        (producer, version): (ProducerIdAndEpoch, TransactionVersion),
         unanswered: UnansweredRequests,
     ) {
         let Some(instance) = self.producers.instances.get_mut(&name.client) else { return };
         instance.unanswered = unanswered;
-        if instance.producer != Some(producer)
-            && let Err(why) = self.producers.assign(name.client, producer)
-        {
+        let changes_protocol = instance.version.replace(version).is_some_and(|before| before != version);
+        let verdict = match instance.producer == Some(producer) {
+            true if changes_protocol => Err("which has also used the other protocol".into()),
+            true => Ok(()),
+            false => self.producers.assign(name.client, producer),
+        };
+        if let Err(why) = verdict {
             self.report(AnomalyKind::InvalidProducerEpoch, &[name], format!("{name} is of {producer}, {why}"));
         }
     }

@@ -39,6 +39,7 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, topic: &TopicSpec
         let options = ProducerOptions {
             delivery_timeout: PRODUCE_TIMEOUT,
             request_timeout: PRODUCE_TIMEOUT,
+            idempotent: workload.idempotent,
             ..ProducerOptions::default()
         };
         let producer = Producer::new(cluster.clone(), options);

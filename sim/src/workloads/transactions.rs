@@ -27,8 +27,10 @@ const PIPELINE_STOP_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub(super) struct TransactionalClient {
     transactional_id: String,
-    /// The name and initial partition count of each of [`Workload::topics`].
+    /// The name and initial partition count of each of [`Workload::topics`], except the recreated ones.
     topics: Vec<(String, i32)>,
+    /// The further topics of a `transact` client that a `recreate` workload deletes.
+    recreated_topics: Vec<(String, i32)>,
 }
 
 impl TransactionalClient {
@@ -38,10 +40,15 @@ impl TransactionalClient {
         let kind = if workload.kind == WorkloadKind::Pipeline { "pipeline" } else { "transact" };
         let client = if workload.transactions.shares_id { 0 } else { client };
         let topics = workload.topics().filter_map(|name| scenario.topic(name));
-        Self {
-            transactional_id: format!("{kind}-{index}-{client}"),
-            topics: topics.map(|topic| (topic.name.clone(), topic.partitions)).collect(),
-        }
+        let is_recreated = |name: &String| {
+            let recreates = |load: &Workload| load.kind == WorkloadKind::Recreate && load.topic == *name;
+            workload.kind == WorkloadKind::Transact
+                && *name != workload.topic
+                && scenario.workloads.iter().any(recreates)
+        };
+        let (recreated_topics, topics) =
+            topics.map(|topic| (topic.name.clone(), topic.partitions)).partition(|(name, _)| is_recreated(name));
+        Self { transactional_id: format!("{kind}-{index}-{client}"), topics, recreated_topics }
     }
 
     /// Runs one process. `writer` is the writer id in the tags of its records.
@@ -72,6 +79,7 @@ impl TransactionalClient {
         if workload.kind == WorkloadKind::Transact {
             let options = TransactOptions {
                 topics: self.topics,
+                recreated_topics: self.recreated_topics,
                 rate_per_s: workload.rate_per_s,
                 records: workload.records,
                 records_max: TRANSACT_RECORDS_MAX,

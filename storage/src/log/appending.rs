@@ -197,6 +197,7 @@ impl Log {
         let marker = marker_of(header, batch);
         if let Some(aborted) = self.producers.apply(header, marker) {
             self.active_mut().transaction_index.append(aborted);
+            self.segments_with_aborts.insert(self.active().base_offset);
         }
         let partition = self.partition;
         runtime::observe::emit(|| LogEvent::Appended {
@@ -208,7 +209,7 @@ impl Log {
             producer_id: header.producer_id,
             producer_epoch: header.producer_epoch,
             base_sequence: header.base_sequence,
-            kind: BatchKind::of(header, marker_of(header, batch)),
+            kind: BatchKind::of(header, marker),
             origin,
         });
     }

@@ -77,6 +77,7 @@ impl Log {
         self.check_online()?;
         let count = self.segments_below(checkpointed.min(self.log_start_offset));
         let removed: Vec<Segment> = self.segments.drain(..count).collect();
+        self.segments_with_aborts = self.segments_with_aborts.split_off(&self.segments[0].base_offset);
         let mut deleted = DeletedFiles::default();
         for segment in &removed {
             let renamed = self.rename_files_of(segment, &mut deleted);

@@ -31,7 +31,8 @@ pub struct LogSlice {
     /// The base offset of the first batch, which may be below the requested offset. For an empty slice, the requested
     /// offset.
     pub base_offset: Offset,
-    /// The offset after the last batch, at which the next read starts.
+    /// The offset after the last batch, at which the next read starts. Even if a header is corrupt, it is within the
+    /// bound of the read, and no verified batch ends above it.
     pub next_offset: Offset,
     /// Whether the slice ends with its segment's last batch.
     pub ends_segment: bool,
@@ -146,12 +147,18 @@ impl LogSlice {
         let mut reader = BatchReader::new(self.slice.file.clone(), end, CHECK_BYTES);
         let gap_entries = expected.gap_index.entries(&expected.stem, at..end)?;
         let mut offset = self.base_offset;
+        // The caller has collected the aborted transactions only up to `next_offset`, which a corrupt header may lower.
+        let mut advance = |position, offset| {
+            if offset <= self.next_offset {
+                *valid = BatchBoundary { position, offset };
+            }
+        };
         while at < end {
             let header = read_valid(reader.header(at), &expected.stem, at)?;
             if header.base_offset < offset {
                 return Err(corrupt(at, format!("offset {} where {offset} was expected", header.base_offset)));
             }
-            *valid = BatchBoundary { position: at, offset };
+            advance(at, offset);
             gap_entries.check(&header, at).map_err(|reason| corrupt(at, reason))?;
             let (_, bytes) = read_valid(reader.batch(at), &expected.stem, at)?;
             check_crc(&header, bytes).map_err(|error| corrupt(at, error.to_string()))?;
@@ -168,7 +175,7 @@ impl LogSlice {
             let is_contiguous = at > self.slice.position && header.base_offset == offset;
             (at, offset) = (at + header.size() as u64, header.next_offset());
             if is_contiguous {
-                *valid = BatchBoundary { position: at, offset };
+                advance(at, offset);
             }
         }
         let next = if at < expected.end.position {
@@ -253,8 +260,9 @@ impl Log {
             (start.end, start.next_offset)
         } else {
             let boundary = segment.boundary_below(&start, start.position + max_bytes)?;
-            (boundary.position, boundary.offset)
+            (boundary.position, boundary.offset.max(start.next_offset))
         };
+        let next_offset = next_offset.min(bound);
         let slice = FileSlice { file: segment.file.clone(), position: start.position, length: end - start.position };
         let base_offset = start.base_offset;
         let is_recent = before.is_none() && segment.is_recently_written(start.position);

@@ -6,24 +6,31 @@
 //!
 //! Each repair is durable before the log is loaded again. Its steps are ordered so that a crash between any two adds no
 //! corruption.
+//!
+//! **Limitation.** A transaction whose marker is lost loses its outcome (`docs/running.md`). The marker is not
+//! recreated: the transaction index has neither its epochs nor any COMMIT, and a replica that has the original would
+//! differ at that offset. The repair logs the aborted transactions that are affected.
 
 use super::{
     leftovers::{COMPACTED_BY_KAFKA, mark_gaps},
     remove_if_present,
-    survey::SegmentSurvey,
+    survey::{SegmentSurvey, ValidRun},
 };
 use crate::{
     error::LogError,
     gap_index::GAP_INDEX,
     log::Gap,
+    producer_state::AbortedTransaction,
     segment::{HeaderIterator, INDEX_SUFFIXES, stem},
     stray::{StrayCopy, for_each_chunk},
+    transaction_index::{TXN_INDEX, salvage},
 };
 use protocol::ids::{Offset, TopicPartition};
 use runtime::{
     disk::{Disk, File, OpenMode},
     task,
 };
+use std::{collections::BTreeSet, ops::Range};
 
 /// A defect that recovery must repair before it can load the log.
 #[derive(Clone, Debug)]
@@ -105,6 +112,7 @@ impl Repair<'_> {
         match defect {
             LogDefect::Missing { from, to } => {
                 tracing::error!(directory, %from, ?to, "log recovery found missing records: a segment is missing or truncated");
+                self.log_lost_aborts(from, to, &[]);
                 self.record_gap(from, to).await?;
                 match to {
                     None => drop(self.open(from, OpenMode::Create)?),
@@ -143,6 +151,7 @@ impl Repair<'_> {
                     path = self.path(base), position = survey.first.end, %from, ?to,
                     "log recovery found corrupt batches: their records are missing from the log"
                 );
+                self.log_lost_aborts(from, next, &survey.rest);
                 if to != Some(from) {
                     self.record_gap(from, to).await?;
                 }
@@ -161,6 +170,37 @@ impl Repair<'_> {
     fn open(&self, base: Offset, mode: OpenMode) -> Result<File, LogError> {
         let path = self.path(base);
         self.disk.open(&path, mode).map_err(|error| LogError::io("open", path, error))
+    }
+
+    fn log_lost_aborts(&self, from: Offset, to: Option<Offset>, kept: &[ValidRun]) {
+        let directory = self.directory;
+        match self.lost_aborts(from..to.unwrap_or(Offset(i64::MAX)), kept) {
+            Ok(lost) => {
+                for AbortedTransaction { producer_id, first_offset, last_offset, .. } in lost {
+                    tracing::error!(
+                        directory, %producer_id, %first_offset, %last_offset,
+                        "an ABORT marker is lost: unless another replica has it, consumers may read the aborted records"
+                    );
+                }
+            }
+            Err(error) => tracing::warn!(directory, %error, "cannot determine whether ABORT markers are lost"),
+        }
+    }
+
+    /// Returns the aborted transactions whose markers are within `offsets`, but in none of the `kept` runs.
+    fn lost_aborts(&self, offsets: Range<Offset>, kept: &[ValidRun]) -> Result<Vec<AbortedTransaction>, LogError> {
+        let files = self.disk.list(self.directory).map_err(|error| LogError::io("list", self.directory, error))?;
+        let base_of = |name: &str| name.strip_suffix(TXN_INDEX)?.strip_suffix('.')?.parse().ok().map(Offset);
+        let bases: BTreeSet<Offset> = files.iter().filter_map(|file| base_of(&file.name)).collect();
+        let mut lost = Vec::new();
+        for base in bases.range(..offsets.start).next_back().into_iter().chain(bases.range(offsets.start..)) {
+            if *base < offsets.end {
+                lost.extend(salvage(self.disk, &stem(self.directory, *base))?);
+            }
+        }
+        let is_kept = |marker| kept.iter().any(|run| (run.base_offset..run.next_offset).contains(&marker));
+        lost.retain(|entry| offsets.contains(&entry.last_offset) && !is_kept(entry.last_offset));
+        Ok(lost)
     }
 
     /// Writes the gap's marker file durably. This must be the first step, so that lost records are never mistaken for
@@ -273,5 +313,43 @@ impl Repair<'_> {
     async fn sync_directory(&self) -> Result<(), LogError> {
         let synced = self.disk.sync_directory(self.directory).await;
         synced.map_err(|error| LogError::io("sync", self.directory, error))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transaction_index::TransactionIndex;
+    use protocol::ids::{PartitionIndex, ProducerId, TopicId};
+    use runtime::simulation::{
+        self, SimOptions,
+        disk::{FileCorruption, SimDisk},
+    };
+
+    #[test]
+    fn repair_finds_lost_abort_markers_in_intact_indexes() {
+        let test = || async {
+            let (device, directory) = (SimDisk::new(1), "t-0");
+            let disk = Disk::simulated(device.clone());
+            disk.create_directory(directory).unwrap();
+            let aborted = |marker| AbortedTransaction {
+                producer_id: ProducerId(7),
+                first_offset: Offset(marker - 1),
+                last_offset: Offset(marker),
+                last_stable_offset: Offset(marker + 1),
+            };
+            for base in [0, 10, 20] {
+                let index = TransactionIndex::from_entries([1, 3, 5].map(|at| aborted(base + at)));
+                index.write(&disk, (&stem(directory, Offset(base)), ""), 0).unwrap();
+            }
+            let partition = TopicPartition { topic_id: TopicId(uuid::Uuid::nil()), partition: PartitionIndex(0) };
+            let kept = [ValidRun { next_offset: Offset(6), ..ValidRun::empty(Offset(4)) }];
+            let lost = || Repair { disk: &disk, directory, partition }.lost_aborts(Offset(3)..Offset(13), &kept);
+            assert_eq!(lost().unwrap(), [3, 11].map(aborted));
+            let path = format!("{}.{TXN_INDEX}", stem(directory, Offset(10)));
+            assert!(device.corrupt(&path, FileCorruption::FlipBit { position: 9, bit: 0 }));
+            assert_eq!(lost().unwrap(), [aborted(3)]);
+        };
+        simulation::run(1, SimOptions::default(), test).result.expect("the test passes");
     }
 }

@@ -310,6 +310,40 @@ fn transaction_index_is_rebuilt_when_missing_or_corrupt() {
 }
 
 #[test]
+fn transaction_index_is_repaired_while_log_is_open() {
+    simulated(1, |disk, device| async move {
+        let mut fixture = Fixture::new(disk, device, config()).await;
+        fixture.append_transactions(20);
+        let all = Offset(0)..fixture.high_watermark;
+        let before = fixture.log.aborted_transactions(all.clone()).unwrap();
+        fixture.corrupt_all(".txnindex", FileCorruption::FlipBit { position: 9, bit: 0 });
+        let mut repaired = BTreeSet::new();
+        while let Err(LogError::CorruptTransactionIndex { path, .. }) = fixture.log.aborted_transactions(all.clone()) {
+            fixture.log.repair_transaction_index(&path, NOW).unwrap();
+            assert!(repaired.insert(path), "one repair is enough");
+        }
+        assert!(repaired.len() > 1, "{repaired:?}");
+        assert_eq!(fixture.log.aborted_transactions(all).unwrap(), before);
+    });
+}
+
+#[test]
+fn compaction_does_not_report_index_of_deleted_segment_as_corrupt() {
+    simulated(1, |disk, device| async move {
+        let mut fixture = Fixture::new(disk, device, config()).await;
+        fixture.append_transactions(20);
+        let compaction = fixture.log.begin_compaction(CleanerConfig::default(), fixture.high_watermark, NOW);
+        let mut compaction = compaction.unwrap();
+        compaction.prepare().unwrap();
+        // A simulated file stays readable after its removal. A real one does not if its descriptor was closed.
+        fixture.corrupt_all(".txnindex", FileCorruption::FlipBit { position: 9, bit: 0 });
+        fixture.take(Step::Delete(100)).await.unwrap();
+        let error = compaction.clean_next().unwrap_err();
+        assert!(matches!(error, CleanError::Changed), "{error}");
+    });
+}
+
+#[test]
 fn lookup_reads_only_blocks_that_can_match_and_detects_their_corruption() {
     simulated(1, |disk, device| async move {
         let mut fixture = Fixture::new(disk, device, LogConfig { segment_bytes: 1 << 20, ..config() }).await;
@@ -319,7 +353,8 @@ fn lookup_reads_only_blocks_that_can_match_and_detects_their_corruption() {
         fixture.assert_matches_model();
         fixture.corrupt_all(".txnindex", FileCorruption::FlipBit { position: 200 * 34 + 9, bit: 0 });
         assert_eq!(fixture.log.aborted_transactions(Offset(0)..Offset(3)).unwrap().len(), 2);
-        assert!(fixture.log.aborted_transactions(Offset(600)..Offset(601)).unwrap_err().is_corruption());
+        let error = fixture.log.aborted_transactions(Offset(600)..Offset(601)).unwrap_err();
+        assert!(matches!(error, LogError::CorruptTransactionIndex { .. }), "{error}");
         fixture.high_watermark = Offset(0);
         fixture.take(Step::Truncate(90)).await.unwrap();
         fixture.append_transactions(1);
@@ -424,4 +459,32 @@ fn aborted_transactions_survive_power_loss_at_any_sync() {
             break;
         }
     }
+}
+
+/// A `read_committed` fetch collects the aborted transactions up to `next_offset` before it verifies the slice.
+#[test]
+fn next_offset_covers_verified_batches_and_respects_bound_when_base_offset_is_corrupt() {
+    simulated(1, |disk, device| async move {
+        let mut log = create(&disk, LogConfig::default()).await;
+        for at in 0..8 {
+            leader_append(&mut log, plain_batch(2, at), 0).expect("disk is healthy");
+        }
+        log.close().expect("disk is healthy").await.expect("disk is healthy");
+        let log = open(&disk, LogConfig::default(), RecoveryMode::Clean).await.expect("log should open");
+        let (path, size, bound) = (format!("{DIRECTORY}/{:020}.log", 0), plain_batch(2, 0).len(), Offset(12));
+        let mut prefixes = 0;
+        for (batch, bit) in (0..8).flat_map(|batch| (0..8).map(move |bit| (batch, bit))) {
+            let flip = || device.corrupt(&path, FileCorruption::FlipBit { position: (batch * size + 7) as u64, bit });
+            assert!(flip());
+            for read in (0..8).filter_map(|count| log.read(Offset(0), bound, count * size + 1, true).ok()) {
+                let verified = read.check_prefix().map_or_else(|invalid| invalid.prefix, |()| Some(read.clone()));
+                let length = verified.map_or(0, |verified| verified.slice.length);
+                prefixes += usize::from(0 < length && length < read.slice.length);
+                let end = Offset(2 * (length as usize / size) as i64);
+                assert!((end..=bound).contains(&read.next_offset), "bit {bit} of batch {batch}: {end}, {read:?}");
+            }
+            assert!(flip());
+        }
+        assert!(prefixes > 0);
+    });
 }

@@ -61,6 +61,8 @@ impl TransactionShard {
             AddMode::Implicit => TransactionVersion::V2,
             AddMode::Verify => {
                 sometimes!(!missing.is_empty(), "verified partition is not in the transaction");
+                // A later coordinator may have added the partition.
+                records.extend((!missing.is_empty()).then(TransactionRecord::no_op));
                 return Ok(missing);
             }
         };
@@ -70,6 +72,9 @@ impl TransactionShard {
                 return Err(TransactionError::TooManyPartitions);
             }
             records.push(record);
+        } else if request.mode == AddMode::Explicit {
+            // Without an epoch bump, the request may be about a later transaction.
+            records.push(TransactionRecord::no_op());
         }
         Ok(TransactionPartitions::new())
     }

@@ -58,7 +58,8 @@ impl TransactionShard {
         let (metadata, sent) = self.owned_by(&request.id, request.producer)?;
         let (state, result) = (metadata.state, request.result);
         let (is_open, decided) = (state == TransactionState::Ongoing, state.prepared().or(state.completed()));
-        let unbumped = if is_open || decided == Some(result) { TransactionVersion::V0 } else { request.version };
+        let may_skip_bump = sent == SentEpoch::Current && (is_open || decided == Some(result));
+        let unbumped = if may_skip_bump { TransactionVersion::V0 } else { request.version };
         let version = mutated!("Z15", request.version, unbumped);
         match sent {
             SentEpoch::Current if is_open => {
@@ -77,6 +78,8 @@ impl TransactionShard {
                 sometimes!(state.prepared().is_some(), "EndTxn is repeated while markers are written");
                 sometimes!(state.completed().is_some(), "EndTxn is repeated after the transaction is complete");
                 if !version.bumps_epoch() {
+                    // The request may be about a later transaction, which only the next coordinator knows.
+                    records.push(TransactionRecord::no_op());
                     return Ok(request.producer);
                 }
                 if let Some(current) = metadata.current_producer() {

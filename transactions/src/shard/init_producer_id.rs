@@ -106,6 +106,8 @@ fn initial_epoch(id: ProducerId) -> ProducerIdAndEpoch {
         ProducerIdAndEpoch { id, epoch: PRODUCER_EPOCH_MAX }
     } else if buggify!("producer id starts near its last epoch") {
         ProducerIdAndEpoch { id, epoch: ProducerEpoch(PRODUCER_EPOCH_MAX.0 - 3) }
+    } else if buggify!("producer id has epochs for a few dozen transactions") {
+        ProducerIdAndEpoch { id, epoch: ProducerEpoch(PRODUCER_EPOCH_MAX.0 - 8 - (id.0 % 32) as i16) }
     } else {
         first_epoch(id)
     }

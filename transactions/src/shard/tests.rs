@@ -255,7 +255,7 @@ fn add_follows_table_of_states_and_epochs() {
                 assert_eq!((fixture.stored().state, &fixture.stored().partitions), (Ongoing, &partitions));
                 assert_eq!(fixture.stored().version.bumps_epoch(), mode == AddMode::Implicit);
             } else {
-                assert_eq!(fixture.log.len(), before);
+                assert_eq!(fixture.log[before..], *outcome.ok().map(|_| TransactionRecord::no_op()).as_slice());
             }
         }
     }
@@ -264,16 +264,17 @@ fn add_follows_table_of_states_and_epochs() {
 }
 
 #[test]
-fn add_writes_nothing_for_known_partitions_or_beyond_record_size() {
+fn add_changes_nothing_for_known_partitions_or_beyond_record_size() {
     let (mut fixture, me) = (Fixture::ongoing(5), producer(0, 5));
     assert_eq!(fixture.add(me, 0..69), Ok(()));
     let before = fixture.log.len();
-    assert_eq!(
-        [fixture.add(me, [0, 68]), fixture.add(me, []), fixture.add(me, [69])],
-        [Ok(()), Ok(()), Err(TooManyPartitions)]
-    );
-    assert_eq!(fixture.add_with(me, orders([68, 69]), AddMode::Verify), Ok(orders([69])));
+    assert_eq!(fixture.add(me, [69]), Err(TooManyPartitions));
+    assert_eq!(fixture.add_with(me, orders([0, 68]), AddMode::Implicit), Ok(TransactionPartitions::new()));
+    assert_eq!(fixture.add_with(me, orders([0, 68]), AddMode::Verify), Ok(TransactionPartitions::new()));
     assert_eq!(fixture.log.len(), before);
+    assert_eq!(fixture.add(me, [0, 68]), Ok(()));
+    assert_eq!(fixture.add_with(me, orders([68, 69]), AddMode::Verify), Ok(orders([69])));
+    assert_eq!(fixture.log[before..], [TransactionRecord::no_op(), TransactionRecord::no_op()]);
 }
 
 /// One cell of the table of EndTxn.
@@ -303,7 +304,7 @@ fn check_end_table(
             let next = Ok(producer(0, epoch - behind + i16::from(version == V2)));
             let expected = match cell {
                 Cell::Decides => (next, prepared, before + 1),
-                Cell::Succeeds => (next, state, before),
+                Cell::Succeeds => (next, state, before + usize::from(version != V2)),
                 Cell::Fails(error) => (Err(error), state, before),
             };
             assert_eq!((outcome, fixture.stored().state, fixture.log.len()), expected, "{state} {result} {version:?}");

@@ -15,7 +15,8 @@ use crate::{
 };
 use bytes::BytesMut;
 use protocol::{error_code::ErrorCode, record_batch::BatchHeader, transaction::ProducerIdAndEpoch};
-use std::sync::Arc;
+use runtime::{buggify, rand, time};
+use std::{sync::Arc, time::Duration};
 
 /// A validated batch with its leader replica.
 pub(super) struct ValidBatch {
@@ -72,6 +73,13 @@ impl TransactionalAppends {
         let (Some(id), Some(producer)) = (self.transactional_id.take(), self.producer) else { return Vec::new() };
         let transaction = ClientTransaction { id: &id, producer, operation: self.operation };
         let batches = std::mem::take(&mut self.unverified);
+        // A broker that does not know yet that it is the leader remembers nothing of the batches that it rejects, so
+        // the producer's pipelined batches overtake their retries.
+        if buggify!("leader rejects the first batches of a transaction as if it were still a follower") {
+            time::sleep(Duration::from_millis(rand::range(1..300))).await;
+            let not_leader = || Err(Rejection::Code(ErrorCode::NotLeaderOrFollower));
+            return batches.iter().map(|batch| (batch.position, not_leader())).collect();
+        }
         let replicas: Vec<_> = batches.iter().map(|batch| batch.replica.clone()).collect();
         let mut outcomes = Vec::new();
         for (batch, guard) in batches.into_iter().zip(verifier.verify(transaction, &replicas).await) {

@@ -69,3 +69,30 @@ fn list_offsets_stops_at_last_stable_offset_until_marker_is_replicated() {
         }
     });
 }
+
+#[test]
+fn replica_rebuilds_transaction_index_when_fetch_finds_it_corrupt() {
+    for is_marker_corrupt in [false, true] {
+        run(move || async move {
+            let (fixture, (position, _)) = (follower().await, consumer_at(0));
+            replicate(&fixture, &[], 2);
+            assert!(fixture.partition.replica.lock().log.roll(WallMillis(5)).unwrap());
+            let flip = |suffix, position| {
+                let corruption = simulated::FileCorruption::FlipBit { position, bit: 0 };
+                assert!(fixture.sim_disk.corrupt(&format!("orders-0/{:020}.{suffix}", 0), corruption));
+            };
+            flip("txnindex", 9);
+            if is_marker_corrupt {
+                flip("log", fixture.partition.status().size - 1);
+            }
+            let fetch = || {
+                let fetched = fixture.partition.fetch(&position, &READER, ALL, FetchAttempt::Blocking);
+                fetched.map(|fetched| fetched.aborted_transactions).map_err(|error| error.error_code())
+            };
+            let failed = Err(ErrorCode::KafkaStorageError);
+            assert_eq!(fetch(), failed);
+            assert_eq!(fetch(), if is_marker_corrupt { failed } else { Ok(vec![(PRODUCER.id, Offset(0))]) });
+            assert_eq!((fixture.partition.is_corrupt(), fixture.partition.is_offline()), (is_marker_corrupt, false));
+        });
+    }
+}

@@ -87,7 +87,10 @@ impl LeaderTransactions {
     /// Invalidates the guards of a marker's producer id. A marker that bumps the epoch ends a transaction of the epoch
     /// before, and spares the guards of the new one, whose first batch often arrives before it.
     pub(super) fn invalidate_guards(&mut self, marker: ProducerIdAndEpoch, version: TransactionVersion) {
-        self.guards.retain(|(producer, _)| producer.id != marker.id || (version.bumps_epoch() && *producer == marker));
+        let key = |epoch, number| (ProducerIdAndEpoch { epoch: ProducerEpoch(epoch), ..marker }, number);
+        let guards = self.guards.range(key(i16::MIN, 0)..=key(i16::MAX, u64::MAX)).copied();
+        let invalid: Vec<_> = guards.filter(|(producer, _)| !version.bumps_epoch() || *producer != marker).collect();
+        invalid.into_iter().for_each(|key| self.release_guard(key));
     }
 
     /// Records that the marker of a decision was appended.
@@ -145,6 +148,15 @@ mod tests {
         assert_eq!([later, keys[2]].map(|key| state.is_valid(key)), [true, false]);
         state.step_down();
         assert!(state.guards.is_empty());
+    }
+
+    #[test]
+    fn marker_invalidates_guards_of_all_epochs_of_its_producer_id_only() {
+        let mut state = LeaderTransactions::default();
+        let keys = [(6, i16::MAX), (7, i16::MIN), (7, i16::MAX), (8, i16::MIN)]
+            .map(|(id, epoch)| state.issue_guard(ProducerIdAndEpoch { id: ProducerId(id), ..producer(epoch) }));
+        state.invalidate_guards(producer(1), TransactionVersion::V2);
+        assert_eq!(keys.map(|key| state.is_valid(key)), [true, false, false, true]);
     }
 
     #[test]

@@ -1,9 +1,12 @@
 //! Tests of log compaction: the cleaner, its checkpoint and metrics, and recovery after a crash.
 
 use super::*;
+use crate::partition::transactions::TransactionMarker;
 use crate::report::{self, Sample};
 use metadata::record::ConfigResource;
-use protocol::record_batch::{HEADER_BYTES, crc32c};
+use protocol::ids::CoordinatorEpoch;
+use protocol::record_batch::{HEADER_BYTES, batches, crc32c};
+use protocol::transaction::{ProducerIdAndEpoch, TransactionResult, TransactionVersion};
 
 fn set(name: &str, value: &str) -> Record {
     let resource = ConfigResource::Topic("orders".to_owned());
@@ -77,6 +80,72 @@ fn cleaner_compacts_log_and_checkpoints_first_dirty_offset() {
             ("0\n0\n", None),
             "the checkpoint belonged to the deleted topic"
         );
+    });
+}
+
+fn append_aborted_transaction(partition: &Arc<Partition>) {
+    let (producer, version) =
+        (ProducerIdAndEpoch { id: ProducerId(7), epoch: ProducerEpoch(0) }, TransactionVersion::V0);
+    let mut builder = BatchBuilder::new(Compression::None).transactional();
+    builder.push(WallMillis(0), Some(&[0]), Some(b"aborted"), &[]);
+    let mut batch = builder.finish(producer.id, producer.epoch, Sequence(0)).to_vec();
+    let (header, guard) = (BatchHeader::parse(&batch).unwrap(), partition.start_verification(producer).unwrap());
+    partition.append_transactional(&mut batch, header, Acks::All, version, Some(&guard)).unwrap();
+    let (result, coordinator_epoch) = (TransactionResult::Abort, CoordinatorEpoch(0));
+    let marker = TransactionMarker { producer, result, coordinator_epoch, version, decided_at: Some(Offset(0)) };
+    partition.append_marker(partition.status().leader_epoch, &marker).unwrap();
+}
+
+#[test]
+fn log_with_lost_marker_does_not_block_compaction_of_less_dirty_log() {
+    run(|| async {
+        let (mut fixture, blocked) = compacted(1).await;
+        for (name, value) in
+            [("cleanup.policy", "compact"), ("internal.segment.bytes", "400"), ("min.cleanable.dirty.ratio", "0.1")]
+        {
+            let resource = ConfigResource::Topic("other".to_owned());
+            fixture.publish(&[Record::Config { resource, name: name.to_owned(), value: Some(value.to_owned()) }]);
+        }
+        fixture.create_named(2, "other", 1);
+        let other = fixture.await_leader(2).await;
+        (0..60).for_each(|key| append_keyed(&other, key));
+        fixture.partitions().compact_due_logs().await;
+        (0..30).for_each(|key| append_keyed(&other, key));
+
+        // The stored marker becomes that of another producer.
+        append_aborted_transaction(&blocked);
+        let is_segment = |path: &String| path.starts_with("orders-0/") && path.ends_with(".log");
+        let path = fixture.disk.files().into_iter().filter(is_segment).max().unwrap();
+        let disk = Disk::simulated(fixture.disk.clone());
+        let segment = disk.read(&path).unwrap();
+        let mut marker = batches(&segment).last().unwrap().unwrap().1.to_vec();
+        marker[43..51].copy_from_slice(&8i64.to_be_bytes());
+        let crc = crc32c(&marker[21..]);
+        marker[17..21].copy_from_slice(&crc.to_be_bytes());
+        let file = disk.open(&path, runtime::disk::OpenMode::Existing).unwrap();
+        file.write_at(&marker, (segment.len() - marker.len()) as u64).unwrap();
+        (0..60).for_each(|at| append_keyed(&blocked, at % 4));
+
+        assert!(other.due_compaction().is_some());
+        fixture.partitions().compact_due_logs().await;
+        assert!(other.due_compaction().is_none());
+        assert_eq!(blocked.first_dirty_offset(), Some(Offset(60)));
+        assert!(metric(&fixture, "max_dirty_percent").unwrap() > 50.0, "the blocked log still counts");
+    });
+}
+
+#[test]
+fn cleaner_compacts_log_after_rebuilding_corrupt_transaction_index() {
+    run(|| async {
+        let (fixture, partition) = compacted(1).await;
+        append_aborted_transaction(&partition);
+        (0..20).for_each(|at| append_keyed(&partition, at % 4));
+        let index = fixture.disk.files().into_iter().find(|path| path.ends_with(".txnindex")).unwrap();
+        assert!(fixture.disk.corrupt(&index, simulated::FileCorruption::FlipBit { position: 9, bit: 0 }));
+        for is_compacted in [false, true] {
+            fixture.partitions().compact_due_logs().await;
+            assert_eq!((partition.first_dirty_offset().is_some(), partition.is_corrupt()), (is_compacted, false));
+        }
     });
 }
 

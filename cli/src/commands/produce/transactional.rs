@@ -25,6 +25,8 @@ const LINES_AHEAD: usize = 256;
 /// The wait for a signal at the end of the input. Ctrl-C also ends the program that writes to the pipe, and the
 /// truncated input must not be committed.
 const SIGNAL_WAIT: Duration = Duration::from_millis(50);
+/// How long a commit or an abort may continue after a signal.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The options of a transactional producer.
 #[derive(clap::Args)]
@@ -58,17 +60,35 @@ struct TransactionWriter<'a> {
 pub async fn produce(arguments: &ProduceArgs, producer: &Producer) -> Result<(), CliError> {
     producer.init_transactions().await.map_err(|error| failure("cannot start a transaction", &error))?;
     let mut signal = pin!(TerminationSignals::install()?.received());
+    let signals = TerminationSignals::install()?;
+    let mut stop_timeout = pin!(async {
+        signals.received().await;
+        time::sleep(STOP_TIMEOUT).await;
+    });
     let has_failed = Arc::new(AtomicBool::new(false));
     let deliveries = arguments.report_deliveries(has_failed.clone());
     let mut writer = TransactionWriter { arguments, producer, lines: read_lines()?, deliveries, has_failed, sent: 0 };
     let result = loop {
         let committed = if arguments.transactional.abort { 0 } else { writer.sent };
-        producer.begin_transaction()?;
-        let filled = runtime::select! {
-            () = &mut signal => Err(CliError::new("interrupted")),
-            filled = writer.fill() => filled,
+        let transaction = async {
+            producer.begin_transaction().map_err(|error| failure("cannot start a transaction", &error))?;
+            let filled = runtime::select! {
+                () = &mut signal => Err(CliError::new("interrupted")),
+                filled = writer.fill() => filled,
+            };
+            writer.end(filled).await
         };
-        match writer.end(filled).await {
+        let ended = runtime::select! {
+            () = &mut stop_timeout => None,
+            ended = transaction => Some(ended),
+        };
+        let ended = ended.unwrap_or_else(|| {
+            let is_aborting = arguments.transactional.abort || writer.has_failed.load(Ordering::Relaxed);
+            let outcome =
+                if is_aborting { "the transaction is not committed" } else { "the outcome of the commit is unknown" };
+            Err(CliError::new(format!("interrupted: {outcome}")))
+        });
+        match ended {
             Ok(true) => {}
             Ok(false) => break Ok(()),
             Err(error) if committed == 0 => break Err(error),
@@ -77,7 +97,9 @@ pub async fn produce(arguments: &ProduceArgs, producer: &Producer) -> Result<(),
     };
     // After a fatal error, some deliveries complete only when the producer closes.
     producer.close(Duration::ZERO).await;
-    result.and(writer.deliveries.finish().await)
+    result.and(writer.deliveries.finish().await)?;
+    // Unlike a commit, the abort that `--abort` asks for succeeds after a failed delivery.
+    if writer.has_failed.load(Ordering::Relaxed) { Err(CliError::new("a record was not delivered")) } else { Ok(()) }
 }
 
 impl TransactionWriter<'_> {
@@ -133,6 +155,7 @@ impl TransactionWriter<'_> {
         self.has_failed.store(true, Ordering::Relaxed);
         Err(match self.producer.abort_transaction().await {
             Ok(()) => CliError::new(format!("{cause}: the transaction is aborted")),
+            Err(error) if error.is_fenced() => failure("the transaction is not committed", &error),
             Err(error) => failure(&format!("{cause}: the transaction is not committed"), &error),
         })
     }
@@ -141,6 +164,10 @@ impl TransactionWriter<'_> {
 /// Describes an error without its advice to the caller of the producer.
 fn failure(context: &str, error: &TransactionError) -> CliError {
     CliError::new(match error {
+        _ if error.is_fenced() => format!(
+            "{context}: PRODUCER_FENCED: another producer has this transactional id, or an operator aborted the \
+             transaction"
+        ),
         TransactionError::Retriable(cause) | TransactionError::Abortable(cause) | TransactionError::Fatal(cause) => {
             format!("{context}: {cause}")
         }

@@ -79,10 +79,10 @@ impl SelftestArgs {
     fn test_mutant(&self, mutant: &'static Mutant) -> Result<(Vec<String>, bool), CliError> {
         let job = |seed| SimJob { source: SWARM.into(), seed, mutant: Some(mutant.id.to_string()) };
         let seeds = 1..=self.rate.unwrap_or(mutant.seeds_max);
-        let plan = JobPlan {
-            stop_at_failure: self.rate.is_none(),
-            ..JobPlan::new(seeds.clone().map(job), parallel(self.jobs))
-        };
+        // The other seeds count as misses without being run.
+        let relevant = seeds.clone().filter(move |seed| mutant.is_reachable_in(&sim::swarm::scenario(*seed)));
+        let plan =
+            JobPlan { stop_at_failure: self.rate.is_none(), ..JobPlan::new(relevant.map(job), parallel(self.jobs)) };
         let mut results = block_on_real(driver::execute(plan, |_, _| {}))?;
         results.sort_by_key(|done| done.job.seed);
         let caught = results.iter().filter(|done| done.outcome.failure.is_some()).count();

@@ -488,9 +488,11 @@ fn print_summary(all: &[JobResult], label: &str, twice: bool, seconds: f64) {
     }
     let changed = all.iter().filter(|done| done.outcome.leader_changes > 0).count();
     println!("leader changes in {changed} of {} runs", all.len());
-    let rows: Vec<Vec<String>> =
-        injected_faults(all).iter().map(|(kind, count)| vec![(*kind).to_string(), count.to_string()]).collect();
-    print!("{}", output::table(&["FAULT", "INJECTED"], &rows));
+    let injected = injected_faults(all).into_iter().filter(|(_, count)| *count > 0);
+    let rows: Vec<Vec<String>> = injected.map(|(kind, count)| vec![kind.to_owned(), count.to_string()]).collect();
+    if !rows.is_empty() {
+        print!("{}", output::table(&["FAULT", "INJECTED"], &rows));
+    }
     let minutes = cpu_seconds(all) * if twice { 2.0 } else { 1.0 } / 60.0;
     println!("wall clock {seconds:.1} s, {minutes:.1} CPU minutes");
 }

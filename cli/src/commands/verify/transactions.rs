@@ -256,6 +256,7 @@ impl VerifyArgs {
     fn transact(&self, topic: &str) -> TransactOptions {
         TransactOptions {
             topics: vec![(topic.to_owned(), self.partitions)],
+            recreated_topics: Vec::new(),
             rate_per_s: u32::try_from(self.rate / u64::from(self.transactions.producers)).unwrap_or(u32::MAX),
             records: None,
             records_max: RECORDS_MAX,

@@ -144,6 +144,7 @@ impl<T> Queue<T> {
             let identity = id_state.newest();
             let sequences = self.sequences.get_or_insert_with(|| {
                 PartitionSequences::new(identity.expect("the first batch waits for a producer id"))
+                    .with_checked_start(id_state.is_start_checked)
             });
             if batch.stamp.is_none() {
                 batch.stamp = Some(sequences.stamp(batch.record_count()));

@@ -623,3 +623,15 @@ fn model_leader_returns_original_offset_for_duplicate_batch() {
     assert_eq!(model.append(&bytes), Ok(Offset(0)), "a duplicate returns the original offset");
     assert_eq!(model.end(), Offset(1));
 }
+
+#[test]
+fn first_batches_of_transaction_are_pipelined_only_in_version_2() {
+    for (version, expected) in [(TransactionVersion::V1, 0), (TransactionVersion::V2, 1)] {
+        let mut fixture = Fixture::new(AccumulatorConfig { transactional: true, ..config() });
+        fixture.batches.restart_sequences(identity(7), version);
+        fixture.send(1);
+        assert_eq!(fixture.plan().len(), 1);
+        fixture.send(2);
+        assert_eq!(fixture.plan().len(), expected, "{version:?}");
+    }
+}

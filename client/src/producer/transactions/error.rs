@@ -81,3 +81,46 @@ impl TransactionOperation {
         }
     }
 }
+
+/// Returns whether an error of any request stops the producer.
+pub(super) fn is_fatal(error: &ClientError) -> bool {
+    matches!(error, ClientError::Stopped | ClientError::UnsupportedVersion { .. } | ClientError::Encode { .. })
+        || matches!(
+            error.code(),
+            Some(
+                ErrorCode::TransactionalIdAuthorizationFailed
+                    | ErrorCode::ClusterAuthorizationFailed
+                    | ErrorCode::UnsupportedVersion
+            )
+        )
+}
+
+/// Returns whether a failed request may have taken effect, or may do so later. A coordinator that fails to replicate a
+/// write returns `NOT_COORDINATOR` or `COORDINATOR_NOT_AVAILABLE`, and its successor may have that write.
+pub(super) fn may_take_effect(error: &ClientError) -> bool {
+    match error.code() {
+        Some(ErrorCode::ConcurrentTransactions | ErrorCode::CoordinatorLoadInProgress) => false,
+        Some(code) => code.is_retriable() || code == ErrorCode::UnknownServerError,
+        None => !error.is_unsent(),
+    }
+}
+
+pub(super) fn is_unanswered(error: &ClientError) -> bool {
+    error.code().is_none() && !error.is_unsent()
+}
+
+/// Returns whether the coordinator may have bumped the epoch after a timeout, so that an abort alone does not help.
+pub(super) fn suggests_stale_epoch(error: &ClientError) -> bool {
+    matches!(
+        error.code(),
+        Some(ErrorCode::UnknownProducerId | ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionAbortable)
+    )
+}
+
+pub(super) fn invalid_state(message: &str) -> ClientError {
+    ClientError::Broker { code: ErrorCode::InvalidTxnState, message: Some(message.to_owned()) }
+}
+
+pub(super) fn fenced() -> ClientError {
+    ClientError::Broker { code: ErrorCode::ProducerFenced, message: None }
+}

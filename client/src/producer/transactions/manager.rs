@@ -14,6 +14,7 @@
 //!   late TV1 request has opened another transaction. If one may have, the error is fatal and the outcome unknown.
 
 use super::error::{TransactionError, TransactionMisuse, TransactionOperation};
+use super::error::{fenced, invalid_state, is_fatal, is_unanswered, may_take_effect, suggests_stale_epoch};
 use super::exchange::{TransactionIdentity, TransactionRequest, TransactionResponse, UnansweredRequests};
 use crate::PartitionName;
 use crate::consumer::ConsumerGroupMetadata;
@@ -23,7 +24,7 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::MonotonicMillis;
 use protocol::transaction::{ProducerIdAndEpoch, TransactionResult, TransactionVersion};
 use runtime::sometimes;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// The age in milliseconds at which a new transaction triggers another lookup of `transaction.version`.
@@ -65,6 +66,8 @@ struct Transaction {
     partitions: BTreeSet<PartitionName>,
     groups: BTreeSet<Arc<str>>,
     offsets: VecDeque<PendingOffsets>,
+    /// The offsets of unanswered TxnOffsetCommit requests by group. A late copy would replace later ones.
+    late_offsets: BTreeMap<Arc<str>, OffsetMap>,
     /// The sends that wait for metadata or memory, or were cancelled while they did.
     sends_waiting: u64,
     /// Whether the coordinator may know of the transaction. If not, EndTxn is skipped (KAFKA-18401).
@@ -349,10 +352,19 @@ impl TransactionManager {
             && batches != BatchProgress::Incomplete
             && (result == TransactionResult::Abort || self.transaction.offsets.is_empty())
         {
-            // With TV1, only a new epoch keeps a late request of the aborted transaction out of the next one.
-            let has_late_request = result == TransactionResult::Abort && self.transaction.has_lost_request;
+            // With TV1, only a new epoch keeps late offsets, or a late request of an aborted transaction, out of the
+            // next one.
+            let has_late_request = !self.transaction.late_offsets.is_empty()
+                || result == TransactionResult::Abort && self.transaction.has_lost_request;
             self.transaction.needs_epoch_bump |= has_late_request || batches == BatchProgress::NeedsEpochBump;
-            if self.transaction.is_started { self.phase = Phase::Ending(result) } else { self.complete() }
+            if !self.transaction.is_started {
+                self.complete();
+            } else if !result.is_commit() && runtime::buggify!("producer aborts by bumping its epoch") {
+                // InitProducerId aborts the open transaction too (KIP-360).
+                self.phase = Phase::AcquiringEpoch;
+            } else {
+                self.phase = Phase::Ending(result);
+            }
         }
         match self.phase {
             Phase::ReadingFeatures => Some(TransactionRequest::ApiVersions),
@@ -406,7 +418,13 @@ impl TransactionManager {
                 transaction.partitions.append(&mut added);
             }
             TransactionRequest::AddOffsetsToTxn(group_id) => drop(transaction.groups.insert(group_id)),
-            TransactionRequest::TxnOffsetCommit(..) => drop(transaction.offsets.pop_front()),
+            TransactionRequest::TxnOffsetCommit(group, offsets) => {
+                transaction.offsets.pop_front();
+                let mut late = transaction.late_offsets.get(&group.group_id).into_iter().flatten();
+                if late.any(|(tp, earlier)| offsets.get(tp).is_some_and(|offset| offset != earlier)) {
+                    self.on_send_failed(&invalid_state("a delayed TxnOffsetCommit request may replace later offsets"));
+                }
+            }
             TransactionRequest::EndTxn(result) => {
                 transaction.commit =
                     if result.is_commit() { CommitProgress::Committed } else { CommitProgress::NotCommitted };
@@ -475,6 +493,10 @@ impl TransactionManager {
             self.unanswered.count(request);
             self.has_late_addition |=
                 matches!(request, TransactionRequest::AddPartitionsToTxn(_) | TransactionRequest::AddOffsetsToTxn(_));
+            if let TransactionRequest::TxnOffsetCommit(group, offsets) = request {
+                let late = self.transaction.late_offsets.entry(group.group_id.clone()).or_default();
+                offsets.iter().for_each(|(tp, offset)| _ = late.entry(tp.clone()).or_insert_with(|| offset.clone()));
+            }
         }
         if is_fatal(&error) || matches!(self.phase, Phase::Fatal(_)) {
             return self.fail(error);
@@ -534,49 +556,6 @@ impl TransactionManager {
             _ => self.fail(error),
         }
     }
-}
-
-/// Returns whether an error of any request stops the producer.
-fn is_fatal(error: &ClientError) -> bool {
-    matches!(error, ClientError::Stopped | ClientError::UnsupportedVersion { .. } | ClientError::Encode { .. })
-        || matches!(
-            error.code(),
-            Some(
-                ErrorCode::TransactionalIdAuthorizationFailed
-                    | ErrorCode::ClusterAuthorizationFailed
-                    | ErrorCode::UnsupportedVersion
-            )
-        )
-}
-
-/// Returns whether a failed request may have taken effect, or may do so later. A coordinator that fails to replicate a
-/// write returns `NOT_COORDINATOR` or `COORDINATOR_NOT_AVAILABLE`, and its successor may have that write.
-fn may_take_effect(error: &ClientError) -> bool {
-    match error.code() {
-        Some(ErrorCode::ConcurrentTransactions | ErrorCode::CoordinatorLoadInProgress) => false,
-        Some(code) => code.is_retriable() || code == ErrorCode::UnknownServerError,
-        None => !error.is_unsent(),
-    }
-}
-
-fn is_unanswered(error: &ClientError) -> bool {
-    error.code().is_none() && !error.is_unsent()
-}
-
-/// Returns whether the coordinator may have bumped the epoch after a timeout, so that an abort alone does not help.
-fn suggests_stale_epoch(error: &ClientError) -> bool {
-    matches!(
-        error.code(),
-        Some(ErrorCode::UnknownProducerId | ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionAbortable)
-    )
-}
-
-fn invalid_state(message: &str) -> ClientError {
-    ClientError::Broker { code: ErrorCode::InvalidTxnState, message: Some(message.to_owned()) }
-}
-
-fn fenced() -> ClientError {
-    ClientError::Broker { code: ErrorCode::ProducerFenced, message: None }
 }
 
 #[cfg(test)]

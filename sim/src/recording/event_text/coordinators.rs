@@ -22,9 +22,10 @@ pub(super) fn describe(event: &TransactionEvent) -> EventText {
     EventText { event: event.kind(), partition: Some(*partition), what, notable }
 }
 
-fn record(TransactionRecord { id, metadata }: &TransactionRecord) -> String {
+fn record(record @ TransactionRecord { id, metadata }: &TransactionRecord) -> String {
     match metadata {
         Some(metadata) => format!("{id} is {} with {}", metadata.state, metadata.producer),
+        None if record.is_no_op() => "a record that confirms its leadership".to_owned(),
         None => format!("{id} has expired"),
     }
 }

@@ -350,3 +350,34 @@ fn producer_capped_at_tv1_never_reads_features() {
     assert_eq!(manager.begin(NOW), Ok(false));
     assert_eq!(manager.identity().version, V1);
 }
+
+#[test]
+fn commit_is_abortable_when_late_offset_commit_could_replace_later_offset() {
+    for (is_lost, later) in [(false, 6), (true, 5), (true, 6)] {
+        let mut manager = TransactionManager::writing(V2);
+        let first = manager.queue_offsets();
+        if is_lost {
+            manager.reject(first.clone(), lost());
+        }
+        manager.accept(first.clone(), Empty);
+        let TransactionRequest::TxnOffsetCommit(group, mut offsets) = first else { unreachable!() };
+        offsets.values_mut().for_each(|committed| committed.offset = Offset(later));
+        manager.add_offsets(&group, offsets.clone(), NOW).unwrap();
+        manager.accept(TransactionRequest::TxnOffsetCommit(group, offsets), Empty);
+        let is_abortable = matches!(manager.start(Commit), Err(TransactionError::Abortable(_)));
+        assert_eq!(is_abortable, is_lost && later != 5, "{is_lost} {later}");
+    }
+}
+
+#[test]
+fn tv1_commit_bumps_epoch_when_offset_commit_may_still_arrive() {
+    let mut manager = TransactionManager::writing(V1);
+    let offset_commit = manager.queue_offsets();
+    manager.accept(AddOffsetsToTxn("g".into()), Empty);
+    manager.reject(offset_commit.clone(), lost());
+    manager.accept(offset_commit, Empty);
+    manager.start(Commit).unwrap();
+    manager.accept(END_COMMIT, Empty);
+    manager.accept(InitProducerId, granted(7, 1));
+    assert_eq!(manager.result(Commit), Ok(()));
+}
