@@ -12,9 +12,10 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
+	"syscall"
 	"time"
+	"unsafe"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -44,8 +45,12 @@ func must[T any](value T, err error) T {
 // measure returns the seconds that the action takes, and the CPU seconds that the process uses meanwhile.
 func measure(pid string, action func()) (elapsed, cpu float64) {
 	cpuSeconds := func() float64 {
-		fields := strings.Fields(string(must(os.ReadFile("/proc/" + pid + "/stat"))))
-		return float64(must(strconv.Atoi(fields[13]))+must(strconv.Atoi(fields[14]))) / 100
+		// The id of the clock is that of clock_getcpuclockid(3). /proc counts only hundredths of a second.
+		clock, used := ^must(strconv.Atoi(pid))<<3|2, syscall.Timespec{}
+		if _, _, errno := syscall.Syscall(syscall.SYS_CLOCK_GETTIME, uintptr(clock), uintptr(unsafe.Pointer(&used)), 0); errno != 0 {
+			panic(errno)
+		}
+		return float64(used.Nano()) / 1e9
 	}
 	start, before := time.Now(), cpuSeconds()
 	action()
@@ -85,6 +90,9 @@ func write(boot, pid, topic string, producers, transactions, abortEvery int) {
 			kgo.ProducerBatchCompression(kgo.NoCompression())))
 		// An aborted transaction loads the metadata and the producer id before the measurement.
 		transact(clients[index], aborted)
+		if _, epoch, _ := clients[index].ProducerID(ctx); epoch != 1 {
+			panic("the broker does not use transaction version 2")
+		}
 	}
 	each := transactions / producers
 	ends, wholes := make([]time.Duration, each*producers), make([]time.Duration, each*producers)
@@ -104,7 +112,7 @@ func write(boot, pid, topic string, producers, transactions, abortEvery int) {
 		running.Wait()
 	})
 	count := float64(len(ends))
-	fmt.Printf("%.0f per second, %.0f per CPU-second; commit %s; transaction %s\n",
+	fmt.Printf("%.0f per second, %.0f per CPU-second; end %s; transaction %s\n",
 		count/elapsed, count/cpu, percentiles(ends), percentiles(wholes))
 }
 

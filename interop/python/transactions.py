@@ -29,6 +29,10 @@ class ClientError(Exception):
     pass
 
 
+class NoAnswer(ClientError):
+    """The client did not answer in time, and was killed."""
+
+
 class Session:
     """A process that runs the command `transact` of a client."""
 
@@ -49,7 +53,7 @@ class Session:
             status, *words = self.answers.get(timeout=self.patience).split()
         except queue.Empty:
             self.process.kill()
-            raise ClientError(f"{command}: no answer in {self.patience} s") from None
+            raise NoAnswer(f"{command}: no answer in {self.patience} s") from None
         if status != "ok":
             raise ClientError(f"{command}: {' '.join(words)}")
         return words
