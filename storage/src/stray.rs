@@ -76,7 +76,9 @@ impl StrayCopy {
     pub fn copy(&mut self, base_offset: Offset, file: &File, bytes: Range<u64>) -> Result<(), LogError> {
         // Roll only between calls, so that each file starts at a batch boundary.
         let is_whole_file = bytes.end == u64::MAX;
-        self.active = self.active.take().filter(|(_, size)| *size < self.segment_bytes && !is_whole_file);
+        // Kafka's tools read files of at most `i32::MAX` bytes.
+        let fits = |size: u64| size < self.segment_bytes && size + (bytes.end - bytes.start) <= i32::MAX as u64;
+        self.active = self.active.take().filter(|(_, size)| !is_whole_file && fits(*size));
         for_each_chunk(file, bytes.start, bytes.end, |chunk| self.append(base_offset, chunk))?;
         self.active = self.active.take().filter(|_| !is_whole_file);
         Ok(())
