@@ -54,8 +54,15 @@ impl Invariant for UnflushedDataIsRecovered {
             let next = replica.log.between(at, Offset(i64::MAX)).first().map(|batch| batch.base_offset);
             next.filter(|next| *next > at && replica.log.at(at).is_none()).map(|next| (at, next))
         };
+        // The ledger fills such a gap with the batches that compaction removed from it, on any replica.
+        let compacted = |at: Offset| {
+            let is_removed = ledger.cleaned(*partition).is_some_and(|cleaned| cleaned.is_batch_removed(at));
+            replica.log.at(at).filter(|_| is_removed).map(|batch| (at, batch.end()))
+        };
         let mut at = durable_end;
-        while let Some((_, to)) = scanned().find(|(from, to)| *from <= at && at < *to).or_else(|| never_written(at)) {
+        while let Some((_, to)) =
+            scanned().find(|(from, to)| *from <= at && at < *to).or_else(|| never_written(at)).or_else(|| compacted(at))
+        {
             at = to;
         }
         if at >= end {
@@ -128,6 +135,27 @@ mod tests {
         };
         assert!(recovers(&[0, 1, 5, 6]).is_ok());
         assert!(recovers(&[0, 1, 6]).is_err());
+    }
+
+    #[test]
+    fn recovery_may_skip_replicated_gap_that_starts_with_compacted_batch() {
+        let recovers = |offsets: &[i64]| {
+            let fixture = Fixture::new(UnflushedDataIsRecovered::default());
+            let fixture = (0..5).fold(fixture, |fixture, offset| fixture.append(2, offset, 0, 9, AppendOrigin::Leader));
+            let gone =
+                CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed: vec![Offset(1)] };
+            let (partition, from, to) = (orders(), Offset(0), Offset(5));
+            let fixture = fixture.log(2, LogEvent::Cleaned { partition, from, to, batches: vec![gone] });
+            let fixture =
+                [0, 3, 4].into_iter().fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Follower));
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
+            let fixture = offsets.iter().fold(fixture, |fixture, offset| fixture.log(1, recovered(*offset)));
+            fixture
+                .log(1, LogEvent::Opened { partition, log_start_offset: from, log_end_offset: to, truncated_bytes: 0 })
+                .verdict
+        };
+        assert_eq!(recovers(&[0, 3, 4]), Ok(()));
+        assert!(recovers(&[0, 4]).is_err());
     }
 
     /// Appends three records, syncs the first, crashes, recovers `offsets`, and opens the log.
