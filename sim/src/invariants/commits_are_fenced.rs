@@ -90,32 +90,28 @@ impl Invariant for CommitsAreFenced {
 fn logged_generation(ledger: &Ledger, broker: BrokerId, log: TopicPartition, group: &str, id: &str) -> Option<i32> {
     let batches = ledger.coordinator_log(broker, log, Offset(i64::MAX)).rev().map_while(|contents| contents);
     let mut records = batches.flat_map(|batch| batch.records().iter().rev()).filter(|it| **it.group() == *group);
-    let found = records.find_map(|record| match record {
-        Record::ClassicGroup { value, .. } => Some(value.as_ref().map(|value| value.generation.0)),
-        Record::CurrentAssignment { member, value, .. } if **member == *id => {
-            Some(Some(value.as_ref().map(|value| value.member_epoch.0).filter(|epoch| *epoch >= 0).unwrap_or(REMOVED)))
-        }
-        _ => None,
-    });
-    found.flatten()
+    records.find_map(|record| epoch_in(record, id))?
 }
 
 /// Returns the group's generation or the member's epoch at the position of the commit in the group's log.
 fn written_in(ledger: &Ledger, committer: &GroupMember, id: &str, attempt: u64) -> Option<i32> {
-    let (metadata, mut epoch_at_record, mut found) = (committer.commit_metadata(attempt), None, None);
-    for (_, record) in ledger.groups.records_of(&committer.group) {
-        match record {
-            Record::ClassicGroup { value, .. } => epoch_at_record = value.as_ref().map(|value| value.generation.0),
-            Record::CurrentAssignment { member, value, .. } if **member == *id => {
-                let epoch = value.as_ref().map(|value| value.member_epoch.0);
-                // A static member that leaves temporarily keeps its record, with a negative epoch.
-                epoch_at_record = Some(epoch.filter(|epoch| *epoch >= 0).unwrap_or(REMOVED));
-            }
-            Record::Offset { value: Some(value), .. } if *value.metadata == *metadata => found = epoch_at_record,
-            _ => {}
+    let metadata = committer.commit_metadata(attempt);
+    let mut earlier = ledger.groups.records_of(&committer.group).rev().map(|(_, record)| record);
+    earlier
+        .find(|record| matches!(record, Record::Offset { value: Some(value), .. } if *value.metadata == *metadata))?;
+    earlier.find_map(|record| epoch_in(record, id))?
+}
+
+/// Returns the group's generation or the member's epoch, if the record sets it. A deleted classic group has none.
+fn epoch_in(record: &Record, id: &str) -> Option<Option<i32>> {
+    match record {
+        Record::ClassicGroup { value, .. } => Some(value.as_ref().map(|value| value.generation.0)),
+        // A static member that leaves temporarily keeps its record, with a negative epoch.
+        Record::CurrentAssignment { member, value, .. } if **member == *id => {
+            Some(Some(value.as_ref().map(|value| value.member_epoch.0).filter(|epoch| *epoch >= 0).unwrap_or(REMOVED)))
         }
+        _ => None,
     }
-    found
 }
 
 #[cfg(test)]

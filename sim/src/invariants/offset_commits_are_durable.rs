@@ -87,7 +87,7 @@ fn is_committed(
     // A client that has committed a newer offset drops its unsent older commits.
     let is_newer = |written: &CommittedOffset| member.attempt_of(&written.metadata) > Some(attempt);
     let holds = |written: &CommittedOffset| is_same(written, expected) || is_newer(written);
-    let mut commits = ledger.groups.commits(&member.group, tp);
+    let mut commits = ledger.groups.commits(&member.group, tp).rev();
     if commits.any(|(end, written)| end <= committed && written.is_some_and(holds)) {
         return Ok(());
     }
@@ -106,7 +106,7 @@ fn is_fresh(
 ) -> Result<(), String> {
     let committed = ledger.group_high_watermark(&member.group);
     let is_newer = |end: Offset| end <= committed && floor.is_none_or(|floor| end >= floor);
-    let mut newer = ledger.groups.commits(&member.group, tp).filter(|(end, _)| is_newer(*end));
+    let mut newer = ledger.groups.commits(&member.group, tp).rev().filter(|(end, _)| is_newer(*end));
     let is_deleted = |written: &CommittedOffset| ledger.is_of_deleted_topic(written);
     let is_valid = match fetched {
         None => floor.is_none() || newer.any(|(_, written)| written.is_none_or(is_deleted)),

@@ -10,7 +10,7 @@ use super::Ledger;
 use crate::event::PartitionName;
 use broker::event::{OffsetsAction, ReplicaEvent};
 use groups::{
-    ids::{Generation, GroupEpoch, MemberEpoch, MemberId},
+    ids::{Generation, GroupEpoch, GroupId, MemberEpoch, MemberId},
     record::{ClassicGroupValue, CommittedOffset, CurrentAssignmentValue, Record},
 };
 use protocol::{
@@ -52,10 +52,19 @@ impl BatchContents {
     }
 }
 
+/// The positions of a group's batches in one partition, so that a query reads no other batches.
+#[derive(Clone, Debug, Default)]
+struct GroupIndex {
+    all: Vec<usize>,
+    /// The batches with records other than offsets.
+    membership: Vec<usize>,
+}
+
 /// The batches of each partition of `__consumer_offsets`, in offset order.
 #[derive(Clone, Debug, Default)]
 pub struct GroupLogs {
     partitions: BTreeMap<TopicPartition, Vec<GroupBatch>>,
+    indexes: BTreeMap<GroupId, BTreeMap<TopicPartition, GroupIndex>>,
     /// Every batch that was ever appended, by partition, leader epoch and base offset.
     appended: BTreeMap<(TopicPartition, LeaderEpoch, Offset), BatchContents>,
 }
@@ -86,12 +95,26 @@ impl GroupLogs {
             return;
         }
         let kept = batches.partition_point(|batch| batch.end <= base_offset);
-        batches.truncate(kept);
+        if kept < batches.len() {
+            batches.truncate(kept);
+            for index in self.indexes.values_mut().filter_map(|indexes| indexes.get_mut(&partition)) {
+                index.all.retain(|at| *at < kept);
+                index.membership.retain(|at| *at < kept);
+            }
+        }
         let records = match &contents {
             BatchContents::Plain(records) => records.clone(),
             BatchContents::Marker(id, TransactionResult::Commit) => offsets::taking_effect(batches, *id).into(),
             BatchContents::Transactional(..) | BatchContents::Marker(_, TransactionResult::Abort) => Arc::from([]),
         };
+        for record in contents.records().iter().chain(&*records) {
+            let index = self.indexes.entry(record.group().clone()).or_default().entry(partition).or_default();
+            let add = |positions: &mut Vec<usize>| positions.extend((positions.last() != Some(&kept)).then_some(kept));
+            add(&mut index.all);
+            if !matches!(record, Record::Offset { .. }) {
+                add(&mut index.membership);
+            }
+        }
         batches.push(GroupBatch { end, leader_epoch, contents, records });
     }
 
@@ -104,17 +127,28 @@ impl GroupLogs {
 
     /// Returns the partition that stores a group, once a record of the group has been written.
     pub fn partition_for(&self, group: &str) -> Option<TopicPartition> {
-        let has = |batches: &&Vec<GroupBatch>| {
-            batches.iter().flat_map(|batch| batch.contents.records()).any(|record| &**record.group() == group)
-        };
-        self.partitions.iter().find(|(_, batches)| has(batches)).map(|(partition, _)| *partition)
+        self.index_of(group).map(|(partition, _)| *partition)
+    }
+
+    fn index_of(&self, group: &str) -> Option<(&TopicPartition, &GroupIndex)> {
+        self.indexes.get(group)?.iter().find(|(_, index)| !index.all.is_empty())
     }
 
     /// Returns the records of a group in order, each with the end offset of its batch.
     pub fn records_of<'a>(&'a self, group: &'a str) -> impl DoubleEndedIterator<Item = (Offset, &'a Record)> {
-        let log = self.partition_for(group).and_then(|log| self.partitions.get(&log));
-        let records =
-            log.into_iter().flatten().flat_map(|batch| batch.records.iter().map(|record| (batch.end, record)));
+        self.records_in(group, |index| &index.all)
+    }
+
+    fn records_in<'a>(
+        &'a self,
+        group: &'a str,
+        positions: fn(&GroupIndex) -> &[usize],
+    ) -> impl DoubleEndedIterator<Item = (Offset, &'a Record)> {
+        let batches = self.index_of(group).into_iter().flat_map(move |(partition, index)| {
+            let log = &self.partitions[partition];
+            positions(index).iter().map(|at| &log[*at])
+        });
+        let records = batches.flat_map(|batch| batch.records.iter().map(|record| (batch.end, record)));
         records.filter(move |(_, record)| &**record.group() == group)
     }
 
@@ -139,7 +173,7 @@ impl GroupLogs {
         &'a self,
         group: &'a str,
     ) -> impl DoubleEndedIterator<Item = (Offset, Option<&'a ClassicGroupValue>)> {
-        self.records_of(group).filter_map(|(end, record)| match record {
+        self.records_in(group, |index| &index.membership).filter_map(|(end, record)| match record {
             Record::ClassicGroup { value, .. } => Some((end, value.as_ref())),
             _ => None,
         })
@@ -147,7 +181,7 @@ impl GroupLogs {
 
     /// Returns the epochs of a consumer group in order, each with the end offset of its batch. `None` is a tombstone.
     pub fn epochs<'a>(&'a self, group: &'a str) -> impl DoubleEndedIterator<Item = (Offset, Option<GroupEpoch>)> {
-        self.records_of(group).filter_map(|(end, record)| match record {
+        self.records_in(group, |index| &index.membership).filter_map(|(end, record)| match record {
             Record::ConsumerGroup { value, .. } => Some((end, value.as_ref().map(|value| value.epoch))),
             _ => None,
         })
@@ -159,7 +193,7 @@ impl GroupLogs {
         &'a self,
         group: &'a str,
     ) -> impl DoubleEndedIterator<Item = (Offset, &'a MemberId, Option<&'a CurrentAssignmentValue>)> {
-        self.records_of(group).filter_map(|(end, record)| match record {
+        self.records_in(group, |index| &index.membership).filter_map(|(end, record)| match record {
             Record::CurrentAssignment { member, value, .. } => Some((end, member, value.as_ref())),
             _ => None,
         })
