@@ -85,9 +85,10 @@ class Cluster:
     def leader(self, topic, partition):
         return wait_until(f"{topic}-{partition} has a leader", lambda: max(self.partitions(topic)[partition].leader, 0))
 
-    def crash(self, node):
-        """Kills a node with SIGKILL, restarts it two seconds later, and waits until it is in sync."""
+    def crash(self, node, on_killed=lambda: None):
+        """Kills a node with SIGKILL, calls `on_killed`, restarts the node two seconds later, and waits until it is in sync."""
         subprocess.run([*self.control, "kill", str(node)], check=True, stdout=subprocess.DEVNULL)
+        on_killed()
         time.sleep(2)
         subprocess.run([*self.control, "restart", str(node)], check=True, stdout=subprocess.DEVNULL)
         wait_until("all replicas are in sync", lambda: all(

@@ -120,6 +120,8 @@ class Worker:
             transaction.commit_error = error
             if not transaction.rejection:
                 raise
+            if isinstance(error, NoAnswer):
+                self.errors[f"restarted after {error}"] += 1
         else:
             transaction.outcome = "committed"
             self.commits += 1
@@ -135,6 +137,14 @@ class Worker:
                 self.errors[f"restarted the second producer after {error}"] += 1
 
         return wait_until(f"a second producer of {self.client} is initialized", initialize) < TRANSACTION_TIMEOUT
+
+    def has_expected_outcome(self):
+        """Returns whether the commit of the held transaction succeeded, or was rejected if it had to be."""
+        is_unanswered = isinstance(self.held.commit_error, NoAnswer)
+        if self.held.rejection:
+            return not is_unanswered
+        # kafka-python never answers if its coordinator is down at the commit.
+        return self.held.outcome == "committed" or (is_unanswered and self.client == "kafka-python")
 
     def unexpected_errors(self):
         """A kill alone must not fence a producer, invalidate its transaction, or leave a request unanswered."""
@@ -233,19 +243,22 @@ def wait_for_progress(workers):
 
 
 def commit_during_kill(cluster, workers, victim):
-    for worker in workers:
-        worker.released.set()
-    cluster.crash(victim)
+    cluster.crash(victim, on_killed=lambda: [worker.released.set() for worker in workers])
     return workers
 
 
 def time_out_during_kill(cluster, workers, victim):
     in_time = [worker for worker in workers if worker.held.age() < TRANSACTION_TIMEOUT]
     cluster.crash(victim)
-    for worker in sorted(workers, key=lambda worker: worker.held.began_at):
-        wait_until(f"the transaction of {worker.client} times out", lambda: cluster.transaction(worker.name).state.value == "CompleteAbort")
-        assert worker.held.age() >= TRANSACTION_TIMEOUT, f"the transaction of {worker.client} was aborted after {worker.held.age():.1f} s"
-        worker.held.rejection = TIMED_OUT
+
+    def have_timed_out():
+        for worker in workers:
+            if not worker.held.rejection and cluster.transaction(worker.name).state.value == "CompleteAbort":
+                assert worker.held.age() >= TRANSACTION_TIMEOUT, f"the transaction of {worker.client} was aborted after {worker.held.age():.1f} s"
+                worker.held.rejection = TIMED_OUT
+        return all(worker.held.rejection for worker in workers)
+
+    wait_until("every transaction times out", have_timed_out)
     return in_time
 
 
@@ -280,7 +293,7 @@ def crash_every_role(cluster, workers, scenario):
             for worker in workers:
                 worker.released.set()
         wait_for_progress(workers)
-        counted = [worker for worker in counted if not (worker.held.rejection and isinstance(worker.held.commit_error, NoAnswer))]
+        counted = [worker for worker in counted if worker.has_expected_outcome()]
         pending -= {(worker, role) for (worker, role), node in nodes.items() if node == victim and worker in counted}
         if not pending:
             return print(f"      {kills} kills")
