@@ -2,6 +2,7 @@
 //
 //	transactions write BOOTSTRAP PID TOPIC PRODUCERS TRANSACTIONS ABORT_EVERY
 //	transactions read BOOTSTRAP PID TOPIC RECORDS PASSES ISOLATION
+//	transactions idle BOOTSTRAP PID
 //
 // PID is the process of the broker, whose CPU time is measured.
 package main
@@ -143,9 +144,13 @@ func read(boot, pid, topic string, records, passes int, isolation string) {
 func main() {
 	args := os.Args[2:]
 	number := func(index int) int { return must(strconv.Atoi(args[index])) }
-	if os.Args[1] == "write" {
+	switch os.Args[1] {
+	case "write":
 		write(args[0], args[1], args[2], number(3), number(4), number(5))
-	} else {
+	case "read":
 		read(args[0], args[1], args[2], number(3), number(4), args[5])
+	case "idle":
+		elapsed, cpu := measure(args[1], func() { time.Sleep(5 * time.Second) })
+		fmt.Printf("%.1f %% of a core\n", 100*cpu/elapsed)
 	}
 }
