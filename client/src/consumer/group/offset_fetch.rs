@@ -52,6 +52,8 @@ impl Consumer {
         let mut last =
             CommitError::Client(ClientError::NoBroker { last: "timed out waiting for the coordinator".to_owned() });
         loop {
+            // An attempt that fails without waiting never times out.
+            let is_last_attempt = time::now() >= deadline;
             match time::timeout_at(deadline, fetch(shared, partitions)).await {
                 Err(_) => return Err(last),
                 Ok(Err(error)) if error.code().is_some_and(is_fatal) => return Err(error.into()),
@@ -65,6 +67,9 @@ impl Consumer {
                         }
                     }
                 },
+            }
+            if is_last_attempt {
+                return Err(last);
             }
             failures = failures.saturating_add(1);
             let backoff = shared.options.retry_backoff.after(failures, rand::next());

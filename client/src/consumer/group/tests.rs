@@ -396,3 +396,18 @@ fn subscribe_and_commit_fail_without_group() {
         consumer.close(LONG).await;
     });
 }
+
+#[test]
+fn offset_fetch_ends_at_timeout_when_attempts_fail_without_waiting() {
+    run_real_and_simulated(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        cluster.set_version_max(api::FIND_COORDINATOR, None);
+        let options = ConsumerOptions { group: Some(options(Assignor::Range)), ..ConsumerOptions::default() };
+        let consumer = Consumer::new(cluster.client(), options);
+        // The first call may time out while it connects.
+        for _ in 0..2 {
+            let fetched = consumer.committed(&[orders(0)].into(), SHORT * 4).await;
+            assert!(matches!(fetched, Err(CommitError::Client(_))), "{fetched:?}");
+        }
+    });
+}
