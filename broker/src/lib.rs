@@ -391,7 +391,8 @@ fn fetcher_config(config: &BrokerConfig, listener: String) -> FetcherConfig {
         bytes_min: properties.int("replica.fetch.min.bytes"),
         partition_bytes_max: properties.int("replica.fetch.max.bytes"),
         response_bytes_max: properties.int("replica.fetch.response.max.bytes"),
-        backoff_max: millis("replica.fetch.backoff.ms"),
+        // Without a pause, a fetcher whose attempts fail at once would never yield.
+        backoff_max: millis("replica.fetch.backoff.ms").max(Duration::from_millis(1)),
         socket_timeout: millis("replica.socket.timeout.ms"),
     }
 }

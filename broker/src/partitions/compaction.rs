@@ -66,7 +66,8 @@ impl ReplicaManager {
             return;
         }
         loop {
-            let backoff = time::sleep(Duration::from_millis(self.cleaner_long("log.cleaner.backoff.ms")));
+            // Without a pause, the loop would never yield while no log is due.
+            let backoff = time::sleep(Duration::from_millis(self.cleaner_long("log.cleaner.backoff.ms").max(1)));
             runtime::select! {
                 () = shutdown.requested() => return,
                 () = backoff => {}
