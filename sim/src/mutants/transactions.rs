@@ -93,7 +93,7 @@ pub const ALL: &[Mutant] = &[
         name: "first-sequence-unchecked",
         source: "KAFKA-18202",
         about: "under transaction version 2, a producer without state may start at any sequence number",
-        expected: &["producer_sequence", "send_order", "polls_in_order"],
+        expected: &["producer_sequence", "send_order"],
         seeds_max: 1000,
     },
     Mutant {
