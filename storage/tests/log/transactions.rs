@@ -466,12 +466,13 @@ fn aborted_transactions_survive_power_loss_at_any_sync() {
 fn next_offset_covers_verified_batches_and_respects_bound_when_base_offset_is_corrupt() {
     simulated(1, |disk, device| async move {
         let mut log = create(&disk, LogConfig::default()).await;
-        for at in 0..8 {
+        // The segment caches the offsets of its last 128 batches, which would hide a corrupt header.
+        for at in 0..8 + 128 {
             leader_append(&mut log, plain_batch(2, at), 0).expect("disk is healthy");
         }
         log.close().expect("disk is healthy").await.expect("disk is healthy");
         let log = open(&disk, LogConfig::default(), RecoveryMode::Clean).await.expect("log should open");
-        let (path, size, bound) = (format!("{DIRECTORY}/{:020}.log", 0), plain_batch(2, 0).len(), Offset(12));
+        let (path, size, bound) = (format!("{DIRECTORY}/{:020}.log", 0), plain_batch(2, 0).len(), Offset(272));
         let mut prefixes = 0;
         for (batch, bit) in (0..8).flat_map(|batch| (0..8).map(move |bit| (batch, bit))) {
             let flip = || device.corrupt(&path, FileCorruption::FlipBit { position: (batch * size + 7) as u64, bit });
