@@ -2,10 +2,13 @@
 //!
 //! A position moves only when records are consumed, on a seek, or on an offset reset. After a leader change it is
 //! validated, and a truncation below it is reported. Source: Kafka's `SubscriptionState` and `OffsetFetcher`, except
-//! that an offset reset never hides a truncation.
+//! that an offset reset never hides a truncation, and that a new leader cancels the reset that its predecessor caused.
+
+mod partition_state;
 
 use crate::PartitionName;
 use crate::cluster::Leader;
+use partition_state::{PartitionState, State};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,40 +99,6 @@ pub struct PollPlan {
     pub needs_metadata: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
-    /// Waiting for the group's committed offset.
-    Initializing,
-    Resetting(OffsetResetStrategy),
-    Validating {
-        position: FetchPosition,
-        /// Whether a fetch returned OFFSET_OUT_OF_RANGE. The position is then reset unless it was truncated.
-        out_of_range: bool,
-    },
-    Fetching(FetchPosition),
-    /// Stopped after an error, until a seek.
-    Failed,
-}
-
-#[derive(Debug)]
-struct PartitionState {
-    token: FetchToken,
-    state: State,
-    /// Whether a request is in flight or fetched records are still buffered.
-    is_busy: bool,
-    /// Whether the application has paused the partition.
-    is_paused: bool,
-    /// The latest leader epoch in which the position is known to be valid.
-    validated_in: LeaderEpoch,
-    retry_at: MonotonicMillis,
-    /// The leader epoch of the last request.
-    requested_in: LeaderEpoch,
-    /// The broker of the in-flight or buffered fetch.
-    fetched_from: Option<BrokerId>,
-    /// `state` and `validated_in` under earlier topic ids. An id can return if stale metadata had replaced it.
-    former: BTreeMap<TopicId, (State, LeaderEpoch)>,
-}
-
 /// The assigned partitions of a consumer and their fetch states.
 #[derive(Debug)]
 pub struct SubscriptionState {
@@ -211,8 +180,9 @@ impl SubscriptionState {
         for (tp, before, current) in stale {
             let tracked = self.partitions.get_mut(&tp).expect("the partition is assigned");
             let (state, former) = (tracked.state, tracked.former.remove(&current));
-            if matches!(state, State::Fetching(_) | State::Validating { .. }) {
-                tracked.former.insert(before, (state, tracked.validated_in));
+            let kept = tracked.rejected.map_or(state, State::at);
+            if matches!(kept, State::Fetching(_) | State::Validating { .. }) {
+                tracked.former.insert(before, (kept, tracked.validated_in));
             }
             match (state, former) {
                 (State::Failed, _) => {}
@@ -240,7 +210,7 @@ impl SubscriptionState {
 
     /// Sets the position, which is validated first if it has a leader epoch. Returns false if not assigned.
     pub fn seek(&mut self, tp: &PartitionName, position: FetchPosition) -> bool {
-        self.seek_under_every_id(tp, Self::state_at(position))
+        self.seek_under_every_id(tp, State::at(position))
     }
 
     /// Requests an offset reset with this strategy. Returns false if the partition is not assigned.
@@ -252,13 +222,6 @@ impl SubscriptionState {
     pub fn rewind_to_committed(&mut self) {
         for tp in self.assignment().cloned().collect::<Vec<_>>() {
             self.seek_under_every_id(&tp, State::Initializing);
-        }
-    }
-
-    fn state_at(position: FetchPosition) -> State {
-        match position.leader_epoch {
-            Some(_) => State::Validating { position, out_of_range: false },
-            None => State::Fetching(position),
         }
     }
 
@@ -293,6 +256,7 @@ impl SubscriptionState {
             retry_at: MonotonicMillis(0),
             requested_in: LeaderEpoch::UNKNOWN,
             fetched_from: None,
+            rejected: None,
             former,
         };
         self.partitions.insert(tp.clone(), tracked);
@@ -337,10 +301,11 @@ impl SubscriptionState {
         self.reloads
     }
 
-    /// Returns the offsets to commit: the position of every partition that has one.
+    /// Returns the offsets to commit: the position of every partition that has one, or had one before the offset reset
+    /// that is in progress.
     pub fn consumed(&self) -> impl Iterator<Item = (&PartitionName, FetchPosition)> {
-        self.partitions.keys().filter_map(move |tp| {
-            let position = self.position(tp)?;
+        self.partitions.iter().filter_map(move |(tp, tracked)| {
+            let position = self.position(tp).or(tracked.rejected)?;
             let offset = runtime::mutated!("S24", position.offset, position.offset.plus(1));
             Some((tp, FetchPosition { offset, ..position }))
         })
@@ -370,7 +335,7 @@ impl SubscriptionState {
             return;
         }
         match committed {
-            Some(position) => drop(self.seek_in(tp, Self::state_at(position))),
+            Some(position) => drop(self.seek_in(tp, State::at(position))),
             None => self.initialize(tp.clone()),
         }
     }
@@ -434,13 +399,15 @@ impl SubscriptionState {
         tracked.is_busy = false;
         // ListOffsets returns the epoch of the record at the offset, not of the previous one, so it cannot validate.
         tracked.state = State::Fetching(FetchPosition { offset, leader_epoch: None });
+        tracked.rejected = None;
         tracked.validated_in = tracked.requested_in;
     }
 
     /// Falls back to the latest offset after a lookup by timestamp found no record.
     pub fn on_timestamp_not_found(&mut self, tp: &PartitionName, token: FetchToken) {
-        if self.is_current(tp, token) {
-            self.set(tp, State::Resetting(OffsetResetStrategy::Latest));
+        if let Some(tracked) = self.current(tp, token) {
+            tracked.is_busy = false;
+            tracked.state = State::Resetting(OffsetResetStrategy::Latest);
         }
     }
 
@@ -490,6 +457,7 @@ impl SubscriptionState {
         tracked.retry_at = now.plus(backoff_ms);
         match (code, tracked.state) {
             (Some(ErrorCode::OffsetOutOfRange), State::Fetching(position)) => {
+                tracked.rejected = Some(position);
                 if position.leader_epoch.is_some() {
                     // Validate first: the reset strategy applies after retention, but not after a truncation.
                     tracked.state = State::Validating { position, out_of_range: true };
@@ -540,43 +508,6 @@ impl SubscriptionState {
     /// Removes and returns the oldest unreported error. Its partition is not fetched until a seek.
     pub fn next_failure(&mut self) -> Option<(PartitionName, PositionError)> {
         (!self.failures.is_empty()).then(|| self.failures.remove(0))
-    }
-}
-
-impl PartitionState {
-    /// Returns whether `leader` can validate a committed or sought position. A leader with an older epoch than the
-    /// position's would wrongly report a truncation (`Metadata.updateLastSeenEpochIfNewer`).
-    fn can_validate_with(&self, leader: Leader) -> bool {
-        match self.state {
-            State::Validating { position, out_of_range: false } if self.validated_in == LeaderEpoch::UNKNOWN => {
-                leader.leader_epoch == LeaderEpoch::UNKNOWN
-                    || position.leader_epoch.is_none_or(|leader_epoch| leader_epoch <= leader.leader_epoch)
-            }
-            State::Validating { .. }
-            | State::Fetching(_)
-            | State::Initializing
-            | State::Resetting(_)
-            | State::Failed => true,
-        }
-    }
-
-    /// Returns the next request for `leader`. A position last validated in an older epoch is validated first.
-    fn next_request(&mut self, leader: Leader) -> RequestKind {
-        if let State::Fetching(position) = self.state
-            && leader.leader_epoch > self.validated_in
-            && position.leader_epoch.is_some()
-        {
-            self.state = State::Validating { position, out_of_range: false };
-        }
-        match self.state {
-            State::Resetting(to) => RequestKind::ListOffsets(to),
-            State::Fetching(position) => RequestKind::Fetch(position),
-            State::Validating { position, .. } => match position.leader_epoch {
-                Some(leader_epoch) => RequestKind::EpochEnd(leader_epoch),
-                None => RequestKind::Fetch(position),
-            },
-            State::Failed | State::Initializing => unreachable!("no leader request is planned in this state"),
-        }
     }
 }
 

@@ -158,6 +158,63 @@ fn position_is_reset_when_out_of_range_after_retention() {
 }
 
 #[test]
+fn reset_is_cancelled_when_leader_changes_after_out_of_range() {
+    for is_validated_by_old_leader in [false, true] {
+        let mut fixture = consuming();
+        let token = fixture.requested(RequestKind::Fetch(at(10, Some(4))));
+        fixture.fail(token, ErrorCode::OffsetOutOfRange);
+        let validate = |fixture: &mut Fixture| {
+            let token = fixture.requested(RequestKind::EpochEnd(LeaderEpoch(4)));
+            fixture.positions.on_epoch_end(&partition(0), token, Some((LeaderEpoch(4), Offset(90))));
+        };
+        if is_validated_by_old_leader {
+            validate(&mut fixture);
+        }
+        fixture.leader = leader(2, 5);
+        validate(&mut fixture);
+        fixture.requested(RequestKind::Fetch(at(10, Some(4))));
+    }
+}
+
+/// Returns a fixture whose position, 10 without a leader epoch, was rejected and is being reset with `reset`.
+fn resetting(reset: OffsetResetStrategy) -> Fixture {
+    let mut fixture = Fixture::new(Some(reset));
+    fixture.positions.reset_recreated(false, |_| TopicId(uuid::Uuid::from_u128(1)));
+    fixture.positions.seek(&partition(0), at(10, None));
+    let token = fixture.requested(RequestKind::Fetch(at(10, None)));
+    fixture.fail(token, ErrorCode::OffsetOutOfRange);
+    fixture
+}
+
+#[test]
+fn rejected_position_is_committed_until_its_reset_completes() {
+    let mut fixture = resetting(OffsetResetStrategy::Earliest);
+    let consumed = |fixture: &Fixture| fixture.positions.consumed().map(|(_, at)| at).collect::<Vec<_>>();
+    let token = fixture.requested(RequestKind::ListOffsets(OffsetResetStrategy::Earliest));
+    assert_eq!(consumed(&fixture), [at(10, None)]);
+    fixture.positions.on_listed_offset(&partition(0), token, Offset(20));
+    assert_eq!(consumed(&fixture), [at(20, None)]);
+}
+
+#[test]
+fn reset_is_cancelled_when_leader_changes_after_timestamp_was_not_found() {
+    let by_duration = OffsetResetStrategy::ByDuration(Duration::from_secs(1));
+    let mut fixture = resetting(by_duration);
+    let token = fixture.requested(RequestKind::ListOffsets(by_duration));
+    fixture.positions.on_timestamp_not_found(&partition(0), token);
+    fixture.leader = leader(2, 5);
+    fixture.requested(RequestKind::Fetch(at(10, None)));
+}
+
+#[test]
+fn rejected_position_is_restored_when_topic_id_returns() {
+    let mut fixture = resetting(OffsetResetStrategy::Earliest);
+    fixture.positions.reset_recreated(false, |_| TopicId(uuid::Uuid::from_u128(2)));
+    fixture.positions.reset_recreated(false, |_| TopicId(uuid::Uuid::from_u128(1)));
+    fixture.requested(RequestKind::Fetch(at(10, None)));
+}
+
+#[test]
 fn position_is_not_reset_when_out_of_range_after_truncation() {
     let mut fixture = consuming();
     let token = fixture.requested(RequestKind::Fetch(at(10, Some(4))));
@@ -243,12 +300,16 @@ proptest! {
         2 => Just(Event::AdvanceClock),
     ], 1..60)) {
         let mut fixture = consuming();
-        // The log start offset. Retention moves it past the position when a fetch is out of range.
+        // The leader's log start offset. Retention moves it past the position when a fetch is out of range. A new leader
+        // has not applied retention yet.
         let mut log_start = 0i64;
         let mut highest = 10i64;
         for event in events {
             match event {
-                Event::NewLeader => fixture.leader.leader_epoch = fixture.leader.leader_epoch.next(),
+                Event::NewLeader => {
+                    fixture.leader.leader_epoch = fixture.leader.leader_epoch.next();
+                    log_start = 0;
+                }
                 Event::AdvanceClock => fixture.now = fixture.now.plus(100),
                 Event::Fail(code) => {
                     if let Some((token, kind)) = fixture.next_request() {
