@@ -4,6 +4,9 @@
 
 use std::time::Duration;
 
+/// The delay of a backoff that is configured as shorter. Without it, a retry that fails locally would spin.
+const MIN_DELAY: Duration = Duration::from_millis(1);
+
 /// Exponential backoff between two bounds, with 20% jitter in either direction (KIP-580).
 ///
 /// The delay is `initial` after the first failure, and doubles with each further failure up to `max`. Jitter is applied
@@ -26,7 +29,8 @@ impl Backoff {
         Self { initial, max }
     }
 
-    /// Returns the delay after `failures` consecutive failures, or zero if there were none.
+    /// Returns the delay after `failures` consecutive failures, or zero if there were none. After a failure the delay
+    /// is never zero.
     ///
     /// `random` must be uniformly distributed over `u64`.
     pub fn after(&self, failures: u32, random: u64) -> Duration {
@@ -35,6 +39,9 @@ impl Backoff {
         }
         let doublings = (failures - 1).min(30);
         let wait = self.initial.saturating_mul(1 << doublings).min(self.max);
+        if wait < MIN_DELAY {
+            return MIN_DELAY;
+        }
         // The jitter factor: 80 to 120 percent, in thousandths.
         let thousandths = 800 + (random % 401);
         let nanos = wait.as_nanos().saturating_mul(u128::from(thousandths)) / 1000;
@@ -53,6 +60,11 @@ mod tests {
     fn backoff_doubles_per_failure_up_to_maximum() {
         let waits: Vec<_> = (0..8).map(|failures| BACKOFF.after(failures, 200).as_millis()).collect();
         assert_eq!(waits, [0, 50, 100, 200, 400, 800, 1000, 1000]);
+    }
+
+    #[test]
+    fn backoff_waits_after_failure_when_configured_as_zero() {
+        assert_eq!(Backoff::new(Duration::ZERO, Duration::ZERO).after(3, 0), Duration::from_millis(1));
     }
 
     proptest! {
