@@ -68,7 +68,7 @@ controller_responses!(
 /// The reason why a call got no response from the controller in time.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ControllerLinkError {
-    /// No controller reported itself or another controller as active.
+    /// No controller was known to be active before the deadline.
     #[error("timed out discovering the active controller among {known} configured controllers")]
     NoActiveController {
         /// The number of configured controllers.
@@ -208,6 +208,10 @@ impl ControllerLink {
         loop {
             let active = self.active(deadline).await?;
             let sent_at = time::now();
+            // An attempt without any time would fail, and the link would abandon a healthy controller for it.
+            if sent_at >= deadline {
+                return Err(ControllerLinkError::NoActiveController { known: self.controllers.len() });
+            }
             let remaining = deadline - sent_at;
             let attempt = if retry == RetryPolicy::Always { remaining.min(ATTEMPT_TIMEOUT) } else { remaining };
             let response = runtime::select! {

@@ -23,6 +23,10 @@ use protocol::{
 use runtime::time::Instant;
 use std::{future::Future, net::IpAddr, sync::Arc};
 
+/// The least time that the controller gets to respond, whatever the request's own timeout. When a call times out, the
+/// link abandons the controller, which must not happen to all clients because one of them is impatient.
+const MIN_CONTROLLER_TIMEOUT_MS: i32 = 2_000;
+
 /// The parts of forwarding that differ between APIs.
 pub(super) trait ForwardedRequest: Request<Response: Send> + Send + Sync + 'static {
     /// Returns the request's own timeout, if its API has one. The deadline of the request context applies in any case.
@@ -43,11 +47,14 @@ pub(super) trait ForwardedRequest: Request<Response: Send> + Send + Sync + 'stat
     fn set_throttle_time(response: &mut Self::Response, throttle_time_ms: i32);
 }
 
-/// Sends one client request to the controller and waits for its effects, both within the same deadline.
+/// Sends one client request to the controller and waits for its effects.
 pub(super) struct Forwarder {
     /// The components of this broker.
     pub services: Arc<Services>,
     context: RequestContext,
+    /// When the wait for the controller's response ends.
+    response_deadline: Instant,
+    /// When the wait for this broker's metadata ends.
     deadline: Instant,
 }
 
@@ -55,7 +62,8 @@ impl Forwarder {
     /// Returns the controller's response, or the request's error response with an error of [`to_controller`].
     pub(super) async fn send<R: ForwardedRequest>(&self, request: &R) -> R::Response {
         let version = self.context.api_version;
-        let forwarded = to_controller(&self.services.forwarding, &self.context, version, request, self.deadline).await;
+        let forwarded =
+            to_controller(&self.services.forwarding, &self.context, version, request, self.response_deadline).await;
         forwarded.unwrap_or_else(|error| request.error_response(version, error))
     }
 
@@ -76,7 +84,8 @@ pub(super) fn handle<R: ForwardedRequest>(
     let (services, context) = (services.clone(), context.clone());
     HandlerResult::Waiting(Box::pin(async move {
         let deadline = request.timeout_ms().map_or(context.deadline, |timeout_ms| context.deadline_within(timeout_ms));
-        let forwarder = Forwarder { services, context, deadline };
+        let response_deadline = deadline.max(context.deadline_within(MIN_CONTROLLER_TIMEOUT_MS));
+        let forwarder = Forwarder { services, context, response_deadline, deadline };
         let mut response = request.process(&forwarder).await;
         R::set_throttle_time(&mut response, forwarder.context.throttle_time_ms());
         forwarder.context.respond(&response)
