@@ -109,6 +109,15 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)
 }
 
+/// Starts a thread for work that may block for ever, such as reading standard input. Unlike [`blocking`], it does not
+/// delay the exit of the process. Simulated code must not call it.
+///
+/// # Errors
+/// Fails if the operating system cannot create the thread.
+pub fn spawn_detached_thread(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    std::thread::Builder::new().name(name.to_owned()).spawn(work).map(drop)
+}
+
 /// Yields to the other ready tasks.
 pub async fn yield_now() {
     #[cfg(madsim)]

@@ -178,7 +178,7 @@ fn failure(context: &str, error: &TransactionError) -> CliError {
 /// Reads standard input on a thread that does not delay the exit of the process.
 fn read_lines() -> io::Result<mpsc::Receiver<io::Result<Vec<u8>>>> {
     let (sender, lines) = mpsc::channel(LINES_AHEAD);
-    let read = move || io::stdin().lock().split(b'\n').try_for_each(|line| sender.blocking_send(line));
-    std::thread::Builder::new().name("stdin".to_owned()).spawn(read)?;
+    let read = move || drop(io::stdin().lock().split(b'\n').try_for_each(|line| sender.blocking_send(line)));
+    runtime::task::spawn_detached_thread("stdin", read)?;
     Ok(lines)
 }
