@@ -56,8 +56,8 @@ impl Invariant for UnflushedDataIsRecovered {
         };
         // The ledger fills such a gap with the batches that compaction removed from it, on any replica.
         let compacted = |at: Offset| {
-            let is_removed = ledger.cleaned(*partition).is_some_and(|cleaned| cleaned.is_batch_removed(at));
-            replica.log.at(at).filter(|_| is_removed).map(|batch| (at, batch.end()))
+            let (cleaned, batch) = (ledger.cleaned(*partition)?, replica.log.at(at)?);
+            cleaned.is_same_batch_removed(batch).then(|| (at, batch.end()))
         };
         let mut at = durable_end;
         while let Some((_, to)) =
@@ -156,6 +156,20 @@ mod tests {
         };
         assert_eq!(recovers(&[0, 3, 4]), Ok(()));
         assert!(recovers(&[0, 4]).is_err());
+    }
+
+    #[test]
+    fn recovery_must_scan_batch_when_compacted_one_is_of_another_epoch() {
+        let fixture = Fixture::new(UnflushedDataIsRecovered::default());
+        let fixture = (0..3).fold(fixture, |fixture, offset| fixture.append(2, offset, 0, 9, AppendOrigin::Leader));
+        let gone = CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed: vec![Offset(1)] };
+        let (partition, from, to) = (orders(), Offset(0), Offset(3));
+        let fixture = fixture.log(2, LogEvent::Cleaned { partition, from, to, batches: vec![gone] });
+        let fixture = fixture.append(1, 0, 0, 9, AppendOrigin::Follower);
+        let fixture = (1..3).fold(fixture, |fixture, offset| fixture.append(1, offset, 1, 9, AppendOrigin::Leader));
+        let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false }).log(1, recovered(0));
+        let opened = LogEvent::Opened { partition, log_start_offset: from, log_end_offset: to, truncated_bytes: 0 };
+        assert!(fixture.log(1, opened).verdict.is_err());
     }
 
     /// Appends three records, syncs the first, crashes, recovers `offsets`, and opens the log.

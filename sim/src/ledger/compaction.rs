@@ -7,7 +7,7 @@
 
 use super::{Batch, Ledger, Replica};
 use crate::event::NamedPartition;
-use protocol::ids::{Offset, TopicPartition};
+use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::event::{BatchKind, CleanedBatch};
 
@@ -16,9 +16,9 @@ use storage::event::{BatchKind, CleanedBatch};
 pub struct CompactionHistory {
     /// The batches that were removed from at least one replica, as they were written.
     removed_batches: BTreeMap<Offset, Batch>,
-    /// The base offsets of all batches ever removed from a replica, including those of superseded logs: another replica
-    /// may still have such a log.
-    ever_removed: BTreeSet<Offset>,
+    /// The base offsets and leader epochs of all batches ever removed from a replica, including those of superseded
+    /// logs: another replica may still have such a log.
+    ever_removed: BTreeMap<Offset, BTreeSet<LeaderEpoch>>,
     /// The original CRC of each rewritten batch, by its base offset and its new CRC.
     original_crcs: BTreeMap<(Offset, u32), u32>,
     /// The offsets of the records that were removed from at least one replica.
@@ -50,7 +50,7 @@ impl CompactionHistory {
             match cleaned.crc {
                 Some(crc) => drop(self.original_crcs.insert((batch.base_offset, crc), batch.crc)),
                 None => {
-                    self.ever_removed.insert(batch.base_offset);
+                    self.ever_removed.entry(batch.base_offset).or_default().insert(batch.leader_epoch);
                     self.removed_batches.insert(batch.base_offset, *batch);
                 }
             }
@@ -89,7 +89,12 @@ impl CompactionHistory {
 
     /// Returns whether the batch with this base offset was removed from any replica.
     pub fn is_batch_removed(&self, base_offset: Offset) -> bool {
-        self.ever_removed.contains(&base_offset)
+        self.ever_removed.contains_key(&base_offset)
+    }
+
+    /// Like [`Self::is_batch_removed`], but false if the removed batch was another leader's at the same offset.
+    pub fn is_same_batch_removed(&self, batch: &Batch) -> bool {
+        self.ever_removed.get(&batch.base_offset).is_some_and(|epochs| epochs.contains(&batch.leader_epoch))
     }
 }
 
