@@ -102,6 +102,11 @@ impl SelftestArgs {
             Some((job, failure)) if failure.invariant == PROCESS_FAILURE => {
                 (row("process died", "", job.seed.to_string(), ReplayToken::of(&job).to_string()), false)
             }
+            // Such a run says nothing about the mutant.
+            Some((job, failure)) if fails_without_mutant(&job)? => {
+                let replay = ReplayToken::of(&SimJob { mutant: None, ..job.clone() }).to_string();
+                (row("fails without the mutant", &failure.invariant, job.seed.to_string(), replay), false)
+            }
             Some((job, failure)) => {
                 let expected = mutant.expected.contains(&failure.invariant.as_str());
                 let result = if expected { "caught" } else { "caught by another invariant" };
@@ -114,6 +119,11 @@ impl SelftestArgs {
             }
         })
     }
+}
+
+fn fails_without_mutant(job: &SimJob) -> Result<bool, CliError> {
+    let control = SimJob { mutant: None, ..job.clone() };
+    Ok(block_on_real(driver::rerun(&control, ProcessOptions::default()))?.failure.is_some())
 }
 
 /// The mutants and canaries that the arguments select.
