@@ -70,8 +70,8 @@ impl PartitionState {
 
     /// Returns the next request for `leader`. A position last validated in an older epoch is validated first.
     pub fn next_request(&mut self, leader: Leader) -> RequestKind {
-        // Each replica applies retention by its own clock, so the new leader may still have the rejected offset. A reset
-        // to its log start offset would then repeat records, and a reset to its end would skip them.
+        // Each replica applies retention by its own clock, so the new leader may still have the rejected offset. A
+        // reset to its log start offset would then repeat records, and a reset to its end would skip them.
         if let Some(position) = self.rejected.take_if(|_| leader.leader_epoch > self.requested_in) {
             self.state = State::at(position);
         }

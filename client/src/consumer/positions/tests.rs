@@ -300,8 +300,8 @@ proptest! {
         2 => Just(Event::AdvanceClock),
     ], 1..60)) {
         let mut fixture = consuming();
-        // The leader's log start offset. Retention moves it past the position when a fetch is out of range. A new leader
-        // has not applied retention yet.
+        // The leader's log start offset. Retention moves it past the position when a fetch is out of range. A new
+        // leader has not applied retention yet.
         let mut log_start = 0i64;
         let mut highest = 10i64;
         for event in events {
