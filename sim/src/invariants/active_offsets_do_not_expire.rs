@@ -12,20 +12,23 @@ use crate::{
     ledger::Ledger,
     observed::{AnyEvent, EventKinds, ObservedEvent},
 };
-use broker::event::{OffsetsAction, ReplicaEvent};
+use broker::event::ReplicaEvent;
 use groups::{
     ids::{GroupId, TopicName},
-    record::Record as GroupRecord,
+    record::{CommittedOffset, Record as GroupRecord},
 };
-use protocol::ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicPartition};
+use protocol::ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicPartition, WallMillis};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// Identifies a commit in whichever replica's log it is found.
+type CommitKey = (GroupId, TopicName, PartitionIndex, Offset, WallMillis, Option<TopicId>);
 
 /// Detects offset tombstones for topics that the group still subscribes to.
 #[derive(Default)]
 pub struct ActiveOffsetsDoNotExpire {
-    /// The topic id behind each group's last commit, by partition name; `None` if the coordinator knew no topic of that
-    /// name.
-    topics: BTreeMap<(GroupId, TopicName, PartitionIndex), Option<TopicId>>,
+    /// The topic id behind each commit outside a transaction; `None` if the coordinator knew no topic of that name. It
+    /// includes commits that were truncated, so the coordinator's own log decides which one a tombstone removes.
+    topics: BTreeMap<CommitKey, Option<TopicId>>,
 }
 
 impl Invariant for ActiveOffsetsDoNotExpire {
@@ -42,16 +45,6 @@ impl Invariant for ActiveOffsetsDoNotExpire {
     }
 
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        if let AnyEvent::Replica(ReplicaEvent::GroupOffsets { partition, leader_epoch, action }) = observed.event
-            && let OffsetsAction::TransactionEnded { offsets, .. } = action
-            && ledger.groups.is_latest(*partition, *leader_epoch)
-        {
-            for record in offsets.iter() {
-                if let GroupRecord::Offset { group, topic, partition, value: Some(value) } = record {
-                    self.topics.insert((group.clone(), topic.clone(), *partition), value.topic_id);
-                }
-            }
-        }
         let AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, records, .. }) =
             observed.event
         else {
@@ -61,14 +54,18 @@ impl Invariant for ActiveOffsetsDoNotExpire {
             return Ok(());
         }
         keeps_pending_offsets(ledger, observed.broker, *partition, *base_offset, records)?;
-        let mut removed = BTreeSet::new();
+        let (log, mut removed) = (*partition, BTreeSet::new());
         for record in records.iter() {
             let GroupRecord::Offset { group, topic, partition, value } = record else { continue };
-            let at = (group.clone(), topic.clone(), *partition);
-            if value.is_some() {
+            let key = |commit: &CommittedOffset| {
+                (group.clone(), topic.clone(), *partition, commit.offset, commit.committed_at, commit.topic_id)
+            };
+            if let Some(commit) = value {
                 let known = ledger.image_of(observed.broker).topic_by_name(topic).map(|topic| topic.id);
-                self.topics.insert(at, known);
-            } else if let Some(Some(topic_id)) = self.topics.remove(&at)
+                self.topics.insert(key(commit), known);
+            } else if let Some(logged) = ledger.logged_offset(observed.broker, log, *base_offset, record)
+                && let Some(commit) = logged.committed
+                && let Some(topic_id) = self.topics.get(&key(commit)).copied().unwrap_or(commit.topic_id)
                 && ledger.image.topic(topic_id).is_some()
             {
                 removed.insert((group, topic));
@@ -156,7 +153,19 @@ mod tests {
         record::{ClassicGroupValue, ClassicMemberValue, MemberValue, RegularExpressionValue},
     };
     use metadata::record::Record;
-    use protocol::{ids::WallMillis, transaction::TransactionResult};
+    use protocol::transaction::TransactionResult;
+    use storage::event::AppendOrigin;
+
+    type Checked = Fixture<ActiveOffsetsDoNotExpire>;
+
+    impl Checked {
+        /// The coordinator on broker 1 appends each record to its log as a batch, from `offset` onward.
+        fn logs(self, offset: i64, leader_epoch: i32, records: Vec<GroupRecord>) -> Self {
+            (offset..).zip(records).fold(self, |fixture, (at, record)| {
+                fixture.append(1, at, leader_epoch, 0, AppendOrigin::Leader).groups(at, leader_epoch, vec![record])
+            })
+        }
+    }
 
     fn tombstone() -> GroupRecord {
         let GroupRecord::Offset { group, topic, partition, .. } = commit(5, "") else {
@@ -213,7 +222,7 @@ mod tests {
     fn expires(mut before: Vec<GroupRecord>) -> Result<(), String> {
         before.push(commit(5, ""));
         let count = before.len() as i64;
-        let fixture = Fixture::new(ActiveOffsetsDoNotExpire::default()).cluster().groups(0, 1, before);
+        let fixture = Fixture::new(ActiveOffsetsDoNotExpire::default()).cluster().logs(0, 1, before);
         fixture.groups(count, 1, vec![tombstone()]).verdict
     }
 
@@ -248,7 +257,7 @@ mod tests {
     fn check_ignores_tombstone_from_stale_coordinator() {
         let expires_in = |leader_epoch| {
             let committed = vec![consumer(&[&orders_name().topic], None), commit(5, "")];
-            let fixture = Fixture::new(ActiveOffsetsDoNotExpire::default()).cluster().groups(0, 2, committed);
+            let fixture = Fixture::new(ActiveOffsetsDoNotExpire::default()).cluster().logs(0, 2, committed);
             fixture.groups(2, leader_epoch, vec![tombstone()]).verdict
         };
         assert!(expires_in(1).is_ok());
@@ -258,9 +267,8 @@ mod tests {
     #[test]
     fn check_allows_offset_removal_for_deleted_topic_but_not_for_recreated_one() {
         let topic_id = orders().topic_id;
-        let committed = |fixture: Fixture<_>, at| {
-            fixture.groups(at, 1, vec![consumer(&[&orders_name().topic], None), commit(5, "")])
-        };
+        let committed =
+            |fixture: Checked, at| fixture.logs(at, 1, vec![consumer(&[&orders_name().topic], None), commit(5, "")]);
         let deleted = || {
             committed(Fixture::new(ActiveOffsetsDoNotExpire::default()).cluster(), 0)
                 .record(Record::RemoveTopic { topic_id })
@@ -270,5 +278,23 @@ mod tests {
         let recreated = || deleted().record(Record::Topic { name: "orders".into(), topic_id: next });
         assert!(recreated().groups(2, 1, vec![tombstone()]).verdict.is_ok());
         assert!(committed(recreated(), 2).groups(4, 1, vec![tombstone()]).verdict.is_err());
+    }
+
+    #[test]
+    fn check_ignores_records_that_were_truncated_from_log_of_coordinator() {
+        let committed = || {
+            let records = vec![consumer(&[&orders_name().topic], None), commit(5, "")];
+            Checked::new(ActiveOffsetsDoNotExpire::default()).cluster().logs(0, 1, records)
+        };
+        let expires_after_truncation = |fixture: Checked| {
+            assert_eq!(fixture.verdict, Ok(()));
+            fixture.truncate(1, 4, 2).logs(2, 2, vec![tombstone()]).verdict
+        };
+        let recreated = committed()
+            .record(Record::RemoveTopic { topic_id: orders().topic_id })
+            .record(Record::Topic { name: "orders".into(), topic_id: TopicId(uuid::Uuid::from_u128(8)) });
+        assert_eq!(expires_after_truncation(recreated.logs(2, 1, vec![tombstone(), commit(6, "")])), Ok(()));
+        let left = GroupRecord::Member { group: "readers".into(), member: "m".into(), value: None };
+        assert!(expires_after_truncation(committed().logs(2, 1, vec![left, tombstone()])).is_err());
     }
 }
