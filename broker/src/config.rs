@@ -6,11 +6,6 @@ use metadata::{config::Properties, image::supported_metadata_versions, record::F
 use protocol::ids::BrokerId;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// The name under which a broker registers its client listener if the configuration uses one listener for both clients
-/// and brokers. The inter-broker listener keeps the configured name, because controllers and other brokers look it up
-/// by that name. Clients never see listener names.
-pub const CLIENT_LISTENER: &str = "GREGOR_CLIENT";
-
 /// The total bytes of unhandled requests that all connections may buffer, if `queued.max.request.bytes` sets no limit.
 const QUEUED_BYTES_MAX: usize = 256 << 20;
 
@@ -36,38 +31,20 @@ pub struct BrokerConfig {
     pub cluster_id: String,
     /// `broker.rack`, which the controller uses for replica placement; `None` if it is not set.
     pub rack: Option<String>,
-    /// The listener for clients.
-    pub client_listener: ListenerConfig,
-    /// The listener for other brokers and the controllers. If it has the same name as the client listener, the broker
-    /// opens a separate one instead: see [`BrokerConfig::listeners`].
-    pub inter_broker_listener: ListenerConfig,
+    /// The listeners, each with a name of its own. All of them serve clients.
+    pub listeners: Vec<ListenerConfig>,
+    /// The name of the listener that also serves other brokers and the controllers.
+    pub inter_broker_listener: String,
     /// The address of every controller, `host:port`.
     pub controllers: BTreeMap<BrokerId, String>,
     /// The static broker configuration.
     pub properties: Arc<Properties>,
 }
 
-impl BrokerConfig {
-    /// Returns the client listener and the inter-broker listener. They are always distinct, so that clients cannot send
-    /// inter-broker requests (follower fetches, probes).
-    ///
-    /// If the configuration uses one listener for both, the inter-broker listener binds to an ephemeral port on the
-    /// same host and keeps the name. The client listener is then registered as [`CLIENT_LISTENER`].
-    pub fn listeners(&self) -> (ListenerConfig, ListenerConfig) {
-        let (client, inter_broker) = (&self.client_listener, &self.inter_broker_listener);
-        if client.name != inter_broker.name {
-            return (client.clone(), inter_broker.clone());
-        }
-        let host = client.bind.rsplit_once(':').map_or(client.bind.as_str(), |(host, _)| host);
-        let ephemeral = ListenerConfig { bind: format!("{host}:0"), advertised_port: 0, ..client.clone() };
-        (ListenerConfig { name: CLIENT_LISTENER.to_owned(), ..client.clone() }, ephemeral)
-    }
-}
-
 /// The parsed configuration values that the server and the handlers read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerConfig {
-    /// `max.connections`, applied to the client listener.
+    /// `max.connections`, applied to the clients of all listeners.
     pub connections_max: usize,
     /// `connections.max.idle.ms`; `None` if it is negative: idle connections are never closed.
     pub connections_idle_max: Option<Duration>,
@@ -140,41 +117,6 @@ impl ServerConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn listener(name: &str, bind: &str) -> ListenerConfig {
-        ListenerConfig {
-            name: name.to_owned(),
-            bind: bind.to_owned(),
-            advertised_host: "broker-1.example".to_owned(),
-            advertised_port: 9092,
-        }
-    }
-
-    fn config(inter_broker: ListenerConfig) -> BrokerConfig {
-        BrokerConfig {
-            node_id: BrokerId(1),
-            cluster_id: "AAAAAAAAAAAAAAAAAAAAAA".to_owned(),
-            rack: None,
-            client_listener: listener("PLAINTEXT", "[::]:9092"),
-            inter_broker_listener: inter_broker,
-            controllers: BTreeMap::new(),
-            properties: Arc::default(),
-        }
-    }
-
-    #[test]
-    fn inter_broker_listener_is_separate_even_when_config_shares_one_listener() {
-        let (client, inter_broker) = config(listener("PLAINTEXT", "[::]:9092")).listeners();
-        assert_eq!((client.name.as_str(), client.bind.as_str()), (CLIENT_LISTENER, "[::]:9092"));
-        assert_eq!(
-            (inter_broker.name.as_str(), inter_broker.bind.as_str(), inter_broker.advertised_port),
-            ("PLAINTEXT", "[::]:0", 0)
-        );
-        assert_eq!(inter_broker.advertised_host, "broker-1.example");
-        let configured = listener("INTERNAL", "10.0.0.1:9094");
-        let (client, inter_broker) = config(configured.clone()).listeners();
-        assert_eq!((client.name.as_str(), inter_broker), ("PLAINTEXT", configured));
-    }
 
     #[test]
     fn server_config_uses_defaults_when_keys_are_unset() {

@@ -20,8 +20,10 @@ use protocol::messages::{
 };
 use runtime::sync::{AsyncMutex, Lock, Notify};
 use runtime::time::{self, Instant};
+use security::ClientSecurity;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The rank of the link's lock, which is never held together with another lock.
@@ -104,6 +106,7 @@ enum RetryPolicy {
 pub struct ControllerLink {
     controllers: BTreeMap<BrokerId, String>,
     client_id: String,
+    security: Option<Arc<ClientSecurity>>,
     state: Lock<LinkState>,
     /// Held during controller discovery, so that only one task runs it at a time.
     discovery: AsyncMutex<()>,
@@ -111,6 +114,8 @@ pub struct ControllerLink {
     siblings: Vec<Arc<ControllerLink>>,
     /// Notified when the link abandons a controller.
     abandoned: Notify,
+    /// Whether a controller has denied this link, which is logged once.
+    is_denied: AtomicBool,
 }
 
 #[derive(Default)]
@@ -133,15 +138,21 @@ impl ControllerLink {
     ///
     /// # Panics
     /// If `controllers` is empty.
-    pub fn new(controllers: BTreeMap<BrokerId, String>, client_id: impl Into<String>) -> Self {
+    pub fn new(
+        controllers: BTreeMap<BrokerId, String>,
+        client_id: impl Into<String>,
+        security: Option<Arc<ClientSecurity>>,
+    ) -> Self {
         assert!(!controllers.is_empty(), "a broker needs at least one controller");
         Self {
             controllers,
             client_id: client_id.into(),
+            security,
             state: Lock::new(RANK, LinkState::default()),
             discovery: AsyncMutex::new(()),
             siblings: Vec::new(),
             abandoned: Notify::new(),
+            is_denied: AtomicBool::new(false),
         }
     }
 
@@ -331,6 +342,14 @@ impl ControllerLink {
             // Endpoint type 2 selects the controller endpoints (KIP-919).
             let request = DescribeClusterRequest::default().with_endpoint_type(2);
             let response = connection.call_with_timeout(&request, CONNECT_TIMEOUT).await.ok()?;
+            if response.error_code == ErrorCode::ClusterAuthorizationFailed.code()
+                && !self.is_denied.swap(true, Ordering::Relaxed)
+            {
+                tracing::warn!(
+                    controller = id.0,
+                    "controller denies this broker: add its principal to the controller's super.users"
+                );
+            }
             let reported = BrokerId::from_wire(response.controller_id.0)?;
             (response.error_code == ErrorCode::None.code()).then_some((connection, reported))
         };
@@ -342,6 +361,7 @@ impl ControllerLink {
         let options = ConnectionOptions {
             client_id: self.client_id.clone(),
             connect_timeout: CONNECT_TIMEOUT,
+            security: self.security.clone(),
             ..ConnectionOptions::default()
         };
         match Connection::connect(address, options).await {

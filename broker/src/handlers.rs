@@ -3,13 +3,13 @@
 //! A handler authorizes and validates the request, calls one lower layer, and builds the response. It runs on its
 //! connection's task and must not block; work that has to wait is returned as a future ([`HandlerResult`]).
 
-mod acls;
 mod auto_creation;
 mod config_validation;
 mod coordination;
 #[cfg(test)]
 mod fixture;
 mod forward;
+mod listener_configs;
 mod locate;
 mod new_partitions;
 mod producer_ids;
@@ -21,6 +21,7 @@ use crate::{
     controller_link::ControllerLink,
     fetch_sessions::FetchSessionCache,
     group_coordinator::{CoordinatorConfig, GroupCoordinator},
+    inter_broker::InterBrokerClient,
     lifecycle::BrokerLifecycle,
     metadata_cache::MetadataCache,
     metrics::BrokerMetrics,
@@ -31,20 +32,38 @@ use crate::{
         verification::TransactionVerifier,
     },
 };
-use ::metadata::config::effective::{ConfigLayers, broker_long};
+use ::metadata::config::effective::{ConfigLayers, broker_long, broker_value};
 use ::metadata::image::Image;
 use auto_creation::AutoTopicCreation;
 use producer_ids::ProducerIdManager;
 use protocol::frame::{FrameError, RequestHead, decode_body};
-use requests::context::{self, HandlerResult, RequestContext};
+use requests::{
+    authorizer::Authorizer,
+    context::{self, HandlerResult, RequestContext},
+    node_security::NodeSecurity,
+    quotas::QuotaManager,
+};
 use runtime::sync::{Lock, Semaphore};
 use std::{collections::BTreeSet, sync::Arc};
 use topic_configs::TopicConfigCache;
 use tracing::Instrument;
 use view::ClusterView;
 
+pub(crate) use api_versions::api_versions_for;
+pub(crate) use broker_authenticate::{BrokerChallenge, ChallengeOutcome};
+
 /// The rank of the fetch session cache's lock, which is never held together with another lock.
 const SESSIONS_RANK: u8 = 90;
+
+/// A broker's links to the other nodes.
+pub struct NodeLinks {
+    /// See [`Services::controllers`].
+    pub controllers: Arc<ControllerLink>,
+    /// See [`Services::forwarding`].
+    pub forwarding: Arc<ControllerLink>,
+    /// Connects to other brokers.
+    pub brokers: InterBrokerClient,
+}
 
 /// The broker components that all request handlers share.
 pub struct Services {
@@ -72,6 +91,12 @@ pub struct Services {
     pub lifecycle: BrokerLifecycle,
     /// The broker's request and connection counters.
     pub metrics: BrokerMetrics,
+    /// The certificates and SASL mechanisms of the listeners.
+    pub security: Arc<NodeSecurity>,
+    /// The authorization settings.
+    pub authorizer: Arc<Authorizer>,
+    /// The usage of client quotas.
+    pub quotas: QuotaManager,
     /// The incremental fetch sessions of followers and consumers.
     pub fetch_sessions: Lock<FetchSessionCache>,
     producer_ids: ProducerIdManager,
@@ -92,8 +117,8 @@ impl Services {
     pub fn new(
         config: BrokerConfig,
         partitions: Arc<ReplicaManager>,
-        controllers: Arc<ControllerLink>,
-        forwarding: Arc<ControllerLink>,
+        NodeLinks { controllers, forwarding, brokers }: NodeLinks,
+        security: NodeSecurity,
         lifecycle: BrokerLifecycle,
     ) -> Self {
         let (node_id, properties) = (config.node_id, &config.properties);
@@ -101,12 +126,12 @@ impl Services {
         let coordinator =
             Arc::new(GroupCoordinator::new(node_id, CoordinatorConfig::new(properties), partitions.clone()));
         let marker_writer = MarkerWriter::new(partitions.clone(), coordinator.clone());
-        let markers = MarkerSender::new(&config, metadata.clone(), marker_writer.clone());
+        let markers = MarkerSender::new(&brokers, metadata.clone(), marker_writer.clone());
         let transactions = TransactionCoordinator::new(node_id, properties, partitions.clone(), markers);
         Self {
             fetch_sessions: Lock::new(SESSIONS_RANK, FetchSessionCache::new(server_config.fetch_session_slots)),
             server_config,
-            verifier: TransactionVerifier::new(&config, metadata.clone(), transactions.clone()),
+            verifier: TransactionVerifier::new(&config, &brokers, metadata.clone(), transactions.clone()),
             metadata,
             coordinator,
             transactions,
@@ -116,6 +141,9 @@ impl Services {
             forwarding,
             lifecycle,
             metrics: BrokerMetrics::default(),
+            security: Arc::new(security),
+            authorizer: Arc::new(Authorizer::new(properties)),
+            quotas: QuotaManager::new(properties),
             producer_ids: ProducerIdManager::new(config.node_id),
             validation_slots: Arc::new(Semaphore::new(produce::VALIDATION_THREADS)),
             topic_configs: TopicConfigCache::new(config.properties.clone()),
@@ -129,11 +157,17 @@ impl Services {
         ClusterView { image, listener: &context.connection.listener, node_id: self.config.node_id }
     }
 
-    /// Returns the current value of `max.connections.per.ip`, which is a dynamic configuration.
-    pub(crate) fn connections_per_ip_max(&self) -> usize {
+    /// Returns the current value of a dynamic integer key.
+    pub(crate) fn dynamic_long(&self, name: &'static str) -> i64 {
+        let (image, config) = (self.metadata.image(), &self.config);
+        broker_long(&ConfigLayers::for_broker(&image, &config.properties, Some(config.node_id)), name)
+    }
+
+    /// Returns the current value of a dynamic key, or an empty string if it has none.
+    pub(crate) fn dynamic_text(&self, name: &'static str) -> String {
         let (image, config) = (self.metadata.image(), &self.config);
         let layers = ConfigLayers::for_broker(&image, &config.properties, Some(config.node_id));
-        usize::try_from(broker_long(&layers, "max.connections.per.ip")).unwrap_or(usize::MAX)
+        broker_value(&layers, name).map(|candidate| candidate.value).unwrap_or_default()
     }
 }
 
@@ -182,7 +216,7 @@ pub(crate) fn handle(
     let handler = handler(head.api_key.0).ok_or(FrameError::UnknownApi(head.api_key))?;
     services.metrics.request(context.api);
     let span = tracing::debug_span!("request", api = context.api.name, correlation_id = context.correlation_id);
-    let outcome = span.in_scope(|| handler(services, &context, head))?;
+    let outcome = span.in_scope(|| context.metered(|| handler(services, &context, head)))?;
     if span.is_disabled() {
         return Ok(outcome);
     }

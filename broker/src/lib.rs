@@ -12,6 +12,7 @@ pub mod event;
 mod expiry;
 pub mod fetch_sessions;
 pub mod group_coordinator;
+pub mod inter_broker;
 pub mod metrics;
 pub mod partition;
 pub mod partitions;
@@ -31,21 +32,20 @@ pub use failure::BrokerFailure;
 pub use partitions::LogDirLoadError;
 
 use controller_link::ControllerLink;
-use handlers::Services;
+use handlers::{NodeLinks, Services};
+use inter_broker::InterBrokerClient;
 use lifecycle::{BrokerLifecycle, RegistrationInfo};
 use metadata::config::PropertyOrigin;
 use metadata::delta::MetadataChanges;
-use metadata::image::{Image, supported_features, supported_metadata_versions};
-use metadata::record::FeatureRange;
+use metadata::image::{Image, SOLE_LISTENER, supported_features, supported_metadata_versions};
+use metadata::record::{Endpoint, FeatureRange, SecurityProtocol};
 use metadata_cache::MetadataSource;
 use partitions::{LoadedReplicas, ReplicaManager, ReplicaManagerConfig};
-use protocol::{
-    api::Plane,
-    ids::{BrokerEpoch, BrokerId, IncarnationId, MetadataOffset},
-};
+use protocol::ids::{BrokerEpoch, BrokerId, IncarnationId, MetadataOffset};
 use replication::{
     assignments, fetcher::FetcherConfig, fetchers::FetcherManager, isr_updates::AlterPartitionManager, log_info,
 };
+use requests::node_security::NodeSecurity;
 use runtime::{
     disk::Disk,
     rand,
@@ -53,8 +53,9 @@ use runtime::{
     task::{self, JoinHandle},
     time,
 };
-use server::{BoundListener, SocketServer};
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use security::{ClientSecurity, ListenerSecurity, SecurityConfigError};
+use server::{BoundListener, ListenerRole, SocketServer};
+use std::{io, sync::Arc, time::Duration};
 
 /// How long a controlled shutdown waits for the controller to move leaderships before the broker stops anyway.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
@@ -68,6 +69,12 @@ pub enum BrokerError {
     /// No controller is configured.
     #[error("a broker needs the address of at least one controller")]
     NoControllers,
+    /// No listener has the name of the inter-broker listener.
+    #[error("the inter-broker listener {0} is not in 'listeners'")]
+    NoInterBrokerListener(String),
+    /// The configuration of TLS or SASL cannot be used.
+    #[error(transparent)]
+    Security(#[from] SecurityConfigError),
     /// A listener's address is in use, or does not belong to this host.
     #[error("cannot listen on {address}")]
     Bind {
@@ -82,13 +89,17 @@ pub enum BrokerError {
     Load(#[from] LogDirLoadError),
 }
 
-/// The bound addresses of a broker's listeners.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ListenerAddresses {
-    /// The address of the client listener.
-    pub client: SocketAddr,
-    /// The address of the listener for other brokers and controllers.
-    pub inter_broker: SocketAddr,
+/// A broker's listeners, and its logins to the other nodes.
+struct BrokerNetwork {
+    /// Serves clients, other brokers and the controllers.
+    inter_broker: BoundListener,
+    /// See [`ListenerRole::Interim`].
+    interim: Option<BoundListener>,
+    /// Serve only clients.
+    others: Vec<BoundListener>,
+    security: NodeSecurity,
+    brokers: InterBrokerClient,
+    controller_login: Option<Arc<ClientSecurity>>,
 }
 
 /// The channel on which a task reports a fatal error.
@@ -96,7 +107,6 @@ type FailureSlot = Arc<watch::Sender<Option<BrokerFailure>>>;
 
 /// A running broker. Dropping it stops it abruptly; [`Broker::stop`] first moves its leaderships to other brokers.
 pub struct Broker {
-    addresses: ListenerAddresses,
     services: Arc<Services>,
     server: Arc<SocketServer>,
     serving: watch::Receiver<bool>,
@@ -125,30 +135,27 @@ impl Broker {
         if config.controllers.is_empty() {
             return Err(BrokerError::NoControllers);
         }
-        let (client, inter_broker) = config.listeners();
-        let client = bind(&client, Plane::Client).await?;
-        let inter_broker = bind(&inter_broker, Plane::InterBroker).await?;
+        let network = BrokerNetwork::bind(&config).await?;
         let incarnation_id = IncarnationId(rand::uuid());
         let loaded = ReplicaManager::load(partitions_config(&config, incarnation_id), disks).await?;
-        Ok(Self::assemble(config, client, inter_broker, incarnation_id, loaded))
+        Ok(Self::assemble(config, network, incarnation_id, loaded))
     }
 
     fn assemble(
         config: BrokerConfig,
-        client: BoundListener,
-        inter_broker: BoundListener,
+        network: BrokerNetwork,
         incarnation_id: IncarnationId,
         loaded: LoadedReplicas,
     ) -> Self {
         let LoadedReplicas { partitions, previous_broker_epoch, corrupt_logs: corrupt, channels } = loaded;
-        let addresses =
-            ListenerAddresses { client: client.local_address(), inter_broker: inter_broker.local_address() };
-        let mut registration = registration(&config, incarnation_id, &client, &inter_broker, &partitions);
+        let mut registration = registration(&config, incarnation_id, network.endpoints(), &partitions);
+        let BrokerNetwork { inter_broker, interim, others, security, brokers, controller_login: login } = network;
         let unused_proof = previous_broker_epoch.filter(|_| corrupt.is_empty());
         registration.corrupt_logs = corrupt;
-        let fetching = fetcher_config(&config, inter_broker.endpoint().name.clone());
+        let fetching = fetcher_config(&config, brokers.clone());
         let (principal, cluster_id) = (metadata_cache::principal(config.node_id), config.cluster_id.clone());
-        let link = |name| ControllerLink::new(config.controllers.clone(), format!("broker-{}{name}", config.node_id));
+        let client_id = |name| format!("broker-{}{name}", config.node_id);
+        let link = |name| ControllerLink::new(config.controllers.clone(), client_id(name), login.clone());
         // Responses keep their order on a connection: a client's large request must not hold up an ISR change.
         let (controllers, forwarding) = (Arc::new(link("")), Arc::new(link("-forwarding")));
         let heartbeat_link = Arc::new(link("-heartbeat").notifying(controllers.clone()).notifying(forwarding.clone()));
@@ -156,20 +163,23 @@ impl Broker {
             node_id: config.node_id,
             cluster_id: config.cluster_id.clone(),
             controllers: config.controllers.clone(),
+            security: login,
             metadata_versions: supported_metadata_versions(&config.properties),
             heartbeats: heartbeat_link.clone(),
         };
         let lifecycle = BrokerLifecycle::new(incarnation_id, previous_broker_epoch);
-        let services = Arc::new(Services::new(config, partitions.clone(), controllers.clone(), forwarding, lifecycle));
+        let links = NodeLinks { controllers: controllers.clone(), forwarding, brokers };
+        let services = Arc::new(Services::new(config, partitions.clone(), links, security, lifecycle));
         let failure = Arc::new(watch::channel(None).0);
 
         let (stop_heartbeats, heartbeat_shutdown) = shutdown();
         let heartbeats =
             spawn_vital(&failure, heartbeats(services.clone(), registration, heartbeat_link, heartbeat_shutdown));
-        let server = Arc::new(SocketServer::new(services.clone()));
-        server.serve(inter_broker);
-        let (stop_tasks, stop) = shutdown();
         let (serve_clients, serving) = watch::channel(false);
+        let server = Arc::new(SocketServer::new(services.clone(), serving.clone()));
+        let listeners: Vec<String> = [&inter_broker].into_iter().chain(&others).map(ToString::to_string).collect();
+        [inter_broker].into_iter().chain(interim).for_each(|listener| server.serve(listener));
+        let (stop_tasks, stop) = shutdown();
         let fetchers = FetcherManager::new(partitions.context().clone(), fetching, channels.fetching);
         let isr_updates = AlterPartitionManager::new(partitions.clone(), controllers.clone(), channels.proposals);
         let tasks = vec![
@@ -185,32 +195,15 @@ impl Broker {
             task::spawn_critical(log_info::run(partitions.clone(), controllers, (principal, cluster_id), stop.clone())),
             task::spawn_critical(partitions.clone().run(stop.clone())),
             task::spawn_critical(partitions.run_cleaner(stop.clone())),
-            task::spawn_critical(serve_when_unfenced(services.clone(), server.clone(), client, serve_clients, stop)),
+            task::spawn_critical(serve_when_unfenced(services.clone(), server.clone(), others, serve_clients, stop)),
         ];
-        let node_id = services.config.node_id;
-        tracing::info!(%node_id, client = %addresses.client, inter_broker = %addresses.inter_broker, "broker started");
-        Self {
-            addresses,
-            services,
-            server,
-            serving,
-            failure,
-            unused_proof,
-            stop_heartbeats,
-            stop_tasks,
-            heartbeats,
-            tasks,
-        }
+        tracing::info!(node_id = %services.config.node_id, listeners = listeners.join(","), "broker started");
+        Self { services, server, serving, failure, unused_proof, stop_heartbeats, stop_tasks, heartbeats, tasks }
     }
 
     /// Returns the id under which the broker registers with the controller (`node.id`).
     pub fn node_id(&self) -> BrokerId {
         self.services.config.node_id
-    }
-
-    /// Returns the addresses that the listeners are bound to.
-    pub fn addresses(&self) -> ListenerAddresses {
-        self.addresses
     }
 
     /// Returns the latest metadata image that the broker has applied.
@@ -277,8 +270,46 @@ impl Broker {
     }
 }
 
-async fn bind(listener: &ListenerConfig, plane: Plane) -> Result<BoundListener, BrokerError> {
-    let bound = BoundListener::bind(listener, plane).await;
+impl BrokerNetwork {
+    async fn bind(config: &BrokerConfig) -> Result<Self, BrokerError> {
+        let (name, mut security) = (config.inter_broker_listener.clone(), NodeSecurity::new(config.properties.clone()));
+        let (mut inter_broker, mut interim, mut others) = (None, None, Vec::new());
+        for listener in &config.listeners {
+            let secured = security.add_listener(&listener.name)?;
+            if listener.name != name {
+                others.push(bind(listener, ListenerRole::Clients, secured).await?);
+                continue;
+            }
+            inter_broker = Some(bind(listener, ListenerRole::Shared, secured.clone()).await?);
+            if config.listeners.len() == 1 && secured.protocol == SecurityProtocol::Plaintext {
+                let host = listener.bind.rsplit_once(':').map_or(listener.bind.as_str(), |(host, _)| host);
+                let ephemeral = ListenerConfig { bind: format!("{host}:0"), advertised_port: 0, ..listener.clone() };
+                interim = Some(bind(&ephemeral, ListenerRole::Interim, secured).await?);
+            }
+        }
+        let inter_broker = inter_broker.ok_or_else(|| BrokerError::NoInterBrokerListener(name.clone()))?;
+        let login = security.add_broker_login(&name)?;
+        let brokers = InterBrokerClient { local: config.node_id, security: login, listener: name };
+        let controller_login = security.add_controller_login()?;
+        Ok(Self { inter_broker, interim, others, security, brokers, controller_login })
+    }
+
+    /// Returns the endpoints to register. The first has the name of the inter-broker listener.
+    fn endpoints(&self) -> Vec<Endpoint> {
+        let shared = self.inter_broker.endpoint().clone();
+        match &self.interim {
+            Some(interim) => vec![interim.endpoint().clone(), Endpoint { name: SOLE_LISTENER.to_owned(), ..shared }],
+            None => [shared].into_iter().chain(self.others.iter().map(|other| other.endpoint().clone())).collect(),
+        }
+    }
+}
+
+async fn bind(
+    listener: &ListenerConfig,
+    role: ListenerRole,
+    security: Arc<ListenerSecurity>,
+) -> Result<BoundListener, BrokerError> {
+    let bound = BoundListener::bind(listener, role, security).await;
     bound.map_err(|cause| BrokerError::Bind { address: listener.bind.clone(), cause })
 }
 
@@ -325,29 +356,37 @@ async fn follow_metadata(services: Arc<Services>, source: MetadataSource, stop: 
 }
 
 /// Requests unfencing once the metadata has this broker's registration, and starts serving clients once the broker is
-/// unfenced.
+/// unfenced. From then on, keeps the certificates current.
 async fn serve_when_unfenced(
     services: Arc<Services>,
     server: Arc<SocketServer>,
-    client: BoundListener,
+    listeners: Vec<BoundListener>,
     serving: watch::Sender<bool>,
     stop: Shutdown,
 ) {
     let (metadata, lifecycle, node_id) = (&services.metadata, &services.lifecycle, services.config.node_id);
+    let security = &services.security;
     let unfenced = async {
         let far_future = time::now() + Duration::from_secs(u64::from(u32::MAX));
         let broker_epoch = lifecycle.registered().await;
         metadata.wait_until(far_future, |image| image.offset() > MetadataOffset(broker_epoch.0)).await;
         lifecycle.set_ready();
         metadata.wait_until(far_future, |image| image.is_active(node_id)).await;
+        if security.needs_refresh() {
+            // No client may see a certificate that a dynamic config has replaced.
+            security.refresh(&metadata.image()).await;
+        }
     };
     runtime::select! {
         () = stop.requested() => return,
         () = unfenced => {}
     }
-    server.serve(client);
+    listeners.into_iter().for_each(|listener| server.serve(listener));
     serving.send_replace(true);
     tracing::info!(%node_id, "broker unfenced: serving clients");
+    if security.needs_refresh() {
+        security.clone().run(|| Image::clone(&metadata.image()), stop).await;
+    }
 }
 
 fn partitions_config(config: &BrokerConfig, incarnation_id: IncarnationId) -> ReplicaManagerConfig {
@@ -362,15 +401,14 @@ fn partitions_config(config: &BrokerConfig, incarnation_id: IncarnationId) -> Re
 fn registration(
     config: &BrokerConfig,
     incarnation_id: IncarnationId,
-    client: &BoundListener,
-    inter_broker: &BoundListener,
+    listeners: Vec<Endpoint>,
     partitions: &ReplicaManager,
 ) -> RegistrationInfo {
     RegistrationInfo {
         node_id: config.node_id,
         cluster_id: config.cluster_id.clone(),
         incarnation_id,
-        listeners: vec![inter_broker.endpoint().clone(), client.endpoint().clone()],
+        listeners,
         features: supported_features(supported_metadata_versions(&config.properties))
             .map(|feature| (feature.name.to_owned(), FeatureRange { min: feature.min, max: feature.max }))
             .into(),
@@ -381,11 +419,11 @@ fn registration(
     }
 }
 
-fn fetcher_config(config: &BrokerConfig, listener: String) -> FetcherConfig {
+fn fetcher_config(config: &BrokerConfig, brokers: InterBrokerClient) -> FetcherConfig {
     let properties = &config.properties;
     let millis = |name| Duration::from_millis(properties.unsigned(name));
     FetcherConfig {
-        listener,
+        brokers,
         rack: config.rack.clone().unwrap_or_default(),
         wait_max: millis("replica.fetch.wait.max.ms"),
         bytes_min: properties.int("replica.fetch.min.bytes"),

@@ -55,6 +55,8 @@ pub struct MetadataSource {
     pub cluster_id: String,
     /// The address of every controller, as `host:port`.
     pub controllers: BTreeMap<BrokerId, String>,
+    /// TLS and SASL for the controller listener; `None` for `PLAINTEXT`.
+    pub security: Option<Arc<security::ClientSecurity>>,
     /// The levels of `metadata.version` that this broker supports.
     pub metadata_versions: FeatureRange,
     /// The heartbeat link. Its round-trip time scales the timeouts: a broker that keeps its session on a slow network
@@ -88,6 +90,11 @@ impl MetadataCache {
     /// Returns the latest image.
     pub fn image(&self) -> Arc<Image> {
         self.image.borrow().clone()
+    }
+
+    /// Returns the latest ACLs, users and quotas.
+    pub fn security(&self) -> Arc<metadata::image::SecurityImage> {
+        self.image.borrow().security.clone()
     }
 
     /// Waits until the image satisfies `condition`. Returns false if the deadline passes first.
@@ -177,6 +184,8 @@ impl MetadataCache {
                 request_timeout: MAX_WAIT + RESPONSE_GRACE.max(2 * round_trip),
                 // A snapshot arrives in a single response.
                 frame_bytes_max: i32::MAX as usize,
+                security: source.security.clone(),
+                broker: None,
             };
             let connection = Connection::connect(&source.controllers[&target], options).await?;
             connections.insert(target, connection);

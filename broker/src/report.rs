@@ -10,7 +10,7 @@ use crate::partitions::ReplicaManager;
 use metadata::image::{Image, PartitionImage};
 use protocol::ids::BrokerId;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 /// Above this many partitions in the cluster, per-partition samples are omitted by default.
 const PARTITION_SAMPLES_MAX: usize = 5_000;
@@ -64,6 +64,7 @@ pub fn samples(services: &Services, all_partitions: bool) -> Vec<Sample> {
     let image = services.metadata.image();
     let replicas = services.partitions.all();
     let mut samples = requests(services);
+    samples.extend(security(services));
     samples.extend(topics(&replicas));
     samples.extend(replica_manager(services.config.node_id, &image, &replicas));
     samples.extend(transactions(services, &replicas));
@@ -91,6 +92,28 @@ fn requests(services: &Services) -> Vec<Sample> {
         "Connections accepted",
         metrics.connections.get(),
     ));
+    samples
+}
+
+fn security(services: &Services) -> Vec<Sample> {
+    let mut samples = Vec::new();
+    for listener in services.security.listeners() {
+        let name = "kafka_server_socket_server_metrics_failed_authentication_total";
+        let failures =
+            Sample::counter(name, "Failed TLS handshakes and SASL logins", listener.failures.load(Ordering::Relaxed));
+        let expiry = listener.certificate_expiry().map(|seconds| {
+            let help = "When the listener's certificate chain expires, in seconds since the Unix epoch";
+            Sample::gauge("gregor_tls_certificate_expiry_timestamp_seconds", help, seconds as f64)
+        });
+        samples.extend([failures].into_iter().chain(expiry).map(|sample| sample.with("listener", &listener.name)));
+    }
+    for (kind, entity, total) in services.quotas.throttled() {
+        let help = "The time for which a client quota has throttled its clients";
+        let sample = Sample::counter("gregor_client_quota_throttle_time_ms_total", help, total.as_millis() as u64);
+        let name = |part: Option<Option<String>>| part.flatten().unwrap_or_default();
+        let sample = sample.with("quota", kind.key()).with("user", name(entity.user));
+        samples.push(sample.with("client_id", name(entity.client_id)).with("ip", name(entity.ip)));
+    }
     samples
 }
 

@@ -1,47 +1,63 @@
 //! The socket server: accepts connections on the listeners, enforces connection limits, and closes connections at
 //! shutdown.
 //!
-//! This module does not parse requests. Clients and brokers use separate listeners, so that the APIs of one plane are
-//! not available on the other. Started by `lib.rs`.
+//! Every listener serves clients. The inter-broker listener also serves other brokers and the controllers' probes, and
+//! `admission` separates them. Started by `lib.rs`.
 
+mod admission;
 mod budget;
 mod connection;
+mod registry;
 mod responses;
 
 use crate::{config::ListenerConfig, handlers::Services};
 use budget::RequestBudget;
 use connection::ServerConnection;
-use metadata::record::{Endpoint, SecurityProtocol};
+use metadata::record::Endpoint;
 use protocol::api::Plane;
+use registry::{ConnectionEntry, ConnectionRegistry};
 use requests::{
-    authorizer::{Authorizer, Principal},
-    context::ConnectionInfo,
+    authorizer::Principal,
+    pending::{self, PendingConnections, PendingTicket},
+    quotas::Quota,
 };
 use runtime::{
     net::{Listener, Stream},
-    sync::{Lock, Notify, OwnedSemaphorePermit, Semaphore, Shutdown, ShutdownTrigger, shutdown},
+    sync::{Lock, Shutdown, ShutdownTrigger, shutdown, watch},
     task::{self, JoinHandle},
     time,
 };
-use std::{
-    collections::BTreeMap,
-    io,
-    net::{IpAddr, SocketAddr},
-    pin::pin,
-    sync::Arc,
-    time::Duration,
-};
+use security::ListenerSecurity;
+use std::{fmt, io, net::SocketAddr, sync::Arc, time::Duration};
 
-/// Lock rank of the connection registry. It is never held together with another lock.
+/// Lock rank of the list of acceptors and of the broker's connection rate. Neither is held together with the other.
 const RANK: u8 = 50;
 /// The backoff after a failed accept.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+/// How many connections the inter-broker listener accepts beyond the limits for clients, because they may be from
+/// brokers, and for how long such a connection is safe from being replaced by the next one.
+const OVERFLOW_MAX: usize = 16;
+const OVERFLOW_GRACE: Duration = Duration::from_millis(50);
+const CREATION_RATE: &str = "max.connection.creation.rate";
+
+/// Which peers a listener serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ListenerRole {
+    /// Only clients.
+    Clients,
+    /// Clients and nodes: the inter-broker listener.
+    Shared,
+    /// Only nodes, and only until the cluster has a secret. A broker with a single `PLAINTEXT` listener opens this
+    /// second port, so that it never has to trust an unproven broker on the port of its clients.
+    Interim,
+}
 
 /// A listener that is bound but does not accept connections yet.
 pub(crate) struct BoundListener {
     listener: Listener,
-    plane: Plane,
     endpoint: Endpoint,
+    security: Arc<ListenerSecurity>,
+    role: ListenerRole,
 }
 
 /// The listeners of a broker and their open connections.
@@ -53,27 +69,38 @@ pub(crate) struct SocketServer {
 
 struct Shared {
     services: Arc<Services>,
-    /// One permit for each client connection that `max.connections` allows.
-    slots: Arc<Semaphore>,
-    open: Lock<OpenConnections>,
-    /// Notified when a connection closes.
-    ended: Notify,
+    /// True once the broker is unfenced and has the cluster's users and ACLs.
+    is_serving: watch::Receiver<bool>,
+    registry: Arc<ConnectionRegistry>,
+    /// Brokers have a budget of their own, so that clients cannot stall replication.
+    client_budget: Arc<RequestBudget>,
+    broker_budget: Arc<RequestBudget>,
+    /// The value of `max.connection.creation.rate`, and its usage.
+    creation_rate: Lock<Option<(i64, Quota)>>,
 }
 
-#[derive(Default)]
-struct OpenConnections {
-    next: u64,
-    connections: BTreeMap<u64, Arc<Notify>>,
-    by_ip: BTreeMap<IpAddr, usize>,
+/// The state of one listener's accept loop.
+struct Acceptor {
+    bound: BoundListener,
+    creation_rate: Option<Quota>,
+    handshakes: Arc<PendingConnections>,
+    overflow: Arc<PendingConnections>,
+    /// Whether the last connection was refused for lack of file descriptors, which has been logged.
+    is_refusing: bool,
 }
 
-/// A connection's entry in the registry of open connections. Dropping it removes the entry.
-struct ConnectionEntry {
-    shared: Arc<Shared>,
-    id: u64,
-    ip: IpAddr,
-    stop: Arc<Notify>,
-    _slot: Option<OwnedSemaphorePermit>,
+/// A new connection that is within the limits.
+struct AcceptedConnection {
+    entry: ConnectionEntry,
+    peer: SocketAddr,
+    listener: Arc<ListenerSecurity>,
+    role: ListenerRole,
+    /// The connection creation rates that a client has yet to pass.
+    rates: Vec<Quota>,
+    /// The limit because of which a client is refused, though a node is not.
+    refusal: Option<&'static str>,
+    /// Present if the connection is beyond the limits for clients, or has yet to authenticate.
+    ticket: Option<PendingTicket>,
 }
 
 impl BoundListener {
@@ -81,41 +108,48 @@ impl BoundListener {
     ///
     /// # Errors
     /// The operating system's error, for example if the address is in use or is not local.
-    pub(crate) async fn bind(config: &ListenerConfig, plane: Plane) -> io::Result<Self> {
+    pub(crate) async fn bind(
+        config: &ListenerConfig,
+        role: ListenerRole,
+        security: Arc<ListenerSecurity>,
+    ) -> io::Result<Self> {
         let listener = Listener::bind(&config.bind).await?;
         let port = match config.advertised_port {
             0 => listener.local_address().port(),
             advertised => advertised,
         };
-        let endpoint = Endpoint {
-            name: config.name.clone(),
-            host: config.advertised_host.clone(),
-            port,
-            security_protocol: SecurityProtocol::Plaintext,
-        };
-        Ok(Self { listener, plane, endpoint })
+        let (name, host) = (config.name.clone(), config.advertised_host.clone());
+        Ok(Self {
+            listener,
+            endpoint: Endpoint { name, host, port, security_protocol: security.protocol },
+            security,
+            role,
+        })
     }
 
     /// Returns the advertised endpoint.
     pub(crate) fn endpoint(&self) -> &Endpoint {
         &self.endpoint
     }
+}
 
-    /// Returns the bound socket address.
-    pub(crate) fn local_address(&self) -> SocketAddr {
-        self.listener.local_address()
+impl fmt::Display for BoundListener {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}://{}", self.endpoint.name, self.listener.local_address())
     }
 }
 
 impl SocketServer {
-    /// Creates a server without listeners.
-    pub(crate) fn new(services: Arc<Services>) -> Self {
-        let connections_max = services.server_config.connections_max;
+    /// Creates a server without listeners. Clients wait until `is_serving` is true.
+    pub(crate) fn new(services: Arc<Services>, is_serving: watch::Receiver<bool>) -> Self {
+        let budget = || RequestBudget::new(services.server_config.queued_bytes_max);
         let shared = Arc::new(Shared {
+            registry: ConnectionRegistry::new(services.clone()),
+            client_budget: budget(),
+            broker_budget: budget(),
+            creation_rate: Lock::new(RANK, None),
+            is_serving,
             services,
-            slots: Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS))),
-            open: Lock::new(RANK, OpenConnections::default()),
-            ended: Notify::new(),
         });
         Self { shared, stop: shutdown().0, accepting: Lock::new(RANK, Vec::new()) }
     }
@@ -134,117 +168,119 @@ impl SocketServer {
             // An acceptor that panicked has already reported the panic and stopped.
             let _ = accepting.await;
         }
-        self.shared.open.lock().connections.values().for_each(|connection| connection.notify_one());
-        loop {
-            let mut ended = pin!(self.shared.ended.notified());
-            ended.as_mut().enable();
-            if self.shared.open.lock().connections.is_empty() {
-                return;
-            }
-            ended.await;
-        }
+        self.shared.registry.close_all().await;
     }
 }
 
 /// Accepts connections until shutdown is requested.
 async fn accept(shared: Arc<Shared>, bound: BoundListener, stop: Shutdown) {
-    let name: Arc<str> = bound.endpoint.name.as_str().into();
-    // Each listener has a separate budget, so that clients cannot stall replication.
-    let budget = RequestBudget::new(shared.services.server_config.queued_bytes_max);
-    let authorizer = Arc::new(Authorizer::new(&shared.services.config.properties));
-    if bound.plane == Plane::Client && authorizer.denies_all(&Principal::anonymous()) {
+    let (Services { config, authorizer, quotas, .. }, listener) = (&*shared.services, bound.security.name.clone());
+    let is_plain = bound.security.protocol == metadata::record::SecurityProtocol::Plaintext;
+    let role = bound.role;
+    if is_plain && role != ListenerRole::Interim && authorizer.needs_acls(&Principal::anonymous()) {
         tracing::warn!(
-            listener = &*name,
-            "listener denies all clients: add User:ANONYMOUS to super.users, or unset authorizer.class.name"
+            listener = &*listener,
+            "listener does not authenticate: its clients need ACLs for User:ANONYMOUS"
         );
     }
-    let mut is_refusing = false;
+    let mut acceptor = Acceptor {
+        creation_rate: config
+            .properties
+            .listener_long(&listener, CREATION_RATE)
+            .map(|rate| quotas.unshared(rate.max(1) as f64)),
+        handshakes: PendingConnections::for_handshakes(),
+        overflow: PendingConnections::new(OVERFLOW_MAX, OVERFLOW_GRACE),
+        is_refusing: false,
+        bound,
+    };
+    let mut obsolete = std::pin::pin!(async {
+        if role != ListenerRole::Interim {
+            return std::future::pending().await;
+        }
+        let far_future = time::now() + Duration::from_secs(u64::from(u32::MAX));
+        shared.services.metadata.wait_until(far_future, |image| image.security.cluster_secret.is_some()).await
+    });
     loop {
         let accepted = runtime::select! {
             () = stop.requested() => return,
-            accepted = accept_next(&shared, &bound) => accepted,
+            _ = &mut obsolete => return,
+            accepted = acceptor.accept_next(&shared) => accepted,
         };
         match accepted {
-            Ok((_, stream, _)) if bound.plane == Plane::Client && stream.uses_reserved_descriptor() => {
-                if !std::mem::replace(&mut is_refusing, true) {
-                    tracing::warn!(
-                        listener = &*name,
-                        "listener refuses connections: too many open files; raise ulimit -Hn"
-                    );
-                }
-            }
-            Ok((slot, stream, peer)) => {
-                is_refusing = false;
-                let Some(entry) = ConnectionEntry::register(&shared, peer.ip(), slot) else {
-                    tracing::debug!(%peer, listener = &*name, "connection rejected: max.connections.per.ip reached");
-                    continue;
-                };
-                let info = ConnectionInfo::new(name.clone(), bound.plane, peer, authorizer.clone());
-                task::spawn(serve(entry, stream, info, budget.clone()));
-            }
+            Ok(Some((stream, accepted))) => drop(task::spawn(serve(shared.clone(), stream, accepted))),
+            Ok(None) => {}
             Err(error) => {
-                tracing::warn!(listener = &*name, %error, "failed to accept connection");
+                tracing::warn!(listener = &*listener, %error, "failed to accept connection");
                 time::sleep(ACCEPT_RETRY).await;
             }
         }
     }
 }
 
-/// Accepts the next connection. The client listener first waits for a free slot under `max.connections`. Other
-/// listeners are exempt, so that clients cannot block inter-broker connections (`ConnectionQuotas`, the protected
-/// listener).
-async fn accept_next(
-    shared: &Shared,
-    bound: &BoundListener,
-) -> io::Result<(Option<OwnedSemaphorePermit>, Stream, SocketAddr)> {
-    let slot = match bound.plane {
-        Plane::Client => {
-            let slot = shared.slots.clone().acquire_owned().await;
-            Some(slot.expect("the connection semaphore is never closed"))
+impl Acceptor {
+    /// Accepts the next connection, or returns `None` after refusing one. At `max.connections` or a creation rate it
+    /// waits, and further clients wait in the backlog. The inter-broker listener leaves all limits to the admission,
+    /// which knows who the peer is, so that clients cannot lock brokers out.
+    async fn accept_next(&mut self, shared: &Shared) -> io::Result<Option<(Stream, AcceptedConnection)>> {
+        let (stream, peer) = self.bound.listener.accept().await?;
+        let (listener, role) = (self.bound.security.clone(), self.bound.role);
+        let is_short = stream.uses_reserved_descriptor();
+        if !std::mem::replace(&mut self.is_refusing, is_short) && is_short {
+            tracing::warn!(
+                listener = &*listener.name,
+                "listener refuses connections: too many open files; raise ulimit -Hn"
+            );
         }
-        Plane::InterBroker | Plane::Controller => None,
-    };
-    let (stream, peer) = bound.listener.accept().await?;
-    Ok((slot, stream, peer))
-}
-
-async fn serve(entry: ConnectionEntry, stream: Stream, info: ConnectionInfo, budget: Arc<RequestBudget>) {
-    let (peer, listener) = (info.peer, info.listener.clone());
-    let connection = ServerConnection::new(stream, info, entry.shared.services.clone(), budget);
-    let closed = connection.serve(entry.stop.clone()).await;
-    tracing::debug!(%peer, listener = &*listener, reason = %closed, "connection closed");
-}
-
-impl ConnectionEntry {
-    /// Registers a connection from `ip`. Returns `None` if the address has reached `max.connections.per.ip`.
-    fn register(shared: &Arc<Shared>, ip: IpAddr, slot: Option<OwnedSemaphorePermit>) -> Option<Self> {
-        let per_ip_max = shared.services.connections_per_ip_max();
-        let mut open = shared.open.lock();
-        if open.by_ip.get(&ip).is_some_and(|from_ip| *from_ip >= per_ip_max) {
-            return None;
-        }
-        *open.by_ip.entry(ip).or_default() += 1;
-        let id = open.next;
-        open.next += 1;
-        let stop = Arc::new(Notify::new());
-        open.connections.insert(id, stop.clone());
-        shared.services.metrics.connections.add(1);
-        Some(Self { shared: shared.clone(), id, ip, stop, _slot: slot })
-    }
-}
-
-impl Drop for ConnectionEntry {
-    fn drop(&mut self) {
-        {
-            let mut open = self.shared.open.lock();
-            open.connections.remove(&self.id);
-            let from_ip = open.by_ip.get_mut(&self.ip).expect("the address was counted at registration");
-            *from_ip -= 1;
-            if *from_ip == 0 {
-                open.by_ip.remove(&self.ip);
+        let mut entry = shared.registry.register(&listener.name);
+        let refusal = if is_short { Some("too many open files") } else { entry.count_address(peer.ip()).err() };
+        let mut rates = self.creation_rates(shared);
+        if role == ListenerRole::Clients {
+            if let Some(reason) = refusal {
+                tracing::debug!(%peer, listener = &*listener.name, reason, "connection rejected");
+                return Ok(None);
             }
+            admission::wait_for_rates(&std::mem::take(&mut rates)).await;
+            entry.acquire_slot().await;
         }
-        self.shared.services.metrics.connections_closed.add(1);
-        self.shared.ended.notify_waiters();
+        let ticket = if refusal.is_some() || !entry.try_acquire_slot() {
+            Some(self.overflow.admit(peer.ip()).await)
+        } else if listener.protocol.uses_tls() || listener.protocol.uses_sasl() {
+            Some(self.handshakes.admit(peer.ip()).await)
+        } else {
+            None
+        };
+        Ok(Some((stream, AcceptedConnection { entry, peer, listener, role, rates, refusal, ticket })))
     }
+
+    /// Returns the broker's and the listener's `max.connection.creation.rate`, as far as they are set.
+    fn creation_rates(&self, shared: &Shared) -> Vec<Quota> {
+        let rate = shared.services.dynamic_long(CREATION_RATE);
+        let broker = (rate < i64::from(i32::MAX)).then(|| {
+            let mut current = shared.creation_rate.lock();
+            current.take_if(|(before, _)| *before != rate);
+            current.get_or_insert_with(|| (rate, shared.services.quotas.unshared(rate.max(1) as f64))).1.clone()
+        });
+        broker.into_iter().chain(self.creation_rate.clone()).collect()
+    }
+}
+
+async fn serve(shared: Arc<Shared>, stream: Stream, accepted: AcceptedConnection) {
+    let AcceptedConnection { mut entry, peer, listener, role, rates, refusal, ticket } = accepted;
+    let (name, stop) = (listener.name.clone(), entry.stop_signal());
+    let admission = admission::Admission { shared: &shared, entry: &mut entry, peer, listener, role, rates, refusal };
+    let admitted = runtime::select! {
+        admitted = Box::pin(admission.run(stream, ticket.is_some())) => admitted.map_err(|error| error.to_string()),
+        () = pending::evicted(ticket.as_ref()) => Err("too many connections are not authenticated".to_owned()),
+        () = stop.notified() => Err("the broker is shutting down".to_owned()),
+    };
+    drop(ticket);
+    let reason = match admitted {
+        Ok(admitted) => {
+            let budget =
+                if admitted.info.plane == Plane::Client { &shared.client_budget } else { &shared.broker_budget };
+            ServerConnection::new(admitted, shared.services.clone(), budget.clone()).serve(stop).await.to_string()
+        }
+        Err(reason) => reason,
+    };
+    tracing::debug!(%peer, listener = &*name, reason, "connection closed");
 }

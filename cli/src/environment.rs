@@ -17,9 +17,33 @@ const NON_PROPERTY_VARIABLES: &[&str] = &[
     "KAFKA_LOG4J_OPTS",
     "KAFKA_LOG4J_ROOT_LOGLEVEL",
     "KAFKA_OPTS",
+    "KAFKA_SSL_KEYSTORE_CREDENTIALS",
+    "KAFKA_SSL_KEYSTORE_FILENAME",
+    "KAFKA_SSL_KEY_CREDENTIALS",
+    "KAFKA_SSL_TRUSTSTORE_CREDENTIALS",
+    "KAFKA_SSL_TRUSTSTORE_FILENAME",
     "KAFKA_TOOLS_LOG4J_LOGLEVEL",
     "KAFKA_VERSION",
 ];
+
+/// The directory in which the image looks for the files of [`SECRET_FILES`].
+pub const SECRETS_DIRECTORY: &str = "/etc/kafka/secrets";
+/// The image's variables that name a file, each with the key that it sets: to the file's path if the key is a location,
+/// and otherwise to the file's contents (the image's `configure`).
+pub const SECRET_FILES: &[(&str, &str)] = &[
+    ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
+    ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
+    ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
+    ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
+    ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
+];
+
+/// Returns the JAAS file among the JVM options of `KAFKA_OPTS`.
+pub fn jaas_file(options: &str) -> Option<&str> {
+    let mut paths =
+        options.split_whitespace().filter_map(|option| option.strip_prefix("-Djava.security.auth.login.config="));
+    paths.next_back().map(|path| path.trim_start_matches('=').trim_start_matches("file:"))
+}
 
 /// Returns the property that a variable sets, if any. The name loses its prefix and is lowercased; `_` stands for a
 /// dot, `__` for an underscore and `___` for a dash.
@@ -37,8 +61,17 @@ pub fn variable(property: &str) -> String {
 }
 
 /// The `GREGOR_*` variables that the program or the repository's scripts read.
-const OWN_VARIABLES: &[&str] =
-    &["GREGOR_BLESS", "GREGOR_BOOTSTRAP", "GREGOR_INTEROP", "GREGOR_LOG", "GREGOR_LOG_FORMAT", "GREGOR_PGO_FLAG"];
+const OWN_VARIABLES: &[&str] = &[
+    "GREGOR_BLESS",
+    "GREGOR_BOOTSTRAP",
+    "GREGOR_CA_FILE",
+    "GREGOR_COMMAND_CONFIG",
+    "GREGOR_INTEROP",
+    "GREGOR_LOG",
+    "GREGOR_LOG_FORMAT",
+    "GREGOR_PASSWORD_FILE",
+    "GREGOR_PGO_FLAG",
+];
 
 /// Returns whether this is a `GREGOR_*` variable that has no effect.
 pub fn is_unused(variable: &str) -> bool {

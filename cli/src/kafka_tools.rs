@@ -4,6 +4,7 @@
 //! `gregor install-tools` creates the links. Options and output match the tools of Apache Kafka 4.3. An option that
 //! gregor does not support is rejected with one line that names the alternative.
 
+mod acls;
 mod configs;
 mod console_consumer;
 mod console_producer;
@@ -17,7 +18,13 @@ mod storage;
 mod topics;
 mod transactions;
 
-use crate::{commands::ADMIN_TIMEOUT, logging::LogOptions, output::CliError, properties};
+use crate::{
+    client_config::{self, milliseconds},
+    commands::ADMIN_TIMEOUT,
+    logging::LogOptions,
+    output::CliError,
+    properties,
+};
 use client::{
     ClientError,
     admin::Admin,
@@ -45,6 +52,7 @@ struct Tool {
 const TOOLS: &[&Tool] = &[
     &topics::TOOL,
     &configs::TOOL,
+    &acls::TOOL,
     &console_producer::TOOL,
     &console_consumer::TOOL,
     &consumer_groups::TOOL,
@@ -62,8 +70,11 @@ const VERSION: OptionSpec = OptionSpec::flag(&["--version"], "Display gregor's v
 /// The options of the tools that connect to a cluster.
 const BOOTSTRAP: OptionSpec =
     OptionSpec::value(&["--bootstrap-server", "--broker-list"], "HOST:PORT,..", "The Kafka servers to connect to.");
-const COMMAND_CONFIG: OptionSpec =
-    OptionSpec::value(&["--command-config"], "FILE", "Property file with client configs: client.id and timeouts.");
+const COMMAND_CONFIG: OptionSpec = OptionSpec::value(
+    &["--command-config"],
+    "FILE",
+    "Property file with client configs, such as those for TLS and SASL.",
+);
 /// The ZooKeeper connection option, which Kafka 4 no longer has.
 const ZOOKEEPER: (&str, &str) = ("--zookeeper", "ZooKeeper is not supported, use --bootstrap-server HOST:PORT");
 
@@ -136,31 +147,29 @@ struct ToolClientConfig {
 impl ToolClientConfig {
     /// Reads `--bootstrap-server` and the file that `--command-config` names.
     fn new(options: &ToolOptions) -> Result<Self, CliError> {
-        let mut config = Self::bootstrap_only(options)?;
+        let mut config = Self::connection_only(options)?;
         for (key, value) in read_properties(options, "--command-config")? {
             config.set(&key, &value)?;
         }
         Ok(config)
     }
 
-    /// Reads only `--bootstrap-server`, for a tool that has client properties of its own.
-    fn bootstrap_only(options: &ToolOptions) -> Result<Self, CliError> {
+    /// Applies only `--bootstrap-server` and the properties of the connections. The tool passes each of the other
+    /// properties that it does not know to [`Self::set`].
+    fn connection_only(options: &ToolOptions) -> Result<Self, CliError> {
         let servers = options.get("--bootstrap-server");
         let servers = servers.ok_or_else(|| CliError::new("--bootstrap-server must be specified"))?;
-        Ok(Self { cluster: ClusterOptions::new(properties::split_list(servers)), timeout: ADMIN_TIMEOUT })
+        let servers = properties::split_list(servers).map(String::from).collect();
+        let properties = all_properties(options, "--command-config", "--command-property")?;
+        Ok(Self { cluster: client_config::cluster_options(servers, &properties)?, timeout: ADMIN_TIMEOUT })
     }
 
     fn set(&mut self, key: &str, value: &str) -> Result<(), CliError> {
         match key {
-            "client.id" => self.cluster.connection.client_id = value.to_owned(),
             "request.timeout.ms" => self.cluster.connection.request_timeout = milliseconds(key, value)?,
             "default.api.timeout.ms" => self.timeout = milliseconds(key, value)?,
-            "bootstrap.servers" => {}
-            "security.protocol" if value != "PLAINTEXT" => {
-                return Err(CliError::new(format!("security.protocol {value} is not supported: use PLAINTEXT")));
-            }
-            "security.protocol" => {}
-            other => eprintln!("WARNING: the client property {other} has no effect in gregor"),
+            key if client_config::is_connection_key(key) => {}
+            other => client_config::warn_without_effect(other),
         }
         Ok(())
     }
@@ -180,11 +189,6 @@ fn all_properties(options: &ToolOptions, file: &str, pair: &str) -> Result<Vec<(
     let mut all = read_properties(options, file)?;
     all.extend(options.pairs(pair).map(|(key, value)| (key.to_owned(), value.to_owned())));
     Ok(all)
-}
-
-fn milliseconds(key: &str, value: &str) -> Result<Duration, CliError> {
-    let invalid = |_| CliError::new(format!("{key}: '{value}' is not a number of milliseconds"));
-    value.trim().parse().map(Duration::from_millis).map_err(invalid)
 }
 
 /// Returns a broker's error message without the name of the error code.

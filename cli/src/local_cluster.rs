@@ -1,6 +1,13 @@
 //! A cluster of real node processes on this host. Each node has a subdirectory with its properties, log and pid file.
 
-use crate::{node::random_cluster_id, output::CliError, procfs};
+use crate::{
+    commands::server,
+    local_security::{LocalSecurity, SecurityFlags},
+    node::{Node, random_cluster_id},
+    output::CliError,
+    procfs, properties,
+};
+use client::{ClientError, cluster::ClusterOptions};
 use protocol::messages::DescribeClusterRequest;
 use runtime::{
     disk::{Disk, OpenMode},
@@ -93,21 +100,22 @@ impl LocalNode {
         let voters: Vec<_> = cluster.controllers().map(voter).collect();
         let replicas = cluster.brokers().count().min(3);
         let min_isr = if replicas > 2 { 2 } else { 1 };
-        let mut listeners = Vec::new();
+        let (mut listeners, protocol) = (Vec::new(), cluster.security.protocol().name());
         let mut text = format!("process.roles={}\nnode.id={id}\n", self.roles.name());
         if self.is_broker() {
             let replication = |port| format!("REPLICATION://127.0.0.1:{port}");
             let advertised = replication(*replication_port);
-            text += &format!("advertised.listeners=PLAINTEXT://localhost:{kafka_port},{advertised}\n");
-            let client = format!("PLAINTEXT://127.0.0.1:{}", kafka_port + behind);
+            text += &format!("advertised.listeners={protocol}://localhost:{kafka_port},{advertised}\n");
+            let client = format!("{protocol}://127.0.0.1:{}", kafka_port + behind);
             listeners.extend([client, replication(replication_port + behind)]);
         }
         if self.is_controller() {
             listeners.push(format!("CONTROLLER://127.0.0.1:{}", self.controller_port + behind));
         }
+        text += &properties::format(&cluster.security().node_properties());
         text + &format!(
             "listeners={}\n\
-             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,REPLICATION:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
+             listener.security.protocol.map={protocol}:{protocol},REPLICATION:{protocol},CONTROLLER:PLAINTEXT\n\
              inter.broker.listener.name=REPLICATION\ncontroller.listener.names=CONTROLLER\n\
              controller.quorum.voters={}\nlog.dirs={}\ngregor.http.listener=127.0.0.1:{http_port}\n\
              default.replication.factor={replicas}\nmin.insync.replicas={min_isr}\n\
@@ -167,6 +175,9 @@ pub struct LocalCluster {
     pub cluster_id: String,
     /// The brokers, followed by the dedicated controllers.
     pub nodes: Vec<LocalNode>,
+    /// The security of the client listeners and the inter-broker listeners.
+    #[serde(default)]
+    security: SecurityFlags,
     #[serde(skip)]
     folder: PathBuf,
 }
@@ -189,11 +200,16 @@ impl LocalCluster {
         Ok(Self { folder: canonical(folder)?, ..cluster })
     }
 
-    /// Opens the cluster in `folder`, or creates one of this size.
+    /// Opens the cluster in `folder`, or creates one of this size. An existing cluster needs no `security` flags.
     ///
     /// # Errors
-    /// The directory contains a cluster of another size, or cannot be written.
-    pub async fn open_or_create(folder: &Path, size: ClusterSize, base_port: u16) -> Result<Self, CliError> {
+    /// The directory contains a cluster of another size or with other flags, or cannot be written.
+    pub async fn open_or_create(
+        folder: &Path,
+        size: ClusterSize,
+        base_port: u16,
+        security: SecurityFlags,
+    ) -> Result<Self, CliError> {
         if folder.join(STATE_FILE).is_file() {
             let cluster = Self::open(folder)?;
             if cluster.size() != size {
@@ -202,9 +218,16 @@ impl LocalCluster {
                     "{path} contains a cluster of {size}: remove it, or choose another directory with --dir"
                 )));
             }
+            if security.is_enabled() && security != cluster.security {
+                return Err(CliError::new(format!(
+                    "{} contains a cluster with other --tls or --sasl options: omit them, or choose another --dir",
+                    folder.display()
+                )));
+            }
+            cluster.security().prepare(&cluster.bootstrap().join(","))?;
             return Ok(cluster);
         }
-        Self::create(folder, size, base_port, 0, "").await
+        Self::create(folder, size, base_port, 0, "", security).await
     }
 
     /// Creates a cluster whose nodes listen behind a proxy, in an empty directory. `properties` override the generated
@@ -220,7 +243,7 @@ impl LocalCluster {
         properties: &std::collections::BTreeMap<String, String>,
     ) -> Result<Self, CliError> {
         let overrides: String = properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
-        Self::create(folder, size, base_port, PROXY_PORT_OFFSET, &overrides).await
+        Self::create(folder, size, base_port, PROXY_PORT_OFFSET, &overrides, SecurityFlags::default()).await
     }
 
     /// Writes the files of a new cluster. The lines of `extra` are appended to each node's properties.
@@ -230,10 +253,12 @@ impl LocalCluster {
         base_port: u16,
         behind: u16,
         extra: &str,
+        security: SecurityFlags,
     ) -> Result<Self, CliError> {
         let mut nodes = size.nodes(base_port).map_err(|_| CliError::usage("the highest port would exceed 65535"))?;
         nodes.iter_mut().for_each(|node| node.behind = behind);
-        let cluster = Self { cluster_id: random_cluster_id(), nodes, folder: canonical(folder)? };
+        let cluster = Self { cluster_id: random_cluster_id(), nodes, security, folder: canonical(folder)? };
+        cluster.security().prepare(&cluster.bootstrap().join(","))?;
         for node in &cluster.nodes {
             let text = node.properties(&cluster) + extra;
             Disk::real(cluster.node_folder(node.id))?.write_atomically("server.properties", text.as_bytes()).await?;
@@ -275,6 +300,19 @@ impl LocalCluster {
         self.brokers().map(|node| format!("localhost:{}", node.kafka_port)).collect()
     }
 
+    /// Returns the cluster's certificates and users.
+    pub fn security(&self) -> LocalSecurity {
+        LocalSecurity::new(self.security, &self.folder)
+    }
+
+    /// Returns the options of a client of all brokers that may do everything.
+    ///
+    /// # Errors
+    /// A file with credentials cannot be read.
+    pub fn client_options(&self) -> Result<ClusterOptions, CliError> {
+        self.security().client_options(self.bootstrap())
+    }
+
     /// Returns the process id of a node, or `None` if it is not running.
     pub fn pid(&self, id: i32) -> Option<Pid> {
         let text = Disk::real(self.node_folder(id)).ok()?.read("pid").ok()?;
@@ -303,6 +341,11 @@ impl LocalCluster {
         }
         let folder = self.node_folder(id);
         let config = folder.join("server.properties");
+        let users = self.security().scram_users()?;
+        if !users.is_empty() {
+            // In this process, because every user of the host can read a command line.
+            Node::new(server::load(&config)?)?.format(&self.cluster_id, true, &users).await?;
+        }
         let program = std::env::current_exe()?;
         let formatted = Command::new(&program)
             .args(["storage", "format", "--ignore-formatted", "-t", &self.cluster_id, "-c"])
@@ -326,16 +369,22 @@ impl LocalCluster {
     /// broker.
     ///
     /// # Errors
-    /// The process exits or is not ready in time. The message names the node's log file.
+    /// The process exits, is not ready in time, or rejects the cluster's credentials.
     pub async fn wait_ready(&self, id: i32) -> Result<(), CliError> {
         let node = self.node(id)?;
         let port = if node.is_broker() { node.kafka_port } else { node.controller_port };
         let address = format!("127.0.0.1:{}", port + node.behind);
         let deadline = time::now() + Duration::from_secs(START_SECONDS_MAX);
         let mut seen_at = time::now();
+        let security = self.client_options()?.connection.security.filter(|_| node.is_broker());
+        let options = client::ConnectionOptions { security, ..options() };
         loop {
-            if client::Connection::connect(&address, options()).await.is_ok() {
-                return Ok(());
+            match client::Connection::connect(&address, options.clone()).await {
+                Ok(_) => return Ok(()),
+                Err(error @ ClientError::Authentication { .. }) => {
+                    return Err(CliError::new(format!("node {id}, or another cluster on its port: {error}")));
+                }
+                Err(_) => {}
             }
             let log = self.node_folder(id).join("server.log");
             if time::now() > deadline {
@@ -436,7 +485,12 @@ mod tests {
 
     fn cluster(brokers: i32, controllers: Option<i32>) -> LocalCluster {
         let nodes = ClusterSize { brokers, controllers }.nodes(9092).expect("the ports are in range");
-        LocalCluster { cluster_id: random_cluster_id(), nodes, folder: PathBuf::from("/data") }
+        LocalCluster {
+            cluster_id: random_cluster_id(),
+            nodes,
+            security: SecurityFlags::default(),
+            folder: PathBuf::from("/data"),
+        }
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! The entry point of the `gregor` binary. Each command is one file in `commands/`. When invoked by the name of one of
 //! Kafka's scripts, the binary runs the matching tool in `kafka_tools/` instead.
 
+mod acls;
+mod client_config;
 mod commands;
 mod committer;
 mod consumer_groups;
@@ -9,6 +11,7 @@ mod environment;
 mod http;
 mod kafka_tools;
 mod local_cluster;
+mod local_security;
 mod logging;
 mod node;
 mod open_transactions;

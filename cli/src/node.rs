@@ -1,9 +1,7 @@
 //! Node startup and shutdown: parses the roles and listeners from the properties, and runs the broker, the controller
 //! or both.
-//!
-//! If the configuration gives clients and brokers the same listener, the broker opens a second one for brokers and
-//! registers it with the controller.
 
+mod bootstrap;
 mod process;
 mod validation;
 
@@ -51,8 +49,11 @@ pub struct Node {
     pub metadata_directory: PathBuf,
     /// The directories of the partition logs (`log.dirs`).
     pub log_directories: Vec<PathBuf>,
-    broker: Option<(ListenerConfig, ListenerConfig)>,
-    controller_bind: Option<String>,
+    /// The broker's listeners; empty unless the node is a broker.
+    broker_listeners: Vec<ListenerConfig>,
+    inter_broker_listener: String,
+    /// The name and the bind address of the controller's listeners; empty unless the node is a controller.
+    controller_listeners: Vec<(String, String)>,
     voters: BTreeMap<BrokerId, String>,
     rack: Option<String>,
     properties: Arc<Properties>,
@@ -86,9 +87,11 @@ impl Node {
             Some(text) => endpoints("advertised.listeners", &text)?,
             None => Vec::new(),
         };
-        check_plaintext(&listeners, get("listener.security.protocol.map").as_deref())?;
-        let controller_names = names(get("controller.listener.names").as_deref());
-        let local_controller = listeners.iter().find(|listener| controller_names.contains(&listener.name));
+        let ordered_names: Vec<String> =
+            properties.list("controller.listener.names").iter().map(|name| name.to_uppercase()).collect();
+        let controller_names: BTreeSet<String> = ordered_names.iter().cloned().collect();
+        let controllers: Vec<_> =
+            ordered_names.iter().filter_map(|name| listeners.iter().find(|it| it.name == *name)).collect();
         let voter_list = get("controller.quorum.voters");
         // Without a voter list, each of these controllers would elect itself.
         if voter_list.is_none() && names(get("controller.quorum.bootstrap.servers").as_deref()).len() > 1 {
@@ -98,22 +101,16 @@ impl Node {
                 &format!("{reason}: write 1@host:9093 for each controller"),
             ));
         }
-        let voters = voters(voter_list.as_deref(), id, local_controller)?;
-        let controller_bind = if roles.contains("controller") {
-            let listener = local_controller.ok_or_else(|| {
-                invalid("controller.listener.names", "matches no listener: a controller needs an entry in 'listeners'")
-            })?;
-            Some(format!("{}:{}", bind_host(&listener.host), listener.port))
-        } else {
-            None
-        };
-        let broker = if roles.contains("broker") {
-            let inter_broker = get("inter.broker.listener.name");
-            let host = default_advertised_host(id, &voters);
-            Some(broker_listeners(&listeners, &advertised, &controller_names, inter_broker.as_deref(), &host)?)
-        } else {
-            None
-        };
+        let voters = voters(voter_list.as_deref(), id, controllers.first().copied())?;
+        if roles.contains("controller") && controllers.is_empty() {
+            return Err(invalid(
+                "controller.listener.names",
+                "matches no listener: a controller needs an entry in 'listeners'",
+            ));
+        }
+        let inter_broker = get("inter.broker.listener.name").or_else(|| get("security.inter.broker.protocol"));
+        let of_broker = listeners.iter().filter(|listener| !controller_names.contains(&listener.name));
+        let default_host = default_advertised_host(id, &voters);
         NodeConfig {
             properties,
             id,
@@ -131,8 +128,12 @@ impl Node {
             id,
             metadata_directory,
             log_directories,
-            broker,
-            controller_bind,
+            broker_listeners: of_broker.map(|listener| listener.config(&advertised, &default_host)).collect(),
+            inter_broker_listener: inter_broker.unwrap_or_default().to_uppercase(),
+            controller_listeners: controllers
+                .iter()
+                .map(|listener| (listener.name.clone(), listener.bind_address()))
+                .collect(),
             voters,
             rack,
             properties: Arc::clone(properties),
@@ -148,19 +149,28 @@ impl Node {
         all
     }
 
-    /// Returns the advertised address of the client listener, or `None` if the node is not a broker.
+    /// Returns the advertised address of the first listener, preferring one that is not the inter-broker listener.
+    /// Returns `None` if the node is not a broker.
     pub fn client_address(&self) -> Option<String> {
-        let (listener, _) = self.broker.as_ref()?;
+        let listener =
+            self.broker_listeners.iter().min_by_key(|listener| listener.name == self.inter_broker_listener)?;
         let (_, port) = listener.bind.rsplit_once(':')?;
         let port = if listener.advertised_port == 0 { port.to_string() } else { listener.advertised_port.to_string() };
-        Some(format!("{}:{port}", listener.advertised_host))
+        Some(host_and_port(&listener.advertised_host, port))
     }
 
-    /// Checks all directories, then writes `meta.properties` into the unformatted ones and returns them.
+    /// Checks all directories, then writes `meta.properties` into the unformatted ones and returns them. A new cluster
+    /// starts with the `users`, each given as the value of `--add-scram`.
     ///
     /// # Errors
     /// A directory belongs to another cluster or node, or is already formatted and `ignore_formatted` is false.
-    pub async fn format(&self, cluster_id: &str, ignore_formatted: bool) -> Result<Vec<PathBuf>, CliError> {
+    pub async fn format(
+        &self,
+        cluster_id: &str,
+        ignore_formatted: bool,
+        users: &[String],
+    ) -> Result<Vec<PathBuf>, CliError> {
+        let users = users.iter().map(|user| bootstrap::parse_user(user)).collect::<Result<Vec<_>, _>>()?;
         if cluster_id.trim().is_empty() {
             return Err(CliError::usage("the cluster id is empty: `gregor storage random-uuid` prints one"));
         }
@@ -195,6 +205,9 @@ impl Node {
         }
         for directory in &unformatted {
             let (disk, directory_id) = (Disk::real(directory)?, Some(DirectoryId(runtime::rand::uuid())));
+            if *directory == self.metadata_directory && !users.is_empty() {
+                bootstrap::write(directory, &users)?;
+            }
             MetaProperties { cluster_id: cluster_id.into(), node_id: self.id, directory_id }.write(&disk).await?;
         }
         Ok(unformatted)
@@ -294,24 +307,27 @@ impl Node {
     }
 
     async fn start(&self, cluster_id: String) -> Result<(Option<Arc<Broker>>, Option<Arc<Controller>>), CliError> {
-        let controller = match &self.controller_bind {
-            Some(bind) => {
+        let controller = match self.controller_listeners.split_first() {
+            Some(((_, bind), others)) => {
                 let (voters, properties) = (self.voters.clone(), Arc::clone(&self.properties));
-                let mut config = ControllerConfig::new(self.id, cluster_id.clone(), bind, voters, properties);
-                if let Some((_, inter_broker)) = &self.broker {
-                    config.inter_broker_listener.clone_from(&inter_broker.name);
-                }
-                Some(Arc::new(Controller::start(config, Disk::real(&self.metadata_directory)?).await?))
+                let disk = Disk::real(&self.metadata_directory)?;
+                let config = ControllerConfig {
+                    inter_broker_listener: self.inter_broker_listener.clone(),
+                    other_listeners: others.to_vec(),
+                    bootstrap_records: bootstrap::read(&self.metadata_directory)?,
+                    ..ControllerConfig::new(self.id, cluster_id.clone(), bind, voters, properties)
+                };
+                let controller = Controller::start(config, disk).await?;
+                bootstrap::protect_log(&self.metadata_directory);
+                Some(Arc::new(controller))
             }
             None => None,
         };
-        let broker = match &self.broker {
-            Some(listeners) => {
-                let config = self.broker_config(cluster_id, listeners);
-                let disks = self.log_directories.iter().map(Disk::real_unchecked).collect();
-                Some(Arc::new(Broker::start(config, disks).await?))
-            }
-            None => None,
+        let broker = if self.broker_listeners.is_empty() {
+            None
+        } else {
+            let disks = self.log_directories.iter().map(Disk::real_unchecked).collect();
+            Some(Arc::new(Broker::start(self.broker_config(cluster_id), disks).await?))
         };
         Ok((broker, controller))
     }
@@ -319,17 +335,17 @@ impl Node {
     /// Returns whether the node can start without a directory that fails with this error. The broker takes it offline
     /// (KIP-112).
     fn can_start_without(&self, directory: &Path, error: &LogError) -> bool {
-        let has_metadata_log = self.controller_bind.is_some() && directory == self.metadata_directory;
+        let has_metadata_log = !self.controller_listeners.is_empty() && directory == self.metadata_directory;
         error.is_disk_failure() && self.log_directories.len() > 1 && !has_metadata_log
     }
 
-    fn broker_config(&self, cluster_id: String, listeners: &(ListenerConfig, ListenerConfig)) -> BrokerConfig {
+    fn broker_config(&self, cluster_id: String) -> BrokerConfig {
         BrokerConfig {
             node_id: self.id,
             cluster_id,
             rack: self.rack.clone(),
-            client_listener: listeners.0.clone(),
-            inter_broker_listener: listeners.1.clone(),
+            listeners: self.broker_listeners.clone(),
+            inter_broker_listener: self.inter_broker_listener.clone(),
             controllers: self.voters.clone(),
             properties: Arc::clone(&self.properties),
         }
@@ -449,8 +465,24 @@ fn is_wildcard(host: &str) -> bool {
     host.is_empty() || host == "0.0.0.0" || host == "::"
 }
 
-fn bind_host(host: &str) -> &str {
-    if host.is_empty() { "0.0.0.0" } else { host }
+fn host_and_port(host: &str, port: impl std::fmt::Display) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+impl Endpoint {
+    fn bind_address(&self) -> String {
+        host_and_port(if self.host.is_empty() { "0.0.0.0" } else { &self.host }, self.port)
+    }
+
+    fn config(&self, advertised: &[Self], default_host: &str) -> ListenerConfig {
+        let found = advertised.iter().find(|advertised| advertised.name == self.name).unwrap_or(self);
+        ListenerConfig {
+            name: self.name.clone(),
+            bind: self.bind_address(),
+            advertised_host: if is_wildcard(&found.host) { default_host.into() } else { found.host.clone() },
+            advertised_port: found.port,
+        }
+    }
 }
 
 /// Parses `NAME://host:port,..`.
@@ -463,26 +495,6 @@ fn endpoints(key: &str, text: &str) -> Result<Vec<Endpoint>, CliError> {
         Ok(Endpoint { name: name.to_uppercase(), host: host.into(), port: port.parse().map_err(|_| bad())? })
     };
     split_list(text).map(endpoint).collect()
-}
-
-/// Rejects TLS and SASL listeners, which are not supported.
-fn check_plaintext(listeners: &[Endpoint], map: Option<&str>) -> Result<(), CliError> {
-    let map: BTreeMap<String, String> = map
-        .unwrap_or_default()
-        .split(',')
-        .filter_map(|pair| pair.split_once(':'))
-        .map(|(name, protocol)| (name.trim().to_uppercase(), protocol.trim().to_uppercase()))
-        .collect();
-    for listener in listeners {
-        let protocol = map.get(&listener.name).unwrap_or(&listener.name);
-        if ["SSL", "SASL_PLAINTEXT", "SASL_SSL"].contains(&protocol.as_str()) {
-            return Err(invalid(
-                "listeners",
-                &format!("has {} with {protocol}: only PLAINTEXT is supported", listener.name),
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// Parses `controller.quorum.voters` (`1@host:9093,..`). The only controller of a cluster may omit it.
@@ -498,8 +510,8 @@ fn voters(text: Option<&str>, id: BrokerId, local: Option<&Endpoint>) -> Result<
             })
             .collect(),
         (None, Some(local)) => {
-            let host = if local.host.is_empty() || local.host == "0.0.0.0" { "localhost" } else { &local.host };
-            Ok(BTreeMap::from([(id, format!("{host}:{}", local.port))]))
+            let host = if is_wildcard(&local.host) { "localhost" } else { &local.host };
+            Ok(BTreeMap::from([(id, host_and_port(host, local.port))]))
         }
         (None, None) => Err(invalid(key, "is missing: write 1@host:9093 for each controller")),
     }
@@ -511,52 +523,6 @@ fn default_advertised_host(id: BrokerId, voters: &BTreeMap<BrokerId, String>) ->
     let is_loopback = |address: &str| ["localhost:", "127.", "[::1]:"].iter().any(|host| address.starts_with(*host));
     let is_distributed = voters.iter().any(|(voter, address)| *voter != id && !is_loopback(address));
     is_distributed.then(procfs::host_name).flatten().unwrap_or_else(|| "localhost".into())
-}
-
-/// Returns the client listener and the inter-broker listener. If they are the same, the broker opens a second one for
-/// brokers.
-fn broker_listeners(
-    listeners: &[Endpoint],
-    advertised: &[Endpoint],
-    controller_names: &BTreeSet<String>,
-    inter_broker: Option<&str>,
-    default_host: &str,
-) -> Result<(ListenerConfig, ListenerConfig), CliError> {
-    let non_controller: Vec<&Endpoint> =
-        listeners.iter().filter(|listener| !controller_names.contains(&listener.name)).collect();
-    let config = |listener: &Endpoint| {
-        let found = advertised.iter().find(|advertised| advertised.name == listener.name).unwrap_or(listener);
-        ListenerConfig {
-            name: listener.name.clone(),
-            bind: format!("{}:{}", bind_host(&listener.host), listener.port),
-            advertised_host: if is_wildcard(&found.host) { default_host.into() } else { found.host.clone() },
-            advertised_port: found.port,
-        }
-    };
-    let named = match inter_broker {
-        Some(name) => {
-            let found = non_controller.iter().find(|listener| listener.name.eq_ignore_ascii_case(name));
-            Some(*found.ok_or_else(|| {
-                invalid("inter.broker.listener.name", &format!("is {name}, which is not in 'listeners'"))
-            })?)
-        }
-        None => None,
-    };
-    let for_clients: Vec<&&Endpoint> =
-        non_controller.iter().filter(|listener| non_controller.len() == 1 || Some(**listener) != named).collect();
-    let client = match for_clients[..] {
-        [one] => config(one),
-        [] => return Err(invalid("listeners", "has no client listener: add PLAINTEXT://:9092")),
-        _ => {
-            return Err(invalid(
-                "listeners",
-                "has several client listeners: only one is supported besides the inter-broker and controller \
-                 listeners",
-            ));
-        }
-    };
-    let inter_broker = named.map_or_else(|| client.clone(), config);
-    Ok((client, inter_broker))
 }
 
 #[cfg(test)]
@@ -576,23 +542,28 @@ mod tests {
         controller.listener.names=CONTROLLER\nadvertised.listeners=PLAINTEXT://host.example:9092\nlog.dirs=/data";
 
     #[test]
-    fn single_listener_serves_clients_and_brokers() {
-        let (client, inter_broker) = node(COMBINED).expect("valid").broker.expect("the node is a broker");
-        assert_eq!((client.bind.as_str(), client.advertised_host.as_str()), ("0.0.0.0:9092", "host.example"));
-        assert_eq!(inter_broker, client);
-        let named = format!("{COMBINED}\ninter.broker.listener.name=PLAINTEXT");
-        assert_eq!(node(&named).expect("valid").broker.expect("the node is a broker"), (client.clone(), client));
-    }
-
-    #[test]
-    fn inter_broker_listener_is_separate_from_client_listener_when_named() {
-        let text = COMBINED.replace("PLAINTEXT://:9092,C", "PLAINTEXT://:9092,INTERNAL://:9091,C");
-        let text = format!(
-            "{text}\ninter.broker.listener.name=INTERNAL\nadvertised.listeners=PLAINTEXT://a:9092,INTERNAL://a:9091\n\
-             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT"
+    fn broker_has_every_listener_that_is_not_for_controller() {
+        let node = node_with(
+            "listeners=INTERNAL://:1,CONTROLLER://:2,EXTERNAL://[::]:3,VPN://[::1]:0,BACKUP://:5 \
+             advertised.listeners=INTERNAL://kafka:1,EXTERNAL://localhost:9092 inter.broker.listener.name=internal \
+             controller.listener.names=BACKUP,CONTROLLER \
+             listener.security.protocol.map=INTERNAL:PLAINTEXT,EXTERNAL:SSL,VPN:SASL_SSL,CONTROLLER:SSL,BACKUP:SSL",
+        )
+        .expect("valid");
+        let listeners = node.broker_listeners.iter();
+        let listeners: Vec<_> =
+            listeners.map(|it| (&*it.name, &*it.bind, &*it.advertised_host, it.advertised_port)).collect();
+        let expected = [
+            ("INTERNAL", "0.0.0.0:1", "kafka", 1),
+            ("EXTERNAL", "[::]:3", "localhost", 9092),
+            ("VPN", "[::1]:0", "::1", 0),
+        ];
+        assert_eq!((listeners, node.inter_broker_listener.as_str()), (expected.to_vec(), "INTERNAL"));
+        assert_eq!(
+            node.controller_listeners.iter().map(|(_, bind)| bind).collect::<Vec<_>>(),
+            ["0.0.0.0:5", "0.0.0.0:2"]
         );
-        let (client, inter_broker) = node(&text).expect("valid").broker.expect("the node is a broker");
-        assert_eq!((client.name.as_str(), inter_broker.bind.as_str()), ("PLAINTEXT", "0.0.0.0:9091"));
+        assert_eq!(node.client_address().as_deref(), Some("localhost:9092"));
     }
 
     #[test]
@@ -615,7 +586,7 @@ mod tests {
     fn broker_advertises_host_name_when_quorum_spans_hosts() {
         let advertised = |voters: &str| {
             let text = format!("{}\ncontroller.quorum.voters={voters}", COMBINED.replace("host.example", ""));
-            node(&text).expect("valid").broker.expect("the node is a broker").1.advertised_host
+            node(&text).expect("valid").broker_listeners.remove(0).advertised_host
         };
         assert_eq!(advertised("1@a:9093,2@b:9093"), procfs::host_name().unwrap_or_else(|| "localhost".into()));
         assert_eq!(advertised("1@a:9093"), "localhost");
@@ -677,6 +648,7 @@ mod tests {
                 "process.roles=controller listeners=CONTROLLER://:2 inter.broker.listener.name=CONTROLLER",
                 "use a broker listener",
             ),
+            ("listeners=PLAINTEXT://:1,SSL://:3,CONTROLLER://:2", "add CONTROLLER:PLAINTEXT"),
             ("broker.id=2", "broker.id is 2, and node.id is 1"),
             ("log.segment.bytes=1024", "Value must be at least 1048576"),
         ] {

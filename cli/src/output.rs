@@ -121,12 +121,16 @@ pub fn print_rows<T: Clone + Into<Value>>(
             Ok(())
         }
         OutputFormat::Json => {
-            let key = |heading: &&str| heading.to_lowercase().replace(['-', ' '], "_");
             let objects: Vec<serde_json::Map<String, Value>> =
-                rows.map(|row| headings.iter().map(key).zip(row).collect()).collect();
+                rows.map(|row| headings.iter().copied().map(json_key).zip(row).collect()).collect();
             print_json(&objects)
         }
     }
+}
+
+/// Returns the JSON key of a table's heading.
+pub fn json_key(heading: &str) -> String {
+    heading.to_lowercase().replace(['-', ' '], "_")
 }
 
 /// Formats items as a comma-separated list without spaces.

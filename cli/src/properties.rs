@@ -57,6 +57,16 @@ pub fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
     Ok(pairs)
 }
 
+/// Returns the text of a file with these pairs, whose keys need no escapes. Java reads the file as ISO 8859-1, so other
+/// characters than ASCII are escaped, except those for which [`parse`] has no escape.
+pub fn format(pairs: &[(String, String)]) -> String {
+    let escape = |symbol: char| match symbol {
+        '\\' | '\0'..' ' | '\u{7f}'..='\u{ffff}' => format!("\\u{:04x}", u32::from(symbol)),
+        _ => symbol.to_string(),
+    };
+    pairs.iter().map(|(key, value)| format!("{key}={}\n", value.chars().map(escape).collect::<String>())).collect()
+}
+
 /// Returns the items of a comma-separated list, trimmed and without empty ones.
 pub fn split_list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
@@ -136,6 +146,13 @@ mod tests {
         );
         assert_eq!(pairs("a=b=c "), pair("a", "b=c "));
         assert_eq!(pairs("empty="), pair("empty", ""));
+    }
+
+    #[test]
+    fn formatted_value_is_parsed_unchanged() {
+        let path = pair("path", "/home/zoë/a\\b\n=\"c\"");
+        assert!(format(&path).is_ascii());
+        assert_eq!(pairs(&format(&path)), path);
     }
 
     #[test]

@@ -29,6 +29,7 @@ fn help_has_examples_for_every_command() {
         "consume",
         "group",
         "transaction",
+        "acl",
         "verify",
         "log",
         "sim",
@@ -135,7 +136,10 @@ fn config_show(file: &str, arguments: &[&str], environment: &[(&str, &str)]) -> 
 
 #[test]
 fn config_show_prints_value_and_origin_of_each_key() {
-    let file = properties_file("shown", "num.partitions=3\nssl.key.password=secret\n");
+    let file = properties_file(
+        "shown",
+        "num.partitions=3\nssl.key.password=secret\nlistener.name.a.ssl.keystore.key=secret\n",
+    );
     let environment = [("KAFKA_NUM_PARTITIONS", "4"), ("KAFKA_MESSAGE_MAX_BYTES", "5000"), ("KAFKA_OPTS", "-Xmx1g")];
     let out = config_show(&file, &["--effective", "-o", "json", "--override", "message.max.bytes=6000"], &environment);
     assert!(out.status.success(), "{}", text(&out.stderr));
@@ -151,6 +155,7 @@ fn config_show_prints_value_and_origin_of_each_key() {
     assert_eq!(origin_of("broker.session.timeout.ms"), "3000 gregor's default (Kafka's: 9000)");
     assert_eq!(origin_of("num.io.threads"), "8 Kafka's default");
     assert_eq!(origin_of("ssl.key.password"), "[hidden] file");
+    assert_eq!(origin_of("listener.name.a.ssl.keystore.key"), "[hidden] file");
     let only_given = text(&config_show(&file, &[], &[]).stdout);
     assert!(only_given.contains("num.partitions") && !only_given.contains("num.io.threads"), "{only_given}");
 }
@@ -255,10 +260,11 @@ fn binary_runs_kafka_tool_when_invoked_by_script_name() {
     );
     assert!(!std::path::Path::new(&data).exists(), "info must not create the directory");
     let id = text(&run("kafka-storage.sh", &["random-uuid"]).stdout).trim().to_string();
-    let format = ["format", "--standalone", "-t", &id, "-c", &config];
+    let format = ["format", "--standalone", "-t", &id, "-c", &config, "-S", "SCRAM-SHA-256=[name=a,password=b]"];
     let formatted = run("kafka-storage.sh", &format);
-    let expected = format!("Formatting metadata directory {data} with metadata.version 4.3-IV0.\n");
+    let expected = format!("Formatting metadata directory {data} with metadata.version 4.4-IV0.\n");
     assert_eq!(text(&formatted.stdout), expected, "{}", text(&formatted.stderr));
+    assert!(std::path::Path::new(&data).join("bootstrap.users").is_file());
     let again = run("kafka-storage.sh", &format);
     assert!(text(&again.stderr).contains("is already formatted. Use --ignore-formatted"), "{}", text(&again.stderr));
     let info = text(&run("kafka-storage.sh", &["info", "-c", &config]).stdout);

@@ -33,6 +33,8 @@ mod mutation;
 mod process;
 #[path = "cluster/readme.rs"]
 mod readme;
+#[path = "cluster/security.rs"]
+mod security;
 #[path = "cluster/transactions.rs"]
 mod transactions;
 #[path = "cluster/verify_transactions.rs"]

@@ -11,15 +11,18 @@ use std::{
 
 /// The crates that read configs. [`EXCLUDED_PATHS`] has the paths in them that are not searched, mostly because they
 /// only list keys.
-const READERS: &[&str] = &["broker", "controller", "storage", "cli", "metadata", "requests"];
+const READERS: &[&str] = &["broker", "controller", "storage", "cli", "metadata", "requests", "security"];
 const EXCLUDED_PATHS: &[&str] = &[
     "metadata/src/config/keys",
     "metadata/src/config/dynamic.rs",
     "metadata/src/config/limits.rs",
     "metadata/src/config/topic.rs",
     // Client configs, some of which have the same names as broker configs.
+    "cli/src/client_config.rs",
     "cli/src/kafka_tools",
 ];
+/// Keys that validation alone honours: it accepts only Kafka's own classes, whose behaviour is built in.
+const VALIDATED_ONLY: &[&str] = &["principal.builder.class", "sasl.server.callback.handler.class"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is inside the workspace").to_path_buf()
@@ -79,7 +82,7 @@ fn every_honoured_key_is_read() {
             unread.push(key.name);
         }
     }
-    for key in honoured(ConfigScope::Broker) {
+    for key in honoured(ConfigScope::Broker).filter(|key| !VALIDATED_ONLY.contains(&key.name)) {
         let through_topics = keys::topic_keys_for(key.name).any(|topic_key| {
             let key = keys::find(ConfigScope::Topic, topic_key).expect("a broker default maps to a topic key");
             key.treatment == KeyTreatment::Honoured && (has_literal(topic_key) || field(topic_key))

@@ -18,9 +18,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("runtime", &["instrumentation"]),
     ("metadata", &["protocol"]),
     ("storage", &["protocol", "runtime"]),
-    ("client", &["protocol", "runtime"]),
-    ("requests", &["protocol", "metadata", "runtime"]),
-    ("controller", &["protocol", "metadata", "client", "requests", "runtime", "instrumentation"]),
+    ("security", &["protocol", "runtime"]),
+    ("client", &["protocol", "runtime", "security"]),
+    ("requests", &["protocol", "metadata", "runtime", "security"]),
+    ("controller", &["protocol", "metadata", "client", "requests", "runtime", "security", "instrumentation"]),
     ("groups", &["protocol", "instrumentation"]),
     ("transactions", &["protocol", "instrumentation"]),
     (
@@ -34,6 +35,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "client",
             "requests",
             "runtime",
+            "security",
             "instrumentation",
         ],
     ),
@@ -63,6 +65,8 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     ("openraft-rt-tokio", &["runtime"]),
     ("kafka-protocol", &["protocol"]),
     ("clap", &["cli"]),
+    ("aws-lc-rs", &["security"]),
+    ("rustls", &["runtime", "security"]),
 ];
 
 /// The layers of `broker`. A file may refer only to modules in its own layer or a lower one.
@@ -79,6 +83,7 @@ const BROKER_LAYERS: &[(&str, u32)] = &[
     ("partitions", 2),
     ("partition", 1),
     ("controller_link", 1),
+    ("inter_broker", 1),
     ("metadata_cache", 1),
     ("config", 1),
     ("fetch_sessions", 1),

@@ -1,9 +1,10 @@
-//! The admin client: manages topics, configuration, consumer groups and transactions, and describes the cluster.
+//! The admin client: manages topics, configuration, groups, transactions and security, and describes the cluster.
 //!
 //! A request goes to any broker, which forwards it to the controller if necessary, or to the specific broker that it
 //! concerns. Retriable failures are retried, possibly on another broker, until the timeout. The admin client keeps no
 //! state.
 
+mod acls;
 mod config_resources;
 mod coordinators;
 mod deletion;
@@ -28,7 +29,7 @@ pub use groups::{
 pub use leaders::LeaderResults;
 pub use quotas::{ClientQuota, QuotaMatch};
 pub use reassignment::ElectionType;
-pub use scram::ScramCredentialInfo;
+pub use scram::{ScramCredentialChange, ScramCredentialInfo};
 pub use transactions::{ProducerDescription, TransactionDescription, TransactionFilter, TransactionListing};
 
 use crate::cluster::{Cluster, ConnectionPurpose};

@@ -4,6 +4,7 @@
 //! [`ClusterView`]. This module never retries a caller's request: the caller is notified of the change and retries.
 
 pub(crate) mod coordinator;
+mod mismatch;
 mod pool;
 mod refresh;
 pub mod view;
@@ -51,6 +52,9 @@ pub struct ClusterOptions {
     pub reconnect_backoff: Backoff,
     /// Whether a Metadata request may create a missing topic (`allow.auto.create.topics`).
     pub allow_auto_topic_creation: bool,
+    /// Where a user sets `security.protocol`, such as `in client.properties`. If this is set and a bootstrap server
+    /// closes the connection, the client opens another one to find out whether the listener has another protocol.
+    pub security_config_place: Option<&'static str>,
 }
 
 impl ClusterOptions {
@@ -65,6 +69,7 @@ impl ClusterOptions {
             refresh_backoff: Backoff::new(Duration::from_millis(20), Duration::from_millis(100)),
             reconnect_backoff: Backoff::new(Duration::from_millis(50), Duration::from_secs(1)),
             allow_auto_topic_creation: false,
+            security_config_place: None,
         }
     }
 }
@@ -100,6 +105,10 @@ struct State {
     tracked: BTreeSet<Arc<str>>,
     /// Whether Metadata requests cover all topics.
     tracks_all: bool,
+    /// The brokers whose latest connection attempt ended with [`ClientError::Authentication`].
+    rejections: BTreeMap<BrokerId, ClientError>,
+    /// Whether a connection to a broker has ever opened. From then on, a rejection may be temporary and is retried.
+    has_connected: bool,
     refreshes_started: u64,
     closed: bool,
 }
@@ -121,6 +130,8 @@ impl Cluster {
             pool,
             tracked: BTreeSet::new(),
             tracks_all: false,
+            rejections: BTreeMap::new(),
+            has_connected: false,
             refreshes_started: 0,
             closed: false,
         };
@@ -155,7 +166,8 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ClientError::UnknownTopic`] if the topic is still missing at the timeout, the broker's error if it is not
-    /// retriable (an invalid name, an authorization failure), and [`ClientError::NoBroker`] if no broker responds.
+    /// retriable (an invalid name, an authorization failure), [`ClientError::Authentication`] before the first
+    /// connection, and [`ClientError::NoBroker`] if no broker responds.
     pub async fn topic(&self, name: &str, timeout: Duration) -> Result<Arc<TopicMetadata>, ClientError> {
         if let Some(topic) = self.cached_topic(name) {
             return Ok(topic);
@@ -166,7 +178,7 @@ impl Cluster {
         loop {
             match time::timeout_at(deadline, self.refresh()).await {
                 Ok(Ok(())) => {}
-                Ok(Err(ClientError::Stopped)) => return Err(ClientError::Stopped),
+                Ok(Err(error @ (ClientError::Stopped | ClientError::Authentication { .. }))) => return Err(error),
                 Ok(Err(error)) => last = error,
                 Err(_) => return Err(last),
             }
@@ -255,7 +267,8 @@ impl Cluster {
     /// Requests a metadata refresh, and waits for one that started after this call.
     ///
     /// # Errors
-    /// [`ClientError::NoBroker`] if no broker responds, and [`ClientError::Stopped`] after [`Cluster::close`].
+    /// [`ClientError::NoBroker`] if no broker responds, or [`ClientError::Authentication`] if that is why, and
+    /// [`ClientError::Stopped`] after [`Cluster::close`].
     pub async fn refresh(&self) -> Result<(), ClientError> {
         let shared = &self.handle.shared;
         let mut refreshes = shared.refreshes.subscribe();
@@ -273,6 +286,23 @@ impl Cluster {
             Ok(None) => Ok(()),
             Err(_) => Err(ClientError::Stopped),
         }
+    }
+
+    /// Returns [`ClientError::Authentication`] if every known broker rejected this client's latest attempt to connect.
+    /// A running client gets it when its user is deleted or its certificate expires.
+    pub fn authentication_error(&self) -> Option<ClientError> {
+        let shared = &self.handle.shared;
+        let refreshed = shared.refreshes.borrow().error.clone();
+        let state = shared.state.lock();
+        let is_unanimous = || state.view.brokers().keys().all(|broker| state.rejections.contains_key(broker));
+        let rejection = state.rejections.values().next().filter(|_| is_unanimous()).cloned();
+        rejection.or(refreshed.filter(|error| is_rejection(error, state.has_connected)))
+    }
+
+    /// Like [`Self::authentication_error`], for a client that no broker has ever accepted. Its configuration is wrong.
+    pub(crate) fn configuration_error(&self) -> Option<ClientError> {
+        let has_connected = self.handle.shared.state.lock().has_connected;
+        if has_connected { None } else { self.authentication_error() }
     }
 
     /// Returns a receiver that is notified whenever the metadata or a connection changes.
@@ -304,8 +334,8 @@ impl Cluster {
     /// Returns the connection to `broker` for `purpose`, waiting until it is open.
     ///
     /// # Errors
-    /// [`ClientError::NoBroker`] if it is not open within the timeout, and [`ClientError::Stopped`] after
-    /// [`Cluster::close`].
+    /// [`ClientError::NoBroker`] if it is not open within the timeout, [`ClientError::Authentication`] before the first
+    /// connection, and [`ClientError::Stopped`] after [`Cluster::close`].
     pub async fn connection(
         &self,
         broker: BrokerId,
@@ -319,7 +349,8 @@ impl Cluster {
     /// known.
     ///
     /// # Errors
-    /// [`ClientError::NoBroker`] if no broker responds within the timeout.
+    /// [`ClientError::NoBroker`] if no broker responds within the timeout, and [`ClientError::Authentication`] before
+    /// the first connection.
     pub async fn any_connection(&self, timeout: Duration) -> Result<Connection, ClientError> {
         let deadline = time::now() + timeout;
         let mut changes = self.changes();
@@ -329,7 +360,7 @@ impl Cluster {
                 let refreshed = time::timeout_at(deadline, self.refresh()).await;
                 match refreshed {
                     Ok(Ok(())) => continue,
-                    Ok(Err(ClientError::Stopped)) => return Err(ClientError::Stopped),
+                    Ok(Err(error @ (ClientError::Stopped | ClientError::Authentication { .. }))) => return Err(error),
                     Ok(Err(_)) if time::now() < deadline => continue,
                     Ok(Err(error)) => return Err(error),
                     Err(_) => return Err(ClientError::NoBroker { last: "timed out waiting for metadata".to_owned() }),
@@ -344,6 +375,9 @@ impl Cluster {
             }
             if time::timeout_at(deadline, changes.changed()).await.is_err() {
                 return Err(ClientError::NoBroker { last: "timed out waiting for a connection".to_owned() });
+            }
+            if let Some(error) = self.configuration_error() {
+                return Err(error);
             }
         }
     }
@@ -397,7 +431,16 @@ async fn run_connection(
     if !wait.is_zero() {
         time::sleep(wait).await;
     }
-    match connect(&shared, &endpoint).await {
+    let connected = connect(&shared, &endpoint).await;
+    {
+        let mut state = shared.state.lock();
+        state.has_connected |= connected.is_ok();
+        match &connected {
+            Err(error) if is_rejection(error, state.has_connected) => state.rejections.insert(broker, error.clone()),
+            Ok(_) | Err(_) => state.rejections.remove(&broker),
+        };
+    }
+    match connected {
         Ok(connection) => {
             let closed = connection.closed();
             let is_current = {
@@ -464,8 +507,18 @@ fn connection(
             if time::timeout_at(deadline, changes.changed()).await.is_err() {
                 return Err(ClientError::NoBroker { last: format!("timed out connecting to broker {broker}") });
             }
+            let state = shared.state.lock();
+            if let Some(error) = state.rejections.get(&broker).filter(|_| !state.has_connected) {
+                return Err(error.clone());
+            }
         }
     }
+}
+
+/// Returns whether `error` means that the client's credentials do not work. A client that has connected before waits
+/// for an OAuth provider that is down.
+fn is_rejection(error: &ClientError, has_connected: bool) -> bool {
+    matches!(error, ClientError::Authentication { has_no_token, .. } if !(*has_no_token && has_connected))
 }
 
 #[cfg(test)]

@@ -6,17 +6,21 @@
 
 mod handshake;
 mod injected;
+mod options;
 mod outgoing;
+mod sasl;
+
+pub use options::{BrokerIdentity, ConnectionOptions};
 
 use crate::error::{ClientError, CloseCause};
 use bytes::Bytes;
-use handshake::{HandshakeError, PeerVersions, RawConnection};
+use handshake::{PeerVersions, RawConnection};
 use outgoing::{RequestFrame, SendQueue, WriteStep};
 use protocol::api::{self, ApiKey};
 use protocol::frame::{FrameReader, decode_response, encode_request, response_correlation_id};
 use protocol::messages::{Request, VersionRange};
 use runtime::hold::{HoldPoint, injected_delay};
-use runtime::net::{BodySlice, ReadHalf, Stream, WriteHalf};
+use runtime::net::{BodySlice, ReadHalf, WriteHalf};
 use runtime::sync::{Lock, Notify, oneshot};
 use runtime::{task, time};
 use std::collections::BTreeMap;
@@ -30,31 +34,6 @@ use std::time::Duration;
 
 /// The rank of the connection lock: a leaf that may be taken under any other lock.
 const RANK: u8 = 90;
-
-/// The client id, timeouts and size limits of a connection.
-#[derive(Clone, Debug)]
-pub struct ConnectionOptions {
-    /// The `client.id`, which the peer uses in its logs and for quotas.
-    pub client_id: String,
-    /// The timeout for connecting, including the ApiVersions exchange.
-    pub connect_timeout: Duration,
-    /// The default request timeout. If a request has no response for longer, even an abandoned one, the connection is
-    /// not reused, because a failed host never closes it (`NetworkClient.handleTimedOutRequests`).
-    pub request_timeout: Duration,
-    /// The maximum response size in bytes. A larger frame closes the connection.
-    pub frame_bytes_max: usize,
-}
-
-impl Default for ConnectionOptions {
-    fn default() -> Self {
-        Self {
-            client_id: "gregor".to_owned(),
-            connect_timeout: Duration::from_secs(10),
-            request_timeout: Duration::from_secs(30),
-            frame_bytes_max: 128 << 20,
-        }
-    }
-}
 
 /// A handle to an open connection. Cheap to clone; the connection closes when the last handle and the last
 /// [`PendingResponse`] are dropped.
@@ -93,34 +72,18 @@ struct State {
 }
 
 impl Connection {
-    /// Connects to `address`, given as `host:port`, and negotiates the API versions.
+    /// Connects to `address`, given as `host:port`, negotiates the API versions, and authenticates.
     ///
     /// # Errors
-    /// [`ClientError::Connect`], [`ClientError::ConnectTimedOut`], [`ClientError::Protocol`] if the ApiVersions
-    /// response is invalid, and [`ClientError::Closed`] if the peer disconnects first.
+    /// [`ClientError::Connect`], [`ClientError::ConnectTimedOut`], [`ClientError::Authentication`],
+    /// [`ClientError::Protocol`] if a response is invalid, and [`ClientError::Closed`] if the peer disconnects first.
     pub async fn connect(address: &str, options: ConnectionOptions) -> Result<Self, ClientError> {
-        let after = options.connect_timeout;
-        match time::timeout(after, Self::open(address, options)).await {
-            Ok(opened) => opened,
-            Err(_) => Err(ClientError::ConnectTimedOut { address: address.to_owned(), after }),
+        let opened = Box::pin(handshake::open(address, &options)).await;
+        if let (Err(ClientError::Authentication { cause, .. }), Some(security)) = (&opened, &options.security) {
+            security.report_failure(address, cause);
         }
-    }
-
-    async fn open(address: &str, options: ConnectionOptions) -> Result<Self, ClientError> {
-        let stream = Stream::connect(address).await.map_err(|cause| ClientError::Connect {
-            address: address.to_owned(),
-            kind: cause.kind(),
-            cause: cause.to_string(),
-        })?;
-        let (read, write) = stream.into_split();
-        let frames = FrameReader::new(options.frame_bytes_max);
-        let mut wire = RawConnection { read, write, buffer: bytes::BytesMut::new(), frames };
-        let versions = handshake::negotiate(&mut wire, &options).await.map_err(|error| match error {
-            HandshakeError::Io(cause) => {
-                ClientError::Closed { address: address.to_owned(), cause: CloseCause::Io(cause), sent: false }
-            }
-            HandshakeError::Protocol(cause) => ClientError::Protocol { address: address.to_owned(), cause },
-        })?;
+        let RawConnection { stream, buffer, versions, correlation_next, session_lifetime, .. } = opened?;
+        let ((read, write), frames) = (stream.into_split(), FrameReader::new(options.frame_bytes_max));
         let shared = Arc::new(Shared {
             address: address.to_owned(),
             options,
@@ -128,18 +91,22 @@ impl Connection {
             state: Lock::new(
                 RANK,
                 State {
-                    outgoing: SendQueue::new(wire.write),
+                    outgoing: SendQueue::new(write),
                     waiting: BTreeMap::new(),
                     abandoned: BTreeMap::new(),
-                    correlation_next: 2,
+                    correlation_next: correlation_next.max(2),
                     closed: None,
                 },
             ),
             closing: Notify::new(),
             received_bytes: AtomicUsize::new(0),
         });
-        task::spawn(read_responses(shared.clone(), wire.read, wire.buffer, wire.frames));
-        Ok(Self { handle: Arc::new(Handle { shared }) })
+        task::spawn(read_responses(shared.clone(), read, buffer, frames));
+        let connection = Self { handle: Arc::new(Handle { shared }) };
+        if let Some(lifetime) = session_lifetime {
+            task::spawn(sasl::renew_sessions(Arc::downgrade(&connection.handle), connection.closed(), lifetime));
+        }
+        Ok(connection)
     }
 
     /// Returns the peer's address as it was passed to [`Connection::connect`].
@@ -405,6 +372,9 @@ impl Shared {
             return Ok(correlation_id);
         }
         match injected_delay(HoldPoint::Outbound, || Some(R::KEY)) {
+            None if [api::SASL_HANDSHAKE.0, api::SASL_AUTHENTICATE.0].contains(&R::KEY) => {
+                state.outgoing.push_past_held(frame);
+            }
             None => state.outgoing.push(frame),
             Some(delay) => drop(task::spawn(self.clone().queue_later(frame, delay))),
         }

@@ -171,7 +171,7 @@ pub enum ConsumerError {
     /// Server-side pattern subscription requires `group.protocol=consumer` (KIP-848).
     #[error("server-side pattern subscription requires group.protocol=consumer")]
     RemotePatternUnsupported,
-    /// The client has been closed.
+    /// The client has been closed, or cannot authenticate.
     #[error(transparent)]
     Client(#[from] ClientError),
 }
@@ -322,7 +322,8 @@ impl Consumer {
     /// Auto-commit treats the records of a poll as processed once the next poll starts.
     ///
     /// # Errors
-    /// [`ConsumerError`] for one partition (the next poll continues with the others), or a [`GroupError`].
+    /// [`ConsumerError`] for one partition (the next poll continues with the others), a [`GroupError`], or
+    /// [`ClientError::Authentication`].
     pub async fn poll(&self, timeout: Duration) -> Result<Vec<ConsumerRecord>, ConsumerError> {
         let shared = &self.shared;
         let deadline = time::now() + timeout;
@@ -342,6 +343,9 @@ impl Consumer {
                 // Prefetch the drained partitions while the caller processes the records.
                 fetcher::send_requests(shared);
                 return Ok(records);
+            }
+            if let Some(error) = shared.cluster.authentication_error() {
+                return Err(error.into());
             }
             if time::now() >= deadline {
                 return Ok(records);

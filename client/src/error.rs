@@ -27,6 +27,16 @@ pub enum ClientError {
         /// The timeout that expired.
         after: Duration,
     },
+    /// The TLS handshake or the SASL authentication failed, or no OAuth token could be obtained.
+    #[error("cannot authenticate to {address}: {cause}")]
+    Authentication {
+        /// The peer's address, as `host:port`.
+        address: String,
+        /// The peer's error message, or the client's reason for distrusting the peer.
+        cause: String,
+        /// Whether the OAuth provider gave no token, so that the peer has checked no credentials.
+        has_no_token: bool,
+    },
     /// The connection closed before the response arrived.
     #[error("the connection to {address} closed: {cause}")]
     Closed {
@@ -157,7 +167,9 @@ impl ClientError {
             | Self::UnknownTopic { .. }
             | Self::NoBroker { .. } => true,
             Self::Broker { code, .. } => code.is_retriable(),
-            Self::Encode { .. } | Self::UnsupportedVersion { .. } | Self::Stopped => false,
+            Self::Authentication { .. } | Self::Encode { .. } | Self::UnsupportedVersion { .. } | Self::Stopped => {
+                false
+            }
         }
     }
 
@@ -166,6 +178,7 @@ impl ClientError {
         match self {
             Self::Connect { .. }
             | Self::ConnectTimedOut { .. }
+            | Self::Authentication { .. }
             | Self::Encode { .. }
             | Self::UnsupportedVersion { .. }
             | Self::NoLeader { .. }

@@ -21,7 +21,7 @@ mod wire;
 
 pub use admin::Admin;
 pub use cluster::{Cluster, ClusterOptions};
-pub use connection::{Connection, ConnectionOptions, PendingResponse, PendingWrite};
+pub use connection::{BrokerIdentity, Connection, ConnectionOptions, PendingResponse, PendingWrite};
 pub use consumer::{
     Assignor, ClassicProtocol, CommitError, Consumer, ConsumerError, ConsumerGroupMetadata, ConsumerOptions,
     ConsumerProtocol, ConsumerRecord, GroupError, GroupOptions, GroupProtocol, InstanceId, InstanceIdError,

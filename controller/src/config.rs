@@ -1,7 +1,7 @@
 //! The static configuration of a controller, read at startup.
 
 use crate::raft::QuorumOptions;
-use metadata::config::Properties;
+use metadata::{config::Properties, record::Record};
 use protocol::ids::BrokerId;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -23,6 +23,10 @@ pub struct ControllerConfig {
     pub bind: String,
     /// The name of the controller listener.
     pub listener: String,
+    /// The name and the `host:port` of each further listener in `controller.listener.names`.
+    pub other_listeners: Vec<(String, String)>,
+    /// The records with which this controller starts a new cluster: the users of `storage format --add-scram`.
+    pub bootstrap_records: Vec<Record>,
     /// `controller.quorum.voters`: the `host:port` of every controller, including this node.
     pub voters: BTreeMap<BrokerId, String>,
     /// This node's static configuration.
@@ -75,6 +79,8 @@ impl ControllerConfig {
             cluster_id: cluster_id.into(),
             bind: bind.into(),
             listener: properties.list("controller.listener.names").first().copied().unwrap_or("CONTROLLER").to_owned(),
+            other_listeners: Vec::new(),
+            bootstrap_records: Vec::new(),
             voters,
             broker_session_timeout: millis("broker.session.timeout.ms"),
             inter_broker_listener: inter_broker_listener.unwrap_or_default(),

@@ -16,6 +16,7 @@
 //!   a timer          control.sessions_mut().tick(now)          -> effects: probe, fence
 //! ```
 
+mod acls;
 mod alter_configs;
 mod brokers;
 mod configs;
@@ -26,10 +27,12 @@ pub(crate) mod operations;
 mod partitions;
 mod placement;
 mod producer_ids;
+mod quotas;
 mod recoveries;
 mod sessions;
 mod slices;
 mod topics;
+mod users;
 
 pub use partitions::is_unclean_election;
 pub use sessions::{BrokerSessions, ProbeResult, SessionEffect};
@@ -40,6 +43,7 @@ use metadata::image::Image;
 use metadata::record::Record;
 use operations::Operation;
 use protocol::ids::{MonotonicMillis, TermId};
+use protocol::security::ClusterSecret;
 use recoveries::RecoveryTracker;
 use std::sync::Arc;
 
@@ -72,6 +76,10 @@ pub struct ControllerState {
     sessions: BrokerSessions,
     recoveries: RecoveryTracker,
     term_id: Option<TermId>,
+    /// Becomes the cluster secret, unless the cluster has one.
+    secret: Option<ClusterSecret>,
+    /// The users that a new cluster starts with.
+    bootstrap_records: Vec<Record>,
 }
 
 #[instrumentation::mutate]
@@ -79,12 +87,24 @@ impl ControllerState {
     /// Creates an inactive controller without broker sessions.
     pub fn new(config: ControllerStateConfig) -> Self {
         let sessions = BrokerSessions::new(config.session_timeout_ms);
-        Self { config, sessions, recoveries: RecoveryTracker::default(), term_id: None }
+        Self {
+            config,
+            sessions,
+            recoveries: RecoveryTracker::default(),
+            term_id: None,
+            secret: None,
+            bootstrap_records: Vec::new(),
+        }
     }
 
     /// Sets the random id of the term that this controller now leads. The `Bootstrap` operation records it.
     pub fn begin_term(&mut self, term_id: TermId) {
         self.term_id = Some(term_id);
+    }
+
+    /// Sets the random bytes for a cluster without a secret, and the records that follow the features in a new cluster.
+    pub fn with_bootstrap(self, secret: ClusterSecret, bootstrap_records: Vec<Record>) -> Self {
+        Self { secret: Some(secret), bootstrap_records, ..self }
     }
 
     /// Returns the broker sessions.

@@ -22,15 +22,16 @@ pub use raft::{Leadership, LogOpenError, QuorumOptions, RaftStartError};
 use control::{ControllerState, ControllerStateConfig};
 use futures_util::future::BoxFuture;
 use metadata::image::{Image, supported_metadata_versions};
-use protocol::ids::BrokerId;
+use protocol::{ids::BrokerId, security::ClusterSecret};
 use raft::{QuorumConfig, Raft};
-use requests::authorizer::Authorizer;
+use requests::{authorizer::Authorizer, node_security::NodeSecurity, quotas::QuotaManager};
 use runtime::{
     disk::{DirectoryLock, Disk},
     net::Listener,
     sync::{Shutdown, ShutdownTrigger, shutdown},
     task::{self, JoinHandle},
 };
+use security::{ListenerSecurity, SecurityConfigError};
 use server::{ActiveController, BrokerProber, ConnectionLimits, ControllerApis, ControllerHandle};
 use std::{io, net::SocketAddr, sync::Arc};
 use thiserror::Error;
@@ -59,6 +60,9 @@ pub enum ControllerError {
         #[source]
         cause: io::Error,
     },
+    /// The configuration of TLS or SASL cannot be used.
+    #[error(transparent)]
+    Security(#[from] SecurityConfigError),
     /// Raft cannot start from the state on disk.
     #[error(transparent)]
     Raft(#[from] RaftStartError),
@@ -82,10 +86,7 @@ impl Controller {
     /// # Errors
     /// [`ControllerError`].
     pub async fn start(config: ControllerConfig, disk: Disk) -> Result<Self, ControllerError> {
-        let address = config.bind.clone();
-        let listener = Listener::bind(&address).await;
-        let listener = listener.map_err(|cause| ControllerError::Bind { address, cause })?;
-        Self::start_on(listener, config, disk).await
+        Self::start_on(bind(&config.bind).await?, config, disk).await
     }
 
     /// Like [`Controller::start`], but uses an existing listener and ignores `bind`. With ephemeral ports, bind all
@@ -108,26 +109,24 @@ impl Controller {
             return Err(ControllerError::NotAVoter(node_id));
         }
         let lock = lock(&disk)?;
-        let (cluster_id, voters) = (config.cluster_id.clone(), config.voters.clone());
+        let (address, mut security) = (listener.local_address(), NodeSecurity::new(config.properties.clone()));
+        let listeners = secure_listeners(listener, &config, &mut security).await?;
         let quorum = QuorumConfig {
             node_id,
-            cluster_id,
-            voters,
+            cluster_id: config.cluster_id.clone(),
+            voters: config.voters.clone(),
             metadata_versions: supported_metadata_versions(&config.properties),
+            security: security.add_controller_login()?,
         };
         let raft = Raft::start(&disk, quorum.clone(), config.quorum.clone()).await?;
         let (stop_event_loop, event_loop) = shutdown();
         let (stop_serving, serving) = shutdown();
         let stop_serving = Arc::new(stop_serving);
         let (decisions, commands) = ControllerHandle::channel();
-        let prober = Arc::new(BrokerProber::new(&config));
+        let prober = Arc::new(BrokerProber::new(&config, &mut security));
         let active_controller = ActiveController {
             raft: raft.clone(),
-            control: ControllerState::new(ControllerStateConfig {
-                cluster_id: config.cluster_id.clone(),
-                properties: config.properties.clone(),
-                session_timeout_ms: config.broker_session_timeout.as_millis() as u64,
-            }),
+            control: new_state(&config),
             commands,
             handle: decisions.clone(),
             prober: prober.clone(),
@@ -141,17 +140,21 @@ impl Controller {
             raft: raft.clone(),
             controller: decisions.clone(),
             authorizer: Arc::new(Authorizer::new(&config.properties)),
+            quotas: QuotaManager::new(&config.properties),
             request_timeout: config.request_timeout,
             properties: config.properties.clone(),
         });
         let limits = ConnectionLimits { frame_bytes_max: config.frame_bytes_max, idle_max: config.idle_max };
-        let address = listener.local_address();
         tracing::info!(%node_id, %address, "controller started");
-        let serve = server::serve(listener, handlers, decisions, limits, serving.clone());
-        let serving =
-            vec![task::spawn_critical(serve), spawn_vital(&raft, run_background_tasks(raft.clone(), prober, serving))];
+        let serve = |listener| server::serve(listener, handlers.clone(), decisions.clone(), limits, serving.clone());
+        let mut tasks: Vec<_> = listeners.into_iter().map(|listener| task::spawn_critical(serve(listener))).collect();
+        if security.needs_refresh() {
+            let applied = raft.applied().clone();
+            tasks.push(task::spawn_critical(Arc::new(security).run(move || applied.image(), serving.clone())));
+        }
+        tasks.push(spawn_vital(&raft, run_background_tasks(raft.clone(), prober, serving)));
         let event_loop = spawn_vital(&raft, run_event_loop(active_controller, stop_serving.clone()));
-        Ok(Self { node_id, address, raft, stop_event_loop, stop_serving, event_loop, serving, _lock: lock })
+        Ok(Self { node_id, address, raft, stop_event_loop, stop_serving, event_loop, serving: tasks, _lock: lock })
     }
 
     /// Returns the listener's local address.
@@ -214,6 +217,34 @@ impl Controller {
         }
         tracing::info!(node_id = %self.node_id, "controller stopped");
     }
+}
+
+async fn bind(address: &str) -> Result<Listener, ControllerError> {
+    Listener::bind(address).await.map_err(|cause| ControllerError::Bind { address: address.to_owned(), cause })
+}
+
+/// Binds the listeners after the `first`, and loads the TLS and SASL configuration of all.
+async fn secure_listeners(
+    first: Listener,
+    config: &ControllerConfig,
+    security: &mut NodeSecurity,
+) -> Result<Vec<(Listener, Arc<ListenerSecurity>)>, ControllerError> {
+    let mut listeners = vec![(first, security.add_listener(&config.listener)?)];
+    for (name, address) in &config.other_listeners {
+        listeners.push((bind(address).await?, security.add_listener(name)?));
+    }
+    Ok(listeners)
+}
+
+fn new_state(config: &ControllerConfig) -> ControllerState {
+    let mut secret = ClusterSecret([0; 32]);
+    runtime::rand::fill(&mut secret.0);
+    let state = ControllerState::new(ControllerStateConfig {
+        cluster_id: config.cluster_id.clone(),
+        properties: config.properties.clone(),
+        session_timeout_ms: config.broker_session_timeout.as_millis() as u64,
+    });
+    state.with_bootstrap(secret, config.bootstrap_records.clone())
 }
 
 /// Locks the metadata log directory for this process.

@@ -114,6 +114,8 @@ pub struct QuorumConfig {
     pub voters: BTreeMap<BrokerId, String>,
     /// The range of `metadata.version` levels that this node supports.
     pub metadata_versions: FeatureRange,
+    /// TLS and SASL for connections to the other voters; `None` for `PLAINTEXT`.
+    pub security: Option<Arc<security::ClientSecurity>>,
 }
 
 impl QuorumConfig {
@@ -282,6 +284,7 @@ impl Raft {
             node_id: quorum.node_id,
             cluster_id: quorum.cluster_id.clone(),
             peer_timeout: options.election_timeout_max,
+            security: quorum.security.clone(),
         };
         let peers = Peers::new(peers, &quorum.voters, &voter);
         let config = Config { enable_elect: voter.is_voting(), ..config(&quorum, &options) };

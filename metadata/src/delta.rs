@@ -4,7 +4,7 @@
 //! unknown topic, a stale broker epoch) indicates a bug in the controller or in the metadata log. Continuing would make
 //! this node diverge from the others, so such a record panics, in release builds too.
 
-use crate::image::{BrokerImage, Image, PartitionImage, TopicImage, changed_keys};
+use crate::image::{BrokerImage, Image, PartitionImage, SecurityImage, TopicImage, changed_keys};
 use crate::record::{ConfigResource, Record};
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, MetadataOffset, PartitionIndex, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -159,16 +159,23 @@ pub fn apply(image: &mut Image, offset: MetadataOffset, record: &Record) {
         Record::LeaderChange { term_id } => Arc::make_mut(&mut image.terms).push(offset, *term_id),
         Record::LeaderEpochBump { topic_id, partition, leader_epoch } => {
             let state = bump_partition_epoch(image, *topic_id, *partition, record);
-            assert!(
-                *leader_epoch > state.leader_epoch,
-                "leader epoch must increase from {}, got {leader_epoch}",
-                state.leader_epoch
-            );
-            state.leader_epoch = *leader_epoch;
+            let before = std::mem::replace(&mut state.leader_epoch, *leader_epoch);
+            assert!(*leader_epoch > before, "leader epoch must increase from {before}, got {leader_epoch}");
         }
+        Record::ClusterSecret { secret } => security(image).cluster_secret = Some(*secret),
+        Record::AccessControlEntry { acl } => security(image).acls.insert(acl.clone()),
+        Record::RemoveAccessControlEntry { acl } => security(image).acls.remove(acl),
+        Record::UserScramCredential { user, mechanism, credential } => {
+            security(image).set_credential((user, *mechanism), credential.clone(), offset);
+        }
+        Record::ClientQuota { entity, kind, value } => security(image).set_quota(entity, *kind, *value),
         Record::NoOp => {}
     }
     image.offset = offset.next();
+}
+
+fn security(image: &mut Image) -> &mut SecurityImage {
+    Arc::make_mut(&mut image.security)
 }
 
 /// Returns the broker registration that a record refers to, and asserts that the broker epoch matches.

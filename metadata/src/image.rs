@@ -4,22 +4,26 @@
 //! unchanged data. Only [`crate::delta`] modifies it. Each controller, each broker and the simulator's ledger holds an
 //! image, and images at the same offset are equal.
 
+mod acls;
 mod brokers;
 mod configs;
 mod features;
 mod history;
 mod producer_ids;
+mod security;
 mod snapshot;
 mod topics;
 
-pub use brokers::BrokerImage;
+pub use acls::{AclImage, PatternAcls};
+pub use brokers::{BrokerImage, SOLE_LISTENER};
 pub use configs::ConfigsImage;
 pub use features::{
-    FeaturesImage, METADATA_VERSION, METADATA_VERSION_RANGE, UnsupportedMetadataVersion, supported_features,
-    supported_metadata_versions,
+    FeaturesImage, METADATA_VERSION, METADATA_VERSION_RANGE, SECURITY_SINCE, UnsupportedMetadataVersion,
+    supported_features, supported_metadata_versions,
 };
 pub use history::MetadataHistory;
 pub use producer_ids::ProducerIdsImage;
+pub use security::{SecurityImage, StoredCredential};
 pub use snapshot::SnapshotError;
 pub use topics::{PartitionImage, TopicImage, TopicsImage};
 
@@ -40,6 +44,8 @@ pub struct Image {
     pub features: FeaturesImage,
     /// The state of producer id allocation.
     pub producer_ids: ProducerIdsImage,
+    /// ACLs, SCRAM users, client quotas and the cluster secret. Images share it until one of them changes.
+    pub security: Arc<SecurityImage>,
 }
 
 impl Image {

@@ -14,45 +14,15 @@ use protocol::ids::{
     BrokerEpoch, BrokerId, DirectoryId, IncarnationId, LeaderEpoch, PartitionEpoch, PartitionIndex, ProducerId, TermId,
     TopicId,
 };
+use protocol::{
+    acl::AclBinding,
+    quota::{QuotaEntity, QuotaKind, QuotaValue},
+    security::{ClusterSecret, ScramCredential, ScramMechanism},
+};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
-/// The security protocol of a listener. The ids are Kafka's (`SecurityProtocol.java`).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum SecurityProtocol {
-    /// Neither encrypted nor authenticated.
-    #[default]
-    Plaintext,
-    /// TLS.
-    Ssl,
-    /// Authenticated by SASL, not encrypted.
-    SaslPlaintext,
-    /// SASL over TLS.
-    SaslSsl,
-}
-
-impl SecurityProtocol {
-    /// Returns the id used on the wire.
-    pub fn code(self) -> i16 {
-        match self {
-            Self::Plaintext => 0,
-            Self::Ssl => 1,
-            Self::SaslPlaintext => 2,
-            Self::SaslSsl => 3,
-        }
-    }
-
-    /// Converts a wire id. Returns `None` for an id that Kafka does not define.
-    pub fn from_code(code: i16) -> Option<Self> {
-        match code {
-            0 => Some(Self::Plaintext),
-            1 => Some(Self::Ssl),
-            2 => Some(Self::SaslPlaintext),
-            3 => Some(Self::SaslSsl),
-            _ => None,
-        }
-    }
-}
+pub use protocol::security::SecurityProtocol;
 
 /// One of a broker's advertised listeners.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -65,6 +35,14 @@ pub struct Endpoint {
     pub port: u16,
     /// The listener's security protocol.
     pub security_protocol: SecurityProtocol,
+}
+
+impl Endpoint {
+    /// Returns `host:port`, with an IPv6 address in brackets.
+    pub fn address(&self) -> String {
+        let Self { host, port, .. } = self;
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
 }
 
 /// The inclusive range of levels of one feature that a broker supports (KIP-584).
@@ -431,6 +409,39 @@ records! {
         partition: PartitionIndex,
         /// The new leader epoch, which is higher than the current one.
         leader_epoch: LeaderEpoch,
+    }
+    /// The cluster secret was created. This happens once, when the level that supports it is finalized.
+    23 / 0 since 31 ClusterSecret {
+        /// The key with which brokers authenticate to each other.
+        secret: ClusterSecret,
+    }
+    /// An ACL was created.
+    24 / 0 since 31 AccessControlEntry {
+        /// The new ACL, which did not exist.
+        acl: AclBinding,
+    }
+    /// An ACL was deleted.
+    25 / 0 since 31 RemoveAccessControlEntry {
+        /// The ACL that existed.
+        acl: AclBinding,
+    }
+    /// A user's SCRAM credential was set or deleted (KIP-554).
+    26 / 0 since 31 UserScramCredential {
+        /// The user name, without `User:`.
+        user: String,
+        /// A user has at most one credential for each mechanism.
+        mechanism: ScramMechanism,
+        /// The new credential; `None` deletes it.
+        credential: Option<ScramCredential>,
+    }
+    /// A client quota was set or deleted (KIP-546).
+    27 / 0 since 31 ClientQuota {
+        /// The clients that the quota applies to.
+        entity: QuotaEntity,
+        /// What the quota limits.
+        kind: QuotaKind,
+        /// The new limit; `None` deletes the quota.
+        value: Option<QuotaValue>,
     }
 }
 

@@ -4,8 +4,8 @@
 //! A request with an unlisted key or version closes the connection, as in Kafka. Controller and inter-broker APIs are
 //! not exposed to clients. A minimum version is never raised, because old clients depend on it.
 //!
-//! Clients, brokers and controllers have separate listeners, and an API exists only on the [`Plane`]s that the table
-//! lists for it. gregor's internal RPCs use Kafka's framing with keys from 20,000, and are negotiated with ApiVersions.
+//! Each connection is on one [`Plane`], and an API exists only on the planes that the table lists for it.
+//! gregor's internal RPCs use Kafka's framing with keys from 20,000, and are negotiated with ApiVersions.
 
 use crate::error_code::ErrorCode;
 use crate::guard::MessageLimits;
@@ -24,12 +24,12 @@ impl fmt::Display for ApiKey {
     }
 }
 
-/// The type of a listener, which determines the APIs that it serves.
+/// The type of a connection, which determines the APIs that it may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Plane {
-    /// The listener for producers, consumers and admin clients.
+    /// Producers, consumers and admin clients, on any listener of a broker.
     Client,
-    /// The listener for replication by followers and for liveness probes by controllers.
+    /// Other brokers, and the liveness probes of controllers, on the inter-broker listener.
     InterBroker,
     /// The controller's listener for brokers and other controllers.
     Controller,
@@ -167,6 +167,7 @@ api_table! {
     SYNC_GROUP = 14 SyncGroupRequest 0..=5 CLIENT, broker sync_group;
     DESCRIBE_GROUPS = 15 DescribeGroupsRequest 0..=6 CLIENT, broker describe_groups;
     LIST_GROUPS = 16 ListGroupsRequest 0..=5 CLIENT, broker list_groups;
+    SASL_HANDSHAKE = 17 SaslHandshakeRequest 0..=1 EVERYWHERE, broker sasl_handshake, controller sasl_handshake;
     API_VERSIONS = 18 ApiVersionsRequest 0..=4 EVERYWHERE, broker api_versions, controller api_versions;
     CREATE_TOPICS = 19 CreateTopicsRequest 2..=7 CLIENT, forwarded create_topics;
     DELETE_TOPICS = 20 DeleteTopicsRequest 1..=6 CLIENT, forwarded delete_topics;
@@ -179,12 +180,14 @@ api_table! {
     WRITE_TXN_MARKERS = 27 WriteTxnMarkersRequest 1..=1 BROKERS, broker write_txn_markers;
     TXN_OFFSET_COMMIT = 28 TxnOffsetCommitRequest 0..=5 CLIENT, broker txn_offset_commit;
     DESCRIBE_ACLS = 29 DescribeAclsRequest 1..=3 CLIENT, broker describe_acls;
-    CREATE_ACLS = 30 CreateAclsRequest 1..=3 CLIENT, broker create_acls;
-    DELETE_ACLS = 31 DeleteAclsRequest 1..=3 CLIENT, broker delete_acls;
+    CREATE_ACLS = 30 CreateAclsRequest 1..=3 CLIENT, forwarded create_acls;
+    DELETE_ACLS = 31 DeleteAclsRequest 1..=3 CLIENT, forwarded delete_acls;
     DESCRIBE_CONFIGS = 32 DescribeConfigsRequest 1..=4 CLIENT, broker describe_configs;
     ALTER_CONFIGS = 33 AlterConfigsRequest 0..=2 CLIENT, forwarded alter_configs;
     ALTER_REPLICA_LOG_DIRS = 34 AlterReplicaLogDirsRequest 1..=2 CLIENT, broker alter_replica_log_dirs;
     DESCRIBE_LOG_DIRS = 35 DescribeLogDirsRequest 1..=4 CLIENT, broker describe_log_dirs;
+    SASL_AUTHENTICATE = 36 SaslAuthenticateRequest 0..=2 EVERYWHERE,
+        broker sasl_authenticate, controller sasl_authenticate;
     CREATE_PARTITIONS = 37 CreatePartitionsRequest 0..=3 CLIENT, forwarded create_partitions;
     DESCRIBE_DELEGATION_TOKEN = 41 DescribeDelegationTokenRequest 1..=3 CLIENT, broker describe_delegation_token;
     DELETE_GROUPS = 42 DeleteGroupsRequest 0..=2 CLIENT, broker delete_groups;
@@ -196,8 +199,11 @@ api_table! {
         forwarded list_partition_reassignments;
     OFFSET_DELETE = 47 OffsetDeleteRequest 0..=0 CLIENT, broker offset_delete;
     DESCRIBE_CLIENT_QUOTAS = 48 DescribeClientQuotasRequest 0..=1 CLIENT, broker describe_client_quotas;
+    ALTER_CLIENT_QUOTAS = 49 AlterClientQuotasRequest 0..=1 CLIENT, forwarded alter_client_quotas;
     DESCRIBE_USER_SCRAM_CREDENTIALS = 50 DescribeUserScramCredentialsRequest 0..=0 CLIENT,
         broker describe_user_scram_credentials;
+    ALTER_USER_SCRAM_CREDENTIALS = 51 AlterUserScramCredentialsRequest 0..=0 CLIENT,
+        forwarded alter_user_scram_credentials;
     DESCRIBE_QUORUM = 55 DescribeQuorumRequest 0..=2 CLIENT, quorum describe_quorum;
     ALTER_PARTITION = 56 AlterPartitionRequest 2..=3 CONTROLLER, operation alter_partition;
     UPDATE_FEATURES = 57 UpdateFeaturesRequest 0..=2 CLIENT, forwarded update_features;
@@ -220,6 +226,7 @@ api_table! {
     BROKER_PROBE = 20002 BrokerProbeRequest 0..=0 INTER_BROKER, broker broker_probe;
     REPLICA_LOG_INFO = 20003 ReplicaLogInfoRequest 0..=0 CONTROLLER, operation replica_log_info;
     PRODUCER_SNAPSHOT = 20004 ProducerSnapshotRequest 0..=0 INTER_BROKER, broker producer_snapshot;
+    BROKER_AUTHENTICATE = 20005 BrokerAuthenticateRequest 0..=0 INTER_BROKER, broker broker_authenticate;
 }
 
 /// Returns the API with this key, or `None` if no listener serves it.

@@ -13,6 +13,7 @@ use crate::messages::{ByteBuf, ByteBufMut, Decodable, Encodable, HeaderVersion, 
 use anyhow::{Context, bail};
 use bytes::Bytes;
 
+mod broker_authenticate;
 mod clean_shutdown;
 mod envelope;
 mod log_extent;
@@ -21,8 +22,12 @@ mod registration;
 mod transactions;
 mod wire;
 
+pub use broker_authenticate::{BrokerAuthenticateRequest, BrokerAuthenticateResponse, is_node_client_id};
 pub use clean_shutdown::CleanShutdownProof;
-pub use envelope::{deny_envelope, open_envelope};
+pub use envelope::{
+    denies_super_user, deny_super_user, envelope_offset, envelope_throttle_time, open_envelope, require_acls,
+    with_envelope_offset, with_envelope_throttle_time,
+};
 pub use log_extent::{EPOCHS_MAX, LogExtent};
 pub use producer_snapshot::{ProducerSnapshotRequest, ProducerSnapshotResponse};
 pub use registration::{MetadataCheckpoint, MetadataPosition, heartbeat_age, with_heartbeat_age};
@@ -73,7 +78,7 @@ impl RaftMessageType {
 /// API key 20000, controller to controller: one Raft message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftRequest {
-    /// The sender's principal, as `User:name`.
+    /// A name for the sender, as `User:name`. Only older builds authorize it instead of the connection's principal.
     pub principal: String,
     /// The sender's cluster id. A request from another cluster is rejected.
     pub cluster_id: String,
@@ -97,7 +102,7 @@ pub struct RaftResponse {
 /// API key 20001, broker to controller: fetches metadata records starting at an offset. Any controller can serve it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetadataFetchRequest {
-    /// The sender's principal, as `User:name`.
+    /// A name for the sender, as `User:name`. Only older builds authorize it instead of the connection's principal.
     pub principal: String,
     /// The sender's cluster id.
     pub cluster_id: String,
@@ -135,7 +140,7 @@ pub struct MetadataFetchResponse {
 /// controller probes every broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerProbeRequest {
-    /// The sender's principal, as `User:name`.
+    /// A name for the sender, as `User:name`. Only older builds authorize it instead of the connection's principal.
     pub principal: String,
     /// The sender's cluster id.
     pub cluster_id: String,
@@ -161,7 +166,7 @@ pub struct BrokerProbeResponse {
 /// instead polls the brokers with GetReplicaLogInfo.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaLogInfoRequest {
-    /// The sender's principal, as `User:name`.
+    /// A name for the sender, as `User:name`. Only older builds authorize it instead of the connection's principal.
     pub principal: String,
     /// The sender's cluster id.
     pub cluster_id: String,
@@ -255,6 +260,7 @@ internal_call!(MetadataFetchRequest -> MetadataFetchResponse, api::METADATA_FETC
 internal_call!(BrokerProbeRequest -> BrokerProbeResponse, api::BROKER_PROBE, 0);
 internal_call!(ReplicaLogInfoRequest -> ReplicaLogInfoResponse, api::REPLICA_LOG_INFO, 0);
 internal_call!(ProducerSnapshotRequest -> ProducerSnapshotResponse, api::PRODUCER_SNAPSHOT, 0);
+internal_call!(BrokerAuthenticateRequest -> BrokerAuthenticateResponse, api::BROKER_AUTHENTICATE, 0);
 
 impl MessageBody for RaftRequest {
     fn write(&self, buf: &mut impl ByteBufMut) {

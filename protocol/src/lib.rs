@@ -2,6 +2,7 @@
 //!
 //! All functions in this crate are pure. It uses no clock, I/O or tasks, and depends on no other gregor crate.
 
+pub mod acl;
 pub mod api;
 pub mod compression;
 pub mod coordinator;
@@ -13,6 +14,9 @@ pub mod guard;
 pub mod ids;
 pub mod internal;
 pub mod messages;
+pub mod quota;
 pub mod record_batch;
+pub mod security;
+pub mod security_errors;
 pub mod topic_name;
 pub mod transaction;

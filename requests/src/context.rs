@@ -2,11 +2,15 @@
 //!
 //! Nothing here is specific to an API. A node's listener creates the context, and every handler reads it.
 
-use crate::authorizer::{AclOperation, Authorizer, OPERATIONS_UNKNOWN, Principal, Resource};
+use crate::{
+    authorizer::{AclOperation, Authorizer, OPERATIONS_UNKNOWN, Principal, Requester, Resource, Verdict, remedy},
+    quotas::{ClientQuotas, Quota},
+};
 use bytes::Bytes;
 use futures_util::FutureExt;
+use metadata::image::SecurityImage;
 use protocol::{
-    api::{Api, Plane},
+    api::{Api, PRODUCE, Plane},
     error_code::ErrorCode,
     frame::{RequestHead, encode_response},
     messages::{Encodable, HeaderVersion},
@@ -31,7 +35,7 @@ const LOGGED_MAX: usize = 300;
 pub struct ConnectionInfo {
     /// The name of the listener that accepted the connection.
     pub listener: Arc<str>,
-    /// The plane that the listener serves.
+    /// The plane, which determines the APIs that the connection may use.
     pub plane: Plane,
     /// The identity of the client.
     pub principal: Principal,
@@ -41,6 +45,8 @@ pub struct ConnectionInfo {
     pub authorizer: Arc<Authorizer>,
     /// The monotonic time, in milliseconds, before which the connection's requests do not wait for new partitions.
     pub no_wait_before_ms: AtomicU64,
+    /// The monotonic time, in nanoseconds, before which no further request is handled; zero if it was never throttled.
+    muted_until_ns: AtomicU64,
 }
 
 /// The header fields and the connection of one request.
@@ -62,6 +68,10 @@ pub struct RequestContext {
     pub request_bytes: usize,
     /// Whether a denial of this request has been logged. Clones of the context share it.
     pub is_denial_logged: Arc<AtomicBool>,
+    /// The ACLs, users and quotas at the request's arrival. All checks of the request use them.
+    pub security: Arc<SecurityImage>,
+    /// The client's quotas; `None` if the cluster has none, or the sender is a node.
+    pub quotas: Option<Arc<ClientQuotas>>,
 }
 
 /// The action that completes a request: send a response, send nothing, or close the connection.
@@ -97,6 +107,22 @@ pub enum HandlerResult {
 }
 
 impl HandlerResult {
+    /// Charges the time that each poll of the remaining work takes.
+    fn timed(self, quota: &Quota) -> Self {
+        fn timed<T>(mut work: Pin<Box<dyn Future<Output = T> + Send>>, quota: Quota) -> impl Future<Output = T> {
+            std::future::poll_fn(move |context| quota.time(|| work.as_mut().poll(context)))
+        }
+        let quota = quota.clone();
+        match self {
+            Self::Done(response) => Self::Done(response),
+            Self::Delayed(response) => Self::Delayed(Box::pin(timed(response, quota))),
+            Self::Waiting(response) => Self::Waiting(Box::pin(timed(response, quota))),
+            Self::Running(work) => {
+                Self::Running(Box::pin(timed(work, quota.clone()).map(move |next| next.timed(&quota))))
+            }
+        }
+    }
+
     /// Returns `Done` if the response is ready without waiting, as it usually is; otherwise `Running`.
     pub fn done_or_running(response: impl Future<Output = ResponseAction> + Send + 'static) -> Self {
         let mut response = Box::pin(response);
@@ -119,9 +145,23 @@ impl ResponseAction {
 }
 
 impl ConnectionInfo {
-    /// Describes a newly accepted connection. Its principal is anonymous, because listeners do not authenticate.
-    pub fn new(listener: Arc<str>, plane: Plane, peer: SocketAddr, authorizer: Arc<Authorizer>) -> Self {
-        Self { listener, plane, principal: Principal::anonymous(), peer, authorizer, no_wait_before_ms: 0.into() }
+    /// Describes a connection whose peer has authenticated as `principal`.
+    pub fn new(
+        listener: Arc<str>,
+        plane: Plane,
+        peer: SocketAddr,
+        principal: Principal,
+        authorizer: Arc<Authorizer>,
+    ) -> Self {
+        Self { listener, plane, principal, peer, authorizer, no_wait_before_ms: 0.into(), muted_until_ns: 0.into() }
+    }
+
+    /// Returns the end of the connection's throttle time, unless it has passed. Until then the server handles none of
+    /// its requests (KIP-219).
+    #[inline]
+    pub fn muted_until(&self) -> Option<Instant> {
+        let until = self.muted_until_ns.load(Ordering::Relaxed);
+        (until != 0).then(|| Instant::from_nanos(until)).filter(|until| *until > runtime::time::now())
     }
 }
 
@@ -132,6 +172,7 @@ impl RequestContext {
         head: &RequestHead,
         client_id: Option<Arc<str>>,
         deadline: Instant,
+        security: Arc<SecurityImage>,
     ) -> Self {
         Self {
             connection,
@@ -142,25 +183,9 @@ impl RequestContext {
             deadline,
             request_bytes: head.body.len(),
             is_denial_logged: Arc::default(),
+            security,
+            quotas: None,
         }
-    }
-
-    /// Returns this context with the principal that an Envelope or an internal request names in its body.
-    pub fn with_principal(self, principal: Principal) -> Self {
-        let authorizer = self.connection.authorizer.clone();
-        self.with_identity(principal, authorizer)
-    }
-
-    /// Returns this context with an authorizer that allows nothing, for a request that the forwarding broker denies.
-    pub fn without_permissions(self) -> Self {
-        let principal = self.connection.principal.clone();
-        self.with_identity(principal, Arc::default())
-    }
-
-    fn with_identity(self, principal: Principal, authorizer: Arc<Authorizer>) -> Self {
-        let ConnectionInfo { listener, plane, peer, .. } = &*self.connection;
-        let connection = ConnectionInfo::new(listener.clone(), *plane, *peer, authorizer);
-        Self { connection: Arc::new(ConnectionInfo { principal, ..connection }), ..self }
     }
 
     /// Checks that the principal may perform `operation` on `resource`, and logs the request's first denial. A handler
@@ -175,38 +200,44 @@ impl RequestContext {
 
     /// Like [`Self::authorize`], but logs nothing: for filtering a list, or when another permission is also sufficient.
     ///
-    /// The inter-broker listener grants `ClusterAction` to every sender. Followers do not authenticate, so they would
-    /// otherwise need `User:ANONYMOUS` as a super user, and that would admit every client too.
+    /// The inter-broker plane grants `ClusterAction`. Its senders have the cluster secret, which a controller gives
+    /// only to principals with that permission.
     #[inline]
     pub fn is_authorized(&self, operation: AclOperation, resource: Resource<'_>) -> bool {
-        let ConnectionInfo { authorizer, principal, plane, .. } = &*self.connection;
-        authorizer.allows(principal, operation, resource)
-            || (*plane == Plane::InterBroker && operation == AclOperation::ClusterAction)
+        (self.is_from_broker() && operation == AclOperation::ClusterAction)
+            || self.decide(operation, resource).is_allowed()
+    }
+
+    #[inline]
+    fn decide(&self, operation: AclOperation, resource: Resource<'_>) -> Verdict<'_> {
+        let ConnectionInfo { authorizer, principal, peer, .. } = &*self.connection;
+        authorizer.decide(&self.security.acls, Requester { principal, host: Some(peer.ip()) }, operation, resource)
     }
 
     #[cold]
     fn deny(&self, operation: AclOperation, resource: Resource<'_>) -> ErrorCode {
         if !self.is_denial_logged.swap(true, Ordering::Relaxed) {
-            let (principal, resource) = (&self.connection.principal, format!("{resource:?}"));
+            let (principal, name) = (&self.connection.principal, format!("{resource:?}"));
             let client_id = self.client_id.as_deref().unwrap_or_default();
             tracing::info!(
                 principal = format!("{principal:.LOGGED_MAX$}"),
+                host = %self.connection.peer.ip(),
                 ?operation,
-                resource = %format!("{resource:.LOGGED_MAX$}"),
+                resource = %format!("{name:.LOGGED_MAX$}"),
                 api = self.api.name,
                 listener = &*self.connection.listener,
                 client_id = format!("{client_id:.LOGGED_MAX$}"),
+                to_allow = remedy(self.decide(operation, resource), principal, operation, resource),
                 "request denied: authorization failed"
             );
         }
         resource.authorization_error()
     }
 
-    /// Returns whether the sender may act as a follower: it needs the inter-broker listener and `ClusterAction`.
+    /// Returns whether the sender is a broker of this cluster, and may therefore act as a follower or a coordinator.
     #[inline]
     pub fn is_from_broker(&self) -> bool {
         self.connection.plane == Plane::InterBroker
-            && self.is_authorized(AclOperation::ClusterAction, Resource::Cluster)
     }
 
     /// Checks that the principal may create `topic`, with `Create` on the cluster or on the topic (KIP-277).
@@ -230,20 +261,78 @@ impl RequestContext {
             return 0;
         }
         let allowed = resource.operations().iter().filter(|operation| self.is_authorized(**operation, resource));
-        allowed.fold(0, |bits, operation| bits | (1 << *operation as i32))
+        allowed.fold(0, |bits, operation| bits | (1 << operation.code()))
     }
 
-    /// Returns the `throttle_time_ms` of a request that has been handled, and that produced or fetched this many bytes.
-    /// It is always zero, because there are no quotas.
+    /// Runs the request's handler. Charges the request's size and the handler's time to the client's quotas.
     #[inline]
-    pub fn throttle(&self, _bytes: usize) -> i32 {
-        0
+    pub fn metered<E>(&self, handler: impl FnOnce() -> Result<HandlerResult, E>) -> Result<HandlerResult, E> {
+        let Some(quotas) = &self.quotas else { return handler() };
+        if let Some(quota) = quotas.produce.as_ref().filter(|_| self.api.key == PRODUCE) {
+            self.mute(quota.charge(self.request_bytes as f64));
+        }
+        let Some(quota) = &quotas.request else { return handler() };
+        // The handler encodes the response, so its own time can only count towards the next throttle time.
+        self.mute(quota.charge(0.0));
+        quota.time(handler).map(|outcome| outcome.timed(quota))
     }
 
-    /// Like [`Self::throttle`], for a request that neither produces nor fetches records.
+    /// Returns the most bytes of records that a fetch may return, or `None` without a quota. While the quota is
+    /// exceeded this is zero, so that a client gains nothing from a new connection.
+    #[inline]
+    pub fn fetch_allowance(&self) -> Option<usize> {
+        let allowance = |quota: &Quota| if quota.charge(0.0).is_zero() { quota.burst_size() as usize + 1 } else { 0 };
+        self.quotas.as_ref()?.fetch.as_ref().map(allowance)
+    }
+
+    /// Charges fetched bytes to the client's quota, and returns the response's `throttle_time_ms`.
+    #[inline]
+    pub fn charge_fetch(&self, bytes: usize) -> i32 {
+        if let Some(quota) = self.quotas.as_ref().and_then(|quotas| quotas.fetch.as_ref()) {
+            self.mute(quota.charge(bytes as f64));
+        }
+        self.throttle_time_ms()
+    }
+
+    /// Charges partitions that are created or deleted to the client's quota (KIP-599).
+    ///
+    /// # Errors
+    /// `THROTTLING_QUOTA_EXCEEDED` if the quota is already exceeded, from the API version `strict_since`. Older clients
+    /// do not know that error, and are only throttled.
+    pub fn charge_mutations(&self, partitions: usize, strict_since: i16) -> Result<(), ErrorCode> {
+        let Some(quota) = self.quotas.as_ref().and_then(|quotas| quotas.mutation.as_ref()) else { return Ok(()) };
+        if self.api_version < strict_since {
+            self.mute(quota.charge(partitions as f64));
+            return Ok(());
+        }
+        quota.try_charge(partitions as f64).map(drop).map_err(|pause| {
+            self.mute(pause);
+            ErrorCode::ThrottlingQuotaExceeded
+        })
+    }
+
+    /// Takes back the charge for partitions that were not created after all, and shortens the throttle time to match.
+    pub fn refund_mutations(&self, partitions: usize) {
+        let Some(quota) = self.quotas.as_ref().and_then(|quotas| quotas.mutation.as_ref()) else { return };
+        let pause = quota.charge(-(partitions as f64));
+        if self.connection.muted_until_ns.swap(0, Ordering::Relaxed) != 0 {
+            self.mute(pause);
+        }
+    }
+
+    /// Keeps the connection from starting another request for `pause`.
+    pub fn mute(&self, pause: Duration) {
+        if !pause.is_zero() {
+            self.connection.muted_until_ns.fetch_max((runtime::time::now() + pause).as_nanos(), Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the response's `throttle_time_ms`: the time for which the connection stays muted.
     #[inline]
     pub fn throttle_time_ms(&self) -> i32 {
-        self.throttle(0)
+        let remaining =
+            |until: Instant| until.as_nanos().saturating_sub(runtime::time::now().as_nanos()).div_ceil(1_000_000);
+        self.connection.muted_until().map_or(0, |until| i32::try_from(remaining(until)).unwrap_or(i32::MAX))
     }
 
     /// Returns the instant `timeout_ms` from now, capped at the request's deadline.

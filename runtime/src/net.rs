@@ -1,16 +1,30 @@
 //! TCP streams over real sockets or the simulated network.
 //!
 //! A read appends the received bytes to a buffer. The only write operation is [`WriteHalf::send`], which takes a whole
-//! frame as a list of slices and sends file ranges with zero-copy where the platform supports it. Streams are enums, so
-//! that a TLS variant can be added.
+//! frame as a list of slices and sends file ranges with zero-copy where the platform supports it. A real stream can
+//! switch to TLS; the simulated network has none.
 
 mod real;
+mod tls;
 
 use crate::disk::FileSlice;
 #[cfg(madsim)]
 use crate::simulation::net as simulated;
 use bytes::{Bytes, BytesMut};
-use std::{fmt, io, net::SocketAddr};
+use rustls::{ClientConfig, ServerConfig, pki_types::CertificateDer};
+use std::{fmt, io, net::SocketAddr, sync::Arc};
+
+/// Like `either!`, for the halves of a stream, which also have a TLS variant.
+macro_rules! by_transport {
+    ($value:expr, $kind:ident, $half:ident => real: $real:expr, tls: $tls:expr, simulated: $simulated:expr) => {
+        match $value {
+            $kind::Real($half) => $real,
+            $kind::Tls($half) => $tls,
+            #[cfg(madsim)]
+            $kind::Simulated($half) => $simulated,
+        }
+    };
+}
 
 /// A part of the body of an outgoing frame.
 #[derive(Clone, Debug)]
@@ -71,6 +85,7 @@ pub struct ReadHalf(Reading);
 
 enum Reading {
     Real(real::RealReadHalf),
+    Tls(tls::TlsReadHalf),
     #[cfg(madsim)]
     Simulated(simulated::SimReadHalf),
 }
@@ -80,6 +95,7 @@ pub struct WriteHalf(Writing);
 
 enum Writing {
     Real(real::RealWriteHalf),
+    Tls(tls::TlsWriteHalf),
     #[cfg(madsim)]
     Simulated(simulated::SimWriteHalf),
 }
@@ -140,6 +156,32 @@ impl Stream {
         Self { read: ReadHalf(Reading::Simulated(read)), write: WriteHalf(Writing::Simulated(write)) }
     }
 
+    /// Completes the server side of a TLS handshake. Returns the encrypted stream, and the client's certificate if it
+    /// sent one. The caller limits the time.
+    ///
+    /// # Errors
+    /// `InvalidData` if the handshake fails, `Unsupported` unless the stream is a plain, real one, or a socket error.
+    pub async fn accept_tls(self, config: Arc<ServerConfig>) -> io::Result<(Self, Option<CertificateDer<'static>>)> {
+        let (read, write, certificate) = Box::pin(tls::accept(self.into_real()?, config)).await?;
+        Ok((Self { read: ReadHalf(Reading::Tls(read)), write: WriteHalf(Writing::Tls(write)) }, certificate))
+    }
+
+    /// Completes the client side of a TLS handshake with `host`, a name or an IP address. The caller limits the time.
+    ///
+    /// # Errors
+    /// See [`Self::accept_tls`].
+    pub async fn connect_tls(self, config: Arc<ClientConfig>, host: &str) -> io::Result<Self> {
+        let (read, write) = Box::pin(tls::connect(self.into_real()?, config, host)).await?;
+        Ok(Self { read: ReadHalf(Reading::Tls(read)), write: WriteHalf(Writing::Tls(write)) })
+    }
+
+    fn into_real(self) -> io::Result<(real::RealReadHalf, real::RealWriteHalf)> {
+        match (self.read.0, self.write.0) {
+            (Reading::Real(read), Writing::Real(write)) => Ok((read, write)),
+            _ => Err(io::Error::new(io::ErrorKind::Unsupported, "TLS needs a plain connection on a real network")),
+        }
+    }
+
     /// Splits the stream into halves that separate tasks can own.
     pub fn into_split(self) -> (ReadHalf, WriteHalf) {
         (self.read, self.write)
@@ -148,7 +190,8 @@ impl Stream {
     /// Returns whether the process was close to its open file limit when this connection was established. Always
     /// `false` in a simulation.
     pub fn uses_reserved_descriptor(&self) -> bool {
-        either!(&self.read.0, Reading, half => half.uses_reserved_descriptor(), _ => false)
+        by_transport!(&self.read.0, Reading, _half =>
+            real: _half.uses_reserved_descriptor(), tls: crate::descriptors::is_reserved(_half.socket()), simulated: false)
     }
 
     /// Appends received bytes to the buffer and returns their count; 0 means end of stream.
@@ -214,7 +257,10 @@ impl ReadHalf {
         wanted: Option<std::num::NonZero<usize>>,
         is_low_priority: impl Fn() -> bool,
     ) -> io::Result<usize> {
-        either!(&mut self.0, Reading, half => half.read(buffer, wanted, is_low_priority).await, half => half.read(buffer).await)
+        by_transport!(&mut self.0, Reading, half =>
+            real: half.read(buffer, wanted, is_low_priority).await,
+            tls: half.read(buffer, wanted, is_low_priority).await,
+            simulated: half.read(buffer).await)
     }
 
     /// Returns the remote address.
@@ -222,7 +268,8 @@ impl ReadHalf {
     /// # Errors
     /// Fails if the connection is already closed.
     pub fn peer_address(&self) -> io::Result<SocketAddr> {
-        either!(&self.0, Reading, half => half.peer_address(), half => half.peer_address())
+        by_transport!(&self.0, Reading, half =>
+            real: half.peer_address(), tls: half.socket().peer_addr(), simulated: half.peer_address())
     }
 
     /// Returns the local address.
@@ -230,7 +277,8 @@ impl ReadHalf {
     /// # Errors
     /// Fails if the connection is already closed.
     pub fn local_address(&self) -> io::Result<SocketAddr> {
-        either!(&self.0, Reading, half => half.local_address(), half => half.local_address())
+        by_transport!(&self.0, Reading, half =>
+            real: half.local_address(), tls: half.socket().local_addr(), simulated: half.local_address())
     }
 }
 
@@ -243,7 +291,10 @@ impl WriteHalf {
     /// slice. After an error or a cancellation the connection must be dropped, because a partial frame may have been
     /// sent.
     pub async fn send(&mut self, header: &[u8], body: &[BodySlice]) -> io::Result<()> {
-        either!(&mut self.0, Writing, half => half.send(header, body).await, half => half.send(header, body).await)
+        by_transport!(&mut self.0, Writing, half =>
+            real: half.send(header, body).await,
+            tls: half.send(header, body).await,
+            simulated: half.send(header, body).await)
     }
 
     /// Sends a FIN after all pending data. The read direction stays open.
@@ -251,7 +302,8 @@ impl WriteHalf {
     /// # Errors
     /// Fails if the connection is already closed.
     pub async fn shutdown(&mut self) -> io::Result<()> {
-        either!(&mut self.0, Writing, half => half.shutdown(), half => half.shutdown())
+        by_transport!(&mut self.0, Writing, half =>
+            real: half.shutdown(), tls: half.shutdown(), simulated: half.shutdown())
     }
 }
 
@@ -263,7 +315,8 @@ impl fmt::Debug for ReadHalf {
 
 impl fmt::Debug for WriteHalf {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let peer = either!(&self.0, Writing, half => half.peer_address(), half => half.peer_address());
+        let peer = by_transport!(&self.0, Writing, half =>
+            real: half.peer_address(), tls: half.peer_address(), simulated: half.peer_address());
         f.debug_tuple("WriteHalf").field(&peer.ok()).finish()
     }
 }

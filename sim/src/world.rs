@@ -454,8 +454,8 @@ impl SimCluster {
             node_id: BrokerId(id),
             cluster_id: cluster_id(),
             rack: None,
-            client_listener: listener("PLAINTEXT", CLIENT_PORT),
-            inter_broker_listener: listener(INTER_BROKER, INTER_BROKER_PORT),
+            listeners: vec![listener("PLAINTEXT", CLIENT_PORT), listener(INTER_BROKER, INTER_BROKER_PORT)],
+            inter_broker_listener: INTER_BROKER.to_owned(),
             controllers: self.controllers(),
             properties: Arc::clone(&self.properties[&id]),
         }

@@ -8,6 +8,10 @@ use groups::{
 };
 use metadata::image::Image;
 use protocol::ids::{MetadataOffset, TopicId};
+use requests::{
+    authorizer::{AclOperation, Resource},
+    context::RequestContext,
+};
 use std::{
     collections::BTreeSet,
     sync::{Arc, OnceLock},
@@ -20,12 +24,20 @@ use std::{
 pub struct ClusterTopics<'a> {
     current: &'a CurrentImage,
     pinned: OnceLock<Arc<Image>>,
+    /// The request that may cause a regex to be resolved.
+    request: Option<&'a RequestContext>,
 }
 
 impl<'a> ClusterTopics<'a> {
     /// Creates a view for a single operation.
     pub(super) fn new(current: &'a CurrentImage) -> Self {
-        Self { current, pinned: OnceLock::new() }
+        Self { current, pinned: OnceLock::new(), request: None }
+    }
+
+    /// Makes a regex match only the topics that the sender of `request` may describe. As in Kafka, the member whose
+    /// request resolves a regex decides that for the whole group.
+    pub fn described_by(self, request: &'a RequestContext) -> Self {
+        Self { request: Some(request), ..self }
     }
 
     fn image(&self) -> &Image {
@@ -47,7 +59,9 @@ impl Topics for ClusterTopics<'_> {
     fn matching(&self, regex: &str) -> Result<BTreeSet<TopicName>, InvalidRegex> {
         let (mut compiled, mut matching) = (topic_regex::compile(regex)?, BTreeSet::new());
         for topic in self.image().topics() {
-            if compiled.is_match(&topic.name)? {
+            let may_describe =
+                |request: &RequestContext| request.is_authorized(AclOperation::Describe, Resource::Topic(&topic.name));
+            if self.request.is_none_or(may_describe) && compiled.is_match(&topic.name)? {
                 matching.insert(TopicName::from(&*topic.name));
             }
         }

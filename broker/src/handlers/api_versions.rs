@@ -6,24 +6,33 @@ use super::{
 };
 use metadata::image::supported_features;
 use protocol::{
-    api::{FinalizedFeatures, api_versions_response, validate_client_software},
+    api::{FinalizedFeatures, Plane, api_versions_response, validate_client_software},
     messages::{ApiVersionsRequest, ApiVersionsResponse},
 };
 use std::sync::Arc;
 
-/// Responds immediately. An invalid client software name or version gets `INVALID_REQUEST`. The finalized features
-/// epoch is the offset of the metadata that they were read from, as in Kafka.
+/// Responds immediately.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ApiVersionsRequest) -> HandlerResult {
-    if let Err(error) = validate_client_software(context.api_version, &request) {
-        return context.done(&ApiVersionsResponse::default().with_error_code(error.code()));
+    let response = api_versions_for(services, context.connection.plane, context.api_version, &request);
+    let throttle_time_ms = if context.api_version >= 1 { context.throttle_time_ms() } else { 0 };
+    context.done(&response.with_throttle_time_ms(throttle_time_ms))
+}
+
+/// Returns the response, also before authentication. An invalid client software name or version gets `INVALID_REQUEST`.
+/// The finalized features epoch is the offset of the metadata that they were read from, as in Kafka.
+pub(crate) fn api_versions_for(
+    services: &Services,
+    plane: Plane,
+    version: i16,
+    request: &ApiVersionsRequest,
+) -> ApiVersionsResponse {
+    if let Err(error) = validate_client_software(version, request) {
+        return ApiVersionsResponse::default().with_error_code(error.code());
     }
     let image = services.metadata.image();
     let finalized = FinalizedFeatures {
         epoch: image.offset().0 - 1,
         levels: image.features.iter().map(|(name, level)| (name.to_owned(), level)).collect(),
     };
-    let supported = supported_features(services.server_config.metadata_versions);
-    let response = api_versions_response(context.api_version, context.connection.plane, &finalized, &supported);
-    let throttle_time_ms = if context.api_version >= 1 { context.throttle_time_ms() } else { 0 };
-    context.done(&response.with_throttle_time_ms(throttle_time_ms))
+    api_versions_response(version, plane, &finalized, &supported_features(services.server_config.metadata_versions))
 }

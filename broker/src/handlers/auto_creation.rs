@@ -55,8 +55,18 @@ impl AutoTopicCreation {
         names: Vec<String>,
         deadline: Instant,
     ) {
+        self.create_for(services, Some(context), names, deadline).await;
+    }
+
+    async fn create_for(
+        &self,
+        services: &Services,
+        client: Option<&RequestContext>,
+        names: Vec<String>,
+        deadline: Instant,
+    ) {
         let guard = self.reserve(&names);
-        if !guard.names.is_empty() && !request(services, context, &guard.names, deadline).await {
+        if !guard.names.is_empty() && !request(services, client, &guard.names, deadline).await {
             return;
         }
         let created = services
@@ -65,11 +75,12 @@ impl AutoTopicCreation {
         created.await;
     }
 
-    /// Like [`Self::create`], for a coordinator's topic. Returns at once if the topic exists.
+    /// Like [`Self::create`], for a coordinator's topic, which the client needs no permission to create. Returns at
+    /// once if the topic exists.
     pub(super) async fn create_internal(&self, services: &Services, context: &RequestContext, name: &str) {
         if services.metadata.image().topic_by_name(name).is_none() {
             let deadline = (time::now() + INTERNAL_TIMEOUT).min(context.deadline);
-            self.create(services, context, vec![name.to_owned()], deadline).await;
+            self.create_for(services, None, vec![name.to_owned()], deadline).await;
         }
     }
 
@@ -91,7 +102,7 @@ impl Drop for InFlightGuard<'_> {
 }
 
 /// Sends CreateTopics to the controller, and returns whether every topic now exists.
-async fn request(services: &Services, context: &RequestContext, names: &[String], deadline: Instant) -> bool {
+async fn request(services: &Services, client: Option<&RequestContext>, names: &[String], deadline: Instant) -> bool {
     let topic = |name: &String| match name.as_str() {
         OFFSETS_TOPIC => offsets_topic(&services.server_config),
         TRANSACTION_STATE_TOPIC => transaction_state_topic(&services.config.properties),
@@ -103,8 +114,8 @@ async fn request(services: &Services, context: &RequestContext, names: &[String]
     let timeout = i32::try_from((deadline - time::now()).as_millis()).unwrap_or(i32::MAX);
     let request =
         CreateTopicsRequest::default().with_topics(names.iter().map(topic).collect()).with_timeout_ms(timeout);
-    match forward::to_controller(&services.forwarding, context, VERSION, &request, deadline).await {
-        Ok(response) => {
+    match forward::to_controller(&services.forwarding, client, VERSION, &request, deadline).await {
+        Ok((response, _)) => {
             let mut all_exist = true;
             for topic in &response.topics {
                 match ErrorCode::from_wire(topic.error_code) {

@@ -12,8 +12,9 @@ const BROKER: i8 = 4;
 /// Returns the resources that may be forwarded, and a result for each resource: `None` unless it is rejected.
 ///
 /// `key` returns a resource's type and name, and `error_result` builds its result from an error and a message.
+/// `own_rejection` rejects the resource of this broker.
 pub(super) fn split<T: Clone, R>(
-    node_id: BrokerId,
+    (node_id, own_rejection): (BrokerId, Option<String>),
     resources: &[T],
     key: fn(&T) -> (i8, &str),
     error_result: fn(&T, ErrorCode, &str) -> R,
@@ -21,12 +22,19 @@ pub(super) fn split<T: Clone, R>(
     let keys: Vec<_> = resources.iter().map(key).collect();
     let (mut valid, mut results) = (Vec::new(), Vec::new());
     for (resource, rejection) in resources.iter().zip(rejections(node_id, &keys)) {
+        let own = own_rejection.clone().filter(|_| is_own(node_id, key(resource)));
+        let rejection = rejection.or(own.map(|why| (ErrorCode::InvalidRequest, why)));
         if rejection.is_none() {
             valid.push(resource.clone());
         }
         results.push(rejection.map(|(error, message)| error_result(resource, error, &message)));
     }
     (valid, results)
+}
+
+/// Returns whether a resource's type and name identify the broker `node_id`.
+pub(super) fn is_own(node_id: BrokerId, (resource_type, name): (i8, &str)) -> bool {
+    resource_type == BROKER && name.parse() == Ok(node_id.0)
 }
 
 /// Completes the `results` of [`split`] with the controller's, whose order may differ from the request's: denied

@@ -49,7 +49,7 @@ pub(super) fn handle(
     if let Err(error) = heartbeat.validate(&group, &services.coordinator.config().groups.consumer) {
         return HandlerResult::Done(error_response(context, error.code(), Some(error.to_string())));
     }
-    let (member_uuid, topics) = (rand::uuid(), shard.topics());
+    let (member_uuid, topics) = (rand::uuid(), shard.topics().described_by(context));
     let pending =
         shard.execute_write(|groups, clock| groups.consumer_heartbeat(&group, &heartbeat, &topics, member_uuid, clock));
     let (services, context) = (services.clone(), context.clone());

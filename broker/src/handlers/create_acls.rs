@@ -1,26 +1,21 @@
-//! CreateAcls (30): always fails, because the cluster holds no ACLs.
+//! CreateAcls (30): forwarded to the active controller.
 
-use super::{
-    Services, acls,
-    context::{HandlerResult, RequestContext, ResponseAction},
+use super::forward::{ForwardedRequest, Forwarder};
+use protocol::{
+    error_code::ErrorCode,
+    messages::{CreateAclsRequest, CreateAclsResponse},
 };
-use protocol::messages::{CreateAclsRequest, CreateAclsResponse, create_acls_response::AclCreationResult};
-use requests::authorizer::AclOperation;
-use std::sync::Arc;
 
-/// Returns `SECURITY_DISABLED` for each creation (`AclApis.handleCreateAcls`).
-pub(super) fn handle(_services: &Arc<Services>, context: &RequestContext, request: CreateAclsRequest) -> HandlerResult {
-    let mut codes = request
-        .creations
-        .iter()
-        .map(|acl| [acl.resource_type, acl.resource_pattern_type, acl.operation, acl.permission_type]);
-    if codes.any(acls::has_unknown_element) {
-        return HandlerResult::Done(ResponseAction::Close(acls::UNKNOWN_ELEMENT));
+impl ForwardedRequest for CreateAclsRequest {
+    fn process(&self, forwarder: &Forwarder) -> impl Future<Output = CreateAclsResponse> + Send {
+        forwarder.send_and_apply(self)
     }
-    let (code, message) = acls::error(context, AclOperation::Alter, acls::NO_AUTHORIZER);
-    let result = AclCreationResult::default().with_error_code(code).with_error_message(message);
-    let response = CreateAclsResponse::default()
-        .with_throttle_time_ms(context.throttle_time_ms())
-        .with_results(vec![result; request.creations.len()]);
-    context.done(&response)
+
+    fn error_response(&self, _version: i16, error: ErrorCode) -> CreateAclsResponse {
+        protocol::security_errors::create_acls(self, error, error.message())
+    }
+
+    fn set_throttle_time(response: &mut CreateAclsResponse, throttle_time_ms: i32) {
+        response.throttle_time_ms = throttle_time_ms;
+    }
 }

@@ -1,18 +1,25 @@
-//! DescribeClientQuotas (48): there are no client quotas, so a valid filter matches nothing (KIP-546).
+//! DescribeClientQuotas (48): lists the quotas that match a filter, from this broker's metadata (KIP-546).
 
 use super::{
     Services,
     context::{HandlerResult, RequestContext},
+    view::text,
 };
 use protocol::{
     error_code::ErrorCode,
     error_message,
     messages::{
-        DescribeClientQuotasRequest, DescribeClientQuotasResponse, describe_client_quotas_request::ComponentData,
+        DescribeClientQuotasRequest, DescribeClientQuotasResponse,
+        describe_client_quotas_request::ComponentData,
+        describe_client_quotas_response::{EntityData, EntryData, ValueData},
     },
+    quota::{CLIENT_ID, IP, QuotaEntity, QuotaKind, QuotaValue, USER, canonical_ip},
 };
 use requests::authorizer::{AclOperation, Resource};
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// `DescribeClientQuotasRequest.MATCH_TYPE_*`
 const EXACT: i8 = 0;
@@ -23,7 +30,7 @@ const SPECIFIED: i8 = 2;
 /// string.
 const QUOTED_MAX: usize = 1_000;
 
-/// Returns no entries, or an error if the filter is invalid (`KafkaApis.handleDescribeClientQuotasRequest`).
+/// Returns the matching entries, or an error if the filter is invalid (`KafkaApis.handleDescribeClientQuotasRequest`).
 pub(super) fn handle(
     _services: &Arc<Services>,
     context: &RequestContext,
@@ -34,12 +41,38 @@ pub(super) fn handle(
     let validated = authorized.and_then(|()| validate(&request.components));
     let response = DescribeClientQuotasResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     context.done(&match validated {
-        Ok(()) => response.with_entries(Some(Vec::new())),
+        Ok(()) => {
+            let matching = context.security.quotas().filter(|(entity, _)| matches(&request, entity));
+            response.with_error_message(None).with_entries(Some(matching.map(entry).collect()))
+        }
         Err((error, message)) => response
             .with_error_code(error.code())
             .with_error_message(Some(error_message::truncated(&message)))
             .with_entries(None),
     })
+}
+
+/// A strict filter matches only the entities that have no part other than those it names.
+fn matches(request: &DescribeClientQuotasRequest, entity: &QuotaEntity) -> bool {
+    let has_part = |component: &ComponentData| {
+        let mut wanted = component._match.as_deref().map(str::to_owned);
+        if component.entity_type.as_str() == IP {
+            wanted = wanted.map(|ip| canonical_ip(&ip).unwrap_or(ip));
+        }
+        let name = entity.parts().find(|(entity_type, _)| *entity_type == component.entity_type.as_str());
+        name.is_some_and(|(_, name)| component.match_type == SPECIFIED || name == wanted.as_deref())
+    };
+    request.components.iter().all(has_part) && (!request.strict || entity.parts().count() == request.components.len())
+}
+
+fn entry((entity, values): (&QuotaEntity, &BTreeMap<QuotaKind, QuotaValue>)) -> EntryData {
+    let part = |(entity_type, name): (&str, Option<&str>)| {
+        EntityData::default().with_entity_type(text(entity_type)).with_entity_name(name.map(text))
+    };
+    let value = |(kind, value): (&QuotaKind, &QuotaValue)| {
+        ValueData::default().with_key(text(kind.key())).with_value(value.get())
+    };
+    EntryData::default().with_entity(entity.parts().map(part).collect()).with_values(values.iter().map(value).collect())
 }
 
 /// Validates the filter as `ClientQuotasImage.describe` does.
@@ -51,7 +84,7 @@ fn validate(components: &[ComponentData]) -> Result<(), (ErrorCode, String)> {
         if entity_type.is_empty() {
             return invalid("Invalid empty entity type.");
         }
-        if !["user", "client-id", "ip"].contains(&entity_type) {
+        if ![USER, CLIENT_ID, IP].contains(&entity_type) {
             return Err((ErrorCode::UnsupportedVersion, format!("Unsupported entity type {entity_type:.QUOTED_MAX$}")));
         }
         if !seen.insert(entity_type) {
@@ -69,7 +102,7 @@ fn validate(components: &[ComponentData]) -> Result<(), (ErrorCode, String)> {
             (other, _) => return invalid(&format!("Unknown match type {other}")),
         }
     }
-    if seen.contains("ip") && seen.len() > 1 {
+    if seen.contains(IP) && seen.len() > 1 {
         return invalid(
             "Invalid entity filter component combination. IP filter component should not be used with user or clientId \
              filter component.",
@@ -81,7 +114,6 @@ fn validate(components: &[ComponentData]) -> Result<(), (ErrorCode, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::handlers::view::text;
 
     fn error(filter: &[(&str, i8, Option<&str>)]) -> Option<ErrorCode> {
         let component = |(entity_type, match_type, name): &(&str, i8, Option<&str>)| {

@@ -157,12 +157,12 @@ fn select_entries(
         let synonyms = if request.include_synonyms { entry.synonyms } else { Vec::new() };
         let synonyms = synonyms.into_iter().map(|synonym| {
             DescribeConfigsSynonym::default()
-                .with_name(StrBytes::from_static_str(synonym.name))
+                .with_name(text(&synonym.name))
                 .with_value(synonym.value.map(StrBytes::from_string))
                 .with_source(synonym.source.code())
         });
         DescribeConfigsResourceResult::default()
-            .with_name(StrBytes::from_static_str(entry.name))
+            .with_name(text(&entry.name))
             .with_value(entry.value.map(StrBytes::from_string))
             .with_read_only(entry.read_only)
             .with_config_source(entry.source.code())

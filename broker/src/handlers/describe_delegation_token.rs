@@ -1,4 +1,4 @@
-//! DescribeDelegationToken (41): always fails, because delegation tokens require an authenticated connection (KIP-48).
+//! DescribeDelegationToken (41): always fails, because gregor has no delegation tokens (KIP-48).
 
 use super::{
     Services,
@@ -8,16 +8,22 @@ use protocol::{
     error_code::ErrorCode,
     messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse},
 };
+use requests::authorizer::Principal;
 use std::sync::Arc;
 
-/// Returns `DELEGATION_TOKEN_REQUEST_NOT_ALLOWED`, because every listener is `PLAINTEXT`. Kafka checks this first,
-/// before `delegation.token.secret.key`, the requested owners and any ACL (`KafkaApis.handleDescribeTokensRequest`).
+/// Returns `DELEGATION_TOKEN_REQUEST_NOT_ALLOWED` to an anonymous client, and otherwise
+/// `DELEGATION_TOKEN_AUTH_DISABLED`, as Kafka does without `delegation.token.secret.key`
+/// (`KafkaApis.handleDescribeTokensRequest`).
 pub(super) fn handle(
     _services: &Arc<Services>,
     context: &RequestContext,
     _request: DescribeDelegationTokenRequest,
 ) -> HandlerResult {
-    context.done(&not_allowed().with_throttle_time_ms(context.throttle_time_ms()))
+    let response = match context.connection.principal == Principal::anonymous() {
+        true => not_allowed(),
+        false => not_allowed().with_error_code(ErrorCode::DelegationTokenAuthDisabled.code()),
+    };
+    context.done(&response.with_throttle_time_ms(context.throttle_time_ms()))
 }
 
 fn not_allowed() -> DescribeDelegationTokenResponse {

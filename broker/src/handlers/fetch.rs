@@ -3,6 +3,8 @@
 //! A fetch below `min_bytes` waits in purgatory on all its partitions, and reads again when one changes. `partition`
 //! decides the readable range and the effect on the ISR; `fetch_sessions` resolves incremental fetches (KIP-227).
 
+mod encoding;
+
 use super::{
     Services,
     context::{HandlerResult, RequestContext, ResponseAction},
@@ -20,24 +22,20 @@ use crate::{
         state::{FetchOrigin, FetchPosition, IsolationLevel},
     },
 };
+use encoding::{empty, encode, partition};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use metadata::image::TopicImage;
 use protocol::{
     error_code::ErrorCode,
-    fetch_response::{
-        EpochEndOffset, FetchResponseData, FetchResponseEncoder, FetchedPartition, FetchedTopic, NodeEndpoint,
-        ResponseChunk,
-    },
+    fetch_response::{FetchedPartition, FetchedTopic, NodeEndpoint},
     ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition},
     messages::{FetchRequest, fetch_request::FetchPartition},
 };
-use requests::authorizer::AclOperation;
+use requests::authorizer::{AclOperation, Resource};
 use runtime::{
     buggify,
-    disk::{DiskWork, FileSlice},
-    mutated,
-    net::BodySlice,
-    rand, reachable, sometimes, task,
+    disk::DiskWork,
+    mutated, rand, reachable, sometimes, task,
     time::{self, Instant},
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -60,6 +58,8 @@ struct Fetch {
     isolation: IsolationLevel,
     bytes_min: usize,
     bytes_max: usize,
+    /// Whether the client has exceeded its quota. It then gets no records.
+    is_throttled: bool,
     deadline: Instant,
     topics: Vec<TopicFetch>,
 }
@@ -96,7 +96,7 @@ struct ReadResults {
 }
 
 /// Responds once `min_bytes` are available, waiting is pointless, or `max_wait_ms` has passed.
-/// A follower fetch on a client listener gets `TOPIC_AUTHORIZATION_FAILED`, as in Kafka without `CLUSTER_ACTION`.
+/// A follower fetch from a client gets `TOPIC_AUTHORIZATION_FAILED`, as in Kafka without `CLUSTER_ACTION`.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: FetchRequest) -> HandlerResult {
     // Do not delay a follower: it retries, and producers wait for its other partitions.
     if request.replica_id.0 >= 0 || request.replica_state.replica_id.0 >= 0 {
@@ -175,7 +175,11 @@ fn resolve_session(
         return Err(ErrorCode::FetchSessionIdNotFound);
     }
     // Versions before 7 have no sessions: the epoch defaults to -1, which means sessionless.
-    let meta = (request.session_id, request.session_epoch);
+    let mut meta = (request.session_id, request.session_epoch);
+    // The cache limits the number of partitions, so it must not keep a name longer than any topic's.
+    if request.topics.iter().any(|entry| entry.topic.len() > protocol::topic_name::LENGTH_MAX) {
+        meta.1 = -1;
+    }
     let session = services.fetch_sessions.lock().new_context(meta, by_id, &mut entries, &forgotten, monotonic_now())?;
     Ok((session, entries))
 }
@@ -219,7 +223,8 @@ impl Fetch {
     ) -> Self {
         let version = context.api_version;
         let image = services.metadata.image();
-        let bytes_max = bytes(request.max_bytes).min(services.server_config.fetch_bytes_max);
+        let allowance = context.fetch_allowance().unwrap_or(usize::MAX);
+        let bytes_max = bytes(request.max_bytes).min(services.server_config.fetch_bytes_max).min(allowance);
         let mut fetch = Self {
             services: services.clone(),
             context: context.clone(),
@@ -232,6 +237,7 @@ impl Fetch {
             },
             bytes_min: bytes(request.min_bytes).min(bytes_max),
             bytes_max,
+            is_throttled: allowance == 0,
             deadline: context.deadline_within(request.max_wait_ms),
             topics: Vec::new(),
         };
@@ -306,7 +312,7 @@ impl Fetch {
         for requested in self.requested() {
             let limits = FetchLimits {
                 bytes_max: requested.bytes_max.min(self.bytes_max - results.bytes.min(self.bytes_max)),
-                at_least_one: results.bytes == 0,
+                at_least_one: results.bytes == 0 && !self.is_throttled,
             };
             let fetched = requested.replica.as_ref().map_err(|error| *error).and_then(|replica| {
                 let fetched = replica.fetch(&requested.position, &requested.reader, limits, arrival);
@@ -432,7 +438,30 @@ impl Fetch {
         self.response(results)
     }
 
-    fn response(self, results: ReadResults) -> ResponseAction {
+    /// Removes the records that a consumer may no longer get: while its fetch waited, it may have lost a permission, or
+    /// other consumers may have used up its quota.
+    fn withhold(&mut self, results: &mut ReadResults) {
+        let security = self.services.metadata.security();
+        let has_new_rules =
+            !Arc::ptr_eq(&std::mem::replace(&mut self.context.security, security), &self.context.security);
+        let is_throttled = self.context.fetch_allowance() == Some(0);
+        if self.follower.is_some() || !(has_new_rules || is_throttled) {
+            return;
+        }
+        let topics = self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |_| topic));
+        for (topic, result) in topics.zip(&mut results.partitions) {
+            let Ok(fetched) = result else { continue };
+            if let Err(error) = self.context.authorize(AclOperation::Read, Resource::Topic(&topic.name)) {
+                *result = Err(error);
+            } else if is_throttled {
+                (fetched.records, results.bytes) = (None, 0);
+                fetched.aborted_transactions.clear();
+            }
+        }
+    }
+
+    fn response(mut self, mut results: ReadResults) -> ResponseAction {
+        self.withhold(&mut results);
         let Some((session_id, sent)) = self.update_session(&results) else {
             return encode(&self.context, empty(&self.context, ErrorCode::InvalidFetchSessionEpoch, 0));
         };
@@ -498,6 +527,12 @@ impl Fetch {
             });
         match self.session {
             FetchContext::Sessionless => Some((0, vec![true; results.partitions.len()])),
+            // A client without permissions must not take the sessions of others.
+            FetchContext::Full
+                if self.services.authorizer.is_enabled() && results.partitions.iter().all(is_inaccessible) =>
+            {
+                Some((0, vec![true; results.partitions.len()]))
+            }
             FetchContext::Full => {
                 let owner = self.follower.filter(|_| self.is_from_follower()).map(|(id, _)| id);
                 let mut sessions = self.services.fetch_sessions.lock();
@@ -515,6 +550,10 @@ impl Fetch {
             }
         }
     }
+}
+
+fn is_inaccessible(result: &Result<LogReadResult, ErrorCode>) -> bool {
+    matches!(result, Err(ErrorCode::TopicAuthorizationFailed | ErrorCode::UnknownTopicId))
 }
 
 fn to_last_sent(fetched: &LogReadResult) -> LastSent {
@@ -541,50 +580,4 @@ fn bytes(count: i32) -> usize {
 
 fn length(fetched: &LogReadResult) -> usize {
     fetched.records.as_ref().map_or(0, |records| usize::try_from(records.slice.length).unwrap_or(usize::MAX))
-}
-
-fn partition(
-    partition: PartitionIndex,
-    fetched: LogReadResult,
-    isolation: IsolationLevel,
-) -> FetchedPartition<FileSlice> {
-    FetchedPartition {
-        partition,
-        error_code: ErrorCode::None,
-        high_watermark: fetched.high_watermark,
-        last_stable_offset: fetched.last_stable_offset,
-        log_start_offset: fetched.log_start_offset,
-        diverging_epoch: fetched
-            .diverging
-            .map(|end| EpochEndOffset { leader_epoch: end.leader_epoch, end_offset: end.end_offset }),
-        current_leader: None,
-        aborted_transactions: (isolation == IsolationLevel::ReadCommitted).then_some(fetched.aborted_transactions),
-        preferred_read_replica: BrokerId::NONE,
-        records: fetched.records.into_iter().map(|records| records.slice).collect(),
-    }
-}
-
-fn empty(context: &RequestContext, error_code: ErrorCode, fetched_bytes: usize) -> FetchResponseData<FileSlice> {
-    FetchResponseData {
-        throttle_time_ms: context.throttle(fetched_bytes),
-        error_code,
-        session_id: 0,
-        topics: Vec::new(),
-        node_endpoints: Vec::new(),
-    }
-}
-
-fn encode(context: &RequestContext, response: FetchResponseData<FileSlice>) -> ResponseAction {
-    let length = |slice: &FileSlice| usize::try_from(slice.length).unwrap_or(usize::MAX);
-    let chunks = FetchResponseEncoder::encode(context.correlation_id, context.api_version, response, length);
-    let mut chunks = chunks.into_iter();
-    let head = match chunks.next() {
-        Some(ResponseChunk::Bytes(head)) => head,
-        Some(ResponseChunk::Slice(_)) | None => unreachable!("a frame starts with its length"),
-    };
-    let slice = |chunk| match chunk {
-        ResponseChunk::Bytes(bytes) => BodySlice::Bytes(bytes),
-        ResponseChunk::Slice(slice) => BodySlice::File(slice),
-    };
-    ResponseAction::Send { head, body: chunks.map(slice).collect() }
 }

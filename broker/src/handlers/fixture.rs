@@ -11,7 +11,7 @@ use protocol::{
     ids::{BrokerEpoch, BrokerId, IncarnationId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId},
 };
 use requests::{
-    authorizer::Authorizer,
+    authorizer::{Authorizer, Principal},
     context::{ConnectionInfo, RequestContext},
 };
 use runtime::time::Instant;
@@ -35,7 +35,13 @@ pub(super) fn topic_id(number: u128) -> TopicId {
 pub(super) fn context(key: ApiKey, api_version: i16) -> RequestContext {
     let (peer, authorizer) = (([10, 0, 0, 9], 1).into(), Arc::new(Authorizer::new(&Properties::new())));
     RequestContext {
-        connection: Arc::new(ConnectionInfo::new(LISTENER.into(), Plane::Client, peer, authorizer)),
+        connection: Arc::new(ConnectionInfo::new(
+            LISTENER.into(),
+            Plane::Client,
+            peer,
+            Principal::anonymous(),
+            authorizer,
+        )),
         api: api::find(key).expect("the API is supported"),
         api_version,
         correlation_id: 1,
@@ -43,6 +49,8 @@ pub(super) fn context(key: ApiKey, api_version: i16) -> RequestContext {
         deadline: Instant::from_nanos(0),
         request_bytes: 0,
         is_denial_logged: Arc::default(),
+        security: Arc::default(),
+        quotas: None,
     }
 }
 

@@ -4,6 +4,7 @@
 use super::{
     config_validation,
     forward::{ForwardedRequest, Forwarder},
+    listener_configs,
 };
 use protocol::{
     error_code::ErrorCode,
@@ -15,12 +16,21 @@ use protocol::{
     },
 };
 
+/// `AlterConfigOp.OpType.DELETE`
+const DELETE: i8 = 1;
+
 impl ForwardedRequest for IncrementalAlterConfigsRequest {
     /// Forwards only the resources that pass local validation (`KafkaApis.handleIncrementalAlterConfigsRequest`,
     /// KIP-339).
     async fn process(&self, forwarder: &Forwarder) -> IncrementalAlterConfigsResponse {
         let node_id = forwarder.services.config.node_id;
-        let (valid, mut results) = config_validation::split(node_id, &self.resources, resource_key, error_result);
+        let own = self.resources.iter().filter(|resource| config_validation::is_own(node_id, resource_key(resource)));
+        let changes = own.flat_map(|resource| &resource.configs).map(|config| {
+            (config.name.as_str(), config.value.as_deref().filter(|_| config.config_operation != DELETE))
+        });
+        let rejection = listener_configs::rejection(forwarder, changes.collect(), true).await;
+        let (valid, mut results) =
+            config_validation::split((node_id, rejection), &self.resources, resource_key, error_result);
         if !valid.is_empty() {
             let request = Self::default().with_resources(valid).with_validate_only(self.validate_only);
             let responses = forwarder.send(&request).await.responses;

@@ -53,9 +53,9 @@ async fn list(
     let mut pattern = pattern.map(topic_regex::compile).transpose().map_err(|_| ErrorCode::InvalidRegularExpression)?;
     let mut listed = Vec::new();
     for (id, metadata) in stored {
-        let is_match = pattern.as_mut().map_or(Ok(true), |pattern| pattern.is_match(&id));
-        if is_match.map_err(|_| ErrorCode::InvalidRegularExpression)?
-            && context.is_authorized(AclOperation::Describe, Resource::TransactionalId(&id))
+        let mut is_match = || pattern.as_mut().map_or(Ok(true), |pattern| pattern.is_match(&id));
+        if context.is_authorized(AclOperation::Describe, Resource::TransactionalId(&id))
+            && is_match().map_err(|_| ErrorCode::InvalidRegularExpression)?
         {
             let state = wire::TransactionState::default()
                 .with_transactional_id(TransactionalId(text(&id)))

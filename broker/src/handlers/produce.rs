@@ -134,7 +134,14 @@ fn produce(services: &Arc<Services>, context: &RequestContext, request: ProduceR
 
 /// Authorizes each topic, extracts its batches, and drops every reference to the request buffer except the records.
 fn extract_batches(context: &RequestContext, image: &Image, request: ProduceRequest) -> Vec<TopicBatches> {
-    let transactional_id = request.transactional_id.as_ref().map(|id| Resource::TransactionalId(id.as_str()));
+    let mut batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data).flat_map(|data| &data.records);
+    // As in Kafka, the id does not matter without a transactional batch. A partition's second batch is rejected later.
+    let transactional_id =
+        request.transactional_id.as_ref().map(|id| Resource::TransactionalId(id.as_str())).filter(|_| {
+            batches.any(|records| {
+                protocol::record_batch::BatchHeader::parse(records).map_or(true, |header| header.is_transactional())
+            })
+        });
     let authorized = transactional_id.map_or(Ok(()), |id| context.authorize(AclOperation::Write, id));
     let topics = request.topic_data.into_iter().map(|topic| {
         let requested = topic_ref(&topic, context.api_version);
@@ -314,7 +321,7 @@ fn error_result(partition: PartitionIndex, rejection: Rejection, version: i16) -
 }
 
 fn finish(services: &Services, context: &RequestContext, mut response: ProduceResponse, acks: i16) -> ResponseAction {
-    response.throttle_time_ms = context.throttle(context.request_bytes);
+    response.throttle_time_ms = context.throttle_time_ms();
     let topics = response.responses.iter_mut();
     let failed = topics.flat_map(|topic| {
         let topic_id = TopicId(topic.topic_id);

@@ -58,8 +58,8 @@ const POLL_CANCEL_INTERVAL: Duration = Duration::from_millis(50);
 /// The configuration of a broker's replica fetchers.
 #[derive(Clone, Debug)]
 pub struct FetcherConfig {
-    /// The name of the inter-broker listener.
-    pub listener: String,
+    /// Finds the leaders, and authenticates to them.
+    pub brokers: crate::inter_broker::InterBrokerClient,
     /// `broker.rack`, or empty if it is not set.
     pub rack: String,
     /// `replica.fetch.wait.max.ms`
@@ -328,15 +328,15 @@ impl Fetcher {
         }
         self.session.reset();
         let image = self.context.image.get();
-        let endpoint = image.broker(self.leader).and_then(|broker| broker.listener(&self.config.listener));
-        let endpoint = endpoint.ok_or(FetchFailure::NoAddress(self.leader))?;
+        let route = self.config.brokers.route(&image, self.leader, &format!("fetcher-{}", self.leader));
+        let (address, options) = route.ok_or(FetchFailure::NoAddress(self.leader))?;
         let options = ConnectionOptions {
-            client_id: format!("broker-{}-fetcher-{}", self.context.local, self.leader),
             connect_timeout: self.config.backoff_max.max(Duration::from_secs(1)),
             request_timeout: self.config.socket_timeout,
             frame_bytes_max: usize::try_from(i32::MAX).expect("a usize holds 31 bits"),
+            ..options
         };
-        let connection = Connection::connect(&format!("{}:{}", endpoint.host, endpoint.port), options).await?;
+        let connection = Connection::connect(&address, options).await?;
         Ok(self.connection.insert(connection).clone())
     }
 

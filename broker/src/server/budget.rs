@@ -1,4 +1,4 @@
-//! Backpressure on request memory: limits the bytes of unhandled requests that the connections of one listener buffer
+//! Backpressure on request memory: limits the bytes of unhandled requests that the connections of all clients buffer
 //! (`queued.max.request.bytes`, KIP-72).
 //!
 //! The budget allocates nothing: connections report their usage. At the limit, only the connection that holds the
@@ -11,8 +11,8 @@
 //!   holds 256 KiB of unsent responses, so a client that does not read delays only itself.
 //! - `broker/src/throttle.rs` limits the rate of replication.
 //!
-//! `broker/src/server/connection.rs` enforces the budget and the response limit by not reading from the socket. There
-//! are no client quotas.
+//! `broker/src/server/connection.rs` enforces the budget and the response limit by not reading from the socket. It
+//! enforces client quotas (`requests/src/quotas.rs`) in the same way. Brokers share a second budget.
 
 use runtime::sync::{OwnedSemaphorePermit, Semaphore};
 use std::sync::{
@@ -23,7 +23,7 @@ use std::sync::{
 /// At this usage many large requests are arriving concurrently, and copying a chunk of each would delay small requests.
 const BUSY_BYTES: usize = 4 << 20;
 
-/// The request memory limit that all connections of a listener share.
+/// The request memory limit that all connections of a plane share.
 pub(super) struct RequestBudget {
     limit: usize,
     held: AtomicUsize,

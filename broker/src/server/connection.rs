@@ -5,6 +5,7 @@
 //! frames are handled before anything is written, and all ready responses are sent in one write.
 
 use super::{
+    admission::AdmittedConnection,
     budget::{BudgetShare, OverdraftPermit, RequestBudget},
     responses::{Pipelining, ResponseQueue},
 };
@@ -13,14 +14,19 @@ use crate::{
     handlers::{self, Services},
 };
 use bytes::BytesMut;
+use metadata::image::SecurityImage;
 use protocol::{
-    api::{ApiKey, JOIN_GROUP, PRODUCE, SYNC_GROUP},
-    frame::{FrameError, FrameReader, encode_unsupported_api_versions, parse_request_head},
+    api::{ApiKey, JOIN_GROUP, PRODUCE, Plane, SYNC_GROUP},
+    frame::{FrameError, FrameReader, RequestHead, encode_unsupported_api_versions, parse_request_head},
     ids::MonotonicMillis,
 };
-use requests::context::{ConnectionInfo, HandlerResult, RequestContext, ResponseAction};
+use requests::{
+    context::{ConnectionInfo, HandlerResult, RequestContext, ResponseAction},
+    quotas::ClientQuotas,
+    sasl_session::{SaslResponse, SaslSession, is_sasl_api},
+};
 use runtime::{
-    net::{BodySlice, ReadHalf, Stream, WriteHalf},
+    net::{BodySlice, ReadHalf, WriteHalf},
     sync::Notify,
     task,
     time::{self, Instant, Sleep},
@@ -82,6 +88,11 @@ pub(super) struct ServerConnection {
     services: Arc<Services>,
     /// The client id of the last request, cached because most clients never change it.
     client_id: Option<Arc<str>>,
+    /// The quotas for that client id, and the metadata that they were looked up in.
+    quotas: Option<(Arc<SecurityImage>, Arc<ClientQuotas>)>,
+    session: Option<Box<SaslSession>>,
+    /// See [`AdmittedConnection::lacks_proof`].
+    lacks_proof: bool,
     idle_max: Option<Duration>,
     reader: ReadHalf,
     writer: WriteHalf,
@@ -94,6 +105,8 @@ pub(super) struct ServerConnection {
     responses: ResponseQueue<ResponseAction>,
     /// False once a request closes the connection. Earlier responses are still sent.
     reading: bool,
+    /// Whether the throttle time of a quota was running when requests were last handled.
+    is_muted: bool,
     /// Outgoing responses, buffered for a single write.
     sending: BytesMut,
     budget: Arc<RequestBudget>,
@@ -144,29 +157,29 @@ enum Wakeup {
 }
 
 impl ServerConnection {
-    /// Wraps a newly accepted stream.
-    pub(super) fn new(
-        stream: Stream,
-        info: ConnectionInfo,
-        services: Arc<Services>,
-        budget: Arc<RequestBudget>,
-    ) -> Self {
+    /// Continues where the admission of a connection has stopped.
+    pub(super) fn new(admitted: AdmittedConnection, services: Arc<Services>, budget: Arc<RequestBudget>) -> Self {
+        let AdmittedConnection { handshake, info, lacks_proof } = admitted;
         let ServerConfig { connections_idle_max: idle_max, request_bytes_max, queued_requests_max, .. } =
             services.server_config;
-        let (reader, writer) = stream.into_split();
+        let (reader, writer) = handshake.stream.into_split();
         let active = time::now();
         Self {
-            info: Arc::new(info),
+            info,
             services,
             client_id: None,
+            quotas: None,
+            session: handshake.session.map(Box::new),
+            lacks_proof,
             idle_max,
             reader,
             writer,
             frames: FrameReader::new(request_bytes_max),
-            received: BytesMut::new(),
+            received: handshake.received,
             last_large: None,
             responses: ResponseQueue::new(queued_requests_max),
             reading: true,
+            is_muted: false,
             sending: BytesMut::new(),
             share: budget.share(),
             budget,
@@ -219,12 +232,16 @@ impl ServerConnection {
     }
 
     fn accepts_requests(&self) -> bool {
-        self.reading && self.running.is_none() && self.responses.has_capacity()
+        self.reading && self.running.is_none() && self.responses.has_capacity() && !self.is_muted
     }
 
     /// Handles buffered requests for as long as new requests may start.
     fn handle_requests(&mut self) {
-        while self.accepts_requests() {
+        loop {
+            self.is_muted = self.info.muted_until().is_some();
+            if !self.accepts_requests() {
+                break;
+            }
             match self.handle_next() {
                 Ok(true) => {}
                 Ok(false) => break,
@@ -260,11 +277,16 @@ impl ServerConnection {
             self.push_ready(ResponseAction::Send { head, body: Vec::new() });
             return Ok(true);
         }
-        let deadline = self.active + request_timeout(head.api_key);
-        if self.client_id.as_deref() != head.client_id.as_deref() {
-            self.client_id = head.client_id.as_deref().map(Arc::from);
+        let (deadline, security) = (self.active + request_timeout(head.api_key), self.services.metadata.security());
+        if !self.is_admitted(&head, &security, deadline)? {
+            return Ok(true);
         }
-        let context = RequestContext::new(self.info.clone(), &head, self.client_id.clone(), deadline);
+        if self.client_id.as_deref() != head.client_id.as_deref() {
+            (self.client_id, self.quotas) = (head.client_id.as_deref().map(Arc::from), None);
+        }
+        let quotas = self.quotas(&security);
+        let context = RequestContext::new(self.info.clone(), &head, self.client_id.clone(), deadline, security);
+        let context = RequestContext { quotas, ..context };
         // A large Produce is mostly records, which are cheap. Any other large request lists thousands of groups or
         // partitions.
         if frame_bytes > SMALL_REQUEST_BYTES && head.api_key != PRODUCE {
@@ -273,6 +295,52 @@ impl ServerConnection {
         let outcome = handlers::handle(&self.services, context, head)?;
         self.push_outcome(outcome, deadline, frame_bytes, overdraft);
         Ok(true)
+    }
+
+    /// Returns whether a handler may see the request. If not, it was part of a re-authentication, or the peer is no
+    /// longer authenticated and the connection closes.
+    fn is_admitted(
+        &mut self,
+        head: &RequestHead,
+        security: &SecurityImage,
+        deadline: Instant,
+    ) -> Result<bool, FrameError> {
+        let refusal = match &mut self.session {
+            Some(session) if is_sasl_api(head.api_key) => {
+                let SaslResponse { action, failure_delay } = session.handle(head, security)?;
+                let Some(delay) = failure_delay else {
+                    self.push_ready(action);
+                    return Ok(false);
+                };
+                let delayed = Box::pin(async move {
+                    time::sleep(delay).await;
+                    action
+                });
+                self.responses.push_waiting(delayed, Pipelining::Blocked, millis(deadline));
+                "re-authentication failed"
+            }
+            _ if self.lacks_proof && security.cluster_secret.is_some() => "the cluster secret must now be proven",
+            Some(session) => match session.check(security, self.active) {
+                Ok(()) => return Ok(true),
+                Err(reason) => reason,
+            },
+            None => return Ok(true),
+        };
+        let ConnectionInfo { peer, listener, principal, .. } = &*self.info;
+        tracing::info!(target: "security", %peer, listener = &**listener, principal = principal.to_string(), "closing connection: {refusal}");
+        self.close(refusal);
+        Ok(false)
+    }
+
+    fn quotas(&mut self, security: &Arc<SecurityImage>) -> Option<Arc<ClientQuotas>> {
+        if self.info.plane == Plane::Client
+            && self.quotas.as_ref().is_none_or(|(known, _)| !Arc::ptr_eq(known, security))
+        {
+            let (user, client_id) = (self.info.principal.name(), self.client_id.as_deref().unwrap_or_default());
+            self.quotas =
+                self.services.quotas.for_client(security, user, client_id).map(|quotas| (security.clone(), quotas));
+        }
+        self.quotas.as_ref().map(|(_, quotas)| quotas.clone())
     }
 
     /// Queues the outcome of a request. A request that is still running keeps its budget share and its overdraft
@@ -443,7 +511,8 @@ impl ServerConnection {
         let overdue = self.responses.oldest_deadline().map(|deadline| instant(deadline) + GRACE);
         let overdraft = self.overdraft.as_ref().map(HeldOverdraft::deadline);
         let running = self.running.as_ref().map(|running| running.overdue_at);
-        [idle, stalled, overdue, overdraft, running]
+        let unmuted = self.is_muted.then(|| self.info.muted_until().unwrap_or_else(time::now));
+        [idle, stalled, overdue, overdraft, running, unmuted]
             .into_iter()
             .flatten()
             .min()

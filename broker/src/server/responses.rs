@@ -155,7 +155,7 @@ mod tests {
         queue.push_waiting(second, Pipelining::Allowed, LATER);
         queue.push_ready(3, 0);
         second_done.store(true, Ordering::Relaxed);
-        assert_eq!(drain(&mut queue), []);
+        assert!(drain(&mut queue).is_empty());
         first_done.store(true, Ordering::Relaxed);
         assert_eq!(drain(&mut queue), [1, 2, 3]);
         assert!(queue.is_empty());

@@ -4,7 +4,7 @@
 //! the next request. Each destination has its own task and connections, which exist only while it gets calls, so a slow
 //! destination delays no other. The channel never retries.
 
-use crate::config::BrokerConfig;
+use crate::inter_broker::InterBrokerClient;
 use client::{ClientError, Connection, ConnectionOptions};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use metadata::image::Image;
@@ -54,24 +54,21 @@ type QueuedCall<C> = (C, oneshot::Sender<<C as BatchedCall>::Result>);
 /// its calls, so those for different partitions share no request and no connection.
 pub(super) type Destination = (BrokerId, Option<PartitionIndex>);
 
-/// The queue of the task that serves a destination during one registration of its broker.
-type CallQueue<C> = (BrokerEpoch, mpsc::UnboundedSender<QueuedCall<C>>);
+/// The queue of the task that serves a destination during one registration of its broker, with the broker epoch
+/// and whether the task has the cluster secret.
+type CallQueue<C> = ((BrokerEpoch, bool), mpsc::UnboundedSender<QueuedCall<C>>);
 
 /// Sends calls of one type to the inter-broker listeners of other brokers.
 pub(super) struct BrokerChannel<C: BatchedCall> {
-    listener: String,
-    client_id: String,
+    brokers: InterBrokerClient,
+    purpose: &'static str,
     destinations: Lock<BTreeMap<Destination, CallQueue<C>>>,
 }
 
 impl<C: BatchedCall> BrokerChannel<C> {
     /// Creates a channel without tasks or connections. `purpose` is the suffix of its client id.
-    pub fn new(config: &BrokerConfig, purpose: &str) -> Self {
-        Self {
-            listener: config.inter_broker_listener.name.clone(),
-            client_id: format!("broker-{}-{purpose}", config.node_id),
-            destinations: Lock::new(RANK, BTreeMap::new()),
-        }
+    pub fn new(brokers: &InterBrokerClient, purpose: &'static str) -> Self {
+        Self { brokers: brokers.clone(), purpose, destinations: Lock::new(RANK, BTreeMap::new()) }
     }
 
     /// Sends `call` to a broker. Returns `None` if no result arrives, in which case the call may still take effect.
@@ -82,27 +79,22 @@ impl<C: BatchedCall> BrokerChannel<C> {
     }
 
     fn enqueue(&self, image: &Image, destination: Destination, mut call: QueuedCall<C>) -> Option<()> {
-        let broker = image.broker(destination.0)?;
-        let endpoint = broker.listener(&self.listener)?;
+        let generation = (image.broker(destination.0)?.epoch, image.security.cluster_secret.is_some());
         let mut destinations = self.destinations.lock();
         // A restarted broker may have another address, and never closed the connections of a host that lost power.
-        if let Some((_, queue)) = destinations.get(&destination).filter(|(epoch, _)| *epoch >= broker.epoch) {
+        if let Some((_, queue)) = destinations.get(&destination).filter(|(known, _)| *known >= generation) {
             match queue.send(call) {
                 Ok(()) => return Some(()),
                 Err(closed) => call = closed.0,
             }
         }
+        let (address, options) = self.brokers.route(image, destination.0, self.purpose)?;
         let (queue, calls) = mpsc::unbounded_channel();
         queue.send(call).ok()?;
-        destinations.insert(destination, (broker.epoch, queue));
+        destinations.insert(destination, (generation, queue));
         drop(destinations);
-        let options = ConnectionOptions {
-            client_id: self.client_id.clone(),
-            connect_timeout: TIMEOUT,
-            request_timeout: TIMEOUT,
-            ..ConnectionOptions::default()
-        };
-        task::spawn(send_calls(format!("{}:{}", endpoint.host, endpoint.port), options, calls));
+        let options = ConnectionOptions { connect_timeout: TIMEOUT, request_timeout: TIMEOUT, ..options };
+        task::spawn(send_calls(address, options, calls));
         Some(())
     }
 }

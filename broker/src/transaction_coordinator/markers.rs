@@ -10,7 +10,9 @@ mod writer;
 pub use writer::MarkerWriter;
 
 use super::channel::{BatchedCall, BrokerChannel};
-use crate::{config::BrokerConfig, metadata_cache::MetadataCache, partition::transactions::TransactionMarker};
+use crate::{
+    inter_broker::InterBrokerClient, metadata_cache::MetadataCache, partition::transactions::TransactionMarker,
+};
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use metadata::image::Image;
 use protocol::{
@@ -95,10 +97,10 @@ impl Drop for QueuedPartitions<'_> {
 
 impl MarkerSender {
     /// Creates the sender for one broker.
-    pub fn new(config: &BrokerConfig, metadata: MetadataCache, writer: MarkerWriter) -> Self {
-        let first_attempts = BrokerChannel::new(config, "txn-marker-sender");
-        let retries = BrokerChannel::new(config, "txn-marker-retries");
-        let transport = MarkerTransport { local: config.node_id, metadata, writer, first_attempts, retries };
+    pub fn new(brokers: &InterBrokerClient, metadata: MetadataCache, writer: MarkerWriter) -> Self {
+        let first_attempts = BrokerChannel::new(brokers, "txn-marker-sender");
+        let retries = BrokerChannel::new(brokers, "txn-marker-retries");
+        let transport = MarkerTransport { local: brokers.local, metadata, writer, first_attempts, retries };
         Self { transport: Arc::new(transport), queue_size: AtomicUsize::new(0) }
     }
 

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     config::BrokerConfig,
+    inter_broker::InterBrokerClient,
     metadata_cache::MetadataCache,
     metrics::VerificationMetrics,
     partition::{Partition, transactions::VerificationGuard},
@@ -82,14 +83,19 @@ pub struct TransactionVerifier {
 
 impl TransactionVerifier {
     /// Creates the verifier for one broker.
-    pub fn new(config: &BrokerConfig, metadata: MetadataCache, coordinator: Arc<TransactionCoordinator>) -> Self {
+    pub fn new(
+        config: &BrokerConfig,
+        brokers: &InterBrokerClient,
+        metadata: MetadataCache,
+        coordinator: Arc<TransactionCoordinator>,
+    ) -> Self {
         let millis = |name| Duration::from_millis(config.properties.unsigned(name));
         Self {
             local: config.node_id,
             properties: config.properties.clone(),
             metadata,
             coordinator,
-            channel: BrokerChannel::new(config, "txn-verifier"),
+            channel: BrokerChannel::new(brokers, "txn-verifier"),
             backoff: millis("add.partitions.to.txn.retry.backoff.ms"),
             retry_max: millis("add.partitions.to.txn.retry.backoff.max.ms").min(TIMEOUT),
             metrics: VerificationMetrics::default(),

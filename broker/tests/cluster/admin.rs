@@ -1,6 +1,6 @@
 //! Tests of the admin requests that `kafka-topics` and similar tools send.
 
-use crate::support::{CLUSTER, Cluster, connect, create_topic, eventually, leader, metadata, run};
+use crate::support::{CLUSTER, Cluster, create_topic, eventually, leader, metadata, run};
 use protocol::{
     error_code::ErrorCode,
     messages::{
@@ -181,11 +181,12 @@ fn client_listener_rejects_inter_broker_apis_when_one_listener_is_configured() {
 }
 
 #[test]
-fn inter_broker_listener_serves_probes_but_not_metadata() {
+fn inter_broker_plane_serves_probes_but_not_metadata() {
     run(6, || async {
         let cluster = Cluster::start(3);
         cluster.await_brokers().await;
-        let connection = connect(&Cluster::inter_broker_address(2)).await;
+        let options = client::ConnectionOptions { client_id: "controller-1-probe".to_owned(), ..Default::default() };
+        let connection = client::Connection::connect(&Cluster::inter_broker_address(2), options).await.unwrap();
         let probe = |cluster_id: &str| protocol::internal::BrokerProbeRequest {
             principal: "User:controller-1".to_owned(),
             cluster_id: cluster_id.to_owned(),

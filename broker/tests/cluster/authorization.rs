@@ -4,7 +4,7 @@
 //! API that needs no permission, or that filters a list instead of failing, must be added by hand.
 
 #[path = "../../../protocol/tests/golden/generated.rs"]
-mod generated;
+pub mod generated;
 
 use crate::{
     data::fetch_request,
@@ -36,11 +36,12 @@ const TRANSACTION_DENIED: ErrorCode = ErrorCode::TransactionalIdAuthorizationFai
 const DENIALS: [ErrorCode; 5] =
     [TOPIC_DENIED, GROUP_DENIED, CLUSTER_DENIED, TRANSACTION_DENIED, ErrorCode::DelegationTokenRequestNotAllowed];
 
-const AUTHORIZER: (&str, &str) = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+pub const AUTHORIZER: (&str, &str) =
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
 /// Denies every connection, because all are anonymous.
 const ONLY_ADMIN: &[(&str, &str)] = &[AUTHORIZER, ("super.users", "User:admin")];
 /// The least that a controller must allow for a cluster of one node to work.
-const ONLY_NODES: &[(&str, &str)] = &[AUTHORIZER, ("super.users", "User:ANONYMOUS;User:broker-1;User:controller-1")];
+const ONLY_NODES: &[(&str, &str)] = &[AUTHORIZER, ("super.users", "User:ANONYMOUS")];
 
 /// The type and name of a config resource for each kind of permission, and the errors for them.
 const CONFIG_RESOURCES: [(i8, &str); 3] = [(2, "orders"), (4, "1"), (32, "readers")];
@@ -93,7 +94,7 @@ fn envelope(version: i16, request: &impl Request) -> EnvelopeRequest {
 }
 
 /// Returns all error codes other than `NONE`, at any depth of the response.
-fn error_codes(response: &dyn Debug) -> Vec<ErrorCode> {
+pub fn error_codes(response: &dyn Debug) -> Vec<ErrorCode> {
     let response = format!("{response:?}");
     let codes = response.split("error_code: ").skip(1).map(|rest| rest.split([',', ' ']).next().unwrap());
     codes.map(|code| ErrorCode::from_wire(code.parse().unwrap())).filter(|code| !code.is_none()).collect()
@@ -122,8 +123,8 @@ async fn denies_generated_request(api: &Api) -> bool {
     !codes.is_empty() && codes.iter().all(|code| DENIALS.contains(code))
 }
 
-fn text(text: &'static str) -> StrBytes {
-    StrBytes::from_static_str(text)
+pub fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
 }
 
 fn orders() -> TopicName {
@@ -151,7 +152,12 @@ async fn send_topic_requests(client: &mut Requester, id: TopicId) {
     client.send(13, by_id, &[TOPIC_DENIED]).await;
     client.send(13, fetch_request("orders", id, 0, 1, 100), &[TOPIC_DENIED]).await;
     let transactional_id = Some(TransactionalId(text("payments")));
-    client.send(9, write("orders").with_transactional_id(transactional_id.clone()), &[TRANSACTION_DENIED]).await;
+    client.send(9, write("orders").with_transactional_id(transactional_id.clone()), &[TOPIC_DENIED]).await;
+    let mut transactional = batch(&["denied"]).to_vec();
+    // The flag in the low byte of the attributes.
+    transactional[22] |= 0x10;
+    let request = produce_request("orders", 0, transactional.into(), -1);
+    client.send(9, request.with_transactional_id(transactional_id.clone()), &[TRANSACTION_DENIED]).await;
     client
         .send(4, InitProducerIdRequest::default().with_transactional_id(transactional_id), &[TRANSACTION_DENIED])
         .await;
@@ -225,9 +231,15 @@ async fn send_transaction_requests(client: &mut Requester) {
     client.send(1, WriteTxnMarkersRequest::default().with_markers(vec![marker]), &[CLUSTER_DENIED]).await;
 }
 
+async fn send_sasl_requests(sender: &mut Requester) {
+    sender.send(1, SaslHandshakeRequest::default(), &[ErrorCode::IllegalSaslState]).await;
+    sender.send(2, SaslAuthenticateRequest::default(), &[ErrorCode::IllegalSaslState]).await;
+}
+
 async fn send_cluster_requests(client: &mut Requester) {
     let denied = &[CLUSTER_DENIED];
     client.send(0, ApiVersionsRequest::default(), &[]).await;
+    send_sasl_requests(client).await;
     client.send(2, ListTransactionsRequest::default(), &[]).await;
     let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
     assert_eq!(client.send(2, request, &[]).await.cluster_authorized_operations, 0);
@@ -293,6 +305,7 @@ async fn forward_requests(broker: &mut Requester, id: TopicId) {
 async fn send_controller_requests(node: &mut Requester) {
     let denied = &[CLUSTER_DENIED];
     node.send(0, ApiVersionsRequest::default(), &[]).await;
+    send_sasl_requests(node).await;
     node.send(0, EnvelopeRequest::default().with_request_principal(Some("User:admin".into())), denied).await;
     node.send(1, DescribeClusterRequest::default().with_endpoint_type(2), denied).await;
     node.send(0, BrokerRegistrationRequest::default(), denied).await;
@@ -301,12 +314,13 @@ async fn send_controller_requests(node: &mut Requester) {
     node.send(0, AllocateProducerIdsRequest::default(), denied).await;
     node.send(0, AssignReplicasToDirsRequest::default(), denied).await;
 
-    let (alice, cluster_id, broker_id) = (|| "User:alice".to_owned(), || CLUSTER.to_owned(), BrokerId(1));
+    // A super user in the body of a request must not count.
+    let (admin, cluster_id, broker_id) = (|| "User:admin".to_owned(), || CLUSTER.to_owned(), BrokerId(1));
     let (kind, body) = (RaftMessageType::Vote, Bytes::new());
-    node.send(0, RaftRequest { principal: alice(), cluster_id: cluster_id(), kind, target: broker_id, body }, denied)
+    node.send(0, RaftRequest { principal: admin(), cluster_id: cluster_id(), kind, target: broker_id, body }, denied)
         .await;
     let fetch = MetadataFetchRequest {
-        principal: alice(),
+        principal: admin(),
         cluster_id: cluster_id(),
         broker_id,
         from: MetadataOffset(0),
@@ -317,7 +331,7 @@ async fn send_controller_requests(node: &mut Requester) {
     node.send(0, fetch, denied).await;
     let (broker_epoch, replicas) = (BrokerEpoch(1), Vec::new());
     let report =
-        ReplicaLogInfoRequest { principal: alice(), cluster_id: cluster_id(), broker_id, broker_epoch, replicas };
+        ReplicaLogInfoRequest { principal: admin(), cluster_id: cluster_id(), broker_id, broker_epoch, replicas };
     node.send(0, report, denied).await;
 }
 
@@ -410,7 +424,8 @@ fn inter_broker_listener_serves_followers_but_not_consumers_when_clients_are_den
         let id = TopicId(metadata(&Cluster::connect(1).await, &["orders"]).await.topics[0].topic_id);
         restart(&mut cluster, 1, ONLY_ADMIN, &[]).await;
         Cluster::connect(1).await;
-        let mut sender = Requester::connect(&Cluster::inter_broker_address(1)).await;
+        let connection = Cluster::connect_as_broker(1).await;
+        let mut sender = Requester { connection, is_to_controller: false, keys: BTreeSet::new() };
         sender.send(12, fetch_request("orders", id, 0, 1, 100), &[TOPIC_DENIED]).await;
 
         // The error for an unknown topic shows that the request passed authorization.
@@ -432,7 +447,7 @@ fn controller_denies_update_features_without_waiting_for_unreachable_peer() {
         let connection = connect(&Cluster::controller_address(1)).await;
         cluster.power_off(2);
         let (mut request, start) = (envelope(1, &UpdateFeaturesRequest::default()), time::now());
-        deny_envelope(&mut request);
+        require_acls(&mut request);
         let response = connection.call(&request).await.unwrap().response_data.unwrap();
         assert_eq!(error_codes(&decode_response::<UpdateFeaturesRequest>(1, response).unwrap()), [CLUSTER_DENIED]);
         assert!(time::now() - start < Duration::from_millis(200));
@@ -484,7 +499,7 @@ fn broker_warns_once_and_logs_one_short_line_per_request_when_clients_are_denied
         }
         let lines = lines.lock().clone();
         let count = |start: &str| lines.iter().filter(|line| line.starts_with(start)).count();
-        assert_eq!((count("WARN listener denies all clients"), count("INFO request denied")), (1, 2), "{lines:?}");
+        assert_eq!((count("WARN listener does not authenticate"), count("INFO request denied")), (1, 2), "{lines:?}");
         assert!(lines.iter().all(|line| line.len() < long.len()));
     });
 }

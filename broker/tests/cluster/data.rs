@@ -1,7 +1,7 @@
 //! Tests of the data path: Produce, Fetch, ListOffsets and idempotent producers.
 
 use crate::support::{
-    Cluster, RawConnection, batch, batch_of, connect, connect_to_leader, create_topic, eventually, leader, list_offset,
+    Cluster, RawConnection, batch, batch_of, connect_to_leader, create_topic, eventually, leader, list_offset,
     metadata, produce, produce_request, run,
 };
 use protocol::{
@@ -350,7 +350,7 @@ fn offset_for_leader_epoch_returns_epoch_end_offset() {
 }
 
 #[test]
-fn inter_broker_listener_serves_replication_but_not_produce() {
+fn inter_broker_plane_serves_replication_but_not_produce() {
     run(10, || async {
         let cluster = Cluster::start(3);
         cluster.await_brokers().await;
@@ -360,9 +360,9 @@ fn inter_broker_listener_serves_replication_but_not_produce() {
         produce(&connect_to_leader(&connection, "orders").await, "orders", 0, batch(&["a"]), -1).await;
         let in_sync = metadata(&connection, &["orders"]).await.topics[0].partitions[0].isr_nodes.len();
         assert_eq!(in_sync, 3);
-        let brokers = connect(&Cluster::inter_broker_address(at)).await;
+        let brokers = Cluster::connect_as_broker(at).await;
         let request = produce_request("orders", 0, batch(&["b"]), 1);
-        assert!(brokers.call(&request).await.is_err(), "the inter-broker listener does not serve Produce");
+        assert!(brokers.call(&request).await.is_err(), "the inter-broker plane does not serve Produce");
     });
 }
 

@@ -5,17 +5,21 @@
 #[cfg(not(madsim))]
 compile_error!("these tests run in the simulator: build without RUSTFLAGS in the environment");
 
+mod acls;
 mod admin;
 mod administration;
+mod authentication;
 mod authorization;
 mod configs;
 mod connections;
 mod data;
 mod groups;
+mod listeners;
 mod logs;
 mod members;
 mod neighbours;
 mod quorum;
+mod quotas;
 mod restarts;
 mod support;
 mod transaction_coordinator;

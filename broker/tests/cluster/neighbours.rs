@@ -3,8 +3,8 @@
 use crate::data::fetch_request;
 use crate::groups::{cluster, commit, coordinator, fetch};
 use crate::support::{
-    Cluster, RawConnection, batch, connect, connect_to_leader, create_topic, eventually, list_offset, metadata,
-    produce, produce_request, run,
+    Cluster, RawConnection, batch, connect_to_leader, create_topic, eventually, list_offset, metadata, produce,
+    produce_request, run,
 };
 use bytes::Bytes;
 use client::Connection;
@@ -453,7 +453,7 @@ fn inter_broker_listener_reads_large_request_when_client_budget_is_exhausted() {
     run(19, || async {
         let cluster = Cluster::start_with(3, &[("queued.max.request.bytes", "1000")]);
         cluster.await_brokers().await;
-        let follower = connect(&Cluster::inter_broker_address(1)).await;
+        let follower = Cluster::connect_as_broker(1).await;
         let mut clients = Vec::new();
         for _ in 0..10 {
             clients.push(RawConnection::connect(&Cluster::address(1)).await);

@@ -96,8 +96,8 @@ impl QuorumCluster {
             node_id: BrokerId(id),
             cluster_id: CLUSTER.to_owned(),
             rack: None,
-            client_listener: listener("CLIENT", 9092),
-            inter_broker_listener: listener("PLAINTEXT", 9091),
+            listeners: vec![listener("CLIENT", 9092), listener("PLAINTEXT", 9091)],
+            inter_broker_listener: "PLAINTEXT".to_owned(),
             controllers: self.voters.iter().map(|id| (BrokerId(*id), format!("10.0.0.{id}:9093"))).collect(),
             properties: Arc::new(properties),
         }
@@ -289,7 +289,7 @@ fn broker_that_refuses_controller_connections_is_fenced_only_when_killed() {
     run(5, || async {
         let mut cluster = QuorumCluster::start(&[101], &[("broker.heartbeat.interval.ms", "2000")]).await;
         let mut config = cluster.broker_config(2);
-        config.inter_broker_listener.advertised_port = 1;
+        config.listeners[1].advertised_port = 1;
         cluster.start_broker(2, config);
         for _ in 0..8 {
             let before = cluster.await_convergence(&[101]).await.offset();
@@ -329,7 +329,7 @@ fn older_nodes_exit_with_error_when_metadata_version_is_too_new() {
         cluster.configs.push(("gregor.metadata.version.max", "27"));
         cluster.restart(&[1, 103]);
         for id in [1, 103] {
-            cluster.fails_with(id, "needs metadata.version 30, and this node supports 27-27").await;
+            cluster.fails_with(id, "needs metadata.version 31, and this node supports 27-27").await;
         }
     });
 }

@@ -2,13 +2,14 @@
 
 use broker::{Broker, BrokerConfig, ListenerConfig};
 use bytes::{Bytes, BytesMut};
-use client::{Connection, ConnectionOptions};
+use client::{BrokerIdentity, ClientError, Connection, ConnectionOptions};
 use controller::{Controller, ControllerConfig};
-use metadata::config::Properties;
+use metadata::{config::Properties, image::Image, record::Record};
 use protocol::{
     compression::Compression,
     error_code::ErrorCode,
-    ids::{BrokerId, ProducerEpoch, ProducerId, Sequence, TopicId, WallMillis},
+    ids::{BrokerId, MetadataOffset, ProducerEpoch, ProducerId, Sequence, TopicId, WallMillis},
+    internal::MetadataFetchRequest,
     messages::{
         CreateTopicsRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse, ProduceRequest, Request, StrBytes,
         create_topics_request::{CreatableTopic, CreatableTopicConfig},
@@ -19,6 +20,7 @@ use protocol::{
         topic_name,
     },
     record_batch::BatchBuilder,
+    security::ClusterSecret,
 };
 use runtime::{
     disk::Disk,
@@ -104,6 +106,16 @@ impl Cluster {
         };
         let hosts = (1..=nodes).map(|id| (id, host(id))).collect();
         let mut cluster = Self { hosts, properties: Arc::new(properties), one_listener: nodes == 1 };
+        (1..=nodes).for_each(|id| cluster.boot(id));
+        cluster
+    }
+
+    /// Like [`Cluster::start_with`], but brokers and clients share the client listener.
+    pub async fn start_with_one_listener(nodes: i32, configs: &[(&str, &str)]) -> Self {
+        let mut cluster = Self::start_with(nodes, configs);
+        cluster.one_listener = true;
+        (1..=nodes).for_each(|id| cluster.power_off(id));
+        time::sleep(Duration::from_millis(100)).await;
         (1..=nodes).for_each(|id| cluster.boot(id));
         cluster
     }
@@ -205,7 +217,7 @@ impl Cluster {
     fn controller_config(&self, id: i32) -> ControllerConfig {
         let bind = Self::controller_address(id);
         ControllerConfig {
-            inter_broker_listener: self.broker_config(id).inter_broker_listener.name,
+            inter_broker_listener: self.broker_config(id).inter_broker_listener,
             ..ControllerConfig::new(BrokerId(id), CLUSTER, bind, self.controllers(), self.properties.clone())
         }
     }
@@ -217,14 +229,14 @@ impl Cluster {
             advertised_host: format!("10.0.0.{id}"),
             advertised_port: port,
         };
-        let client = listener("PLAINTEXT", CLIENT_PORT);
-        let inter_broker = if self.one_listener { client.clone() } else { listener("INTERNAL", INTER_BROKER_PORT) };
+        let mut listeners = vec![listener("PLAINTEXT", CLIENT_PORT)];
+        listeners.extend((!self.one_listener).then(|| listener("INTERNAL", INTER_BROKER_PORT)));
         BrokerConfig {
             node_id: BrokerId(id),
             cluster_id: CLUSTER.to_owned(),
             rack: Some(format!("rack-{id}")),
-            client_listener: client,
-            inter_broker_listener: inter_broker,
+            inter_broker_listener: listeners[listeners.len() - 1].name.clone(),
+            listeners,
             controllers: self.controllers(),
             properties: self.properties.clone(),
         }
@@ -233,6 +245,38 @@ impl Cluster {
     /// Connects to a node's client listener, and retries until it serves requests.
     pub async fn connect(id: i32) -> Connection {
         connect(&Self::address(id)).await
+    }
+
+    /// Returns the cluster secret, as a broker obtains it.
+    pub async fn secret() -> Option<ClusterSecret> {
+        let fetch = MetadataFetchRequest {
+            principal: String::new(),
+            cluster_id: CLUSTER.to_owned(),
+            broker_id: BrokerId(1),
+            from: MetadataOffset(0),
+            term_id: None,
+            max_wait_ms: 0,
+            max_bytes: 1 << 20,
+        };
+        let response = connect(&Self::controller_address(1)).await.call(&fetch).await.unwrap();
+        let in_records = response.records.iter().find_map(|record| match Record::decode(record).unwrap() {
+            Record::ClusterSecret { secret } => Some(secret),
+            _ => None,
+        });
+        in_records.or_else(|| Image::decode(&response.snapshot?.1).unwrap().security.cluster_secret)
+    }
+
+    /// Connects to a node's inter-broker listener as a follower on broker `from`.
+    pub async fn connect_as(from: i32, id: i32, secret: Option<ClusterSecret>) -> Result<Connection, ClientError> {
+        let broker = Some(BrokerIdentity { broker_id: BrokerId(from), receiver: BrokerId(id), secret });
+        let options =
+            ConnectionOptions { client_id: format!("broker-{from}-fetcher-{id}"), broker, ..Default::default() };
+        Connection::connect(&Self::inter_broker_address(id), options).await
+    }
+
+    /// Like [`Self::connect_as`], as broker 1 and with the cluster secret.
+    pub async fn connect_as_broker(id: i32) -> Connection {
+        Self::connect_as(1, id, Self::secret().await).await.unwrap()
     }
 
     /// Waits until the metadata of node 1 lists every broker.

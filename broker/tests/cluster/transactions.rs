@@ -2,7 +2,7 @@
 
 use crate::data::fetch_request;
 use crate::groups;
-use crate::support::{Cluster, connect, create_topic, default_deadline, eventually, metadata, produce_request, run};
+use crate::support::{Cluster, create_topic, default_deadline, eventually, metadata, produce_request, run};
 use client::Connection;
 use futures_util::future::join_all;
 use protocol::{
@@ -383,7 +383,7 @@ fn late_marker_does_not_end_next_transaction() {
         client.end(Abort).await.unwrap();
         client.send(&[0], "next").await;
         let leader = client.leader(0).await.unwrap();
-        let connection = connect(&Cluster::inter_broker_address(leader.id)).await;
+        let connection = Cluster::connect_as_broker(leader.id).await;
         for (topic_id, epoch, expected) in [
             (leader.topic_id, leader.epoch, ErrorCode::None),
             (leader.topic_id, LeaderEpoch(leader.epoch.0 + 1), ErrorCode::NotLeaderOrFollower),

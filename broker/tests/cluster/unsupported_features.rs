@@ -1,4 +1,4 @@
-//! Tests of the APIs for features that the broker does not implement: ACLs, client quotas and SCRAM credentials.
+//! Tests of the APIs for ACLs, client quotas and SCRAM credentials in a cluster that uses none of them.
 
 use crate::support::{Cluster, run};
 use client::Connection;

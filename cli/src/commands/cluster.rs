@@ -9,13 +9,11 @@ mod upgrade;
 use super::{admin_client, topic::describe_partitions};
 use crate::{
     local_cluster::{ClusterSize, LocalCluster, LocalNode},
+    local_security::SecurityFlags,
     output::{self, CliError, OutputFormat},
 };
 use clap::Subcommand;
-use client::{
-    admin::{Admin, PartitionDescription},
-    cluster::ClusterOptions,
-};
+use client::admin::{Admin, PartitionDescription};
 use runtime::task::block_on_real;
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
@@ -25,7 +23,9 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Start, inspect, kill and stop the nodes of a local cluster
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor cluster start -n 3\n  gregor cluster start -n 3 --controllers 3\n  gregor cluster kill 1\n  gregor cluster status --watch\n  gregor cluster restart --rolling"
+    after_help = "Examples:\n  gregor cluster start -n 3\n  gregor cluster start -n 3 --controllers 3\n  gregor cluster \
+         start --tls --sasl scram\n  gregor cluster kill 1\n  gregor cluster status --watch\n  gregor cluster \
+         restart --rolling"
 )]
 pub struct ClusterArgs {
     /// Data directory of the local cluster (default: gregor-data/cluster)
@@ -48,6 +48,8 @@ enum Command {
         /// Client port of the first node; each further node adds 1000
         #[arg(long, default_value_t = 9092)]
         base_port: u16,
+        #[command(flatten)]
+        security: SecurityFlags,
         /// Stay in the foreground, and stop the nodes on Ctrl-C
         #[arg(long)]
         foreground: bool,
@@ -103,9 +105,9 @@ impl ClusterArgs {
                 Command::Run(run) => return run.run().await,
                 #[cfg(not(madsim))]
                 Command::Run(_) => return Err(crate::simulator::exec()),
-                Command::Start { nodes, controllers, base_port, foreground, output } => {
+                Command::Start { nodes, controllers, base_port, security, foreground, output } => {
                     let size = ClusterSize { brokers: nodes, controllers };
-                    let cluster = LocalCluster::open_or_create(&dir, size, base_port).await?;
+                    let cluster = LocalCluster::open_or_create(&dir, size, base_port, security).await?;
                     start(&cluster, output).await?;
                     if foreground {
                         eprintln!("press Ctrl-C to stop the nodes");
@@ -155,7 +157,11 @@ fn quorum(text: &str) -> Result<i32, String> {
 async fn start(cluster: &LocalCluster, format: OutputFormat) -> Result<(), CliError> {
     start_quietly(cluster).await?;
     let rows = node_rows(cluster, cluster.active_controller().await);
-    output::print_rows(format, &NODE_HEADINGS, &rows)
+    output::print_rows(format, &NODE_HEADINGS, &rows)?;
+    if format == OutputFormat::Table {
+        print!("{}", cluster.security().instructions());
+    }
+    Ok(())
 }
 
 /// Starts all nodes without printing them, and waits until they are ready and every broker has discovered the others.
@@ -177,7 +183,7 @@ async fn start_quietly(cluster: &LocalCluster) -> Result<(), CliError> {
 async fn wait_for_discovery(cluster: &LocalCluster) -> Result<(), CliError> {
     let deadline = runtime::time::now() + DISCOVERY_TIMEOUT;
     for node in cluster.brokers() {
-        let admin = admin_client(ClusterOptions::new([format!("localhost:{}", node.kafka_port)]));
+        let admin = admin_client(cluster.security().client_options(vec![format!("localhost:{}", node.kafka_port)])?);
         loop {
             let described = admin.describe_cluster().await?;
             if described.cluster_id != cluster.cluster_id {
@@ -212,7 +218,7 @@ async fn restart(cluster: &LocalCluster, node: i32) -> Result<(), CliError> {
 /// Rolling restart, dedicated controllers first. After each node it waits for an active controller and a full ISR on
 /// every partition, so that no partition loses more than one replica at a time.
 async fn rolling_restart(cluster: &LocalCluster) -> Result<(), CliError> {
-    let admin = admin_client(ClusterOptions::new(cluster.bootstrap()));
+    let admin = admin_client(cluster.client_options()?);
     let dedicated = cluster.controllers().filter(|node| !node.is_broker());
     let (nodes, started_at) = (dedicated.chain(cluster.brokers()).collect::<Vec<_>>(), runtime::time::now());
     for (index, node) in nodes.iter().enumerate() {
@@ -320,7 +326,7 @@ async fn status(cluster: &LocalCluster, format: OutputFormat) -> Result<(), CliE
         .map(|node| format!("localhost:{}", node.kafka_port))
         .collect();
     if format == OutputFormat::Table && !running.is_empty() {
-        let admin = admin_client(ClusterOptions::new(running));
+        let admin = admin_client(cluster.security().client_options(running)?);
         println!();
         describe_partitions(&admin, &[], format).await?;
     }

@@ -265,11 +265,13 @@ fn rows(properties: &Properties, dynamic_configs: &BTreeMap<String, String>, eff
 }
 
 fn row(properties: &Properties, dynamic_configs: &BTreeMap<String, String>, name: &str) -> Vec<String> {
-    let key = keys::find(ConfigScope::Broker, name);
+    let key = keys::find(ConfigScope::Broker, name).or_else(|| keys::find_for_listener(name));
     // An unknown key may hold a secret too.
     let show = |value: &str| match key {
         Some(key) if key.is_sensitive() => HIDDEN.to_owned(),
-        None if name.contains("password") || name.contains("jaas") => HIDDEN.to_owned(),
+        None if ["password", "jaas", "secret", "keystore.key"].iter().any(|part| name.contains(part)) => {
+            HIDDEN.to_owned()
+        }
         Some(_) | None => value.to_owned(),
     };
     let (value, origin) = match (dynamic_configs.get(name), properties.get(name)) {

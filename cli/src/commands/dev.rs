@@ -2,6 +2,7 @@
 //! configuration.
 
 use crate::{
+    local_security::{LocalSecurity, SecurityFlags},
     node::{Node, NodeSignals, random_cluster_id},
     output::CliError,
 };
@@ -12,22 +13,28 @@ use storage::directory::MetaProperties;
 
 const DATA_DIR: &str = "gregor-data/dev";
 
-/// Runs the server until Ctrl-C.
-pub fn run() -> Result<ExitCode, CliError> {
+/// Runs the server until Ctrl-C. Each combination of flags has its own data, because a cluster gets its first SCRAM
+/// users only when it is formatted.
+pub fn run(flags: SecurityFlags) -> Result<ExitCode, CliError> {
     let started_at = runtime::time::now();
     for variable in super::server::unused_variables() {
         tracing::warn!(variable = variable.as_str(), "environment variable has no effect");
     }
     let mut properties = Properties::new();
-    set_defaults(&mut properties, 9092, 9093, DATA_DIR)?;
+    let folder = format!("{DATA_DIR}{}", flags.suffix());
+    let data = if flags.is_enabled() { format!("{folder}/data") } else { folder.clone() };
+    let security = LocalSecurity::new(flags, &std::path::absolute(&folder)?);
+    security.prepare("localhost:9092")?;
+    set_defaults(&mut properties, [9092, 9093], &data, &security)?;
     let node = Node::new(properties)?;
     block_on_real(async {
-        let existing = MetaProperties::read(&Disk::real(Path::new(DATA_DIR))?)?;
+        let existing = MetaProperties::read(&Disk::real(Path::new(&data))?)?;
         let cluster_id = existing.map_or_else(random_cluster_id, |meta| meta.cluster_id);
-        node.format(&cluster_id, true).await?;
+        node.format(&cluster_id, true, &security.scram_users()?).await?;
         println!("gregor {}   DEVELOPMENT MODE: single node, localhost only", env!("CARGO_PKG_VERSION"));
         println!("  kafka  localhost:9092      http  http://localhost:9644");
-        println!("  data   ./{DATA_DIR}   stop  Ctrl-C");
+        println!("  data   ./{folder}   stop  Ctrl-C");
+        print!("{}", security.instructions());
         node.serve(NodeSignals::install()?, |_| println!("ready in {} ms", started_at.elapsed().as_millis())).await
     })?;
     Ok(ExitCode::SUCCESS)
@@ -37,12 +44,18 @@ pub fn run() -> Result<ExitCode, CliError> {
 ///
 /// # Errors
 /// Fails if `data` is not a valid value for `log.dirs`.
-pub fn set_defaults(properties: &mut Properties, port: u16, controller_port: u16, data: &str) -> Result<(), CliError> {
+pub fn set_defaults(
+    properties: &mut Properties,
+    [port, controller_port]: [u16; 2],
+    data: &str,
+    security: &LocalSecurity,
+) -> Result<(), CliError> {
+    let protocol = security.flags.protocol().name();
     for (key, value) in [
         ("process.roles", "broker,controller"),
         ("node.id", "1"),
-        ("listeners", &format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}")),
-        ("advertised.listeners", &format!("PLAINTEXT://localhost:{port}")),
+        ("listeners", &format!("{protocol}://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}")),
+        ("advertised.listeners", &format!("{protocol}://localhost:{port}")),
         ("controller.listener.names", "CONTROLLER"),
         ("controller.quorum.voters", &format!("1@127.0.0.1:{controller_port}")),
         ("log.dirs", data),
@@ -55,6 +68,14 @@ pub fn set_defaults(properties: &mut Properties, port: u16, controller_port: u16
         ("group.initial.rebalance.delay.ms", "0"),
     ] {
         properties.set(key, value, PropertyOrigin::DevelopmentMode)?;
+    }
+    if security.flags.is_enabled() {
+        let map = format!("{protocol}:{protocol},CONTROLLER:PLAINTEXT");
+        properties.set("listener.security.protocol.map", &map, PropertyOrigin::DevelopmentMode)?;
+        properties.set("inter.broker.listener.name", protocol, PropertyOrigin::DevelopmentMode)?;
+    }
+    for (key, value) in security.node_properties() {
+        properties.set(&key, &value, PropertyOrigin::DevelopmentMode)?;
     }
     Ok(())
 }

@@ -30,8 +30,8 @@ pub struct DoctorArgs {
 impl DoctorArgs {
     /// Runs the checks. Exits with code 1 if an address is unreachable or a partition has no leader.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let servers = self.bootstrap.servers()?;
-        let (rows, advice) = block_on_real(diagnose(&servers))?;
+        let options = self.bootstrap.options()?;
+        let (rows, advice) = block_on_real(diagnose(&options))?;
         output::print_rows(self.output, &["ADDRESS", "SERVER", "RESULT"], &rows)?;
         advice.iter().for_each(|line| eprintln!("gregor: {line}"));
         Ok(ExitCode::from(u8::from(!advice.is_empty())))
@@ -39,10 +39,10 @@ impl DoctorArgs {
 }
 
 /// Returns a table row for each address, and advice for each problem found.
-async fn diagnose(servers: &[String]) -> Result<(Vec<Vec<String>>, Vec<String>), CliError> {
+async fn diagnose(options: &ClusterOptions) -> Result<(Vec<Vec<String>>, Vec<String>), CliError> {
     let (mut rows, mut advice, mut reachable) = (Vec::new(), Vec::new(), Vec::new());
-    for server in servers {
-        let result = dial(server).await;
+    for server in &options.bootstrap {
+        let result = dial(server, options).await;
         match &result {
             Ok(()) => reachable.push(server.clone()),
             Err(reason) => advice.push(format!("cannot connect to {server}: {reason}")),
@@ -52,10 +52,11 @@ async fn diagnose(servers: &[String]) -> Result<(Vec<Vec<String>>, Vec<String>),
     if reachable.is_empty() {
         return Ok((rows, advice));
     }
-    let admin = Admin::new(Cluster::new(ClusterOptions::new(reachable.clone())), CONNECT_TIMEOUT);
+    let cluster = Cluster::new(ClusterOptions { bootstrap: reachable.clone(), ..options.clone() });
+    let admin = Admin::new(cluster, CONNECT_TIMEOUT);
     for broker in admin.describe_cluster().await?.brokers {
         let (address, id) = (format!("{}:{}", broker.host, broker.port), broker.broker_id);
-        let result = dial(&address).await;
+        let result = dial(&address, options).await;
         if let Err(reason) = &result {
             advice.push(advise(&address, &id.to_string(), &reachable, reason));
         }
@@ -80,11 +81,11 @@ async fn leaderless_advice(admin: &Admin) -> Result<Vec<String>, CliError> {
     Ok(advice)
 }
 
-async fn dial(address: &str) -> Result<(), String> {
+async fn dial(address: &str, options: &ClusterOptions) -> Result<(), String> {
     let options = ConnectionOptions {
         client_id: "gregor-doctor".into(),
         connect_timeout: CONNECT_TIMEOUT,
-        ..ConnectionOptions::default()
+        ..options.connection.clone()
     };
     Connection::connect(address, options).await.map(drop).map_err(|error| error.to_string())
 }

@@ -1,4 +1,4 @@
-//! `gregor profile`: named connection profiles, so that commands do not need `--bootstrap` each time.
+//! `gregor profile`: named connection profiles, so that commands need neither `--bootstrap` nor `--command-config`.
 //!
 //! Profiles are stored in `gregor/config.toml` under the user's configuration directory (`$XDG_CONFIG_HOME`, or else
 //! `~/.config`).
@@ -14,7 +14,9 @@ const FILE: &str = "config.toml";
 /// Manage named connection profiles, and select the cluster that commands connect to
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor profile set prod --bootstrap broker-1.example:9092,broker-2.example:9092\n  gregor profile use prod"
+    after_help = "Examples:\n  gregor profile set prod --bootstrap broker-1.example:9092,broker-2.example:9092\n  gregor \
+         profile set secure --bootstrap broker-1.example:9094 --command-config client.properties\n  gregor \
+         profile use prod"
 )]
 pub struct ProfileArgs {
     #[command(subcommand)]
@@ -30,6 +32,9 @@ enum Command {
         /// Bootstrap servers
         #[arg(long, short, value_name = "HOST:PORT,..")]
         bootstrap: String,
+        /// Properties file of a Kafka client, for TLS and SASL; the profile stores its path
+        #[arg(long, value_name = "FILE")]
+        command_config: Option<PathBuf>,
     },
     /// Select the profile that commands use
     Use {
@@ -51,8 +56,12 @@ enum Command {
 
 /// The connection details of one cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct ProfileEntry {
-    bootstrap: String,
+pub struct ProfileEntry {
+    /// The bootstrap servers, separated by commas.
+    pub bootstrap: String,
+    /// The absolute path of the client's properties.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub command_config: Option<PathBuf>,
 }
 
 /// The contents of the profiles file.
@@ -64,13 +73,13 @@ struct Profiles {
     profile: BTreeMap<String, ProfileEntry>,
 }
 
-/// Returns the bootstrap servers of the current profile, if there is one.
+/// Returns the current profile, if there is one.
 ///
 /// # Errors
 /// Fails if the profiles file cannot be read or parsed.
-pub fn current_bootstrap() -> Result<Option<String>, CliError> {
+pub fn current() -> Result<Option<ProfileEntry>, CliError> {
     let profiles = Profiles::load()?;
-    Ok(profiles.current.and_then(|name| Some(profiles.profile.get(&name)?.bootstrap.clone())))
+    Ok(profiles.current.and_then(|name| profiles.profile.get(&name).cloned()))
 }
 
 fn config_dir() -> Option<PathBuf> {
@@ -108,8 +117,10 @@ impl Profiles {
                 .ok_or_else(|| CliError::usage(format!("profile {name} does not exist: see `gregor profile list`")))
         };
         match command {
-            Command::Set { name, bootstrap } => {
-                self.profile.insert(name.clone(), ProfileEntry { bootstrap: bootstrap.clone() });
+            Command::Set { name, bootstrap, command_config } => {
+                command_config.as_deref().map(crate::properties::read).transpose()?;
+                let command_config = command_config.as_deref().map(std::path::absolute).transpose()?;
+                self.profile.insert(name.clone(), ProfileEntry { bootstrap: bootstrap.clone(), command_config });
                 let current = self.current.get_or_insert_with(|| name.clone());
                 Ok(format!("set profile {name} to {bootstrap}; the current profile is {current}"))
             }
@@ -135,9 +146,12 @@ impl ProfileArgs {
         let mut profiles = Profiles::load()?;
         if let Command::List { output } = self.command {
             let mark = |name: &String| if profiles.current.as_ref() == Some(name) { "*" } else { "" }.to_owned();
-            let row = |(name, entry): (&String, &ProfileEntry)| vec![name.clone(), entry.bootstrap.clone(), mark(name)];
+            let row = |(name, entry): (&String, &ProfileEntry)| {
+                let file = entry.command_config.as_ref().map(|path| path.display().to_string());
+                vec![name.clone(), entry.bootstrap.clone(), mark(name), file.unwrap_or_default()]
+            };
             let rows: Vec<Vec<String>> = profiles.profile.iter().map(row).collect();
-            output::print_rows(output, &["NAME", "BOOTSTRAP", "IN USE"], &rows)?;
+            output::print_rows(output, &["NAME", "BOOTSTRAP", "IN USE", "COMMAND CONFIG"], &rows)?;
             return Ok(ExitCode::SUCCESS);
         }
         let message = profiles.apply(&self.command)?;
@@ -154,7 +168,8 @@ mod tests {
     #[test]
     fn first_profile_stays_current_until_another_is_selected() {
         let mut profiles = Profiles::default();
-        let set = |name: &str| Command::Set { name: name.into(), bootstrap: format!("{name}:9092") };
+        let set =
+            |name: &str| Command::Set { name: name.into(), bootstrap: format!("{name}:9092"), command_config: None };
         for name in ["prod", "test"] {
             profiles.apply(&set(name)).expect("the command succeeds");
         }

@@ -82,7 +82,7 @@ impl ServerArgs {
             let signals = NodeSignals::install()?;
             if self.container {
                 let cluster_id = variable("CLUSTER_ID").filter(|id| !id.is_empty());
-                node.format(cluster_id.as_deref().unwrap_or(environment::CLUSTER_ID), true).await?;
+                node.format(cluster_id.as_deref().unwrap_or(environment::CLUSTER_ID), true, &[]).await?;
             }
             node.serve(signals, |node| {
                 let clients =
@@ -261,6 +261,20 @@ fn apply_environment(properties: &mut Properties) -> Result<(), CliError> {
             let set = properties.set_from_variable(&key, value, variable);
             set.map_err(|error| CliError::new(format!("environment variable {variable}: {error}")))?;
         }
+    }
+    if let Some(path) = environment::jaas_file(&std::env::var("KAFKA_OPTS").unwrap_or_default()) {
+        properties.set_from_variable(security::JAAS_FILE, path, "KAFKA_OPTS")?;
+    }
+    for (variable, key) in environment::SECRET_FILES {
+        let Some(name) = std::env::var_os(variable).filter(|name| !name.is_empty()) else { continue };
+        let path = Path::new(environment::SECRETS_DIRECTORY).join(name).display().to_string();
+        let unreadable = |error| CliError::new(format!("environment variable {variable}: {path}: {error}"));
+        let value = if key.ends_with(".location") {
+            path.clone()
+        } else {
+            std::fs::read_to_string(&path).map_err(unreadable)?
+        };
+        properties.set_from_variable(key, &value, variable)?;
     }
     Ok(())
 }

@@ -37,6 +37,9 @@ enum Command {
         /// Skip the directories that are already formatted
         #[arg(long, short = 'g')]
         ignore_formatted: bool,
+        /// A user for a new cluster, as 'SCRAM-SHA-256=[name=NAME,password=PASSWORD]'; give it to every controller
+        #[arg(long, short = 'S', value_name = "USER")]
+        add_scram: Vec<String>,
     },
     /// Show a node's log directories and the cluster that each is formatted for
     Info {
@@ -84,9 +87,9 @@ impl StorageArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         match self.command {
             Command::RandomUuid => println!("{}", random_cluster_id()),
-            Command::Format { cluster_id, config, ignore_formatted } => {
+            Command::Format { cluster_id, config, ignore_formatted, add_scram } => {
                 let node = Node::new(super::server::load(&config)?)?;
-                for directory in block_on_real(node.format(&cluster_id, ignore_formatted))? {
+                for directory in block_on_real(node.format(&cluster_id, ignore_formatted, &add_scram))? {
                     println!("formatted {} for cluster {cluster_id}", directory.display());
                 }
             }

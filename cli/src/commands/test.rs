@@ -2,6 +2,7 @@
 
 use crate::{
     commands::{dev, server},
+    local_security::{LocalSecurity, SecurityFlags},
     node::{Node, random_cluster_id},
     output::CliError,
 };
@@ -24,14 +25,21 @@ const SHM_DIR: &str = "/dev/shm";
 ///
 /// The command gets the node's address in KAFKA_BOOTSTRAP_SERVERS and GREGOR_BOOTSTRAP. The node's data is stored in
 /// memory (/dev/shm) if possible, and is deleted afterwards.
+///
+/// With --tls or --sasl, the command also gets the paths of a client.properties in GREGOR_COMMAND_CONFIG, of a
+/// librdkafka configuration in KCAT_CONFIG, of the CA certificate in GREGOR_CA_FILE, and of the password of the user
+/// admin in GREGOR_PASSWORD_FILE.
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor test -- pytest -q\n  gregor test -o num.partitions=3 -- sh -c 'gregor topic create orders && gregor topic describe orders'"
+    after_help = "Examples:\n  gregor test -- pytest -q\n  gregor test --tls --sasl scram -- gregor acl list\n  gregor test \
+         -o num.partitions=3 -- sh -c 'gregor topic create orders && gregor topic describe orders'"
 )]
 pub struct TestArgs {
     /// Set a property of the node; can be repeated
     #[arg(long = "override", short = 'o', value_name = "KEY=VALUE")]
     overrides: Vec<String>,
+    #[command(flatten)]
+    security: SecurityFlags,
     /// Command to run, with its arguments
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
     command: Vec<String>,
@@ -57,17 +65,27 @@ impl TestArgs {
         let [port, controller_port] = [listeners[0].local_addr()?.port(), listeners[1].local_addr()?.port()];
         drop(listeners);
         let mut properties = Properties::new();
-        dev::set_defaults(&mut properties, port, controller_port, &folder.0.to_string_lossy())?;
+        let bootstrap = format!("localhost:{port}");
+        let security = LocalSecurity::new(self.security, &std::path::absolute(&folder.0)?);
+        security.prepare(&bootstrap)?;
+        let data = folder.0.join("data");
+        dev::set_defaults(&mut properties, [port, controller_port], &data.to_string_lossy(), &security)?;
         properties.set("gregor.http.listener", "", PropertyOrigin::DevelopmentMode)?;
         server::apply_overrides(&mut properties, &self.overrides)?;
         let node = Node::new(properties)?;
-        let bootstrap = format!("localhost:{port}");
         let (ready, serving) = runtime::sync::shutdown();
         let mut command = Command::new(&self.command[0]);
         command.args(&self.command[1..]).env("KAFKA_BOOTSTRAP_SERVERS", &bootstrap).env("GREGOR_BOOTSTRAP", &bootstrap);
+        for (variable, path) in security.variables() {
+            // An inherited file belongs to another cluster.
+            match path {
+                Some(path) => command.env(variable, path),
+                None => command.env_remove(variable),
+            };
+        }
         let mut status = None;
         block_on_real(async {
-            node.format(&random_cluster_id(), true).await?;
+            node.format(&random_cluster_id(), true, &security.scram_users()?).await?;
             let done = async {
                 serving.requested().await;
                 status = Some(run_command(command).await);

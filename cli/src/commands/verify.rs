@@ -206,11 +206,7 @@ impl VerifyArgs {
     ) -> Result<Target<N>, CliError> {
         let faults = self.faults.selected();
         let local = faults.map(|_| LocalCluster::open(&self.dir)).transpose()?;
-        let servers = match &local {
-            Some(local) => local.bootstrap(),
-            None => self.bootstrap.servers()?,
-        };
-        let options = ClusterOptions::new(servers);
+        let options = local.as_ref().map_or_else(|| self.bootstrap.options(), LocalCluster::client_options)?;
         let cluster = Cluster::new(options.clone());
         let admin = Admin::new(cluster.clone(), super::ADMIN_TIMEOUT);
         let name = self.topic.clone().unwrap_or_else(|| format!("gregor-verify-{:08x}", runtime::rand::next() >> 32));

@@ -1,4 +1,4 @@
-//! `kafka-configs` (`kafka.admin.ConfigCommand`). Quotas and SCRAM credentials can be described but not altered.
+//! `kafka-configs` (`kafka.admin.ConfigCommand`): dynamic configs, client quotas and SCRAM credentials.
 
 mod quotas;
 
@@ -21,8 +21,8 @@ use std::{
 
 pub const TOOL: Tool = Tool {
     name: "kafka-configs",
-    about: "This tool helps to manipulate and describe the config of a topic, a broker, a group or a client \
-         metrics subscription.",
+    about: "This tool helps to manipulate and describe the config of a topic, a broker, a group, a client \
+         metrics subscription, a user, a client or an IP address.",
     options: OPTIONS,
     unsupported: &[
         ZOOKEEPER,
@@ -38,12 +38,13 @@ const OPTIONS: &[OptionSpec] = &[
     COMMAND_CONFIG,
     OptionSpec::flag(&["--describe"], "List the configs of the entity."),
     OptionSpec::flag(&["--alter"], "Alter the configs of the entity."),
-    OptionSpec::value(
+    OptionSpec::values(
         &["--entity-type"],
         "TYPE",
-        "The entity type: topics, brokers, groups, client-metrics, users, clients or ips.",
+        "The entity type: topics, brokers, groups, client-metrics, users, clients or ips. Only users and clients can \
+         be combined.",
     ),
-    OptionSpec::value(&["--entity-name"], "NAME", "The name of the entity, or the broker id."),
+    OptionSpec::values(&["--entity-name"], "NAME", "The name of the entity, or the broker id."),
     OptionSpec::flag(&["--entity-default"], "Select the default entity for brokers, users, clients or ips."),
     OptionSpec::value(&["--topic"], "NAME", "Same as --entity-type topics --entity-name NAME."),
     OptionSpec::value(&["--broker"], "ID", "Same as --entity-type brokers --entity-name ID."),
@@ -92,33 +93,34 @@ const DEFAULT_OPTIONS: &[(&str, &str)] = &[
     ("--ip-defaults", "ips"),
 ];
 
-/// Returns the entity type that the options select, and which entities of that type match.
-fn selection(options: &ToolOptions) -> Result<(&str, QuotaMatch), CliError> {
-    let short = NAME_OPTIONS.iter().chain(DEFAULT_OPTIONS).map(|(option, _)| *option);
-    let selectors: Vec<&str> =
-        ["--entity-name", "--entity-default"].into_iter().chain(short).filter(|option| options.has(option)).collect();
-    if selectors.len() > 1 {
-        return Err(CliError::new(format!("{} cannot be specified together", selectors.join(" and "))));
-    }
-    let mut given = Vec::new();
-    if let Some(entity_type) = options.get("--entity-type") {
-        let selected = match options.get("--entity-name") {
-            _ if options.has("--entity-default") => QuotaMatch::Default,
-            Some(name) => QuotaMatch::Exact(name.to_owned()),
-            None => QuotaMatch::Any,
-        };
-        given.push((entity_type, selected));
-    }
+/// Returns each entity type that the options select, and which entities of that type match. Names belong to types by
+/// their position (`ConfigCommandOptions.entityNames`).
+fn selection(options: &ToolOptions) -> Result<Vec<(&str, QuotaMatch)>, CliError> {
+    let mut names = options.in_order().filter_map(|(option, value)| match option {
+        "--entity-name" => Some(QuotaMatch::Exact(value.to_owned())),
+        "--entity-default" => Some(QuotaMatch::Default),
+        _ => None,
+    });
+    let mut given: Vec<_> =
+        options.all("--entity-type").map(|it| (it, names.next().unwrap_or(QuotaMatch::Any))).collect();
+    let long_count = given.len();
     for &(option, entity_type) in NAME_OPTIONS {
         given.extend(options.get(option).map(|name| (entity_type, QuotaMatch::Exact(name.to_owned()))));
     }
     for &(option, entity_type) in DEFAULT_OPTIONS {
         given.extend(options.has(option).then_some((entity_type, QuotaMatch::Default)));
     }
-    if given.len() > 1 {
-        return Err(CliError::new("--entity-type and an option that implies a type cannot be specified together"));
-    }
-    given.pop().ok_or_else(|| CliError::new("At least one entity type must be specified"))
+    let types: Vec<&str> = given.iter().map(|(entity_type, _)| *entity_type).collect();
+    let problem = match types[..] {
+        [] => "At least one entity type must be specified",
+        _ if names.next().is_some() => "Two entity names or defaults cannot be specified together for one entity type",
+        _ if long_count > 0 && long_count < given.len() => {
+            "--entity-type and an option that implies a type cannot be specified together"
+        }
+        [_] | ["users", "clients"] | ["clients", "users"] => return Ok(given),
+        _ => "Only 'users' and 'clients' entity types may be specified together",
+    };
+    Err(CliError::new(problem))
 }
 
 /// The entities whose configs are described or altered.
@@ -133,8 +135,8 @@ enum Entity {
     Group(String),
     Subscriptions,
     Subscription(String),
-    /// Users, clients or IP addresses. The string is the quota entity type of the wire protocol.
-    Quotas(&'static str, QuotaMatch),
+    /// Users, clients, both, or IP addresses. Each string is a quota entity type of the wire protocol.
+    Quotas(Vec<(&'static str, QuotaMatch)>),
 }
 
 impl Entity {
@@ -145,7 +147,13 @@ impl Entity {
             };
             id.parse().map(BrokerId).map_err(invalid)
         };
-        let (entity_type, selected) = selection(options)?;
+        let mut given = selection(options)?;
+        let quota =
+            |(entity_type, selected): &(&str, QuotaMatch)| Some((quotas::wire_type(entity_type)?, selected.clone()));
+        if let Some(parts) = given.iter().map(quota).collect() {
+            return Ok(Self::Quotas(parts));
+        }
+        let (entity_type, selected) = given.swap_remove(0);
         match (entity_type, selected) {
             ("topics", QuotaMatch::Exact(name)) => Ok(Self::Topic(name)),
             ("topics", QuotaMatch::Any) => Ok(Self::Topics),
@@ -159,9 +167,6 @@ impl Entity {
             ("topics" | "groups" | "client-metrics", QuotaMatch::Default) => {
                 Err(CliError::new(format!("--entity-default must not be specified with {entity_type}")))
             }
-            ("users", selected) => Ok(Self::Quotas("user", selected)),
-            ("clients", selected) => Ok(Self::Quotas("client-id", selected)),
-            ("ips", selected) => Ok(Self::Quotas("ip", selected)),
             (other, _) => Err(CliError::new(format!(
                 "Invalid entity type {other}, the entity type must be one of topics, brokers, groups, client-metrics, users, \
                  clients, ips"
@@ -181,7 +186,7 @@ impl Entity {
             Self::Group(name) => format!("group {name}"),
             Self::Subscriptions => "client-metrics".to_owned(),
             Self::Subscription(name) => format!("client-metric {name}"),
-            Self::Quotas(entity_type, _) => format!("{entity_type} quotas"),
+            Self::Quotas(_) => "quotas".to_owned(),
         }
     }
 
@@ -267,8 +272,8 @@ fn parse_added_configs(text: &str) -> Result<BTreeMap<String, String>, CliError>
 }
 
 async fn alter(admin: &Admin, entity: Entity, changes: AlterConfigOps) -> Result<(), CliError> {
-    if matches!(entity, Entity::Quotas(..)) {
-        return Err(CliError::new("altering quotas and SCRAM credentials is not supported"));
+    if let Entity::Quotas(parts) = &entity {
+        return quotas::alter(admin, parts, &changes).await;
     }
     let Some((resource, _)) = entity.resource() else {
         return Err(CliError::new(format!(
@@ -298,7 +303,7 @@ async fn describe(admin: &Admin, entity: Entity, all: bool) -> Result<(), CliErr
         }
         Entity::Groups => group_ids(admin).await?.into_iter().map(Entity::Group).collect(),
         Entity::Subscriptions => subscription_names(admin).await?.into_iter().map(Entity::Subscription).collect(),
-        Entity::Quotas(entity_type, selected) => return quotas::describe(admin, entity_type, &selected).await,
+        Entity::Quotas(parts) => return quotas::describe(admin, &parts).await,
         one => {
             if !all && is_reported_missing(admin, &one).await? {
                 return Ok(());
@@ -422,8 +427,13 @@ mod tests {
         assert_eq!(entity("--entity-type brokers"), Ok(Entity::Brokers));
         assert_eq!(entity("--entity-type groups --entity-name g"), Ok(Entity::Group("g".to_owned())));
         assert_eq!(entity("--client-metrics m"), Ok(Entity::Subscription("m".to_owned())));
-        assert_eq!(entity("--entity-type users"), Ok(Entity::Quotas("user", QuotaMatch::Any)));
-        assert_eq!(entity("--client-defaults"), Ok(Entity::Quotas("client-id", QuotaMatch::Default)));
+        assert_eq!(entity("--entity-type users"), Ok(Entity::Quotas(vec![("user", QuotaMatch::Any)])));
+        assert_eq!(entity("--client-defaults"), Ok(Entity::Quotas(vec![("client-id", QuotaMatch::Default)])));
+        assert_eq!(
+            entity("--entity-type users --entity-default --entity-type clients --entity-name c"),
+            Ok(Entity::Quotas(vec![("user", QuotaMatch::Default), ("client-id", QuotaMatch::Exact("c".to_owned()))]))
+        );
+        assert!(entity("--user a --ip-defaults").is_err());
         assert!(
             entity("--entity-type broker-loggers").expect_err("unsupported entity type").contains("broker-loggers")
         );

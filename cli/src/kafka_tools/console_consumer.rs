@@ -117,7 +117,7 @@ enum StartPosition {
 impl ConsumerConfig {
     fn new(options: &ToolOptions) -> Result<Self, CliError> {
         let mut config = Self {
-            client: ToolClientConfig::bootstrap_only(options)?,
+            client: ToolClientConfig::connection_only(options)?,
             consumer: ConsumerOptions::default(),
             topic: options.required("--topic")?.to_owned(),
             partition: options.number("--partition")?,

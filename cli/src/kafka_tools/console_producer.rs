@@ -89,7 +89,7 @@ impl ProducerConfig {
     /// Applies `--command-config`, then `--command-property`, then the other options. A later value overrides an
     /// earlier one.
     fn new(options: &ToolOptions) -> Result<Self, CliError> {
-        let mut client = ToolClientConfig::bootstrap_only(options)?;
+        let mut client = ToolClientConfig::connection_only(options)?;
         client.cluster.allow_auto_topic_creation = true;
         let mut config = Self { client, producer: ProducerOptions::default() };
         for (key, value) in all_properties(options, "--command-config", "--command-property")? {
@@ -175,6 +175,9 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
                 match producer.enqueue(&errors.topic, None, record).await {
                     Ok(delivery) if is_sync => errors.report(sizes, delivery.await),
                     Ok(delivery) => deliveries.push(sizes, delivery).await,
+                    Err(ProduceError { cause: cause @ client::ClientError::Authentication { .. }, .. }) => {
+                        return Err(cause.into());
+                    }
                     Err(error) => errors.report(sizes, Err(error)),
                 }
                 prompt(is_terminal)?;

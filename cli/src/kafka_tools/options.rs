@@ -149,6 +149,11 @@ impl ToolOptions {
         self.given.iter().filter(move |(given, _)| *given == name).map(|(_, value)| value.as_str())
     }
 
+    /// Returns the canonical name and the value of every option, in command-line order.
+    pub fn in_order(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        self.given.iter().map(|(name, value)| (*name, value.as_str()))
+    }
+
     /// Parses the value of an option as a number. Returns `None` if the option is absent.
     ///
     /// # Errors

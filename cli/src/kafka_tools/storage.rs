@@ -14,8 +14,8 @@ use runtime::{disk::Disk, task::block_on_real};
 use std::{path::Path, process::ExitCode};
 use storage::directory::MetaProperties;
 
-/// The name of a new cluster's `metadata.version` (`MetadataVersion.IBP_4_3_IV0`).
-const METADATA_VERSION_NAME: &str = "4.3-IV0";
+/// The name of a new cluster's `metadata.version` (`MetadataVersion.IBP_4_4_IV0`).
+const METADATA_VERSION_NAME: &str = "4.4-IV0";
 
 pub const TOOL: Tool = Tool {
     name: "kafka-storage",
@@ -32,12 +32,10 @@ pub const TOOL: Tool = Tool {
             "set controller.quorum.voters in the configuration file: dynamic quorums are not supported",
         ),
         ("-N", "set controller.quorum.voters in the configuration file: dynamic quorums are not supported"),
-        ("--release-version", "omit it: a new cluster starts at metadata.version 4.3-IV0"),
-        ("-r", "omit it: a new cluster starts at metadata.version 4.3-IV0"),
-        ("--feature", "omit it: a new cluster has metadata.version 4.3-IV0 and transaction.version 2"),
-        ("-f", "omit it: a new cluster has metadata.version 4.3-IV0 and transaction.version 2"),
-        ("--add-scram", "omit it: SCRAM users are not supported"),
-        ("-S", "omit it: SCRAM users are not supported"),
+        ("--release-version", "omit it: a new cluster starts at metadata.version 4.4-IV0"),
+        ("-r", "omit it: a new cluster starts at metadata.version 4.4-IV0"),
+        ("--feature", "omit it: a new cluster has metadata.version 4.4-IV0 and transaction.version 2"),
+        ("-f", "omit it: a new cluster has metadata.version 4.4-IV0 and transaction.version 2"),
     ],
     log: Some("error"),
     run,
@@ -46,6 +44,11 @@ pub const TOOL: Tool = Tool {
 const OPTIONS: &[OptionSpec] = &[
     OptionSpec::value(&["--config", "-c"], "FILE", "The configuration file of the node."),
     OptionSpec::value(&["--cluster-id", "-t"], "ID", "The cluster id."),
+    OptionSpec::values(
+        &["--add-scram", "-S"],
+        "USER",
+        "A user for a new cluster: 'SCRAM-SHA-256=[name=alice,password=secret]'. Give it to every controller.",
+    ),
     OptionSpec::flag(&["--ignore-formatted", "-g"], "Skip directories that are already formatted."),
     OptionSpec::flag(
         &["--standalone", "-s"],
@@ -92,7 +95,8 @@ fn format(options: &ToolOptions) -> Result<(), CliError> {
             )));
         }
     }
-    let formatted = block_on_real(node.format(cluster_id, true))?;
+    let users: Vec<String> = options.all("--add-scram").map(String::from).collect();
+    let formatted = block_on_real(node.format(cluster_id, true, &users))?;
     if formatted.is_empty() {
         println!("All of the log directories are already formatted.");
     }

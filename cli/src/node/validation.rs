@@ -164,8 +164,8 @@ impl NodeConfig<'_> {
         Ok(())
     }
 
-    /// Checks that each listener has a security protocol. Controller listeners need no entry if the map is not set
-    /// (`KafkaConfig.effectiveListenerSecurityProtocolMap`).
+    /// Checks that each listener has a security protocol. Controller listeners need no entry if the map is not set and
+    /// no listener has TLS or SASL (`KafkaConfig.effectiveListenerSecurityProtocolMap`).
     fn check_protocol_map(&self) -> Result<(), CliError> {
         let mut mapped = BTreeSet::new();
         for entry in self.properties.list(PROTOCOL_MAP) {
@@ -177,7 +177,7 @@ impl NodeConfig<'_> {
             mapped.insert(name.trim().to_owned());
         }
         let controller_names = self.controller_names.iter().map(|name| name.to_uppercase());
-        if self.explicit(PROTOCOL_MAP).is_none() {
+        if self.explicit(PROTOCOL_MAP).is_none() && !PROTOCOLS[1..].iter().any(|name| self.has_listener(name)) {
             mapped.extend(controller_names.clone());
         }
         let mut names = self.listeners.iter().map(|listener| listener.name.clone()).chain(controller_names);

@@ -4,7 +4,7 @@
 //! Each refresh starts with a different broker, because a broker that is partitioned from the cluster keeps returning
 //! stale metadata. Runs as one task, spawned by `cluster`.
 
-use super::{RefreshResult, Shared, connection};
+use super::{RefreshResult, Shared, connection, mismatch};
 use crate::cluster::ConnectionPurpose;
 use crate::connection::Connection;
 use crate::error::ClientError;
@@ -119,18 +119,23 @@ async fn fetch_hedged(
     let mut remaining = candidates(shared, rotation);
     let (sender, mut receiver) = mpsc::channel(remaining.len().max(1));
     let mut last = "the bootstrap list is empty".to_owned();
-    let mut in_flight = 0usize;
+    let (mut in_flight, mut rejection) = (0usize, None);
     loop {
         if let Some(candidate) = remaining.pop_front() {
             in_flight += 1;
             let (shared, request, sender) = (shared.clone(), request.clone(), sender.clone());
             task::spawn(async move {
-                let result = fetch_from(&shared, candidate, &request).await;
+                let result = match (fetch_from(&shared, &candidate, &request).await, candidate) {
+                    (Err(error), Candidate::Bootstrap(_)) => {
+                        Err(Box::pin(mismatch::explain(&shared.options, error)).await)
+                    }
+                    (result, _) => result,
+                };
                 // The receiver is dropped if another candidate responded first.
                 let _ = sender.send(result).await;
             });
         } else if in_flight == 0 {
-            return Err(ClientError::NoBroker { last });
+            return Err(rejection.unwrap_or(ClientError::NoBroker { last }));
         }
         let wait = if remaining.is_empty() { shared.options.metadata_timeout } else { shared.options.metadata_hedge };
         match time::timeout(wait, receiver.recv()).await {
@@ -138,6 +143,9 @@ async fn fetch_hedged(
             Ok(Some(Err(error))) => {
                 in_flight -= 1;
                 last = error.to_string();
+                if matches!(error, ClientError::Authentication { .. }) && !shared.state.lock().has_connected {
+                    rejection = Some(error);
+                }
             }
             Ok(None) => unreachable!("this function holds a sender"),
             Err(_) => {}
@@ -156,16 +164,16 @@ fn request(shared: &Shared) -> MetadataRequest {
 /// Fetches metadata from one candidate. A timeout closes the connection, so that the next request uses a new one.
 async fn fetch_from(
     shared: &Arc<Shared>,
-    candidate: Candidate,
+    candidate: &Candidate,
     request: &MetadataRequest,
 ) -> Result<MetadataResponse, ClientError> {
     let timeout = shared.options.metadata_timeout;
     let connection = match candidate {
-        Candidate::Broker(broker) => connection(shared, broker, ConnectionPurpose::General, timeout).await?,
+        Candidate::Broker(broker) => connection(shared, *broker, ConnectionPurpose::General, timeout).await?,
         Candidate::Bootstrap(address) => {
             let mut options = shared.options.connection.clone();
             options.connect_timeout = options.connect_timeout.min(timeout);
-            Connection::connect(&address, options).await?
+            Connection::connect(address, options).await?
         }
     };
     let response = connection.call_or_close(request, timeout).await?;

@@ -1,6 +1,6 @@
 //! Delays that the simulator injects into a connection. Outside a simulation there are none.
 
-use super::Shared;
+use super::{ConnectionOptions, Shared, handshake};
 use bytes::{Bytes, BytesMut};
 use protocol::frame::response_correlation_id;
 use runtime::hold::{HoldPoint, injected_delay};
@@ -24,14 +24,17 @@ impl Shared {
         let delay_max = injected_delay(HoldPoint::Abandoned, || Some(key));
         let Some(delay_max) = delay_max.filter(|_| rand::range(0..LATE_ONE_IN) == 0) else { return false };
         let delay = Duration::from_millis(rand::range(0..delay_max.as_millis() as u64 + 1));
-        drop(task::spawn(send_late(self.address.clone(), frame.clone(), delay)));
+        drop(task::spawn(send_late(self.address.clone(), self.options.clone(), frame.clone(), delay)));
         true
     }
 }
 
 /// Connects at once, so that the request reaches only the process that it was meant for, and sends it after `delay`.
-async fn send_late(address: String, frame: Bytes, delay: Duration) -> io::Result<usize> {
-    let mut stream = Stream::connect(&address).await?;
+async fn send_late(address: String, options: ConnectionOptions, frame: Bytes, delay: Duration) -> io::Result<usize> {
+    let mut stream = match options.security.is_some() || options.broker.is_some() {
+        true => Box::pin(handshake::open(&address, &options)).await.map_err(io::Error::other)?.stream,
+        false => Stream::connect(&address).await?,
+    };
     time::sleep(delay).await;
     stream.send(&frame, &[]).await?;
     stream.read(&mut BytesMut::with_capacity(1)).await

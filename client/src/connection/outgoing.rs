@@ -22,6 +22,8 @@ pub(super) struct RequestFrame {
 #[derive(Debug)]
 pub(super) struct SendQueue<W> {
     queue: VecDeque<RequestFrame>,
+    /// The frames that wait for the end of a re-authentication; present only during one.
+    held: Option<VecDeque<RequestFrame>>,
     /// The write half; present while no writer is active and the connection is open.
     writer: Option<W>,
     closed: bool,
@@ -40,17 +42,33 @@ pub(super) enum WriteStep<W> {
 
 impl<W> SendQueue<W> {
     pub(super) fn new(writer: W) -> Self {
-        Self { queue: VecDeque::new(), writer: Some(writer), closed: false }
+        Self { queue: VecDeque::new(), held: None, writer: Some(writer), closed: false }
     }
 
     pub(super) fn push(&mut self, frame: RequestFrame) {
+        self.held.as_mut().unwrap_or(&mut self.queue).push_back(frame);
+    }
+
+    /// Like [`Self::push`], but ahead of the frames that are held.
+    pub(super) fn push_past_held(&mut self, frame: RequestFrame) {
         self.queue.push_back(frame);
+    }
+
+    /// Keeps back the frames that are pushed from now on, until [`Self::release`].
+    pub(super) fn hold(&mut self) {
+        self.held.get_or_insert_default();
+    }
+
+    pub(super) fn release(&mut self) {
+        self.queue.extend(self.held.take().into_iter().flatten());
     }
 
     /// Removes a queued request. Returns false if it is not in the queue, so it has been or is being written.
     pub(super) fn remove(&mut self, correlation_id: i32) -> bool {
-        let at = self.queue.iter().position(|frame| frame.correlation_id == correlation_id);
-        at.and_then(|at| self.queue.remove(at)).is_some()
+        std::iter::once(&mut self.queue).chain(&mut self.held).any(|queue| {
+            let at = queue.iter().position(|frame| frame.correlation_id == correlation_id);
+            at.and_then(|at| queue.remove(at)).is_some()
+        })
     }
 
     /// Takes the write half. Returns `None` if the queue is empty or another writer is active.
@@ -84,6 +102,7 @@ impl<W> SendQueue<W> {
     /// Closes the queue. Returns the correlation ids of the unsent requests, and the write half if no writer is active.
     pub(super) fn close(&mut self) -> (BTreeSet<i32>, Option<W>) {
         self.closed = true;
+        self.release();
         (self.queue.drain(..).map(|frame| frame.correlation_id).collect(), self.writer.take())
     }
 }
@@ -130,6 +149,18 @@ mod tests {
         outgoing.start_writing().expect("no writer is active");
         let WriteStep::Write((), frames) = outgoing.next_step(()) else { panic!("three frames are queued") };
         assert_eq!((frames.len(), outgoing.queue.len()), (2, 1));
+    }
+
+    #[test]
+    fn held_frames_follow_authentication_and_can_be_cancelled() {
+        let mut outgoing = SendQueue::new(());
+        outgoing.push(frame(1));
+        outgoing.hold();
+        [2, 3].map(frame).into_iter().for_each(|frame| outgoing.push(frame));
+        outgoing.push_past_held(frame(4));
+        assert!(outgoing.remove(2));
+        outgoing.release();
+        assert_eq!(outgoing.queue, [1, 4, 3].map(frame));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use protocol::ids::BrokerId;
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::{ApiVersionsRequest, MetadataRequest, topic_name};
-use runtime::net::Listener;
+use runtime::net::{Listener, Stream};
 
 const BROKER: BrokerId = BrokerId(1);
 

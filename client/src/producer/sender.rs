@@ -62,7 +62,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     // Each connection, and whether its Produce requests address topics by id.
     let mut connections: BTreeMap<BrokerId, Option<(Connection, bool)>> = BTreeMap::new();
-    let mut has_leaderless = false;
+    let (mut has_leaderless, rejection) = (false, shared.cluster.configuration_error());
     let (plan, version_max) = {
         let mut state = shared.state.lock();
         let State { batches, transactions, .. } = &mut *state;
@@ -89,6 +89,10 @@ fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
                 None => LeaderRoute::Closed,
             }
         });
+        // Otherwise the batches would wait for a connection until the delivery timeout.
+        if let Some(error) = rejection.filter(|_| plan.needs_route) {
+            plan.finished.extend(batches.fail_waiting(&error));
+        }
         state.propagate_failures(&mut plan.finished);
         plan.needs_producer_id &= !state.acquiring;
         state.acquiring |= plan.needs_producer_id;
@@ -380,6 +384,7 @@ fn is_fatal(error: &ClientError) -> bool {
     matches!(
         error,
         ClientError::Stopped
+            | ClientError::Authentication { .. }
             | ClientError::UnsupportedVersion { .. }
             | ClientError::Broker {
                 code: ErrorCode::ClusterAuthorizationFailed

@@ -196,6 +196,10 @@ fn alter_one(
                 .and_then(|()| limits::check_topic_change(draft.properties(), &before, &after))
                 .map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))?;
         }
+        ConfigResource::Broker(None) if after.keys().any(|name| dynamic::is_listener_store(name)) => {
+            let why = "Cannot update key stores and trust stores at the cluster level: specify a broker id";
+            return Err((ErrorCode::InvalidRequest, why.to_owned()));
+        }
         // Kafka also returns INVALID_REQUEST for an invalid broker config (KAFKA-13609).
         ConfigResource::Broker(_) => {
             dynamic::validate(&after)

@@ -46,7 +46,7 @@ pub(super) fn record(draft: &mut MetadataDraft<'_>, topic: &str, configs: BTreeM
 pub(super) fn described(draft: &MetadataDraft<'_>, topic: &str) -> Vec<CreatableTopicConfigs> {
     let config = |entry: describe::DescribedConfig| {
         CreatableTopicConfigs::default()
-            .with_name(StrBytes::from_static_str(entry.name))
+            .with_name(StrBytes::from_string(entry.name.into_owned()))
             .with_value(entry.value.map(StrBytes::from_string))
             .with_read_only(entry.read_only)
             .with_config_source(entry.source.code())

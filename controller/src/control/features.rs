@@ -1,9 +1,10 @@
 //! Pure. UpdateFeatures: the cluster's finalized feature levels (`FeatureControlManager.updateFeatures`, KIP-584,
 //! KIP-778).
 
+use super::ControllerState;
 use super::configs::ApiError;
 use super::draft::MetadataDraft;
-use metadata::image::{METADATA_VERSION, supported_features, supported_metadata_versions};
+use metadata::image::{METADATA_VERSION, SECURITY_SINCE, supported_features, supported_metadata_versions};
 use metadata::record::{FeatureRange, Record};
 use protocol::error_code::ErrorCode;
 use protocol::error_message;
@@ -11,6 +12,7 @@ use protocol::ids::{BrokerId, TermId};
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::update_features_response::UpdatableFeatureResult;
 use protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
+use protocol::security::ClusterSecret;
 use std::collections::BTreeMap;
 
 /// The upgrade types of the wire protocol (`FeatureUpdate.UpgradeType`).
@@ -19,6 +21,9 @@ const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 /// The first version whose response has no per-feature results.
 const ONE_RESULT_SINCE: i16 = 2;
+/// The limits of one request for ACLs, quotas or users. The first is `QuorumController.MAX_RECORDS_PER_USER_OP`.
+const SECURITY_ELEMENTS_MAX: usize = 10_000;
+const SECURITY_BYTES_MAX: usize = 2 << 20;
 
 /// The `metadata.version` range that each other controller supports; `None` for one that did not respond.
 type ControllerVersions = BTreeMap<BrokerId, Option<FeatureRange>>;
@@ -32,6 +37,31 @@ pub(super) fn record_term(draft: &mut MetadataDraft<'_>, term_id: Option<TermId>
     }
 }
 
+/// Creates the cluster secret, as soon as `metadata.version` supports the record.
+#[instrumentation::mutate]
+pub(super) fn record_secret(draft: &mut MetadataDraft<'_>, secret: Option<ClusterSecret>) {
+    let new = secret.filter(|_| draft.image().security.cluster_secret.is_none());
+    if let Some(record) = new.map(|secret| Record::ClusterSecret { secret }).filter(|record| draft.allows(record)) {
+        draft.push(record);
+    }
+}
+
+/// Checks that the cluster can store ACLs, quotas and users, and that a request for them fits one decision.
+#[instrumentation::mutate]
+pub(super) fn check_security_request(draft: &MetadataDraft<'_>, elements: usize, bytes: usize) -> Result<(), ApiError> {
+    if draft.image().features.metadata_version() < SECURITY_SINCE {
+        let why = format!("This needs metadata.version {SECURITY_SINCE}: run gregor cluster upgrade");
+        return Err((ErrorCode::UnsupportedVersion, why));
+    }
+    if elements > SECURITY_ELEMENTS_MAX || bytes > SECURITY_BYTES_MAX {
+        let why = format!(
+            "The request has more than {SECURITY_ELEMENTS_MAX} elements or {SECURITY_BYTES_MAX} bytes: split it"
+        );
+        return Err((ErrorCode::PolicyViolation, why));
+    }
+    Ok(())
+}
+
 /// Finalizes the requested feature levels atomically.
 ///
 /// Fails with INVALID_UPDATE_VERSION (95) for a level that a node does not support, a downgrade without a downgrade
@@ -42,7 +72,7 @@ pub(super) fn update(
     request: &UpdateFeaturesRequest,
     version: i16,
     controllers: &ControllerVersions,
-    term_id: Option<TermId>,
+    control: &ControllerState,
 ) -> UpdateFeaturesResponse {
     for update in &request.feature_updates {
         if let Err((code, why)) = update_one(draft, update, controllers) {
@@ -53,7 +83,8 @@ pub(super) fn update(
                 .with_error_message(Some(error_message::truncated(&message)));
         }
     }
-    record_term(draft, term_id);
+    record_term(draft, control.term_id);
+    record_secret(draft, control.secret);
     draft.discard_if(request.validate_only);
     let results = match version {
         ONE_RESULT_SINCE.. => Vec::new(),
@@ -203,10 +234,10 @@ mod tests {
             })
             .collect();
         insta::assert_snapshot!(all.join("\n"), @"
-        Invalid update version 31 for feature metadata.version. The controller only supports versions 27-30
-        Invalid update version 29 for feature metadata.version. Refusing to perform the requested downgrade because it might delete metadata information.
+        Invalid update version 32 for feature metadata.version. The controller only supports versions 27-31
+        Invalid update version 30 for feature metadata.version. Refusing to perform the requested downgrade because it might delete metadata information.
         Invalid update version -1 for feature metadata.version. A feature version cannot be less than 0.
-        Invalid update version 30 for feature metadata.version. The controller does not support the given upgrade type.
+        Invalid update version 31 for feature metadata.version. The controller does not support the given upgrade type.
         Invalid update version 1 for feature group.version. The controller does not support this feature.
         ");
         assert!(fixture.records.is_empty());

@@ -63,6 +63,25 @@ pub trait Operation: Clone + Send + Sync + 'static {
         context.authorize(Self::CLUSTER_OPERATION, Resource::Cluster).map(|()| None)
     }
 
+    /// Charges an authorized request to the client's `controller_mutation_rate` (KIP-599). Removes the topics that
+    /// exceed it from the request, and returns the response for them.
+    fn charge(
+        &mut self,
+        _context: &RequestContext,
+        _image: &Image,
+        _properties: &Properties,
+    ) -> Option<Self::Response> {
+        None
+    }
+
+    /// Returns the partitions that [`Self::charge`] has charged for topics that then failed. `image` is the same.
+    fn refund(&self, _response: &Self::Response, _image: &Image, _properties: &Properties) -> usize {
+        0
+    }
+
+    /// Removes from the response what the client may not see.
+    fn redact(_response: &mut Self::Response, _context: &RequestContext) {}
+
     /// Decides the operation and updates the in-memory state, such as the sender's session or the log reports.
     fn handle(&self, control: &mut ControllerState, image: &Image, now: MonotonicMillis) -> Decision<Self::Response> {
         control.decide(image, self, now)
@@ -78,15 +97,10 @@ pub trait Operation: Clone + Send + Sync + 'static {
         vec![self]
     }
 
-    /// Appends the response to another part of the same request. Required if [`Self::into_slices`] or
-    /// [`Self::authorize`] splits.
+    /// Appends the response to another part of the same request. Required if [`Self::into_slices`],
+    /// [`Self::authorize`] or [`Self::charge`] splits.
     fn append(_response: &mut Self::Response, _next: Self::Response) {
         unreachable!("the request has one part");
-    }
-
-    /// Returns the sender's principal, if a broker's request has such a field. The empty string means anonymous.
-    fn principal(&self) -> &str {
-        ""
     }
 
     /// Returns the sender's cluster id, if the dispatch must reject a broker's request from another cluster.
@@ -106,6 +120,18 @@ fn remove_denied<T, R>(elements: &mut Vec<T>, deny: impl Fn(&T) -> Option<R>) ->
     let mut results = Vec::new();
     elements.retain(|element| deny(element).map(|result| results.push(result)).is_none());
     results
+}
+
+/// Returns whether a topic with this result keeps its charge. A request that has timed out may still be committed.
+#[instrumentation::mutate]
+fn may_have_succeeded(error_code: i16) -> bool {
+    [ErrorCode::None, ErrorCode::RequestTimedOut].contains(&ErrorCode::from_wire(error_code))
+}
+
+/// Returns the charge for adding `partitions`. More than a request may add cost nothing, because they are rejected.
+#[instrumentation::mutate]
+fn chargeable(partitions: usize) -> usize {
+    if partitions > super::topics::PARTITIONS_PER_REQUEST { 0 } else { partitions }
 }
 
 /// The inputs of a forwarded request's decision that are neither in the request nor in the metadata.

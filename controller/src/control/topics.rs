@@ -30,7 +30,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The name of Kafka's metadata topic. As in Kafka, clients cannot create it.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// The maximum number of partitions that one request may create (`ReplicationControlManager.MAX_PARTITIONS_PER_BATCH`).
-const PARTITIONS_PER_REQUEST: usize = 10_000;
+pub(super) const PARTITIONS_PER_REQUEST: usize = 10_000;
 /// The partition count in CreateTopics that selects the default, `num.partitions`.
 const DEFAULT_COUNT: i32 = -1;
 /// The first DeleteTopics version that supports TOPIC_DELETION_DISABLED.
@@ -93,7 +93,7 @@ pub(super) fn is_too_large(properties: &Properties, request: &CreateTopicsReques
 
 /// Returns the topic's partition count: from its manual assignment, its explicit count, or `num.partitions`.
 #[instrumentation::mutate]
-fn requested_partitions(properties: &Properties, topic: &CreatableTopic) -> usize {
+pub(super) fn requested_partitions(properties: &Properties, topic: &CreatableTopic) -> usize {
     match topic.num_partitions {
         _ if !topic.assignments.is_empty() => topic.assignments.len(),
         DEFAULT_COUNT => usize::try_from(properties.int("num.partitions")).unwrap_or(0),

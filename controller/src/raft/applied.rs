@@ -90,6 +90,11 @@ impl AppliedMetadata {
         self.0.state.lock().image.clone()
     }
 
+    /// Returns the applied ACLs, users and quotas.
+    pub fn security(&self) -> Arc<metadata::image::SecurityImage> {
+        self.0.state.lock().image.security.clone()
+    }
+
     /// Returns the offset after the last applied record.
     pub fn end(&self) -> MetadataOffset {
         *self.0.end.borrow()

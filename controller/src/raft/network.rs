@@ -57,6 +57,8 @@ pub struct PeerOptions {
     pub cluster_id: String,
     /// The connect timeout, and the maximum time without a response before a connection in use is closed.
     pub peer_timeout: Duration,
+    /// TLS and SASL for the controller listener; `None` for `PLAINTEXT`.
+    pub security: Option<Arc<security::ClientSecurity>>,
 }
 
 /// Returns the time to transfer `bytes` at `rate`, not counting the first 1 KiB. A heartbeat or vote gets no extra
@@ -132,6 +134,7 @@ impl Link {
             client_id: format!("controller-{}", self.options.node_id),
             connect_timeout: self.options.peer_timeout,
             frame_bytes_max,
+            security: self.options.security.clone(),
             ..ConnectionOptions::default()
         }
     }

@@ -4,7 +4,7 @@
 //! later responses but not their processing: a Raft heartbeat must take effect while the entries before it are still
 //! being synced. API-specific code is in `handlers.rs`.
 
-use super::handlers::{ControllerApis, InFlightRequest};
+use super::handlers::{ControllerApis, InFlightRequest, api_versions};
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream::FuturesOrdered};
 use protocol::{
@@ -12,12 +12,17 @@ use protocol::{
     frame::{FrameReader, encode_unsupported_api_versions, parse_request_head},
     ids::BrokerId,
 };
-use requests::context::{ConnectionInfo, RequestContext, ResponseAction, ResponseFuture};
+use requests::{
+    context::{ConnectionInfo, RequestContext, ResponseAction, ResponseFuture},
+    handshake::{HANDSHAKE_TIMEOUT, Handshake, HandshakeError},
+    sasl_session::{SaslResponse, SaslSession, is_sasl_api},
+};
 use runtime::{
     net::{Stream, WriteHalf},
     sync::Shutdown,
     time,
 };
+use security::ListenerSecurity;
 use std::{collections::BTreeSet, future::Future, net::SocketAddr, pin::Pin, sync::Arc, time::Duration};
 
 /// The maximum number of in-flight requests per connection.
@@ -47,29 +52,47 @@ pub struct ConnectionLimits {
     pub idle_max: Duration,
 }
 
+/// Runs TLS and SASL, as far as the listener has them. Returns `None` if the peer fails to authenticate in time.
+pub async fn admit(
+    stream: Stream,
+    peer: SocketAddr,
+    listener: Arc<ListenerSecurity>,
+    handlers: &ControllerApis,
+) -> Option<(Handshake, Arc<ConnectionInfo>)> {
+    let (name, plane) = (listener.name.clone(), Plane::Controller);
+    let authenticate = async {
+        let mut handshake = Handshake::start(stream, peer, listener).await?;
+        let api_versions = |version, request: &_| api_versions(handlers, version, request);
+        handshake.authenticate(plane, || handlers.raft.applied().security(), api_versions).await?;
+        Ok::<_, HandshakeError>(handshake)
+    };
+    let handshake = time::timeout(HANDSHAKE_TIMEOUT, authenticate).await.ok()?.ok()?;
+    let info = ConnectionInfo::new(name, plane, peer, handshake.principal.clone(), handlers.authorizer.clone());
+    Some((handshake, Arc::new(info)))
+}
+
 /// Serves a connection until it ends. Returns the brokers that sent heartbeats over it, or none if it ended with
 /// [`CloseReason::Stopping`].
 pub async fn serve(
-    stream: Stream,
-    peer: SocketAddr,
+    handshake: Handshake,
+    info: Arc<ConnectionInfo>,
     handlers: Arc<ControllerApis>,
     limits: ConnectionLimits,
     shutdown: Shutdown,
 ) -> HeartbeatSenders {
-    let info =
-        Arc::new(ConnectionInfo::new(handlers.listener.clone(), Plane::Controller, peer, handlers.authorizer.clone()));
+    let Handshake { stream, received: mut buffer, mut session, .. } = handshake;
     let (mut read, mut write) = stream.into_split();
     let frames = FrameReader::new(limits.frame_bytes_max);
     let mut last_read = time::now();
     let mut idle = time::sleep(limits.idle_max);
-    let (mut buffer, mut responses, mut senders) = (BytesMut::new(), FuturesOrdered::new(), HeartbeatSenders::new());
+    let (mut responses, mut senders) = (FuturesOrdered::new(), HeartbeatSenders::new());
     let stopping = shutdown.requested();
     let mut stopping = std::pin::pin!(stopping);
     let end = loop {
-        match start_requests(&handlers, &info, &frames, &mut buffer, &mut responses, &mut senders) {
+        match start_requests(&handlers, (&info, &mut session), &frames, &mut buffer, &mut responses, &mut senders) {
             Ok(()) => {}
             Err(error) => {
-                tracing::info!(%error, "closing connection: invalid request");
+                tracing::info!(%error, "closing connection: request refused");
                 break CloseReason::Broken;
             }
         }
@@ -106,12 +129,12 @@ pub async fn serve(
 /// Starts handling the buffered requests, up to the in-flight limit.
 fn start_requests(
     handlers: &Arc<ControllerApis>,
-    info: &Arc<ConnectionInfo>,
+    (info, session): (&Arc<ConnectionInfo>, &mut Option<SaslSession>),
     frames: &FrameReader,
     buffer: &mut BytesMut,
     responses: &mut FuturesOrdered<ResponseFuture>,
     senders: &mut HeartbeatSenders,
-) -> Result<(), protocol::frame::FrameError> {
+) -> Result<(), HandshakeError> {
     while responses.len() < IN_FLIGHT_MAX {
         let Some(frame) = frames.next(buffer)? else { return Ok(()) };
         let head = parse_request_head(frame, Plane::Controller)?;
@@ -120,8 +143,20 @@ fn start_requests(
             responses.push_back(Box::pin(std::future::ready(ResponseAction::Send { head, body: Vec::new() })));
             continue;
         }
+        let (now, security) = (time::now(), handlers.raft.applied().security());
+        match session {
+            Some(session) if is_sasl_api(head.api_key) => {
+                let SaslResponse { action, failure_delay: None } = session.handle(&head, &security)? else {
+                    return Err(HandshakeError::Refused("re-authentication failed"));
+                };
+                responses.push_back(Box::pin(std::future::ready(action)));
+                continue;
+            }
+            Some(session) => session.check(&security, now).map_err(HandshakeError::Refused)?,
+            None => {}
+        }
         let client_id = head.client_id.as_deref().map(Arc::from);
-        let context = RequestContext::new(info.clone(), &head, client_id, time::now() + handlers.request_timeout);
+        let context = RequestContext::new(info.clone(), &head, client_id, now + handlers.request_timeout, security);
         let InFlightRequest { response, heartbeat_of } = handlers.clone().handle(context, &head)?;
         senders.extend(heartbeat_of);
         responses.push_back(response);

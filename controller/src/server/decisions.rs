@@ -408,7 +408,7 @@ impl ActiveController {
         task::spawn(async move {
             let result = runtime::select! {
                 () = shutdown.requested() => return,
-                result = prober.probe(broker_id, &broker) => result,
+                result = prober.probe(&image, broker_id, &broker) => result,
             };
             // If the event loop has exited, the result is not needed.
             let _ = handle.0.send(ControllerCommand::Probed { broker_id, broker_epoch, result }).await;

@@ -6,6 +6,8 @@
 mod envelope;
 mod reads;
 
+pub(super) use reads::api_versions;
+
 use super::decisions::ControllerHandle;
 use crate::{
     control::operations::Operation,
@@ -18,11 +20,16 @@ use protocol::{
     frame::{FrameError, RequestHead, decode_body},
     ids::BrokerId,
     internal::{MetadataFetchRequest, RaftRequest, RaftResponse},
-    messages::{ApiVersionsRequest, DescribeClusterRequest, Encodable, EnvelopeRequest, HeaderVersion},
+    messages::{
+        ApiVersionsRequest, DescribeClusterRequest, Encodable, EnvelopeRequest, HeaderVersion, SaslAuthenticateRequest,
+        SaslHandshakeRequest,
+    },
 };
 use requests::{
-    authorizer::{AclOperation, Authorizer, Principal, Resource},
+    authorizer::{AclOperation, Authorizer, Resource},
     context::{RequestContext, ResponseAction, ResponseFuture},
+    quotas::QuotaManager,
+    sasl_session,
 };
 use runtime::time;
 use std::{sync::Arc, time::Duration};
@@ -33,7 +40,7 @@ const RAFT_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// The request handlers of the controller plane and their shared dependencies.
 pub struct ControllerApis {
-    /// The listener name for request contexts.
+    /// The name of the listener that the voters' addresses belong to.
     pub listener: Arc<str>,
     /// This controller's identity and the configured voters.
     pub quorum: QuorumConfig,
@@ -43,6 +50,8 @@ pub struct ControllerApis {
     pub controller: ControllerHandle,
     /// Authorizes each request.
     pub authorizer: Arc<Authorizer>,
+    /// The usage of `controller_mutation_rate`.
+    pub quotas: QuotaManager,
     /// The timeout for requests that do not specify one.
     pub request_timeout: Duration,
     /// This node's static configuration.
@@ -93,7 +102,16 @@ impl ControllerApis {
 
     /// ApiVersions needs no authorization, because a client sends it before it identifies itself.
     fn api_versions(self: Arc<Self>, context: RequestContext, request: ApiVersionsRequest) -> ResponseFuture {
-        Box::pin(async move { context.respond(&reads::api_versions(&self, &context, &request)) })
+        Box::pin(async move { context.respond(&api_versions(&self, context.api_version, &request)) })
+    }
+
+    /// On a listener with SASL, the connection's `SaslSession` serves this API and the next.
+    fn sasl_handshake(self: Arc<Self>, context: RequestContext, _: SaslHandshakeRequest) -> ResponseFuture {
+        Box::pin(std::future::ready(context.respond(&sasl_session::unexpected_handshake())))
+    }
+
+    fn sasl_authenticate(self: Arc<Self>, context: RequestContext, _: SaslAuthenticateRequest) -> ResponseFuture {
+        Box::pin(std::future::ready(context.respond(&sasl_session::unexpected_authenticate())))
     }
 
     fn describe_cluster(self: Arc<Self>, context: RequestContext, request: DescribeClusterRequest) -> ResponseFuture {
@@ -101,12 +119,12 @@ impl ControllerApis {
     }
 
     fn metadata_fetch(self: Arc<Self>, context: RequestContext, request: MetadataFetchRequest) -> ResponseFuture {
-        let (context, authorized) = authorize_node(context, &request.principal);
+        let authorized = authorize_node(&context);
         Box::pin(async move { context.respond(&reads::metadata_fetch(&self, &context, &request, authorized).await) })
     }
 
     fn raft(self: Arc<Self>, context: RequestContext, request: RaftRequest) -> ResponseFuture {
-        let (context, authorized) = authorize_node(context, &request.principal);
+        let authorized = authorize_node(&context);
         Box::pin(async move { context.respond(&self.raft_response(request, authorized).await) })
     }
 
@@ -116,7 +134,7 @@ impl ControllerApis {
         O: Operation<Response: Encodable + HeaderVersion>,
     {
         let heartbeat_of = operation.as_heartbeat().map(|heartbeat| heartbeat.broker_id.into());
-        let (context, mut authorized) = authorize_node(context, operation.principal());
+        let mut authorized = authorize_node(&context);
         if let Some(cluster_id) = operation.cluster_id_to_check() {
             authorized = authorized.and_then(|()| self.check_cluster_id(cluster_id));
         }
@@ -172,10 +190,7 @@ impl ControllerApis {
     }
 }
 
-/// Returns the context of a request from a broker or a controller that names `principal` in its body, and whether that
-/// principal has `ClusterAction`.
-fn authorize_node(context: RequestContext, principal: &str) -> (RequestContext, Result<(), ErrorCode>) {
-    let context = context.with_principal(Principal::parse(principal));
-    let authorized = context.authorize(AclOperation::ClusterAction, Resource::Cluster);
-    (context, authorized)
+/// Checks that the sender may act as a broker or a controller. A principal in a request's body proves nothing.
+fn authorize_node(context: &RequestContext) -> Result<(), ErrorCode> {
+    context.authorize(AclOperation::ClusterAction, Resource::Cluster)
 }

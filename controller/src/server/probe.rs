@@ -6,17 +6,19 @@
 use crate::{ControllerConfig, control::ProbeResult, raft::applied::AppliedMetadata};
 use client::{ClientError, Connection, ConnectionOptions};
 use futures_util::future::join_all;
-use metadata::image::BrokerImage;
+use metadata::image::{BrokerImage, Image};
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerEpoch, BrokerId},
     internal::BrokerProbeRequest,
 };
+use requests::node_security::NodeSecurity;
 use runtime::{
     sync::Lock,
     time::{self, Instant},
 };
-use std::{collections::BTreeMap, io, time::Duration};
+use security::{ClientSecurity, SecurityConfigError};
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 /// The lock rank of the prober. No other lock is taken while this one is held.
 const RANK: u8 = 46;
@@ -35,15 +37,10 @@ struct ProbeTarget {
 
 impl ProbeTarget {
     /// Selects the broker's inter-broker listener, or else its first listener. Returns `None` if it has no listener.
-    fn new(broker_id: BrokerId, broker: &BrokerImage, inter_broker_listener: &str) -> Option<Self> {
-        let named = broker.listeners.iter().find(|endpoint| endpoint.name == inter_broker_listener);
-        let endpoint = named.or(broker.listeners.first())?;
-        let address = if endpoint.host.contains(':') {
-            format!("[{}]:{}", endpoint.host, endpoint.port)
-        } else {
-            format!("{}:{}", endpoint.host, endpoint.port)
-        };
-        Some(Self { broker_id, address })
+    fn new(image: &Image, broker_id: BrokerId, broker: &BrokerImage, inter_broker_listener: &str) -> Option<Self> {
+        let name = &broker.listener(inter_broker_listener).or(broker.listeners.first())?.name;
+        let endpoint = broker.node_listener(name, image.security.cluster_secret.is_some())?;
+        Some(Self { broker_id, address: endpoint.address() })
     }
 }
 
@@ -60,12 +57,19 @@ enum Reachability {
 pub struct BrokerProber {
     request: BrokerProbeRequest,
     inter_broker_listener: String,
-    reachability: Lock<BTreeMap<(BrokerId, BrokerEpoch), Reachability>>,
+    /// The login to that listener. An error means that this node has none, and leaves failures to the session timeout.
+    login: Result<Option<Arc<ClientSecurity>>, SecurityConfigError>,
+    /// By registration, and by whether the cluster has a secret, on which the probed port depends.
+    reachability: Lock<BTreeMap<(BrokerId, BrokerEpoch, bool), Reachability>>,
 }
 
 impl BrokerProber {
     /// Creates a prober with no recorded results.
-    pub fn new(config: &ControllerConfig) -> Self {
+    pub fn new(config: &ControllerConfig, security: &mut NodeSecurity) -> Self {
+        let login = security.add_broker_login(&config.inter_broker_listener);
+        if let Err(error) = &login {
+            tracing::info!(%error, "controller cannot probe brokers: it fences them when their sessions expire");
+        }
         let request = BrokerProbeRequest {
             principal: format!("User:controller-{}", config.node_id),
             cluster_id: config.cluster_id.clone(),
@@ -73,6 +77,7 @@ impl BrokerProber {
         };
         Self {
             request,
+            login,
             inter_broker_listener: config.inter_broker_listener.clone(),
             reachability: Lock::new(RANK, BTreeMap::new()),
         }
@@ -86,12 +91,12 @@ impl BrokerProber {
             let image = applied.image();
             self.reachability
                 .lock()
-                .retain(|(id, epoch), _| image.broker(*id).is_some_and(|broker| broker.epoch == *epoch));
+                .retain(|(id, epoch, _), _| image.broker(*id).is_some_and(|broker| broker.epoch == *epoch));
             let new: Vec<_> = image
                 .brokers()
-                .filter(|(id, broker)| !self.reachability.lock().contains_key(&(*id, broker.epoch)))
+                .filter(|(id, broker)| !self.reachability.lock().contains_key(&key(&image, *id, broker)))
                 .collect();
-            let probes: Vec<_> = new.into_iter().map(|(id, broker)| self.probe(id, broker)).collect();
+            let probes: Vec<_> = new.into_iter().map(|(id, broker)| self.probe(&image, id, broker)).collect();
             join_all(probes).await;
             if end.changed().await.is_err() {
                 return;
@@ -100,13 +105,13 @@ impl BrokerProber {
     }
 
     /// Connects to a broker and requests its incarnation id.
-    pub async fn probe(&self, broker_id: BrokerId, broker: &BrokerImage) -> ProbeResult {
-        let result = match ProbeTarget::new(broker_id, broker, &self.inter_broker_listener) {
-            Some(target) => probe(&target, &self.request).await,
-            None => ProbeResult::Unreachable,
+    pub async fn probe(&self, image: &Image, broker_id: BrokerId, broker: &BrokerImage) -> ProbeResult {
+        let result = match (ProbeTarget::new(image, broker_id, broker, &self.inter_broker_listener), &self.login) {
+            (Some(target), Ok(login)) => probe(&target, &self.request, login.clone()).await,
+            (None, _) | (_, Err(_)) => ProbeResult::Unreachable,
         };
         let mut reachability = self.reachability.lock();
-        let known = reachability.entry((broker_id, broker.epoch)).or_insert(Reachability::Unknown);
+        let known = reachability.entry(key(image, broker_id, broker)).or_insert(Reachability::Unknown);
         match (result, *known) {
             (ProbeResult::Alive { .. }, _) => {
                 *known = Reachability::Reached;
@@ -125,8 +130,16 @@ impl BrokerProber {
     }
 }
 
-async fn probe(target: &ProbeTarget, request: &BrokerProbeRequest) -> ProbeResult {
-    match send_probe(target, request).await {
+fn key(image: &Image, broker_id: BrokerId, broker: &BrokerImage) -> (BrokerId, BrokerEpoch, bool) {
+    (broker_id, broker.epoch, image.security.cluster_secret.is_some())
+}
+
+async fn probe(
+    target: &ProbeTarget,
+    request: &BrokerProbeRequest,
+    security: Option<Arc<ClientSecurity>>,
+) -> ProbeResult {
+    match send_probe(target, request, security).await {
         Ok(result) => result,
         Err(ClientError::Connect { kind: io::ErrorKind::ConnectionRefused, .. }) => ProbeResult::Refused,
         Err(error) => {
@@ -136,12 +149,18 @@ async fn probe(target: &ProbeTarget, request: &BrokerProbeRequest) -> ProbeResul
     }
 }
 
-async fn send_probe(target: &ProbeTarget, request: &BrokerProbeRequest) -> Result<ProbeResult, ClientError> {
+async fn send_probe(
+    target: &ProbeTarget,
+    request: &BrokerProbeRequest,
+    security: Option<Arc<ClientSecurity>>,
+) -> Result<ProbeResult, ClientError> {
     let options = ConnectionOptions {
         client_id: format!("controller-{}-probe", request.controller_id),
         connect_timeout: PROBE_TIMEOUT,
         request_timeout: PROBE_TIMEOUT,
         frame_bytes_max: 1 << 16,
+        security,
+        broker: None,
     };
     let connection = Connection::connect(&target.address, options).await?;
     let response = connection.call(request).await?;

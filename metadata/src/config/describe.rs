@@ -1,19 +1,20 @@
 //! Pure. Builds DescribeConfigs entries: the effective value of each config, its source and its synonyms.
 
 use super::Properties;
-use super::dynamic::is_dynamic;
+use super::dynamic::{is_dynamic, is_listener_store};
 use super::effective::{
     ConfigCandidate, ConfigLayers, ConfigSource, broker_candidates, broker_synonyms, topic_candidates,
 };
 use super::keys::{self, ConfigKey, ConfigScope, ConfigType};
 use crate::{image::Image, record::ConfigResource};
 use protocol::ids::BrokerId;
+use std::{borrow::Cow, collections::BTreeMap};
 
 /// One config entry of a DescribeConfigs response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedConfig {
     /// The config key.
-    pub name: &'static str,
+    pub name: Cow<'static, str>,
     /// The effective value, or `None` if the config is unset or sensitive.
     pub value: Option<String>,
     /// The source of the effective value.
@@ -34,7 +35,7 @@ pub struct DescribedConfig {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedSynonym {
     /// The key under which the value is set.
-    pub name: &'static str,
+    pub name: Cow<'static, str>,
     /// The value without unit conversion, or `None` if it is sensitive.
     pub value: Option<String>,
     /// The source that sets the value.
@@ -70,8 +71,29 @@ pub fn broker(image: &Image, properties: &Properties, broker: Option<BrokerId>) 
             described.push(describe(key, candidates.into_iter().next(), synonyms, !is_dynamic(key)));
         }
     }
-    described.sort_by_key(|described| described.name);
+    described.extend(broker.into_iter().flat_map(|broker| listener_overrides(image, properties, broker)));
+    described.sort_by(|one, other| one.name.cmp(&other.name));
     described
+}
+
+/// Describes the keys with a listener's prefix that are set.
+fn listener_overrides(image: &Image, properties: &Properties, broker: BrokerId) -> Vec<DescribedConfig> {
+    let resource = ConfigResource::Broker(Some(broker));
+    let dynamic = image.configs.for_resource(&resource).map(|(name, value)| (name, value, ConfigSource::DynamicBroker));
+    let fixed = properties.iter().map(|(name, property)| (name, property.value.as_str(), ConfigSource::StaticBroker));
+    let mut by_name: BTreeMap<&str, (&'static ConfigKey, Vec<ConfigCandidate>)> = BTreeMap::new();
+    for (name, value, source) in dynamic.chain(fixed) {
+        if let Some(key) = keys::find_for_listener(name) {
+            by_name.entry(name).or_insert((key, Vec::new())).1.push(ConfigCandidate::new(key, value, source));
+        }
+    }
+    let describe_key = |(name, (key, candidates)): (&str, (_, Vec<ConfigCandidate>))| {
+        let mut described = describe(key, candidates.first().cloned(), candidates, !is_listener_store(name));
+        described.name = name.to_owned().into();
+        described.synonyms.iter_mut().for_each(|synonym| synonym.name.clone_from(&described.name));
+        described
+    };
+    by_name.into_iter().map(describe_key).collect()
 }
 
 /// Describes the configs of a group, which need not exist. A group override takes precedence over the broker key with
@@ -118,12 +140,12 @@ fn describe(
 ) -> DescribedConfig {
     let show = |value: String| (!key.is_sensitive()).then_some(value);
     let synonym = |candidate: ConfigCandidate| DescribedSynonym {
-        name: candidate.name,
+        name: candidate.name.into(),
         value: show(candidate.raw),
         source: candidate.source,
     };
     DescribedConfig {
-        name: key.name,
+        name: key.name.into(),
         source: effective.as_ref().map_or(ConfigSource::Default, |candidate| candidate.source),
         value: effective.and_then(|candidate| show(candidate.value)),
         read_only,

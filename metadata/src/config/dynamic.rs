@@ -1,10 +1,11 @@
 //! Pure. Dynamic broker configuration: the keys that can be updated without a restart, and validation of updates.
 //!
-//! Keys that are dynamic in Kafka but that gregor reads only at startup (listeners and their certificates) are
-//! read-only here, because an accepted update would not take effect.
+//! Keys that are dynamic in Kafka but that gregor reads only at startup (such as `listeners`) are read-only here,
+//! because an accepted update would not take effect.
 
 use super::keys::{self, ConfigKey, ConfigScope};
 use super::values::{ConfigError, lookup_key};
+use protocol::security::RELOADABLE_KEYS;
 use std::collections::BTreeMap;
 
 /// The dynamic broker keys other than topic defaults. Kafka can update them at runtime
@@ -39,18 +40,28 @@ pub fn is_dynamic(key: &ConfigKey) -> bool {
     keys::topic_keys_for(key.name).any(first) || OTHER_DYNAMIC_KEYS.contains(&key.name)
 }
 
+/// Returns whether `name` sets the key store or the trust store of one listener, which is dynamic for a single broker.
+pub fn is_listener_store(name: &str) -> bool {
+    let key = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
+    key.is_some_and(|(listener, key)| RELOADABLE_KEYS.contains(&key) && listener == listener.to_lowercase())
+}
+
 /// Validates a dynamic per-broker or cluster-wide configuration (`DynamicBrokerConfig.validateConfigs`).
 ///
 /// # Errors
 /// If a key is read-only or unknown, or a value is invalid. Kafka accepts unknown keys, but in gregor they can only be
 /// mistakes.
 pub fn validate(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
-    let is_read_only = |name: &&String| keys::find(ConfigScope::Broker, name).is_some_and(|key| !is_dynamic(key));
+    let is_read_only = |name: &&String| match keys::find_for_listener(name) {
+        Some(_) => !is_listener_store(name),
+        None => keys::find(ConfigScope::Broker, name).is_some_and(|key| !is_dynamic(key)),
+    };
     let read_only: Vec<String> = configs.keys().filter(is_read_only).cloned().collect();
     if !read_only.is_empty() {
         return Err(ConfigError::ReadOnly { keys: read_only });
     }
-    configs.iter().try_for_each(|(name, value)| lookup_key(ConfigScope::Broker, name)?.check(value))
+    let key = |name: &str| keys::find_for_listener(name).map_or_else(|| lookup_key(ConfigScope::Broker, name), Ok);
+    configs.iter().try_for_each(|(name, value)| key(name)?.check(value))
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ mod client_metrics;
 mod group;
 mod ignored;
 mod quota;
+mod security;
 mod topic;
 
 pub(super) use group::LIMITS as GROUP_LIMITS;
@@ -160,11 +161,13 @@ impl ConfigKey {
     }
 }
 
-/// The broker keys for which gregor has a lower default, to detect failed nodes sooner, each with Kafka's default.
+/// The broker keys for which gregor has a lower default, each with Kafka's default: to detect failed nodes sooner,
+/// and to give unauthenticated clients less memory.
 const KAFKA_DEFAULTS: &[(&str, &str)] = &[
     ("broker.heartbeat.interval.ms", "2000"),
     ("broker.session.timeout.ms", "9000"),
     ("controller.quorum.election.timeout.ms", "1000"),
+    ("sasl.server.max.receive.size", "524288"),
 ];
 
 /// The valid values of `compression.type` (`BrokerCompressionType`).
@@ -196,12 +199,12 @@ macro_rules! keys {
 use keys;
 
 /// Returns the key tables of a scope, each sorted by name.
-fn tables(scope: ConfigScope) -> [&'static [ConfigKey]; 3] {
+fn tables(scope: ConfigScope) -> [&'static [ConfigKey]; 4] {
     match scope {
-        ConfigScope::Broker => [broker::KEYS, ignored::KEYS, quota::KEYS],
-        ConfigScope::Topic => [topic::KEYS, &[], &[]],
-        ConfigScope::Group => [group::KEYS, &[], &[]],
-        ConfigScope::ClientMetrics => [client_metrics::KEYS, &[], &[]],
+        ConfigScope::Broker => [broker::KEYS, ignored::KEYS, quota::KEYS, security::KEYS],
+        ConfigScope::Topic => [topic::KEYS, &[], &[], &[]],
+        ConfigScope::Group => [group::KEYS, &[], &[], &[]],
+        ConfigScope::ClientMetrics => [client_metrics::KEYS, &[], &[], &[]],
     }
 }
 
@@ -215,6 +218,12 @@ pub fn find(scope: ConfigScope, name: &str) -> Option<&'static ConfigKey> {
     let find_in =
         |table: &'static [ConfigKey]| table.binary_search_by_key(&name, |key| key.name).ok().map(|at| &table[at]);
     tables(scope).into_iter().find_map(find_in)
+}
+
+/// Looks up the broker key that a name of the form `listener.name.<listener>.[<mechanism>.]<key>` overrides.
+pub fn find_for_listener(name: &str) -> Option<&'static ConfigKey> {
+    let (_, rest) = name.strip_prefix("listener.name.")?.split_once('.')?;
+    find(ConfigScope::Broker, rest).or_else(|| find(ConfigScope::Broker, rest.split_once('.')?.1))
 }
 
 /// Suggests the public key that is closest to a misspelled name. The edit distance may be at most a quarter of the

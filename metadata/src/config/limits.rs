@@ -179,8 +179,8 @@ fn other_conflicts(properties: &Properties) -> Vec<String> {
             "queued.max.request.bytes ({queued}) must not be less than socket.request.max.bytes: write at least {request}, or -1"
         ));
     }
-    // Kafka allows 0 together with `max.connections.per.ip.overrides`, which gregor ignores.
-    if properties.long("max.connections.per.ip") == 0 {
+    if properties.long("max.connections.per.ip") == 0 && properties.list("max.connections.per.ip.overrides").is_empty()
+    {
         conflicts.push("max.connections.per.ip (0) would refuse every client: write at least 1".to_owned());
     }
     let (idle, delay) =

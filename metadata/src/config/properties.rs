@@ -52,11 +52,6 @@ pub struct UnknownKey {
     pub suggestion: Option<&'static str>,
 }
 
-/// Keys outside Kafka's `ConfigDef` that are accepted without validation.
-const OUTSIDE_CONFIG_DEF: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
-/// Prefixes of per-listener keys, which are accepted without validation.
-const OUTSIDE_PREFIXES: &[&str] = &["listener.name."];
-
 /// Prefixes of keys that were removed in Kafka 4, each with migration advice.
 const REMOVED: &[(&str, &str)] = &[
     ("zookeeper.", "there is no ZooKeeper; delete it, and name the controllers in controller.quorum.voters"),
@@ -99,7 +94,7 @@ impl Properties {
         if let Some((_, advice)) = REMOVED.iter().find(|(removed, _)| name.starts_with(removed)) {
             return Err(ConfigError::Removed { key: name.to_owned(), advice });
         }
-        if let Some(key) = keys::find(ConfigScope::Broker, name) {
+        if let Some(key) = keys::find(ConfigScope::Broker, name).or_else(|| keys::find_for_listener(name)) {
             key.check(&property.value)?;
         }
         if self.values.get(name).is_none_or(|before| before.origin <= property.origin) {
@@ -156,10 +151,9 @@ impl Properties {
 
     /// Returns the keys that are set but unknown.
     pub fn unknown(&self) -> Vec<UnknownKey> {
-        let outside = |name: &str| {
-            OUTSIDE_CONFIG_DEF.contains(&name) || OUTSIDE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
-        };
-        let unknown = |name: &&String| keys::find(ConfigScope::Broker, name).is_none() && !outside(name);
+        // As in Kafka, a listener's prefix counts only in lower case.
+        let for_listener = |name: &str| keys::find_for_listener(name).filter(|_| name == name.to_lowercase());
+        let unknown = |name: &&String| keys::find(ConfigScope::Broker, name).or(for_listener(name)).is_none();
         let describe = |name: &String| UnknownKey {
             name: name.clone(),
             suggestion: keys::did_you_mean(ConfigScope::Broker, name),
@@ -169,7 +163,10 @@ impl Properties {
 
     /// Returns the Kafka keys that are set but that gregor ignores or interprets differently.
     pub fn without_effect(&self) -> Vec<&'static ConfigKey> {
-        let found = self.values.keys().filter_map(|name| keys::find(ConfigScope::Broker, name));
+        let found = self
+            .values
+            .keys()
+            .filter_map(|name| keys::find(ConfigScope::Broker, name).or(keys::find_for_listener(name)));
         found.filter(|key| key.treatment != KeyTreatment::Honoured).collect()
     }
 
@@ -183,6 +180,11 @@ impl Properties {
     pub fn text(&self, name: &str) -> Option<&str> {
         let key = self.key(name);
         self.values.get(name).map(|property| property.value.as_str()).or(key.default)
+    }
+
+    /// Returns a listener's own value of an integer key: that of `listener.name.<listener>.<name>`.
+    pub fn listener_long(&self, listener: &str, name: &str) -> Option<i64> {
+        parse_long(&self.values.get(&format!("listener.name.{}.{name}", listener.to_lowercase()))?.value)
     }
 
     /// Returns the value of an int, short or long key, or `None` if it is unset and has no default.

@@ -9,9 +9,11 @@ use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
 /// The feature that versions the metadata format (KIP-778).
 pub const METADATA_VERSION: &str = "metadata.version";
 /// The levels of [`METADATA_VERSION`] that this build supports, as a broker or a controller. The numbers are Kafka's,
-/// so that its tools can name them (27 is 4.1-IV1, 30 is 4.3-IV0). [`crate::record`] lists the records that each level
+/// so that its tools can name them (27 is 4.1-IV1, 31 is 4.4-IV0). [`crate::record`] lists the records that each level
 /// adds.
-pub const METADATA_VERSION_RANGE: FeatureRange = FeatureRange { min: 27, max: 30 };
+pub const METADATA_VERSION_RANGE: FeatureRange = FeatureRange { min: 27, max: 31 };
+/// The level that adds ACLs, SCRAM users, client quotas and the cluster secret.
+pub const SECURITY_SINCE: i16 = 31;
 /// Clusters that were created at this level or a later one map groups to coordinators as Kafka does.
 const KAFKA_GROUP_HASH_SINCE: i16 = 29;
 

@@ -10,10 +10,13 @@
 //! - Version 4: whether an upgraded cluster keeps the legacy group hash.
 //! - Version 5: the same layout, but it may contain configs of groups and client metrics subscriptions (from
 //!   `metadata.version` 30).
+//! - Version 6: ACLs, SCRAM users, client quotas and the cluster secret (from `metadata.version` 31).
 //!
 //! The lowest sufficient version is written, so that older nodes can read the snapshot.
 
-use super::{BrokerImage, Image, PartitionImage, ProducerIdsImage, TopicImage, history::ControllerTerms};
+use super::{
+    BrokerImage, Image, PartitionImage, ProducerIdsImage, SecurityImage, TopicImage, history::ControllerTerms,
+};
 use crate::record::ConfigResource;
 use bytes::Bytes;
 use protocol::ids::{BrokerId, LeaderEpoch, MetadataOffset, PartitionIndex, TopicId, TopicPartition};
@@ -21,7 +24,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The latest snapshot version.
-const VERSION: u16 = 5;
+const VERSION: u16 = 6;
 
 /// The reason why a snapshot cannot be decoded.
 #[derive(Debug, thiserror::Error)]
@@ -106,6 +109,7 @@ impl Image {
             .iter()
             .any(|(resource, _)| matches!(resource, ConfigResource::Group(_) | ConfigResource::ClientMetrics(_)));
         let version: u16 = match (reassignments.is_empty(), unclean.is_empty()) {
+            _ if *self.security != SecurityImage::default() => 6,
             _ if needs_version_5 => 5,
             _ if self.features.keeps_legacy_group_hash => 4,
             _ if !self.terms.is_empty() => 3,
@@ -125,6 +129,9 @@ impl Image {
         }
         if version > 3 {
             bytes = bytes.and_then(|bytes| postcard::to_extend(&self.features.keeps_legacy_group_hash, bytes));
+        }
+        if version > 5 {
+            bytes = bytes.and_then(|bytes| postcard::to_extend(&self.security.to_section(), bytes));
         }
         Bytes::from(bytes.expect("serializing sized fields into a Vec cannot fail"))
     }
@@ -147,10 +154,11 @@ impl Image {
         let unclean: Vec<(TopicPartition, LeaderEpoch)> = take_section(&mut rest, version, 2)?;
         let terms: ControllerTerms = take_section(&mut rest, version, 3)?;
         let keeps_legacy_group_hash = take_section(&mut rest, version, 4)?;
+        let security = Arc::new(SecurityImage::from_section(take_section(&mut rest, version, 6)?));
         if !rest.is_empty() {
             return Err(SnapshotError::TrailingBytes { version, extra: rest.len() });
         }
-        let mut image = Image { terms: Arc::new(terms), ..body.into_image() };
+        let mut image = Image { terms: Arc::new(terms), security, ..body.into_image() };
         image.features.keeps_legacy_group_hash = keeps_legacy_group_hash;
         for (topic_id, partition, adding_replicas, removing_replicas) in reassignments {
             let state = image.partition_mut(TopicPartition { topic_id, partition }).map_err(malformed)?;

@@ -204,7 +204,7 @@ fn image_records_leader_epoch_of_unclean_election() {
 #[test]
 fn snapshot_decode_reports_unknown_version() {
     let error = Image::decode(&[0, 9]).expect_err("no such version");
-    insta::assert_snapshot!(error, @"metadata snapshot of unknown version 9, the newest known is 5");
+    insta::assert_snapshot!(error, @"metadata snapshot of unknown version 9, the newest known is 6");
 }
 
 proptest! {

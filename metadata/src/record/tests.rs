@@ -107,6 +107,35 @@ fn partition_change() -> impl Strategy<Value = Record> {
     )
 }
 
+fn security() -> impl Strategy<Value = Record> {
+    let acl = || {
+        (2..=3_i8, ".{1,9}")
+            .prop_map(|(kind, name)| AclBinding::from_wire([kind, 3, 3, 3], [&name, "User:a", "*"]).unwrap())
+    };
+    let credential = any::<(Vec<u8>, i32)>().prop_map(|(key, iterations)| ScramCredential {
+        salt: key.clone(),
+        stored_key: key.clone(),
+        server_key: key,
+        iterations,
+    });
+    let (mechanism, kind) = (ScramMechanism::Sha256, QuotaKind::ConsumerByteRate);
+    prop_oneof![
+        any::<[u8; 32]>().prop_map(|bytes| Record::ClusterSecret { secret: ClusterSecret(bytes) }),
+        acl().prop_map(|acl| Record::AccessControlEntry { acl }),
+        acl().prop_map(|acl| Record::RemoveAccessControlEntry { acl }),
+        (".{0,9}", proptest::option::of(credential)).prop_map(move |(user, credential)| Record::UserScramCredential {
+            user,
+            mechanism,
+            credential
+        }),
+        any::<(Option<Option<String>>, f64)>().prop_map(move |(user, value)| Record::ClientQuota {
+            entity: QuotaEntity { user, ..QuotaEntity::default() },
+            kind,
+            value: QuotaValue::new(value),
+        }),
+    ]
+}
+
 fn config() -> impl Strategy<Value = Record> {
     let resource = prop_oneof![
         ".{0,9}".prop_map(ConfigResource::Topic),
@@ -147,6 +176,7 @@ fn record() -> impl Strategy<Value = Record> {
         }),
         (".{0,9}", any::<i16>()).prop_map(|(name, level)| Record::FeatureLevel { name, level }),
         Just(Record::NoOp),
+        security(),
         any::<u64>().prop_map(|term| Record::LeaderChange { term_id: TermId(term) }),
         (topic_id(), any::<i32>(), any::<i32>()).prop_map(|(topic_id, partition, epoch)| Record::LeaderEpochBump {
             topic_id,

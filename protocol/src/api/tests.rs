@@ -9,7 +9,7 @@ fn api_table_is_sorted_and_searchable_by_key() {
         assert!(api.advertised_min <= api.min && api.min <= api.max, "{}", api.name);
         assert!(!api.planes.is_empty(), "{}", api.name);
     }
-    assert!(find(ApiKey(17)).is_none());
+    assert!(find(ApiKey(38)).is_none());
 }
 
 #[test]

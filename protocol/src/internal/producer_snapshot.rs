@@ -11,7 +11,7 @@ use bytes::Bytes;
 /// API key 20004, follower to leader: requests the idempotent producer state for the records below an offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerSnapshotRequest {
-    /// The sender's principal, as `User:name`.
+    /// A name for the sender, as `User:name`. Only older builds authorize it instead of the connection's principal.
     pub principal: String,
     /// The partition whose producer state is requested.
     pub partition: TopicPartition,

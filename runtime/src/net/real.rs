@@ -21,9 +21,9 @@ const IO_SLICES_MAX: usize = 64;
 /// The maximum size of one `sendfile` call, so that one connection does not occupy a worker thread for long.
 const SENDFILE_BYTES: u64 = 1 << 20;
 /// The buffer space reserved for one read of a readable connection.
-const READ_BYTES: usize = 64 << 10;
+pub(super) const READ_BYTES: usize = 64 << 10;
 /// The maximum size of one read.
-const READ_BYTES_MAX: usize = 1 << 20;
+pub(super) const READ_BYTES_MAX: usize = 1 << 20;
 
 thread_local! {
     /// The empty read buffer of the last connection that went idle on this thread, reused by the next connection that
@@ -38,7 +38,7 @@ pub(super) struct RealListener {
 }
 
 /// Both halves share the socket, which is closed when both are dropped. Until then, they are independent.
-pub(super) struct RealReadHalf(Arc<TcpStream>);
+pub(super) struct RealReadHalf(pub(super) Arc<TcpStream>);
 pub(super) struct RealWriteHalf(Arc<TcpStream>);
 
 fn split(stream: TcpStream) -> io::Result<(RealReadHalf, RealWriteHalf)> {

@@ -3,6 +3,7 @@
 //! The rules follow `KafkaApis.handleTopicMetadataRequest` and `KRaftMetadataCache.getTopicMetadata`. Called by the
 //! `metadata` handler, which auto-creates the missing topics.
 
+use crate::handlers::distinct;
 use crate::handlers::{
     context::RequestContext,
     locate::TopicRef,
@@ -79,7 +80,10 @@ pub(super) fn build(
     };
     response.topics = match &request.topics {
         // Version 0 has no null list, so an empty list means all topics.
-        Some(topics) if !topics.is_empty() || version > 0 => topics.iter().map(describe_requested).collect(),
+        Some(topics) if !topics.is_empty() || version > 0 => {
+            let topics = distinct(topics.iter().collect(), |topic| (topic.name.clone(), topic.topic_id));
+            topics.into_iter().map(describe_requested).collect()
+        }
         _ => {
             let is_visible =
                 |topic: &&TopicImage| context.is_authorized(AclOperation::Describe, Resource::Topic(&topic.name));

@@ -6,7 +6,6 @@ use crate::{
     local_cluster::LocalCluster,
     output::{self, CliError, OutputFormat},
 };
-use client::cluster::ClusterOptions;
 use metadata::image::METADATA_VERSION;
 use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
 use std::path::Path;
@@ -14,8 +13,8 @@ use std::path::Path;
 /// The arguments of `gregor cluster upgrade`.
 #[derive(clap::Args)]
 #[command(after_help = "Older builds cannot join the cluster afterwards. With --dir, the command upgrades that local \
-         cluster and ignores GREGOR_BOOTSTRAP.\n\nExamples:\n  gregor cluster upgrade --dry-run\n  gregor cluster \
-         upgrade --bootstrap broker-1:9092")]
+         cluster and ignores GREGOR_BOOTSTRAP and --command-config.\n\nExamples:\n  gregor cluster upgrade \
+         --dry-run\n  gregor cluster upgrade --bootstrap broker-1:9092")]
 pub struct UpgradeArgs {
     #[command(flatten)]
     bootstrap: BootstrapArgs,
@@ -40,7 +39,7 @@ impl UpgradeArgs {
             return Err(CliError::usage("--dir and --bootstrap both select a cluster: specify only one of them"));
         }
         let options = match dir {
-            Some(dir) => ClusterOptions::new(LocalCluster::open(dir)?.bootstrap()),
+            Some(dir) => LocalCluster::open(dir)?.client_options()?,
             None => self.bootstrap.options()?,
         };
         let admin = admin_client(options);

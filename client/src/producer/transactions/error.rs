@@ -85,6 +85,7 @@ impl TransactionOperation {
 /// Returns whether an error of any request stops the producer.
 pub(super) fn is_fatal(error: &ClientError) -> bool {
     matches!(error, ClientError::Stopped | ClientError::UnsupportedVersion { .. } | ClientError::Encode { .. })
+        || matches!(error, ClientError::Authentication { .. })
         || matches!(
             error.code(),
             Some(

@@ -5,7 +5,10 @@ use crate::control::{ControllerState, MetadataDraft, partitions};
 use protocol::{
     error_code::ErrorCode,
     ids::MonotonicMillis,
-    messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, StrBytes},
+    messages::{
+        AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, StrBytes,
+        alter_partition_reassignments_response::{ReassignablePartitionResponse, ReassignableTopicResponse},
+    },
 };
 
 #[instrumentation::mutate]
@@ -19,7 +22,13 @@ impl Operation for AlterPartitionReassignmentsRequest {
     }
 
     fn error_response(&self, code: ErrorCode) -> Self::Response {
+        let failed = ReassignablePartitionResponse::default().with_error_code(code.code());
+        let topics = self.topics.iter().map(|topic| {
+            let partitions = topic.partitions.iter().map(|it| failed.clone().with_partition_index(it.partition_index));
+            ReassignableTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
+        });
         AlterPartitionReassignmentsResponse::default()
+            .with_responses(topics.collect())
             .with_error_code(code.code())
             .with_error_message(Some(StrBytes::from_static_str(code.message())))
     }

@@ -1,19 +1,24 @@
 //! Pure. CreatePartitions (37): a client adds partitions to topics.
 
-use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter, remove_denied};
+use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter, chargeable, may_have_succeeded, remove_denied};
 use crate::control::{ControllerState, MetadataDraft, topics};
-use metadata::image::Image;
+use metadata::{config::Properties, image::Image};
 use protocol::{
     error_code::ErrorCode,
     ids::MonotonicMillis,
     messages::{
-        CreatePartitionsRequest, CreatePartitionsResponse, create_partitions_response::CreatePartitionsTopicResult,
+        CreatePartitionsRequest, CreatePartitionsResponse, create_partitions_request::CreatePartitionsTopic,
+        create_partitions_response::CreatePartitionsTopicResult,
     },
 };
 use requests::{
     authorizer::{AclOperation, Resource},
     context::RequestContext,
 };
+use std::collections::BTreeSet;
+
+/// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
+const THROTTLING_ERROR_SINCE: i16 = 3;
 
 /// A CreatePartitions request and the other inputs of its decision.
 #[derive(Clone, Debug)]
@@ -56,6 +61,22 @@ impl Operation for CreatePartitions {
         Ok(Some(CreatePartitionsResponse::default().with_results(denied)))
     }
 
+    fn charge(&mut self, context: &RequestContext, image: &Image, _: &Properties) -> Option<Self::Response> {
+        let throttled = remove_denied(&mut self.request.topics, |topic| {
+            let code = context.charge_mutations(mutations(topic, image), THROTTLING_ERROR_SINCE).err()?;
+            Some(CreatePartitionsTopicResult::default().with_name(topic.name.clone()).with_error_code(code.code()))
+        });
+        Some(CreatePartitionsResponse::default().with_results(throttled))
+    }
+
+    fn refund(&self, response: &Self::Response, image: &Image, _: &Properties) -> usize {
+        let grown = response.results.iter().filter(|topic| may_have_succeeded(topic.error_code));
+        let grown: BTreeSet<_> = grown.map(|topic| &topic.name).collect();
+        let failed =
+            self.request.topics.iter().filter(|topic| self.request.validate_only || !grown.contains(&topic.name));
+        failed.map(|topic| mutations(topic, image)).sum()
+    }
+
     fn append(response: &mut Self::Response, next: Self::Response) {
         response.results.extend(next.results);
     }
@@ -63,4 +84,11 @@ impl Operation for CreatePartitions {
     fn timeout_ms(&self) -> i32 {
         self.request.timeout_ms
     }
+}
+
+/// Returns the number of partitions that a topic would gain.
+#[instrumentation::mutate]
+fn mutations(topic: &CreatePartitionsTopic, image: &Image) -> usize {
+    let wanted = usize::try_from(topic.count).unwrap_or(0);
+    image.topic_by_name(&topic.name).map_or(0, |found| chargeable(wanted.saturating_sub(found.partitions().count())))
 }

@@ -1,6 +1,6 @@
 //! Pure. CreateTopics (19): a client creates topics.
 
-use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter, remove_denied};
+use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter, chargeable, may_have_succeeded, remove_denied};
 use crate::control::{
     ControllerState, MetadataDraft,
     slices::{size, slice},
@@ -11,9 +11,21 @@ use protocol::topic_name;
 use protocol::{
     error_code::ErrorCode,
     ids::{MonotonicMillis, TopicId},
-    messages::{CreateTopicsRequest, CreateTopicsResponse, create_topics_response::CreatableTopicResult},
+    messages::{
+        CreateTopicsRequest, CreateTopicsResponse, create_topics_request::CreatableTopic,
+        create_topics_response::CreatableTopicResult,
+    },
 };
-use requests::context::RequestContext;
+use requests::{
+    authorizer::{AclOperation, Resource},
+    context::RequestContext,
+};
+use std::collections::BTreeSet;
+
+/// The first version whose response has the configs of the new topics.
+const CONFIGS_SINCE: i16 = 5;
+/// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
+const THROTTLING_ERROR_SINCE: i16 = 6;
 
 /// A CreateTopics request and the other inputs of its decision.
 #[derive(Clone, Debug)]
@@ -61,6 +73,35 @@ impl Operation for CreateTopics {
         Ok(Some(CreateTopicsResponse::default().with_topics(denied)))
     }
 
+    fn charge(&mut self, context: &RequestContext, image: &Image, properties: &Properties) -> Option<Self::Response> {
+        let throttled = remove_denied(&mut self.request.topics, |topic| {
+            let count = mutations(topic, image, properties);
+            let code = context.charge_mutations(count, THROTTLING_ERROR_SINCE).err()?;
+            Some(CreatableTopicResult::default().with_name(topic.name.clone()).with_error_code(code.code()))
+        });
+        Some(CreateTopicsResponse::default().with_topics(throttled))
+    }
+
+    fn refund(&self, response: &Self::Response, image: &Image, properties: &Properties) -> usize {
+        let created = response.topics.iter().filter(|topic| may_have_succeeded(topic.error_code));
+        let created: BTreeSet<_> = created.map(|topic| &topic.name).collect();
+        let failed =
+            self.request.topics.iter().filter(|topic| self.request.validate_only || !created.contains(&topic.name));
+        failed.map(|topic| mutations(topic, image, properties)).sum()
+    }
+
+    /// A client that may not describe a topic's configs does not get them by creating it (KIP-525).
+    fn redact(response: &mut Self::Response, context: &RequestContext) {
+        for topic in response.topics.iter_mut().filter(|topic| topic.error_code == ErrorCode::None.code()) {
+            if !context.is_authorized(AclOperation::DescribeConfigs, Resource::Topic(&topic.name)) {
+                (topic.configs, topic.num_partitions, topic.replication_factor) = (Some(Vec::new()), -1, -1);
+                if context.api_version >= CONFIGS_SINCE {
+                    topic.topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
+                }
+            }
+        }
+    }
+
     fn timeout_ms(&self) -> i32 {
         self.request.timeout_ms
     }
@@ -83,5 +124,15 @@ impl Operation for CreateTopics {
 
     fn append(response: &mut Self::Response, next: Self::Response) {
         response.topics.extend(next.topics);
+    }
+}
+
+/// Returns the number of partitions that a topic would add.
+#[instrumentation::mutate]
+fn mutations(topic: &CreatableTopic, image: &Image, properties: &Properties) -> usize {
+    if image.topic_by_name(&topic.name).is_some() {
+        0
+    } else {
+        chargeable(topics::requested_partitions(properties, topic))
     }
 }

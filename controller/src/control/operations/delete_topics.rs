@@ -2,7 +2,10 @@
 
 use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter, remove_denied};
 use crate::control::{ControllerState, MetadataDraft, topics};
-use metadata::image::Image;
+use metadata::{
+    config::Properties,
+    image::{Image, TopicImage},
+};
 use protocol::{
     error_code::ErrorCode,
     ids::{MonotonicMillis, TopicId},
@@ -12,6 +15,9 @@ use requests::{
     authorizer::{AclOperation, Resource},
     context::RequestContext,
 };
+
+/// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
+const THROTTLING_ERROR_SINCE: i16 = 5;
 
 /// A DeleteTopics request and the other inputs of its decision.
 #[derive(Clone, Debug)]
@@ -53,7 +59,12 @@ impl Operation for DeleteTopics {
         if context.is_authorized(AclOperation::Delete, Resource::Cluster) {
             return Ok(None);
         }
-        let error = |name: &str| context.authorize(AclOperation::Delete, Resource::Topic(name)).err();
+        let error = |name: &str| {
+            let is_missing = || image.topic_by_name(name).is_none().then_some(ErrorCode::UnknownTopicOrPartition);
+            let needs = |operation| context.authorize(operation, Resource::Topic(name)).err();
+            needs(AclOperation::Describe)
+                .or_else(|| needs(AclOperation::Delete).map(|denied| is_missing().unwrap_or(denied)))
+        };
         let failed =
             |code: ErrorCode, name| DeletableTopicResult::default().with_name(name).with_error_code(code.code());
         let mut denied = remove_denied(&mut self.request.topic_names, |name| {
@@ -68,6 +79,22 @@ impl Operation for DeleteTopics {
             Some(failed(code, topic.name.clone()).with_topic_id(topic.topic_id))
         }));
         Ok(Some(DeleteTopicsResponse::default().with_responses(denied)))
+    }
+
+    fn charge(&mut self, context: &RequestContext, image: &Image, _: &Properties) -> Option<Self::Response> {
+        let throttle = |topic: &TopicImage| {
+            let code = context.charge_mutations(topic.partitions().count(), THROTTLING_ERROR_SINCE).err()?;
+            Some(DeletableTopicResult::default().with_error_code(code.code()))
+        };
+        let mut throttled = remove_denied(&mut self.request.topic_names, |name| {
+            Some(throttle(image.topic_by_name(name)?)?.with_name(Some(name.clone())))
+        });
+        throttled.extend(remove_denied(&mut self.request.topics, |topic| {
+            let found =
+                topic.name.as_ref().map_or(image.topic(TopicId(topic.topic_id)), |name| image.topic_by_name(name));
+            Some(throttle(found?)?.with_name(topic.name.clone()).with_topic_id(topic.topic_id))
+        }));
+        Some(DeleteTopicsResponse::default().with_responses(throttled))
     }
 
     fn append(response: &mut Self::Response, next: Self::Response) {

@@ -13,8 +13,9 @@ use protocol::{
 };
 
 /// The first proposal of a newly active controller. In a new cluster it finalizes `metadata.version` and
-/// `transaction.version`, and no feature that is not implemented. It also records the term, and updates an existing cluster whose
-/// static configuration changed with this controller's start. It writes no records if the metadata is up to date.
+/// `transaction.version`, and creates the cluster secret and the first users. It also records the term, and updates an
+/// existing cluster whose static configuration changed with this controller's start. It writes no records if the
+/// metadata is up to date.
 #[derive(Clone, Debug)]
 pub struct Bootstrap;
 
@@ -33,6 +34,12 @@ impl Operation for Bootstrap {
         let initial = i16::try_from(draft.properties().int("gregor.transaction.version.initial"));
         if is_new_cluster && let Ok(level @ 1..) = initial {
             draft.push(Record::FeatureLevel { name: TRANSACTION_VERSION.to_owned(), level });
+        }
+        features::record_secret(draft, control.secret);
+        for record in &control.bootstrap_records {
+            if is_new_cluster && draft.allows(record) {
+                draft.push(record.clone());
+            }
         }
         alter_configs::set_cluster_min_isr(draft);
         partitions::update_elrs(draft);

@@ -27,10 +27,6 @@ impl Operation for ReplicaLogInfoRequest {
         control.decide(image, self, now)
     }
 
-    fn principal(&self) -> &str {
-        &self.principal
-    }
-
     fn cluster_id_to_check(&self) -> Option<&str> {
         Some(&self.cluster_id)
     }

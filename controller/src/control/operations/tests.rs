@@ -6,7 +6,10 @@ use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, ElectLeadersRequest, topic_name,
 };
-use requests::{authorizer::Authorizer, context::ConnectionInfo};
+use requests::{
+    authorizer::{Authorizer, Principal},
+    context::ConnectionInfo,
+};
 use std::sync::Arc;
 
 /// Returns the context of an anonymous client on a node that allows only these super users.
@@ -14,7 +17,13 @@ fn context(super_users: &str) -> RequestContext {
     let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let properties = Properties::new().with("authorizer.class.name", class).unwrap();
     let authorizer = Arc::new(Authorizer::new(&properties.with("super.users", super_users).unwrap()));
-    let connection = ConnectionInfo::new("CONTROLLER".into(), Plane::Controller, ([0; 4], 0).into(), authorizer);
+    let connection = ConnectionInfo::new(
+        "CONTROLLER".into(),
+        Plane::Controller,
+        ([0; 4], 0).into(),
+        Principal::anonymous(),
+        authorizer,
+    );
     RequestContext {
         connection: Arc::new(connection),
         api: &API_TABLE[0],
@@ -24,6 +33,8 @@ fn context(super_users: &str) -> RequestContext {
         deadline: runtime::time::Instant::from_nanos(0),
         request_bytes: 0,
         is_denial_logged: Default::default(),
+        security: Default::default(),
+        quotas: None,
     }
 }
 

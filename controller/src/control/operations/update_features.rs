@@ -37,7 +37,7 @@ impl Operation for UpdateFeatures {
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> = UpdateFeaturesResponse::with_throttle_time_ms;
 
     fn decide(&self, control: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) -> Self::Response {
-        features::update(draft, &self.request, self.version, &self.controllers, control.term_id)
+        features::update(draft, &self.request, self.version, &self.controllers, control)
     }
 
     fn error_response(&self, code: ErrorCode) -> Self::Response {

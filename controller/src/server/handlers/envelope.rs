@@ -12,25 +12,19 @@ use protocol::{
     error_code::ErrorCode,
     frame::{LENGTH_BYTES, RequestHead, decode_body, encode_response, parse_request_head},
     ids::TopicId,
-    internal::open_envelope,
+    internal::{denies_super_user, open_envelope, with_envelope_offset, with_envelope_throttle_time},
     messages::{Encodable, EnvelopeRequest, EnvelopeResponse, HeaderVersion},
 };
 use requests::{
     authorizer::{AclOperation, Principal, Resource},
-    context::RequestContext,
+    context::{ConnectionInfo, RequestContext},
 };
 use runtime::{rand, time};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
-
-/// Returns the principal of the client whose request is forwarded.
-fn principal(request: &EnvelopeRequest) -> Principal {
-    let text = request.request_principal.as_deref().and_then(|bytes| std::str::from_utf8(bytes).ok());
-    Principal::parse(text.unwrap_or_default())
-}
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
 /// Handles the embedded request and wraps its response. `NOT_CONTROLLER` is returned on the envelope, so that the
 /// broker finds the active controller and the client never sees the error. The sender needs `ClusterAction`, and the
-/// embedded request is authorized for the client's principal, which has no permissions if the broker denies it.
+/// embedded request is authorized for the client's principal and address.
 pub(super) async fn handle(
     handlers: &ControllerApis,
     context: &RequestContext,
@@ -38,16 +32,14 @@ pub(super) async fn handle(
 ) -> EnvelopeResponse {
     let result = async {
         context.authorize(AclOperation::ClusterAction, Resource::Cluster)?;
-        let principal = principal(&request);
-        let (request, is_denied) = open_envelope(request);
-        let head = parse_request_head(request, Plane::Client).map_err(invalid)?;
-        let (connection, client_id) = (context.connection.clone(), head.client_id.as_deref().map(Arc::from));
-        let context = RequestContext::new(connection, &head, client_id, context.deadline).with_principal(principal);
-        let context = if is_denied { context.without_permissions() } else { context };
-        ForwardedRequest { handlers, context, head }.dispatch().await
+        let forwarded = ForwardedRequest::open(handlers, context, request)?;
+        Ok::<_, ErrorCode>((forwarded.dispatch().await?, forwarded.context.throttle_time_ms()))
     };
     match result.await {
-        Ok(response) => EnvelopeResponse::default().with_response_data(Some(response)),
+        Ok((response, throttle_time_ms)) => {
+            let response = EnvelopeResponse::default().with_response_data(Some(response));
+            with_envelope_offset(with_envelope_throttle_time(response, throttle_time_ms), handlers.raft.applied().end())
+        }
         Err(code) => EnvelopeResponse::default().with_error_code(code.code()),
     }
 }
@@ -96,7 +88,49 @@ macro_rules! dispatch {
 
 protocol::with_apis!(envelope, dispatch);
 
-impl ForwardedRequest<'_> {
+impl<'a> ForwardedRequest<'a> {
+    /// An envelope without a principal holds a request of the broker itself.
+    fn open(
+        handlers: &'a ControllerApis,
+        sender: &RequestContext,
+        envelope: EnvelopeRequest,
+    ) -> Result<Self, ErrorCode> {
+        let ConnectionInfo { listener, plane, principal, peer, authorizer, .. } = &*sender.connection;
+        let client =
+            envelope.request_principal.as_deref().map(|bytes| Principal::parse(&String::from_utf8_lossy(bytes)));
+        let address = &envelope.client_host_address[..];
+        let ip =
+            <[u8; 4]>::try_from(address).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
+        let peer = ip.map_or(*peer, |ip| (ip, 0).into());
+        let is_ordinary_user = denies_super_user(&envelope);
+        let (request, needs_acls) = open_envelope(envelope);
+        let head = parse_request_head(request, Plane::Client).map_err(invalid)?;
+        let client_id = head.client_id.as_deref();
+        let quotas = client.as_ref().and_then(|client| {
+            handlers.quotas.for_client(&sender.security, client.name(), client_id.unwrap_or_default())
+        });
+        let authorizer = match (needs_acls, is_ordinary_user) {
+            (true, _) => Arc::default(),
+            (false, true) => Arc::new(authorizer.without_super_users()),
+            (false, false) => authorizer.clone(),
+        };
+        let client = ConnectionInfo::new(
+            listener.clone(),
+            *plane,
+            peer,
+            client.unwrap_or_else(|| principal.clone()),
+            authorizer,
+        );
+        let context = RequestContext::new(
+            client.into(),
+            &head,
+            client_id.map(Arc::from),
+            sender.deadline,
+            sender.security.clone(),
+        );
+        Ok(Self { handlers, context: RequestContext { quotas, ..context }, head })
+    }
+
     async fn submit<R: IntoOperation>(&self) -> Result<Bytes, ErrorCode> {
         let request: R = decode_body(&self.head).map_err(invalid)?;
         // A denied request must not make this controller connect to the others.
@@ -107,19 +141,28 @@ impl ForwardedRequest<'_> {
         let version = self.head.api_version;
         let inputs = OperationInputs { version, random_seed: rand::next, random_topic_id, controllers };
         let mut operation = request.into_operation(inputs);
-        let authorized = operation.authorize(&self.context, &self.handlers.raft.applied().image());
-        let (decided, denied) = match authorized {
-            Ok(denied) => (self.decide(&operation).await, denied),
-            Err(code) => (Err(code), None),
+        let image = self.handlers.raft.applied().image();
+        let (properties, has_quotas) = (&self.handlers.properties, self.context.quotas.is_some());
+        let authorized = operation.authorize(&self.context, &image);
+        let authorized = authorized
+            .map(|denied| [denied, has_quotas.then(|| operation.charge(&self.context, &image, properties)).flatten()]);
+        let (decided, removed) = match authorized {
+            Ok(removed) => (self.decide(&operation).await, removed),
+            Err(code) => (Err(code), [None, None]),
         };
+        let is_standby = matches!(decided, Err(ErrorCode::NotController));
         let mut response = match decided {
             Ok(response) => response,
-            Err(ErrorCode::NotController) => return Err(ErrorCode::NotController),
             Err(code) => operation.error_response(code),
         };
-        if let Some(denied) = denied {
-            R::Operation::append(&mut response, denied);
+        if has_quotas {
+            self.context.refund_mutations(operation.refund(&response, &image, properties));
         }
+        if is_standby {
+            return Err(ErrorCode::NotController);
+        }
+        removed.into_iter().flatten().for_each(|removed| R::Operation::append(&mut response, removed));
+        R::Operation::redact(&mut response, &self.context);
         wrap(&self.head, &(R::Operation::WITH_THROTTLE_TIME)(response, self.context.throttle_time_ms()))
     }
 

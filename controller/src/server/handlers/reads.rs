@@ -27,20 +27,15 @@ const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 /// Handles ApiVersions (18): returns the controller plane's APIs and the finalized features.
-pub(super) fn api_versions(
-    handlers: &ControllerApis,
-    context: &RequestContext,
-    request: &ApiVersionsRequest,
-) -> ApiVersionsResponse {
-    if let Err(code) = api::validate_client_software(context.api_version, request) {
+pub fn api_versions(handlers: &ControllerApis, version: i16, request: &ApiVersionsRequest) -> ApiVersionsResponse {
+    if let Err(code) = api::validate_client_software(version, request) {
         return ApiVersionsResponse::default().with_error_code(code.code());
     }
     let image = handlers.raft.applied().image();
     let levels = image.features.iter().map(|(name, level)| (name.to_owned(), level)).collect();
     let finalized = FinalizedFeatures { epoch: image.offset().0 - 1, levels };
     let supported = supported_features(handlers.quorum.metadata_versions);
-    api::api_versions_response(context.api_version, Plane::Controller, &finalized, &supported)
-        .with_throttle_time_ms(context.throttle_time_ms())
+    api::api_versions_response(version, Plane::Controller, &finalized, &supported)
 }
 
 /// Handles DescribeCluster (60) on any controller: returns the controllers and the active one. Fails with

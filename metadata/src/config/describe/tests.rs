@@ -43,7 +43,7 @@ fn cluster_default_description_lists_only_cluster_wide_overrides() {
         .record(set(ConfigResource::Broker(Some(BrokerId(1))), "log.retention.ms", "6"))
         .0;
     let configs = broker(&image, &Properties::new(), None);
-    let values: Vec<_> = configs.iter().map(|config| (config.name, config.value.as_deref())).collect();
+    let values: Vec<_> = configs.iter().map(|config| (&*config.name, config.value.as_deref())).collect();
     assert_eq!(values, [("log.retention.ms", Some("5"))]);
 }
 
@@ -110,4 +110,17 @@ fn client_metrics_config_has_synonym_only_when_set() {
     let configs = client_metrics(&image, "m");
     assert_eq!(with_synonyms(&configs, "metrics"), "7:* 7:metrics=*");
     assert_eq!(with_synonyms(&configs, "interval.ms"), "5:300000");
+}
+
+#[test]
+fn broker_description_lists_listener_overrides_and_hides_their_secrets() {
+    let (jaas, store) = ("listener.name.a.plain.sasl.jaas.config", "listener.name.a.ssl.keystore.location");
+    let properties = Properties::new().with(jaas, "secret").and_then(|all| all.with(store, "old")).unwrap();
+    let image = Fixture::default().record(set(ConfigResource::Broker(Some(BrokerId(1))), store, "new")).0;
+    let mut configs = broker(&image, &properties, Some(BrokerId(1)));
+    configs.retain(|config| config.name.starts_with("listener.name."));
+    let values: Vec<_> =
+        configs.iter().map(|config| (&*config.name, config.value.as_deref(), config.read_only)).collect();
+    assert_eq!(values, [(jaas, None, true), (store, Some("new"), false)]);
+    assert!(!format!("{configs:?}").contains("secret"));
 }

@@ -1,4 +1,4 @@
-//! Pure. The documented broker config keys, including all that gregor implements.
+//! Pure. The documented broker config keys, apart from those of `security.rs`.
 //!
 //! Names, types and defaults are those of the `ConfigDef` of Apache Kafka 4.1.0, except that
 //! `broker.heartbeat.interval.ms`, `broker.session.timeout.ms` and `controller.quorum.election.timeout.ms` have lower
@@ -41,8 +41,6 @@ keys! { KEYS
     public honoured "compression.zstd.level", Int, Some("3"), Between(-131072, 22),
         "The compression level to use if compression.type is zstd.";
     public honoured "connections.max.idle.ms", Long, Some("600000"), Any, "The time after which an idle connection is closed.";
-    public ignored "connections.max.reauth.ms", Long, Some("0"), AtLeast(0),
-        "The maximum lifetime of an authenticated session; 0 means no limit.";
     public honoured "controlled.shutdown.enable", Boolean, Some("true"), Any,
         "Whether a broker moves its partition leaderships to other brokers before it shuts down.";
     public honoured "controller.listener.names", Text, None, Any, "The names of the listeners that controllers use.";
@@ -173,7 +171,7 @@ keys! { KEYS
         "The time for which quarantined logs and records (directories ending in -stray) are retained; -1 means \
          no limit.";
     public honoured "max.connections", Int, Some("2147483647"), AtLeast(0),
-        "The maximum number of open connections to the broker.";
+        "The maximum number of open client connections to the broker.";
     public honoured "max.connections.per.ip", Int, Some("2147483647"), AtLeast(0),
         "The maximum number of open connections from one IP address.";
     public honoured "max.incremental.fetch.session.cache.slots", Int, Some("1000"), AtLeast(0),
@@ -220,7 +218,7 @@ keys! { KEYS
     public honoured "producer.id.expiration.ms", Int, Some("86400000"), AtLeast(1),
         "The time after which the state of an idle idempotent producer expires.";
     public honoured "queued.max.request.bytes", Long, Some("-1"), Any,
-        "The maximum bytes of queued requests per listener; -1 means 256 MiB.";
+        "The maximum bytes of queued requests of all clients, and again of all brokers; -1 means 256 MiB.";
     public mapped "queued.max.requests", Int, Some("500"), AtLeast(1),
         "The maximum number of in-flight requests per connection before the broker stops reading from it.";
     public mapped "remote.log.storage.system.enable", Boolean, Some("false"), Any,
@@ -246,14 +244,6 @@ keys! { KEYS
         "The number of sample windows used to measure the rate of throttled replication.";
     public honoured "replication.quota.window.size.seconds", Int, Some("1"), AtLeast(1),
         "The length of each sample window for the rate of throttled replication.";
-    public ignored "sasl.enabled.mechanisms", List, Some("GSSAPI"), Any, "The SASL mechanisms that clients may use.";
-    public ignored "sasl.jaas.config", Password, None, Any, "The login credentials, in JAAS configuration format.";
-    public ignored "sasl.mechanism.inter.broker.protocol", Text, Some("GSSAPI"), Any,
-        "The SASL mechanism for communication between brokers.";
-    public ignored "sasl.oauthbearer.expected.audience", List, None, Any,
-        "The expected audience of OAuth tokens.";
-    public ignored "sasl.oauthbearer.expected.issuer", Text, None, Any, "The expected issuer of OAuth tokens.";
-    public ignored "sasl.oauthbearer.jwks.endpoint.url", Text, None, Any, "The URL of the JWKS that verifies OAuth tokens.";
     public honoured "security.inter.broker.protocol", Text, Some("PLAINTEXT"), OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]),
         "The security protocol for communication between brokers, if inter.broker.listener.name is not set.";
     public mapped "socket.listen.backlog.size", Int, Some("50"), AtLeast(1),
@@ -263,20 +253,6 @@ keys! { KEYS
     public honoured "socket.request.max.bytes", Int, Some("104857600"), AtLeast(1), "The maximum size of a request.";
     public mapped "socket.send.buffer.bytes", Int, Some("102400"), AtLeast(-1),
         "Has no effect: the operating system sizes socket buffers.";
-    public ignored "ssl.client.auth", Text, Some("none"), OneOf(&["none", "requested", "required"]),
-        "Whether clients must present a TLS certificate.";
-    public ignored "ssl.enabled.protocols", List, Some("TLSv1.2,TLSv1.3"), Any, "The enabled TLS versions.";
-    public ignored "ssl.key.password", Password, None, Any, "The password of the private key.";
-    public ignored "ssl.keystore.certificate.chain", Password, None, Any, "The certificate chain, in PEM format.";
-    public ignored "ssl.keystore.key", Password, None, Any, "The private key, in PEM format.";
-    public ignored "ssl.keystore.location", Text, None, Any, "The path of the key store file.";
-    public ignored "ssl.keystore.password", Password, None, Any, "The password of the key store.";
-    public ignored "ssl.keystore.type", Text, Some("JKS"), OneOf(&["JKS", "PEM", "PKCS12"]),
-        "The file format of the key store.";
-    public ignored "ssl.principal.mapping.rules", Text, Some("DEFAULT"), Any,
-        "The rules that map a certificate's distinguished name to a principal.";
-    public ignored "ssl.truststore.certificates", Password, None, Any, "The trusted certificates, in PEM format.";
-    public ignored "ssl.truststore.location", Text, None, Any, "The path of the trust store file.";
     public mapped "telemetry.max.bytes", Int, Some("1048576"), AtLeast(1),
         "Has no effect: client metrics are not collected.";
     public mapped "transaction.abort.timed.out.transaction.cleanup.interval.ms", Int, Some("10000"), AtLeast(1),

@@ -7,15 +7,12 @@ keys! { KEYS
     public ignored "alter.config.policy.class.name", Class, None, Any, "";
     public ignored "background.threads", Int, Some("10"), Any, "";
     public ignored "client.quota.callback.class", Class, None, Any, "";
-    public ignored "connection.failed.authentication.delay.ms", Int, Some("100"), Any, "";
     internal ignored "controller.performance.always.log.threshold.ms", Long, Some("2000"), Any, "";
     internal ignored "controller.performance.sample.period.ms", Long, Some("60000"), Any, "";
     public ignored "controller.quorum.append.linger.ms", Int, Some("25"), Any, "";
     public ignored "controller.quorum.election.backoff.max.ms", Int, Some("1000"), Any, "";
     public ignored "controller.quorum.request.timeout.ms", Int, Some("2000"), Any, "";
     public ignored "controller.quorum.retry.backoff.ms", Int, Some("20"), Any, "";
-    public ignored "controller.quota.window.num", Int, Some("11"), Any, "";
-    public ignored "controller.quota.window.size.seconds", Int, Some("1"), Any, "";
     public ignored "controller.socket.timeout.ms", Int, Some("30000"), Any, "";
     public ignored "create.topic.policy.class.name", Class, None, Any, "";
     public ignored "delegation.token.expiry.check.interval.ms", Long, Some("3600000"), Any, "";
@@ -65,8 +62,6 @@ keys! { KEYS
     internal ignored "log.initial.task.delay.ms", Long, Some("30000"), Any, "";
     public ignored "log.local.retention.bytes", Long, Some("-2"), Any, "";
     public ignored "log.local.retention.ms", Long, Some("-2"), Any, "";
-    public ignored "max.connection.creation.rate", Int, Some("2147483647"), Any, "";
-    public ignored "max.connections.per.ip.overrides", Text, Some(""), Any, "";
     public ignored "metadata.log.max.snapshot.interval.ms", Long, Some("3600000"), Any, "";
     public ignored "metadata.log.segment.bytes", Int, Some("1073741824"), Any, "";
     public ignored "metadata.log.segment.ms", Long, Some("604800000"), Any, "";
@@ -78,12 +73,8 @@ keys! { KEYS
     public ignored "metrics.sample.window.ms", Long, Some("30000"), Any, "";
     public ignored "num.replica.alter.log.dirs.threads", Int, None, Any, "";
     public ignored "offsets.topic.compression.codec", Int, Some("0"), Any, "";
-    public ignored "principal.builder.class", Class, Some("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"), Any,
-        "";
     internal ignored "producer.id.expiration.check.interval.ms", Int, Some("600000"), Any, "";
     public ignored "producer.purgatory.purge.interval.requests", Int, Some("1000"), Any, "";
-    public ignored "quota.window.num", Int, Some("11"), Any, "";
-    public ignored "quota.window.size.seconds", Int, Some("1"), Any, "";
     public ignored "remote.fetch.max.wait.ms", Int, Some("500"), Any, "";
     public ignored "remote.list.offsets.request.timeout.ms", Long, Some("30000"), Any, "";
     public ignored "remote.log.index.file.cache.total.size.bytes", Long, Some("1073741824"), Any, "";
@@ -130,7 +121,6 @@ keys! { KEYS
     public ignored "sasl.login.refresh.window.jitter", Double, Some("0.05"), Any, "";
     public ignored "sasl.login.retry.backoff.max.ms", Long, Some("10000"), Any, "";
     public ignored "sasl.login.retry.backoff.ms", Long, Some("100"), Any, "";
-    public ignored "sasl.mechanism.controller.protocol", Text, Some("GSSAPI"), Any, "";
     public ignored "sasl.oauthbearer.assertion.algorithm", Text, Some("RS256"), Any, "";
     public ignored "sasl.oauthbearer.assertion.claim.aud", Text, None, Any, "";
     public ignored "sasl.oauthbearer.assertion.claim.exp.seconds", Int, Some("300"), Any, "";
@@ -142,22 +132,13 @@ keys! { KEYS
     public ignored "sasl.oauthbearer.assertion.private.key.file", Text, None, Any, "";
     public ignored "sasl.oauthbearer.assertion.private.key.passphrase", Password, None, Any, "";
     public ignored "sasl.oauthbearer.assertion.template.file", Text, None, Any, "";
-    public ignored "sasl.oauthbearer.client.credentials.client.id", Text, None, Any, "";
-    public ignored "sasl.oauthbearer.client.credentials.client.secret", Password, None, Any, "";
-    public ignored "sasl.oauthbearer.clock.skew.seconds", Int, Some("30"), Any, "";
-    public ignored "sasl.oauthbearer.jwks.endpoint.refresh.ms", Long, Some("3600000"), Any, "";
     public ignored "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", Long, Some("10000"), Any, "";
     public ignored "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", Long, Some("100"), Any, "";
     public ignored "sasl.oauthbearer.jwt.retriever.class", Class, Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever"), Any,
         "";
     public ignored "sasl.oauthbearer.jwt.validator.class", Class, Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator"), Any,
         "";
-    public ignored "sasl.oauthbearer.scope", Text, None, Any, "";
     public ignored "sasl.oauthbearer.scope.claim.name", Text, Some("scope"), Any, "";
-    public ignored "sasl.oauthbearer.sub.claim.name", Text, Some("sub"), Any, "";
-    public ignored "sasl.oauthbearer.token.endpoint.url", Text, None, Any, "";
-    public ignored "sasl.server.callback.handler.class", Class, None, Any, "";
-    public ignored "sasl.server.max.receive.size", Int, Some("524288"), Any, "";
     public ignored "security.providers", Text, None, Any, "";
     internal ignored "server.max.startup.time.ms", Long, Some("9223372036854775807"), Any, "";
     public ignored "share.coordinator.append.linger.ms", Int, Some("5"), Any, "";
@@ -175,18 +156,12 @@ keys! { KEYS
     public ignored "share.fetch.purgatory.purge.interval.requests", Int, Some("1000"), Any, "";
     public ignored "socket.connection.setup.timeout.max.ms", Long, Some("30000"), Any, "";
     public ignored "socket.connection.setup.timeout.ms", Long, Some("10000"), Any, "";
-    public ignored "ssl.allow.dn.changes", Boolean, Some("false"), Any, "";
-    public ignored "ssl.allow.san.changes", Boolean, Some("false"), Any, "";
-    public ignored "ssl.cipher.suites", List, Some(""), Any, "";
-    public ignored "ssl.endpoint.identification.algorithm", Text, Some("https"), Any, "";
     public ignored "ssl.engine.factory.class", Class, None, Any, "";
     public ignored "ssl.keymanager.algorithm", Text, Some("SunX509"), Any, "";
     public ignored "ssl.protocol", Text, Some("TLSv1.3"), Any, "";
     public ignored "ssl.provider", Text, None, Any, "";
     public ignored "ssl.secure.random.implementation", Text, None, Any, "";
     public ignored "ssl.trustmanager.algorithm", Text, Some("PKIX"), Any, "";
-    public ignored "ssl.truststore.password", Password, None, Any, "";
-    public ignored "ssl.truststore.type", Text, Some("JKS"), Any, "";
     public ignored "transaction.two.phase.commit.enable", Boolean, Some("false"), Any, "";
     internal ignored "unclean.leader.election.interval.ms", Long, Some("300000"), Any, "";
     internal ignored "unstable.api.versions.enable", Boolean, Some("false"), Any, "";

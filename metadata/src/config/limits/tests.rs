@@ -37,7 +37,6 @@ const REJECTED: &[(&str, &str)] = &[
     ("log.cleaner.threads=128", "log.cleaner.threads (128)"),
     ("queued.max.request.bytes=1000", "write at least 104857600"),
     ("max.connections.per.ip=0", "max.connections.per.ip (0)"),
-    ("max.connections.per.ip=0 max.connections.per.ip.overrides=127.0.0.1:5", "max.connections.per.ip (0)"),
     ("connections.max.idle.ms=100", "write more than 100"),
 ];
 
@@ -62,6 +61,7 @@ fn static_check_accepts_configs_that_kafka_accepts() {
         "log.cleaner.dedupe.buffer.size=1048577",
         "queued.max.request.bytes=1000 socket.request.max.bytes=1000",
         "max.connections.per.ip=1",
+        "max.connections.per.ip=0 max.connections.per.ip.overrides=127.0.0.1:5",
         "connections.max.idle.ms=-1",
     ] {
         assert_eq!(check_static(&properties(config)), Ok(()), "{config}");

@@ -42,12 +42,25 @@ fn set_rejects_removed_key_with_migration_advice() {
 #[test]
 fn unknown_key_is_accepted_and_reported() {
     let mut properties = Properties::new();
-    for name in ["jmx.port", "num.partiton", "super.users", "listener.name.internal.ssl.client.auth", "num.io.threads"]
-    {
+    for name in [
+        "jmx.port",
+        "num.partiton",
+        "super.users",
+        "listener.name.a.max.connections",
+        "listener.name.A.max.connections",
+        "num.io.threads",
+    ] {
         properties.set(name, "8", PropertyOrigin::Environment).expect("unknown keys are accepted");
     }
     let unknown = properties.unknown().into_iter().map(|key| (key.name, key.suggestion)).collect::<Vec<_>>();
-    assert_eq!(unknown, [("jmx.port".into(), None), ("num.partiton".into(), Some("num.partitions"))]);
+    assert_eq!(
+        unknown,
+        [
+            ("jmx.port".into(), None),
+            ("listener.name.A.max.connections".into(), None),
+            ("num.partiton".into(), Some("num.partitions"))
+        ]
+    );
     assert_eq!(properties.without_effect().into_iter().map(|key| key.name).collect::<Vec<_>>(), ["num.io.threads"]);
 }
 

@@ -104,3 +104,15 @@ pub const PRODUCER_SNAPSHOT_REQUEST: Schema = Schema {
 /// ProducerSnapshotResponse, version 0.
 pub const PRODUCER_SNAPSHOT_RESPONSE: Schema =
     Schema { flexible_since: 0, fields: &[int16("error_code"), bytes("snapshot")] };
+
+/// The schemas of BrokerAuthenticate.
+pub const BROKER_AUTHENTICATE: ApiSchemas =
+    ApiSchemas::new(&BROKER_AUTHENTICATE_REQUEST, &BROKER_AUTHENTICATE_RESPONSE);
+
+/// BrokerAuthenticateRequest, version 0.
+pub const BROKER_AUTHENTICATE_REQUEST: Schema =
+    Schema { flexible_since: 0, fields: &[int32("broker_id"), bytes("proof")] };
+
+/// BrokerAuthenticateResponse, version 0.
+pub const BROKER_AUTHENTICATE_RESPONSE: Schema =
+    Schema { flexible_since: 0, fields: &[int16("error_code"), bytes("challenge")] };

@@ -1,0 +1,60 @@
+//! Builds and encodes the parts of a Fetch response.
+
+use crate::partition::{fetching::LogReadResult, state::IsolationLevel};
+use protocol::{
+    error_code::ErrorCode,
+    fetch_response::{EpochEndOffset, FetchResponseData, FetchResponseEncoder, FetchedPartition, ResponseChunk},
+    ids::{BrokerId, PartitionIndex},
+};
+use requests::context::{RequestContext, ResponseAction};
+use runtime::{disk::FileSlice, net::BodySlice};
+
+pub(super) fn partition(
+    partition: PartitionIndex,
+    fetched: LogReadResult,
+    isolation: IsolationLevel,
+) -> FetchedPartition<FileSlice> {
+    FetchedPartition {
+        partition,
+        error_code: ErrorCode::None,
+        high_watermark: fetched.high_watermark,
+        last_stable_offset: fetched.last_stable_offset,
+        log_start_offset: fetched.log_start_offset,
+        diverging_epoch: fetched
+            .diverging
+            .map(|end| EpochEndOffset { leader_epoch: end.leader_epoch, end_offset: end.end_offset }),
+        current_leader: None,
+        aborted_transactions: (isolation == IsolationLevel::ReadCommitted).then_some(fetched.aborted_transactions),
+        preferred_read_replica: BrokerId::NONE,
+        records: fetched.records.into_iter().map(|records| records.slice).collect(),
+    }
+}
+
+pub(super) fn empty(
+    context: &RequestContext,
+    error_code: ErrorCode,
+    fetched_bytes: usize,
+) -> FetchResponseData<FileSlice> {
+    FetchResponseData {
+        throttle_time_ms: context.charge_fetch(fetched_bytes),
+        error_code,
+        session_id: 0,
+        topics: Vec::new(),
+        node_endpoints: Vec::new(),
+    }
+}
+
+pub(super) fn encode(context: &RequestContext, response: FetchResponseData<FileSlice>) -> ResponseAction {
+    let length = |slice: &FileSlice| usize::try_from(slice.length).unwrap_or(usize::MAX);
+    let chunks = FetchResponseEncoder::encode(context.correlation_id, context.api_version, response, length);
+    let mut chunks = chunks.into_iter();
+    let head = match chunks.next() {
+        Some(ResponseChunk::Bytes(head)) => head,
+        Some(ResponseChunk::Slice(_)) | None => unreachable!("a frame starts with its length"),
+    };
+    let slice = |chunk| match chunk {
+        ResponseChunk::Bytes(bytes) => BodySlice::Bytes(bytes),
+        ResponseChunk::Slice(slice) => BodySlice::File(slice),
+    };
+    ResponseAction::Send { head, body: chunks.map(slice).collect() }
+}

@@ -1,0 +1,298 @@
+//! `--tls` and `--sasl` of the development server, of a local cluster and of `gregor test`: a certificate authority,
+//! users with random passwords, and the configuration of nodes and clients, all in one private directory.
+//!
+//! The controller listener stays PLAINTEXT on the loopback interface, where every node is `User:ANONYMOUS`. So this
+//! setup is for development: it does not protect a cluster from the other users of its host.
+
+#![allow(clippy::disallowed_methods, reason = "the files must be private to their owner, and are never simulated")]
+
+use crate::{client_config, output::CliError, properties};
+use client::cluster::ClusterOptions;
+use protocol::security::SecurityProtocol;
+use security::{JAAS_FILE, sasl::scram, test_authority::TestAuthority};
+use serde::{Deserialize, Serialize};
+use std::{
+    fs,
+    io::Write,
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+};
+
+/// The super user of `client.properties`.
+const ADMIN: &str = "admin";
+/// A user without permissions, for trying ACLs.
+const ALICE: &str = "alice";
+/// The super user of the brokers and of `gregor cluster`, which keep working when [`ADMIN`] gets another password.
+const NODE: &str = "node";
+const USERS: [&str; 3] = [ADMIN, ALICE, NODE];
+
+const CA_FILE: &str = "ca.pem";
+const KEY_STORE_FILE: &str = "server.pem";
+const SERVER_JAAS_FILE: &str = "server.jaas";
+const CLIENT_FILE: &str = "client.properties";
+const LIBRDKAFKA_FILE: &str = "librdkafka.conf";
+
+/// The variables in which `gregor test` passes the files that Go and other clients without a properties file need.
+pub const CA_VARIABLE: &str = "GREGOR_CA_FILE";
+/// The file has the password of the user `admin`, without a line break.
+pub const PASSWORD_VARIABLE: &str = "GREGOR_PASSWORD_FILE";
+
+// Not a doc comment, which clap would show as the description of each command that has these options.
+#[derive(clap::Args, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecurityFlags {
+    /// Encrypt connections with TLS, using a new certificate authority and a certificate for localhost
+    #[arg(long)]
+    tls: bool,
+    /// Require a login and enforce ACLs, with the users admin (a super user) and alice, and random passwords
+    #[arg(long, value_enum, value_name = "MECHANISM")]
+    sasl: Option<Mechanism>,
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Mechanism {
+    /// SCRAM-SHA-512, with users in the metadata log
+    Scram,
+    /// PLAIN, with users in a JAAS file
+    Plain,
+}
+
+impl Mechanism {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Scram => "SCRAM-SHA-512",
+            Self::Plain => "PLAIN",
+        }
+    }
+
+    fn login_module(self) -> &'static str {
+        match self {
+            Self::Scram => "org.apache.kafka.common.security.scram.ScramLoginModule",
+            Self::Plain => "org.apache.kafka.common.security.plain.PlainLoginModule",
+        }
+    }
+}
+
+impl SecurityFlags {
+    /// Returns whether either flag is given.
+    pub fn is_enabled(self) -> bool {
+        self != Self::default()
+    }
+
+    /// Returns the protocol of the brokers' listeners.
+    pub fn protocol(self) -> SecurityProtocol {
+        match (self.tls, self.sasl) {
+            (false, None) => SecurityProtocol::Plaintext,
+            (true, None) => SecurityProtocol::Ssl,
+            (false, Some(_)) => SecurityProtocol::SaslPlaintext,
+            (true, Some(_)) => SecurityProtocol::SaslSsl,
+        }
+    }
+
+    /// Returns a suffix for a directory's name, such as `-tls-scram`; empty without flags.
+    pub fn suffix(self) -> String {
+        let sasl = self.sasl.map(|mechanism| format!("-{mechanism:?}").to_lowercase());
+        format!("{}{}", if self.tls { "-tls" } else { "" }, sasl.unwrap_or_default())
+    }
+}
+
+/// The credentials of one local cluster. Without a flag, it has no file and adds nothing to a configuration.
+#[derive(Clone, Debug)]
+pub struct LocalSecurity {
+    /// The flags that the cluster was created with.
+    pub flags: SecurityFlags,
+    folder: PathBuf,
+}
+
+impl LocalSecurity {
+    /// Refers to the directory `security` in `parent`, which must be absolute because clients run elsewhere.
+    pub fn new(flags: SecurityFlags, parent: &Path) -> Self {
+        Self { flags, folder: parent.join("security") }
+    }
+
+    /// Creates the certificates and the passwords unless they exist, and writes the files that refer to them.
+    ///
+    /// # Errors
+    /// The directory cannot be written.
+    pub fn prepare(&self, bootstrap: &str) -> Result<(), CliError> {
+        if !self.flags.is_enabled() {
+            return Ok(());
+        }
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)?;
+        if self.flags.tls && ![CA_FILE, KEY_STORE_FILE].iter().all(|name| self.folder.join(name).is_file()) {
+            let authority = TestAuthority::new("gregor development CA");
+            let issued = authority.issue("localhost", &["localhost", "127.0.0.1", "::1"]).expect("the hosts are valid");
+            self.write(KEY_STORE_FILE, &issued.key_store())?;
+            self.write(CA_FILE, &authority.certificate())?;
+        }
+        let mut librdkafka = vec![pair("bootstrap.servers", bootstrap), self.protocol_property()];
+        librdkafka.extend(self.flags.tls.then(|| pair("ssl.ca.location", self.path(CA_FILE))));
+        let mut clients = vec![(ADMIN, CLIENT_FILE.to_owned())];
+        if let Some(mechanism) = self.flags.sasl {
+            self.write_users(mechanism)?;
+            librdkafka.extend([
+                pair("sasl.mechanism", mechanism.name()),
+                pair("sasl.username", ADMIN),
+                pair("sasl.password", self.password(ADMIN)?),
+            ]);
+            clients.push((ALICE, format!("{ALICE}.properties")));
+        }
+        for (user, file) in clients {
+            let mut properties = vec![pair("bootstrap.servers", bootstrap)];
+            properties.extend(self.client_properties(user)?);
+            self.write(&file, &properties::format(&properties))?;
+        }
+        self.write(
+            LIBRDKAFKA_FILE,
+            &librdkafka.iter().map(|(key, value)| format!("{key}={value}\n")).collect::<String>(),
+        )
+    }
+
+    /// Writes the missing passwords, and the JAAS file with the nodes' login and the users of PLAIN.
+    fn write_users(&self, mechanism: Mechanism) -> Result<(), CliError> {
+        let mut users = String::new();
+        for user in USERS {
+            if !self.folder.join(password_file(user)).is_file() {
+                self.write(&password_file(user), &scram::random_text())?;
+            }
+            if mechanism == Mechanism::Plain {
+                users += &format!("\n    user_{user}=\"{}\"", self.password(user)?);
+            }
+        }
+        self.write(SERVER_JAAS_FILE, &format!("KafkaServer {{\n  {}{users};\n}};\n", self.login(mechanism, NODE)?))
+    }
+
+    /// Returns the TLS, SASL and authorization properties of a node. None of them is a secret.
+    pub fn node_properties(&self) -> Vec<(String, String)> {
+        let mut properties = self.trust_store();
+        if self.flags.tls {
+            properties.push(pair("ssl.keystore.type", "PEM"));
+            properties.push(pair("ssl.keystore.location", self.path(KEY_STORE_FILE)));
+        }
+        if let Some(mechanism) = self.flags.sasl {
+            properties.extend([
+                pair("sasl.enabled.mechanisms", mechanism.name()),
+                pair("sasl.mechanism.inter.broker.protocol", mechanism.name()),
+                pair(JAAS_FILE, self.path(SERVER_JAAS_FILE)),
+                pair("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+                pair("super.users", format!("User:{ADMIN};User:{NODE};User:ANONYMOUS")),
+            ]);
+        }
+        properties
+    }
+
+    /// Returns the users for [`crate::node::Node::format`], which are none unless the mechanism is SCRAM.
+    ///
+    /// # Errors
+    /// A password file cannot be read.
+    pub fn scram_users(&self) -> Result<Vec<String>, CliError> {
+        let user = |name| Ok(format!("{}=[name={name},password={}]", Mechanism::Scram.name(), self.password(name)?));
+        USERS.into_iter().filter(|_| self.flags.sasl == Some(Mechanism::Scram)).map(user).collect()
+    }
+
+    /// Returns the options of a client that may do everything.
+    ///
+    /// # Errors
+    /// A file cannot be read.
+    pub fn client_options(&self, servers: Vec<String>) -> Result<ClusterOptions, CliError> {
+        let options = client_config::cluster_options(servers, &self.client_properties(NODE)?)?;
+        Ok(ClusterOptions { security_config_place: None, ..options })
+    }
+
+    /// Returns each environment variable for a client, with its path if this cluster has that file.
+    pub fn variables(&self) -> [(&'static str, Option<String>); 4] {
+        let is_enabled = self.flags.is_enabled();
+        [
+            (client_config::FILE_VARIABLE, is_enabled.then(|| self.path(CLIENT_FILE))),
+            ("KCAT_CONFIG", is_enabled.then(|| self.path(LIBRDKAFKA_FILE))),
+            (CA_VARIABLE, self.flags.tls.then(|| self.path(CA_FILE))),
+            (PASSWORD_VARIABLE, self.flags.sasl.map(|_| self.path(&password_file(ADMIN)))),
+        ]
+    }
+
+    /// Returns the lines that show how each kind of client connects; empty without a flag. They contain no password.
+    pub fn instructions(&self) -> String {
+        if !self.flags.is_enabled() {
+            return String::new();
+        }
+        let current = std::env::current_dir().unwrap_or_default();
+        let folder = self.folder.strip_prefix(current).unwrap_or(&self.folder).display();
+        let (mut franz_go, mut needs) = (Vec::new(), Vec::new());
+        if self.flags.tls {
+            franz_go.push("kgo.DialTLS()".to_owned());
+            needs.push(format!("SSL_CERT_FILE={folder}/{CA_FILE}"));
+        }
+        let mut login = String::new();
+        if let Some(mechanism) = self.flags.sasl {
+            let (package, method) = if mechanism == Mechanism::Scram { ("scram", "Sha512") } else { ("plain", "") };
+            franz_go
+                .push(format!("kgo.SASL({package}.Auth{{User: \"{ADMIN}\", Pass: password}}.As{method}Mechanism())"));
+            needs.push(format!("the password in {folder}/{}", password_file(ADMIN)));
+            login = format!(" and {} as {ADMIN}; {ALICE}.properties is a user without ACLs", mechanism.name());
+        }
+        let lines = [
+            format!("clients connect with {}{login}", self.flags.protocol().name()),
+            format!("  gregor  export {}={folder}/{CLIENT_FILE}", client_config::FILE_VARIABLE),
+            format!("  kcat    kcat -F {folder}/{LIBRDKAFKA_FILE} -L"),
+            format!("  Java    properties.load(new FileReader(\"{folder}/{CLIENT_FILE}\"));"),
+            format!(
+                "  Python  confluent_kafka.Producer(dict(line.strip().split(\"=\", 1) for line in \
+                 open(\"{folder}/{LIBRDKAFKA_FILE}\")))"
+            ),
+            format!("  Go      {}", franz_go.join(", ")),
+            format!("          with {}", needs.join(" and ")),
+        ];
+        lines.join("\n") + "\n"
+    }
+
+    fn client_properties(&self, user: &str) -> Result<Vec<(String, String)>, CliError> {
+        let mut properties = vec![self.protocol_property()];
+        properties.extend(self.trust_store());
+        if let Some(mechanism) = self.flags.sasl {
+            properties.push(pair("sasl.mechanism", mechanism.name()));
+            properties.push(pair("sasl.jaas.config", self.login(mechanism, user)? + ";"));
+        }
+        Ok(properties)
+    }
+
+    fn protocol_property(&self) -> (String, String) {
+        pair("security.protocol", self.flags.protocol().name())
+    }
+
+    fn trust_store(&self) -> Vec<(String, String)> {
+        let properties = [pair("ssl.truststore.type", "PEM"), pair("ssl.truststore.location", self.path(CA_FILE))];
+        if self.flags.tls { properties.into() } else { Vec::new() }
+    }
+
+    fn login(&self, mechanism: Mechanism, user: &str) -> Result<String, CliError> {
+        Ok(format!("{} required username=\"{user}\" password=\"{}\"", mechanism.login_module(), self.password(user)?))
+    }
+
+    fn password(&self, user: &str) -> Result<String, CliError> {
+        Ok(properties::read_text(&self.folder.join(password_file(user)))?.trim().to_owned())
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.folder.join(name).display().to_string()
+    }
+
+    /// Replaces a file atomically, because running nodes and clients may read it. Only its owner can.
+    fn write(&self, name: &str, text: &str) -> Result<(), CliError> {
+        let (temporary, path) = (self.folder.join(format!("{name}.tmp")), self.folder.join(name));
+        let write = || {
+            let mut file = fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
+            file.write_all(text.as_bytes())?;
+            file.sync_all()?;
+            fs::rename(&temporary, &path)
+        };
+        write().map_err(|error| CliError::new(format!("{}: {error}", path.display())))
+    }
+}
+
+fn password_file(user: &str) -> String {
+    format!("{user}.password")
+}
+
+fn pair(key: &str, value: impl Into<String>) -> (String, String) {
+    (key.to_owned(), value.into())
+}

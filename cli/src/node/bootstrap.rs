@@ -1,0 +1,114 @@
+//! The users that a new cluster starts with: `storage format --add-scram`, and the file that holds them until the first
+//! controller becomes active (KIP-900).
+
+#![allow(clippy::disallowed_methods, reason = "the file must be private to its owner, and is never simulated")]
+
+use crate::output::CliError;
+use base64::{Engine, prelude::BASE64_STANDARD};
+use metadata::record::Record;
+use protocol::security::{SCRAM_ITERATIONS, ScramMechanism};
+use security::sasl::scram;
+use std::{
+    collections::BTreeMap,
+    fs,
+    io::{self, Write},
+    os::unix::fs::{OpenOptionsExt, PermissionsExt},
+    path::Path,
+};
+
+/// The file in the metadata directory. Each line is one metadata record in Base64.
+const FILE: &str = "bootstrap.users";
+
+/// Parses `SCRAM-SHA-256=[name=alice,password=secret]`, or the form with `salt`, `saltedpassword` and `iterations`
+/// (`ScramParser`). An error never quotes the text.
+pub(super) fn parse_user(text: &str) -> Result<Record, CliError> {
+    let invalid = |what: &str| {
+        CliError::usage(format!("--add-scram {what}: write 'SCRAM-SHA-256=[name=NAME,password=PASSWORD]'"))
+    };
+    let (mechanism, list) = text.split_once('=').ok_or_else(|| invalid("has no mechanism"))?;
+    let mechanism = ScramMechanism::from_name(mechanism.trim()).ok_or_else(|| invalid("has an unknown mechanism"))?;
+    let list = list
+        .trim()
+        .strip_prefix('[')
+        .and_then(|list| list.strip_suffix(']'))
+        .ok_or_else(|| invalid("has no brackets"))?;
+    let pairs =
+        list.split(',').map(|pair| pair.split_once('=').map(|(key, value)| (key.trim(), value.trim_matches('"'))));
+    let mut values =
+        pairs.collect::<Option<BTreeMap<_, _>>>().ok_or_else(|| invalid("has an entry without a value"))?;
+    let user = values.remove("name").filter(|name| !name.is_empty()).ok_or_else(|| invalid("has no name"))?;
+    let iterations = values.remove("iterations").map_or(Some(*SCRAM_ITERATIONS.start()), |count| count.parse().ok());
+    let iterations = iterations.filter(|count| SCRAM_ITERATIONS.contains(count));
+    let iterations = iterations.ok_or_else(|| invalid("needs between 4096 and 16384 iterations"))?;
+    let password = values.remove("password");
+    let mut decode = |key| values.remove(key).map(|text| BASE64_STANDARD.decode(text)).transpose();
+    let not_base64 = |_| invalid("has a salt or a salted password that is not Base64");
+    let (salt, salted) =
+        match (password, decode("salt").map_err(not_base64)?, decode("saltedpassword").map_err(not_base64)?) {
+            (Some(password), salt, None) => {
+                let salt = salt.unwrap_or_else(|| scram::random_text().into_bytes());
+                let salted = scram::salted_password(mechanism, password, &salt, iterations);
+                (salt, salted)
+            }
+            (None, Some(salt), Some(salted)) if salted.len() == scram::key_bytes(mechanism) => (salt, salted),
+            _ => return Err(invalid("needs a password, or a salt and a salted password")),
+        };
+    if !values.is_empty() {
+        return Err(invalid("has an unknown entry"));
+    }
+    let credential = Some(scram::credential(mechanism, &salted, &salt, iterations));
+    Ok(Record::UserScramCredential { user: user.to_owned(), mechanism, credential })
+}
+
+/// Writes the users. The caller then writes `meta.properties`, which syncs the directory.
+pub(super) fn write(directory: &Path, users: &[Record]) -> io::Result<()> {
+    let mut file =
+        fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(directory.join(FILE))?;
+    users.iter().try_for_each(|user| writeln!(file, "{}", BASE64_STANDARD.encode(user.encode())))?;
+    file.sync_all()
+}
+
+/// Makes the metadata log private to its owner, because it holds SCRAM credentials and the cluster secret.
+pub(super) fn protect_log(directory: &Path) {
+    let path = directory.join("__cluster_metadata-0");
+    if let Err(error) = fs::set_permissions(&path, fs::Permissions::from_mode(0o700)) {
+        tracing::warn!(path = %path.display(), %error, "cannot restrict the permissions of the metadata log");
+    }
+}
+
+/// Returns the users that [`write()`] stored, if any.
+pub(super) fn read(directory: &Path) -> Result<Vec<Record>, CliError> {
+    let path = directory.join(FILE);
+    let text = match fs::read_to_string(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        text => text.map_err(|error| CliError::new(format!("{}: {error}", path.display())))?,
+    };
+    let record = |line| Record::decode(&BASE64_STANDARD.decode(line).ok()?).ok();
+    let users = text.lines().map(|line| record(line).filter(|it| matches!(it, Record::UserScramCredential { .. })));
+    users.collect::<Option<_>>().ok_or_else(|| CliError::new(format!("{} is corrupt: delete it", path.display())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The salt and the salted password are those of Kafka's `ScramParserTest`.
+    #[test]
+    fn password_and_salted_password_give_same_credential() {
+        let salt = r#"salt="MWx2NHBkbnc0ZndxN25vdGN4bTB5eTFrN3E=""#;
+        let salted = r#"saltedpassword="mT0yyUUxnlJaC99HXgRTSYlbuqa4FSGtJCJfTMvjYCE=""#;
+        let one = parse_user(&format!("SCRAM-SHA-256=[name=alice,{salt},password=alice,iterations=8192]"));
+        let other = parse_user(&format!("SCRAM-SHA-256=[name=alice,{salt},{salted},iterations=8192]"));
+        assert_eq!(one.unwrap(), other.unwrap());
+    }
+
+    #[test]
+    fn invalid_user_is_rejected_without_quoting_password() {
+        for list in
+            ["password=hunter2", "name=a", "name=a,password=hunter2,iterations=1", "name=a,password=b,hunter2=c"]
+        {
+            let message = parse_user(&format!("SCRAM-SHA-512=[{list}]")).unwrap_err().message;
+            assert!(message.starts_with("--add-scram") && !message.contains("hunter2"), "{message}");
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Pure. Sets and deletes client quotas (`ClientQuotaControlManager`).
+
+use super::{configs::ApiError, draft::MetadataDraft, features::check_security_request, slices::size};
+use metadata::record::Record;
+use protocol::{
+    error_code::ErrorCode,
+    error_message::truncated,
+    messages::{
+        AlterClientQuotasRequest, AlterClientQuotasResponse,
+        alter_client_quotas_request::{EntryData, OpData},
+    },
+    quota::{QuotaEntity, QuotaKind, QuotaValue},
+    security_errors::quota_result,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Alters each entity completely or not at all.
+#[instrumentation::mutate]
+pub(super) fn alter(
+    draft: &mut MetadataDraft<'_>,
+    request: &AlterClientQuotasRequest,
+) -> Result<AlterClientQuotasResponse, ApiError> {
+    check_security_request(draft, request.entries.len(), size(request, 1))?;
+    let mut seen = BTreeSet::new();
+    let entries = request.entries.iter().map(|entry| match alter_entity(draft, entry, &mut seen) {
+        Ok(()) => quota_result(entry),
+        Err(why) => quota_result(entry)
+            .with_error_code(ErrorCode::InvalidRequest.code())
+            .with_error_message(Some(truncated(&why))),
+    });
+    let response = AlterClientQuotasResponse::default().with_entries(entries.collect());
+    draft.discard_if(request.validate_only);
+    Ok(response)
+}
+
+#[instrumentation::mutate]
+fn alter_entity(
+    draft: &mut MetadataDraft<'_>,
+    entry: &EntryData,
+    seen: &mut BTreeSet<QuotaEntity>,
+) -> Result<(), String> {
+    let entity =
+        QuotaEntity::from_wire(entry.entity.iter().map(|part| (&*part.entity_type, part.entity_name.as_deref())))?;
+    if !seen.insert(entity.clone()) {
+        return Err("Ignoring duplicate entity".to_owned());
+    }
+    let mut changes = BTreeMap::new();
+    for operation in &entry.ops {
+        let (kind, value) = parse(&entity, operation)?;
+        if changes.insert(kind, value).is_some() {
+            return Err(format!("Duplicate quota key {}", kind.key()));
+        }
+    }
+    for (kind, value) in changes {
+        if draft.image().security.quota(&entity, kind) != value {
+            draft.push(Record::ClientQuota { entity: entity.clone(), kind, value });
+        }
+    }
+    Ok(())
+}
+
+#[instrumentation::mutate]
+fn parse(entity: &QuotaEntity, operation: &OpData) -> Result<(QuotaKind, Option<QuotaValue>), String> {
+    let key = operation.key.as_str();
+    let kind =
+        QuotaKind::from_key(key).filter(|kind| (*kind == QuotaKind::ConnectionCreationRate) == entity.ip.is_some());
+    let kind = kind.ok_or_else(|| format!("Invalid configuration key {key}"))?;
+    if operation.remove {
+        return Ok((kind, None));
+    }
+    let value = QuotaValue::new(operation.value).ok_or_else(|| format!("Quota {key} must be greater than 0"))?;
+    let is_fractional = matches!(kind, QuotaKind::RequestPercentage | QuotaKind::ControllerMutationRate);
+    if !is_fractional && value.get().fract() != 0.0 {
+        return Err(format!("{key} cannot be a fractional value."));
+    }
+    Ok((kind, Some(value)))
+}

@@ -1,0 +1,29 @@
+//! TLS and SASL for both ends of a connection, configured with Kafka's `ssl.*` and `sasl.*` keys.
+//!
+//! This crate opens no Kafka connection: `client` and `requests` run the exchanges. Loading a configuration and
+//! refreshing it read files and URLs, and block. A simulated node has neither TLS nor OAUTHBEARER, so it does neither.
+
+mod certificate;
+mod client;
+pub mod cluster_secret;
+mod jaas;
+mod listener;
+mod principal_mapping;
+mod remote;
+pub mod sasl;
+mod settings;
+mod stores;
+pub mod test_authority;
+mod tls;
+
+pub use client::ClientSecurity;
+pub use listener::ListenerSecurity;
+pub use settings::{JAAS_FILE, SecurityConfigError, SecuritySettings};
+
+/// Returns the name of the cryptographic provider, for `gregor --version`.
+pub fn provider_name() -> &'static str {
+    if aws_lc_rs::try_fips_mode().is_ok() { "AWS-LC FIPS" } else { "AWS-LC" }
+}
+
+/// The rank of this crate's locks. No other lock is taken under one of them.
+const RANK: u8 = 95;

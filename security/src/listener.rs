@@ -1,0 +1,200 @@
+//! How one listener encrypts its connections and authenticates its clients.
+
+use crate::{
+    ClientSecurity, RANK,
+    certificate::CertificateInfo,
+    principal_mapping::PrincipalMapping,
+    sasl::ServerMechanism,
+    settings::{SecurityConfigError, SecuritySettings},
+    stores::KEYSTORE,
+    tls::{self, ClientAuth, Reloadable, ServerTls},
+};
+use protocol::security::SecurityProtocol;
+use runtime::{net::Stream, sync::Lock, time};
+use std::{
+    io,
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
+
+const CLIENT_AUTH: &str = "ssl.client.auth";
+const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
+const DAY_SECONDS: i64 = 24 * 3_600;
+/// A listener warns once a day when its certificate expires within this many days.
+const EXPIRY_WARNING_DAYS: i64 = 30;
+
+/// The security protocol of a listener, with its certificates and its SASL mechanisms.
+pub struct ListenerSecurity {
+    /// The listener's name, in upper case.
+    pub name: Arc<str>,
+    /// The value from `listener.security.protocol.map`.
+    pub protocol: SecurityProtocol,
+    /// The enabled SASL mechanisms; empty unless the protocol has SASL.
+    pub mechanisms: Vec<ServerMechanism>,
+    /// `connection.failed.authentication.delay.ms`
+    pub failure_delay: Duration,
+    /// `sasl.server.max.receive.size`: the largest frame before authentication, in bytes.
+    pub frame_bytes_max: usize,
+    /// The number of failed TLS handshakes and SASL authentications.
+    pub failures: AtomicU64,
+    tls: Option<ListenerTls>,
+}
+
+struct ListenerTls {
+    current: Reloadable<ServerTls>,
+    client_auth: ClientAuth,
+    mapping: PrincipalMapping,
+    /// The days that the certificate had left at the last warning.
+    warned_days: Lock<Option<i64>>,
+}
+
+impl ListenerSecurity {
+    /// Loads the listener `name` from a node's settings. Blocks.
+    ///
+    /// # Errors
+    /// A value is missing or invalid, or a file cannot be read.
+    pub fn load(
+        settings: &SecuritySettings,
+        name: &str,
+        protocol: SecurityProtocol,
+    ) -> Result<Self, SecurityConfigError> {
+        let settings = &settings.for_listener(name);
+        let frame_bytes_max = settings.number("sasl.server.max.receive.size", 64 << 10)?;
+        Ok(Self {
+            name: name.into(),
+            protocol,
+            failures: AtomicU64::new(0),
+            tls: protocol.uses_tls().then(|| ListenerTls::load(settings, protocol)).transpose()?,
+            mechanisms: if protocol.uses_sasl() { ServerMechanism::load_all(settings)? } else { Vec::new() },
+            failure_delay: settings.millis("connection.failed.authentication.delay.ms", 100)?,
+            frame_bytes_max: usize::try_from(frame_bytes_max).unwrap_or(usize::MAX),
+        })
+    }
+
+    /// Runs the TLS handshake, if the protocol has TLS. With the protocol `SSL`, also returns the user name of the
+    /// client's certificate, if it sent one.
+    ///
+    /// # Errors
+    /// See [`Stream::accept_tls`]; also `InvalidData` if no mapping rule matches the certificate.
+    pub async fn encrypt(&self, stream: Stream) -> io::Result<(Stream, Option<String>)> {
+        let Some(tls) = &self.tls else { return Ok((stream, None)) };
+        let (stream, certificate) = stream.accept_tls(tls.current.get().config).await?;
+        let Some(certificate) = certificate else { return Ok((stream, None)) };
+        let invalid = |message: String| io::Error::new(io::ErrorKind::InvalidData, message);
+        let info = CertificateInfo::parse(&certificate).ok_or_else(|| invalid("malformed certificate".to_owned()))?;
+        let subject = info.subject();
+        // A resumed session skips the verification, and would otherwise outlive the certificate.
+        if !info.is_valid_at(time::wall_now() / 1_000) {
+            return Err(invalid(format!("the certificate of {subject} has expired")));
+        }
+        if self.protocol.uses_sasl() {
+            return Ok((stream, None));
+        }
+        let user =
+            tls.mapping.apply(&subject).ok_or_else(|| invalid(format!("{MAPPING_RULES} has no rule for {subject}")))?;
+        Ok((stream, Some(user)))
+    }
+
+    /// Returns when the listener's certificate chain expires, in seconds since the Unix epoch; `None` without TLS.
+    pub fn certificate_expiry(&self) -> Option<i64> {
+        self.tls.as_ref().map(|tls| tls.current.get().expires_at)
+    }
+
+    /// Returns whether [`Self::refresh`] has anything to do.
+    pub fn needs_refresh(&self) -> bool {
+        self.tls.is_some() || self.mechanisms.iter().any(ServerMechanism::needs_refresh)
+    }
+
+    /// Checks that the stores of a node's `settings` can replace this listener's: the certificate is valid, and has the
+    /// same subject and at least the same names (`SslFactory.validateReconfiguration`). If nodes connect to it with
+    /// `login`, the old and the new stores must accept each other, because nodes change theirs one at a time. Blocks.
+    ///
+    /// # Errors
+    /// The same as [`Self::load`], or one of the checks fails.
+    pub fn validate(
+        &self,
+        settings: &SecuritySettings,
+        login: Option<&ClientSecurity>,
+    ) -> Result<(), SecurityConfigError> {
+        let Some(tls) = &self.tls else { return Ok(()) };
+        let settings = &settings.for_listener(&self.name);
+        let (old, new) = (tls.current.get(), tls::server_config(settings, tls.client_auth)?);
+        let now = time::wall_now() / 1_000;
+        let allows = |key| settings.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let changed = CertificateInfo::parse(&old.certificate).zip(CertificateInfo::parse(&new.certificate));
+        if let Some((old, new)) = changed.filter(|_| old.certificate != new.certificate) {
+            let keeps_names = old.alternative_names().iter().all(|name| new.alternative_names().contains(name));
+            let reasons = [
+                (!new.is_valid_at(now), "that has expired or is not valid yet"),
+                (
+                    old.subject() != new.subject() && !allows("ssl.allow.dn.changes"),
+                    "with another subject: set ssl.allow.dn.changes",
+                ),
+                (!keeps_names && !allows("ssl.allow.san.changes"), "with fewer names: set ssl.allow.san.changes"),
+            ];
+            if let Some((_, reason)) = reasons.into_iter().find(|(applies, _)| *applies) {
+                return Err(settings.error(KEYSTORE, format!("has a certificate {reason}")));
+            }
+        }
+        if let Some(old_client) = login.and_then(ClientSecurity::tls_config) {
+            let distrusted =
+                |error| settings.error(KEYSTORE, format!("and the trust store do not let nodes connect: {error}"));
+            let new_client = tls::client_config(settings)?;
+            // No node can connect with an expired certificate, so its replacement breaks nothing.
+            let old_works = CertificateInfo::parse(&old.certificate).is_some_and(|info| info.is_valid_at(now));
+            let mixed = [(&new, &old_client), (&old, &new_client)].into_iter().filter(|_| old_works);
+            for (server, client) in [(&new, &new_client)].into_iter().chain(mixed) {
+                // The handshake tests only trust: the names have been compared above.
+                let host = CertificateInfo::parse(&server.certificate).and_then(|info| info.host());
+                tls::try_handshake(server.config.clone(), client.clone(), host.as_deref().unwrap_or("localhost"))
+                    .map_err(distrusted)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn refresh_certificates(&self, settings: &SecuritySettings) {
+        let Some(tls) = &self.tls else { return };
+        let (listener, settings) = (&*self.name, &settings.for_listener(&self.name));
+        let reloaded = tls.current.reload(settings, || tls::server_config(settings, tls.client_auth));
+        let expires_at = tls.current.get().expires_at;
+        let expires = || time::format_wall(expires_at.saturating_mul(1_000));
+        match reloaded {
+            Ok(false) => {}
+            Ok(true) => tracing::info!(listener, expires = expires(), "TLS certificates reloaded"),
+            Err(error) => tracing::warn!(listener, %error, "TLS reload failed: keeping the previous certificates"),
+        }
+        let days = (expires_at - time::wall_now() / 1_000).div_euclid(DAY_SECONDS);
+        if days < EXPIRY_WARNING_DAYS && tls.warned_days.lock().replace(days) != Some(days) {
+            let state = if days < 0 { "has expired" } else { "expires soon" };
+            tracing::warn!(listener, expires = expires(), "TLS certificate {state}: replace the key store");
+        }
+    }
+
+    /// Loads the key store and the trust store again if they have changed, warns of an expiring certificate, and
+    /// reloads the keys for OAuth tokens if they are due. Open connections are not affected. Blocks.
+    pub fn refresh(&self, settings: &SecuritySettings) {
+        self.refresh_certificates(settings);
+        self.mechanisms.iter().for_each(ServerMechanism::refresh);
+    }
+}
+
+impl ListenerTls {
+    fn load(settings: &SecuritySettings, protocol: SecurityProtocol) -> Result<Self, SecurityConfigError> {
+        // A SASL listener ignores the general value, which has always been meant for the SSL listeners (KIP-684).
+        let text = if protocol.uses_sasl() { settings.get_prefixed(CLIENT_AUTH) } else { settings.get(CLIENT_AUTH) };
+        let client_auth = match text.unwrap_or("none").to_lowercase().as_str() {
+            "none" => ClientAuth::None,
+            "requested" => ClientAuth::Requested,
+            "required" => ClientAuth::Required,
+            _ => return Err(settings.error(CLIENT_AUTH, "must be none, requested or required")),
+        };
+        let mapping = PrincipalMapping::parse(settings.get(MAPPING_RULES).unwrap_or("DEFAULT"));
+        Ok(Self {
+            mapping: mapping.map_err(|reason| settings.error(MAPPING_RULES, reason))?,
+            current: Reloadable::new(settings, || tls::server_config(settings, client_auth))?,
+            client_auth,
+            warned_days: Lock::new(RANK, None),
+        })
+    }
+}

@@ -1,0 +1,101 @@
+//! Pure. `ssl.principal.mapping.rules`: derives a user name from a certificate's subject (KIP-371).
+
+use regex::Regex;
+
+/// The rules, in order. The first that matches a subject decides (`SslPrincipalMapper`).
+#[derive(Debug)]
+pub(crate) struct PrincipalMapping(Vec<Rule>);
+
+#[derive(Debug)]
+enum Rule {
+    Default,
+    Replace { pattern: Regex, replacement: String, case: Option<char> },
+}
+
+impl PrincipalMapping {
+    /// Parses a comma-separated list of `DEFAULT` and `RULE:pattern/replacement/`, with an optional `L` or `U`.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let syntax = r"^\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU])?)\s*(?:,|$)";
+        let syntax = Regex::new(syntax).expect("the pattern is valid");
+        let (mut rest, mut rules) = (text, Vec::new());
+        while !rest.trim().is_empty() {
+            let found = syntax.captures(rest);
+            let found = found.ok_or_else(|| format!("has '{rest}': write DEFAULT or RULE:pattern/replacement/[LU]"))?;
+            rules.push(match found.get(1).map(|pattern| pattern.as_str()) {
+                None => Rule::Default,
+                Some(pattern) => Rule::Replace {
+                    pattern: Regex::new(&format!("^(?:{pattern})$")).map_err(|_| {
+                        format!("has '{pattern}': write a regular expression without look-around or backreferences")
+                    })?,
+                    replacement: found[2].to_owned(),
+                    case: found.get(3).and_then(|case| case.as_str().chars().next()),
+                },
+            });
+            rest = &rest[found[0].len()..];
+        }
+        Ok(Self(rules))
+    }
+
+    /// Returns the user name for a subject, or `None` if no rule matches it.
+    pub(crate) fn apply(&self, subject: &str) -> Option<String> {
+        self.0.iter().find_map(|rule| {
+            let Rule::Replace { pattern, replacement, case } = rule else { return Some(subject.to_owned()) };
+            let (groups, mut name) = (pattern.captures(subject)?, String::new());
+            let mut characters = replacement.chars().peekable();
+            while let Some(character) = characters.next() {
+                let group = characters.peek().and_then(|next| next.to_digit(10)).map(|group| group as usize);
+                match (character, group.filter(|group| *group < groups.len())) {
+                    ('$', Some(group)) => {
+                        characters.next();
+                        name.push_str(groups.get(group).map_or("", |found| found.as_str()));
+                    }
+                    ('\\', _) => name.extend(characters.next()),
+                    _ => name.push(character),
+                }
+            }
+            Some(match case {
+                Some('L') => name.to_lowercase(),
+                Some(_) => name.to_uppercase(),
+                None => name,
+            })
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The rules and subjects of `SslPrincipalMapperTest`.
+    #[test]
+    fn first_matching_rule_gives_same_name_as_in_kafka() {
+        let rules = "RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/L, \
+                     RULE:^CN=(.*?),OU=(.*?),O=(.*?),L=(.*?),ST=(.*?),C=(.*?)$/$1@$2/L,\
+                     RULE:^cn=(.*?),ou=(.*?),dc=(.*?),dc=(.*?)$/$1@$2/U, \
+                     RULE:^.*[Cc][Nn]=([a-zA-Z0-9.]*).*$/$1_x/U, DEFAULT";
+        let mapping = PrincipalMapping::parse(rules).unwrap();
+        for (subject, name) in [
+            ("CN=Duke,OU=ServiceUsers,O=Org,C=US", "duke"),
+            ("CN=Duke,OU=SME,O=mycp,L=Fulton,ST=MD,C=US", "duke@sme"),
+            ("cn=duke,ou=sme,dc=mycp,dc=com", "DUKE@SME"),
+            ("cN=duke,OU=JavaSoft,O=Sun Microsystems", "DUKE_X"),
+            ("OU=JavaSoft,O=Sun Microsystems,C=US", "OU=JavaSoft,O=Sun Microsystems,C=US"),
+        ] {
+            assert_eq!(mapping.apply(subject).as_deref(), Some(name));
+        }
+    }
+
+    #[test]
+    fn rule_must_match_whole_subject() {
+        let mapping = PrincipalMapping::parse(r"RULE:CN=(admin|a\/b)/$1/").unwrap();
+        assert_eq!(mapping.apply("CN=a/b").as_deref(), Some("a/b"));
+        assert_eq!((mapping.apply("CN=admin2"), mapping.apply("O=CN=admin")), (None, None));
+    }
+
+    #[test]
+    fn malformed_rules_are_rejected() {
+        for rules in ["default", "DEFAULT/L", "RULE:CN=(.*)/$1", "RULE:CN=(.*)/$1/LU", "RULE:(/$1/"] {
+            assert!(PrincipalMapping::parse(rules).is_err(), "{rules}");
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! Tests of stores and certificate verification, by handshakes in memory.
+
+use super::*;
+use crate::{ClientSecurity, ListenerSecurity, test_authority::TestAuthority};
+use protocol::security::SecurityProtocol;
+
+type Pairs<'a> = &'a [(&'a str, &'a str)];
+
+fn data(name: &str) -> String {
+    format!("{}/testdata/{name}", env!("CARGO_MANIFEST_DIR"))
+}
+
+fn settings(pairs: Pairs<'_>) -> SecuritySettings {
+    SecuritySettings::new(pairs.iter().copied())
+}
+
+/// Returns the subject of the client's certificate, or the error of the side that fails first.
+fn handshake(
+    server: Pairs<'_>,
+    client_auth: ClientAuth,
+    client: Pairs<'_>,
+    host: &str,
+) -> Result<Option<String>, String> {
+    let server = server_config(&settings(server), client_auth).map_err(|error| error.to_string())?;
+    let client = client_config(&settings(client)).map_err(|error| error.to_string())?;
+    let server = try_handshake(server.config, client, host)?;
+    assert!(!server.is_handshaking());
+    Ok(server.peer_certificates().map(|chain| CertificateInfo::parse(&chain[0]).unwrap().subject()))
+}
+
+#[test]
+fn stores_of_keytool_and_openssl_give_same_principal_as_in_java() {
+    for (key_store, trust_store) in [
+        ("keystore.jks", "truststore.p12"),
+        ("keystore.p12", "certificate.pem"),
+        ("encrypted.pem", "truststore.jks"),
+        ("encrypted-3des.pem", "keystore.jks"),
+    ] {
+        let (key_store, trust_store) = (data(key_store), data(trust_store));
+        let both = [
+            (KEYSTORE, key_store.as_str()),
+            ("ssl.keystore.password", "store-secret"),
+            ("ssl.key.password", "key-secret"),
+            (TRUSTSTORE, trust_store.as_str()),
+            ("ssl.truststore.password", "store-secret"),
+        ];
+        let subject = handshake(&both, ClientAuth::Required, &both, "localhost").unwrap();
+        assert_eq!(
+            subject.unwrap(),
+            r"1.2.840.113549.1.9.1=#1603614062,CN=localhost,O=Acme\, Inc.,C=US",
+            "{key_store}"
+        );
+        assert!(handshake(&both, ClientAuth::None, &both, "other").is_err(), "the common name is checked");
+    }
+}
+
+#[test]
+fn wrong_password_is_reported_with_key_and_without_password() {
+    for (file, store_password, key_password) in [
+        ("keystore.jks", "hunter2", "key-secret"),
+        ("keystore.jks", "store-secret", "hunter2"),
+        ("keystore.p12", "hunter2", "hunter2"),
+        ("encrypted.pem", "hunter2", "hunter2"),
+    ] {
+        let path = data(file);
+        let pairs = [
+            ("listener.name.a.ssl.keystore.location", path.as_str()),
+            ("ssl.keystore.password", store_password),
+            ("ssl.key.password", key_password),
+        ];
+        let error = server_config(&settings(&pairs).for_listener("A"), ClientAuth::None).unwrap_err();
+        assert_eq!(error.key, pairs[0].0);
+        assert!(error.reason.contains("password") && !error.reason.contains("hunter2"), "{error}");
+    }
+}
+
+#[test]
+fn peer_is_rejected_unless_issuer_and_host_name_match() {
+    let (authority, other) = (TestAuthority::new("CA"), TestAuthority::new("CA"));
+    let (own, foreign) = (authority.issue("node", &["kafka"]).unwrap(), other.issue("node", &["kafka"]).unwrap());
+    let (trusted, one_line) = (authority.certificate(), own.key.replace('\n', " "));
+    let trust = ("ssl.truststore.certificates", trusted.as_str());
+    let good = [trust, ("ssl.keystore.key", &one_line), ("ssl.keystore.certificate.chain", &own.certificate)];
+    let bad = [trust, ("ssl.keystore.key", &foreign.key), ("ssl.keystore.certificate.chain", &foreign.certificate)];
+    let unnamed = [trust, ("ssl.endpoint.identification.algorithm", "")];
+
+    assert_eq!(handshake(&good, ClientAuth::Required, &good, "kafka"), Ok(Some("CN=node".to_owned())));
+    assert_eq!(handshake(&good, ClientAuth::Requested, &[trust], "kafka"), Ok(None));
+    assert_eq!(handshake(&good, ClientAuth::None, &unnamed, "other"), Ok(None));
+    for (server, client_auth, client, host) in [
+        (&good[..], ClientAuth::Required, &[trust][..], "kafka"),
+        (&good, ClientAuth::Requested, &bad, "kafka"),
+        (&bad, ClientAuth::None, &unnamed, "kafka"),
+        // The common name does not count, because the certificate has a DNS name.
+        (&good, ClientAuth::None, &[trust], "node"),
+    ] {
+        let error = handshake(server, client_auth, client, host).unwrap_err();
+        assert!(error.contains("certificate") && !error.starts_with("ssl."), "{error}");
+    }
+    let mixed = handshake(&[good[1], bad[2]], ClientAuth::None, &[trust], "kafka").unwrap_err();
+    assert_eq!(mixed, "ssl.keystore.key has a key that does not belong to its first certificate");
+    assert!(handshake(&good[1..], ClientAuth::Required, &good, "kafka").unwrap_err().starts_with(TRUSTSTORE));
+}
+
+#[test]
+fn listener_offers_only_configured_versions_and_cipher_suites() {
+    let (key_store, trust_store) = (data("keystore.p12"), data("certificate.pem"));
+    let connect = |server: (&str, &str), client: (&str, &str)| {
+        let server = [(KEYSTORE, key_store.as_str()), ("ssl.keystore.password", "store-secret"), server];
+        handshake(&server, ClientAuth::None, &[(TRUSTSTORE, &trust_store), client], "localhost").is_ok()
+    };
+    assert!(connect((PROTOCOLS, "TLSv1.1,TLSv1.2"), (PROTOCOLS, "")));
+    assert!(!connect((PROTOCOLS, "TLSv1.3"), (PROTOCOLS, "TLSv1.2")));
+    assert!(!connect((PROTOCOLS, "TLSv1.1"), (PROTOCOLS, "")));
+    assert!(connect((CIPHERS, "TLS_AES_256_GCM_SHA384"), (CIPHERS, "")));
+    assert!(!connect((CIPHERS, "TLS_AES_256_GCM_SHA384"), (CIPHERS, "TLS_AES_128_GCM_SHA256")));
+}
+
+#[test]
+fn reload_keeps_previous_value_when_new_stores_are_invalid() {
+    let with = |password| settings(&[("ssl.key.password", password)]);
+    let value = Reloadable::new(&with("a"), || Ok(1)).unwrap();
+    assert_eq!((value.reload(&with("a"), || Ok(2)), value.get()), (Ok(false), 1));
+    assert!(value.reload(&with("b"), || Err(with("b").error(KEYSTORE, "is corrupt"))).is_err());
+    assert_eq!(
+        (value.reload(&with("b"), || Err(with("b").error(KEYSTORE, "is corrupt"))), value.get()),
+        (Ok(false), 1)
+    );
+    assert_eq!((value.reload(&with("b"), || Ok(4)), value.get()), (Ok(true), 4));
+}
+
+#[test]
+fn owner_of_trusted_certificate_cannot_issue_others() {
+    let (key, forged_key) = (rcgen::KeyPair::generate().unwrap(), rcgen::KeyPair::generate().unwrap());
+    let alice = rcgen::CertificateParams::new(["kafka".to_owned()]).unwrap();
+    let mut admin = alice.clone();
+    admin.distinguished_name.push(rcgen::DnType::CommonName, "admin");
+    let own = (key.serialize_pem(), alice.self_signed(&key).unwrap().pem());
+    let forged = admin.signed_by(&forged_key, &rcgen::Issuer::from_params(&alice, &key)).unwrap();
+    let forged = (forged_key.serialize_pem(), forged.pem());
+    let [own, forged] = [&own, &forged].map(|(key, chain)| {
+        [
+            ("ssl.keystore.key", &**key),
+            ("ssl.keystore.certificate.chain", chain),
+            ("ssl.truststore.certificates", &own.1),
+        ]
+    });
+    assert!(handshake(&own, ClientAuth::Required, &own, "kafka").is_ok());
+    assert!(handshake(&own, ClientAuth::Required, &forged, "kafka").unwrap_err().contains("UnknownIssuer"));
+    assert!(handshake(&forged, ClientAuth::None, &own, "kafka").unwrap_err().contains("UnknownIssuer"));
+}
+
+#[test]
+fn store_of_listener_overrides_general_store_of_other_form() {
+    let (general, file) = (("ssl.truststore.certificates", "not read"), data("certificate.pem"));
+    let own = settings(&[general, ("listener.name.a.ssl.truststore.location", &file)]);
+    assert_eq!(stores::trusted(&own.for_listener("A")).unwrap().unwrap().len(), 1);
+    assert!(stores::trusted(&settings(&[general, (TRUSTSTORE, &file)])).unwrap_err().reason.contains("both set"));
+}
+
+#[test]
+fn dynamic_change_is_rejected_when_it_would_lock_peers_out() {
+    let (authority, other) = (TestAuthority::new("CA"), TestAuthority::new("CA"));
+    let stores_with = |issuer: &TestAuthority, name, hosts: &[&str], allows_other_names: bool| {
+        let issued = issuer.issue(name, hosts).unwrap();
+        let trusted = ("ssl.truststore.certificates", issuer.certificate());
+        SecuritySettings::new([
+            ("ssl.keystore.key", issued.key),
+            ("ssl.keystore.certificate.chain", issued.certificate),
+            ("ssl.allow.san.changes", allows_other_names.to_string()),
+            trusted,
+        ])
+    };
+    let stores = |issuer, name, hosts: &[&str]| stores_with(issuer, name, hosts, false);
+    let first = stores(&authority, "node", &["a"]);
+    let listener = ListenerSecurity::load(&first, "A", SecurityProtocol::Ssl).unwrap();
+    let login = ClientSecurity::load(&first, SecurityProtocol::Ssl, "").unwrap();
+    assert_eq!(listener.validate(&stores(&authority, "node", &["a", "b"]), login.as_deref()), Ok(()));
+    assert_eq!(listener.validate(&stores_with(&authority, "node", &["b"], true), login.as_deref()), Ok(()));
+    assert_eq!(listener.validate(&stores(&other, "node", &["a"]), None), Ok(()));
+    for (changed, reason) in [
+        (stores(&other, "node", &["a"]), "do not let nodes connect"),
+        (stores(&authority, "other", &["a"]), "ssl.allow.dn.changes"),
+        (stores(&authority, "node", &["b"]), "ssl.allow.san.changes"),
+    ] {
+        assert!(listener.validate(&changed, login.as_deref()).unwrap_err().reason.contains(reason), "{reason}");
+    }
+}
