@@ -55,6 +55,12 @@ impl<T: Clone> Reloadable<T> {
         self.state.lock().0.clone()
     }
 
+    /// Returns whether the stores of `settings` are those of the current value.
+    pub(crate) fn is_loaded_from(&self, settings: &SecuritySettings) -> bool {
+        let fingerprint = fingerprint(settings);
+        self.state.lock().1 == fingerprint
+    }
+
     /// Replaces the value if the stores have changed, and returns whether it did. After an error the value stays. An
     /// error that repeats the previous one is not returned.
     pub(crate) fn reload(
@@ -84,6 +90,16 @@ pub(crate) struct ServerTls {
     pub(crate) certificate: CertificateDer<'static>,
     /// When the first certificate of the chain expires, in seconds since the Unix epoch.
     pub(crate) expires_at: i64,
+}
+
+/// Checks that the certificate in a new key store is valid now. Otherwise no peer would accept it.
+pub(crate) fn check_validity(settings: &SecuritySettings) -> Result<(), SecurityConfigError> {
+    let Some((chain, _)) = stores::identity(settings)? else { return Ok(()) };
+    let own = chain.first().and_then(|der| CertificateInfo::parse(der));
+    match own.is_none_or(|own| own.is_valid_at(runtime::time::wall_now() / 1_000)) {
+        true => Ok(()),
+        false => Err(settings.error(KEYSTORE, "has a certificate that has expired or is not valid yet")),
+    }
 }
 
 /// Runs a handshake in memory, and returns the server's side.

@@ -12,6 +12,9 @@ use runtime::{sync::Lock, task, time};
 use serde_json::Value;
 use std::sync::Arc;
 
+/// The longest time between two attempts to replace an OAuth token that is still valid, in milliseconds.
+const RENEWAL_BACKOFF_MS: i64 = 30_000;
+
 /// The mechanism and the credentials of a client.
 pub struct SaslLogin {
     mechanism: &'static str,
@@ -28,7 +31,7 @@ struct TokenSource {
     source: DocumentSource,
     authorization: String,
     scope: Option<String>,
-    /// The last token, with the middle and the end of its lifetime in milliseconds since the Unix epoch.
+    /// The last token, when to replace it and when it expires, in milliseconds since the Unix epoch.
     cached: Lock<Option<(String, i64, i64)>>,
 }
 
@@ -134,8 +137,12 @@ impl TokenSource {
     fn token(&self) -> Result<String, String> {
         let (now, cached) = (time::wall_now(), self.cached.lock().clone());
         match cached {
-            Some((token, middle, _)) if now < middle => Ok(token),
-            Some((token, _, end)) if now < end => Ok(self.request(now).unwrap_or(token)),
+            Some((token, renews_at, _)) if now < renews_at => Ok(token),
+            Some((token, _, end)) if now < end => {
+                // Other connections keep the token meanwhile, so that a provider that hangs delays few of them.
+                *self.cached.lock() = Some((token.clone(), now + RENEWAL_BACKOFF_MS.min((end - now) / 2), end));
+                Ok(self.request(now).unwrap_or(token))
+            }
             Some(_) | None => self.request(now),
         }
     }
@@ -154,5 +161,27 @@ impl TokenSource {
         };
         *self.cached.lock() = Some((token.clone(), after(500), after(1_000)));
         Ok(token)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn token_source_backs_off_while_provider_is_down() {
+        let settings = SecuritySettings::new([("url", "file:///no/such/token")]);
+        let (source, now) = (DocumentSource::new(&settings, "url").unwrap(), time::wall_now());
+        let cached = Lock::new(RANK, Some(("old".to_owned(), now - 1, now + 3_600_000)));
+        let tokens = TokenSource { source, authorization: String::new(), scope: None, cached };
+        assert_eq!(tokens.token().unwrap(), "old");
+        assert!(tokens.cached.lock().as_ref().unwrap().1 >= now + RENEWAL_BACKOFF_MS);
+
+        *tokens.cached.lock() = Some(("old".to_owned(), now - 1, now + RENEWAL_BACKOFF_MS));
+        assert_eq!(tokens.token().unwrap(), "old");
+        assert!(tokens.cached.lock().as_ref().unwrap().1 < now + RENEWAL_BACKOFF_MS, "it retries before the expiry");
+
+        *tokens.cached.lock() = Some(("old".to_owned(), now - 2, now - 1));
+        assert!(tokens.token().is_err(), "an expired token is not used");
     }
 }

@@ -186,3 +186,33 @@ fn dynamic_change_is_rejected_when_it_would_lock_peers_out() {
         assert!(listener.validate(&changed, login.as_deref()).unwrap_err().reason.contains(reason), "{reason}");
     }
 }
+
+#[test]
+fn listener_and_login_keep_their_certificate_when_replacement_has_expired() {
+    let stores = |last_year| {
+        let (key, mut params) = (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());
+        params.not_after = rcgen::date_time_ymd(last_year, 1, 1);
+        let chain = params.self_signed(&key).unwrap().pem();
+        let trusted = ("ssl.truststore.certificates", chain.clone());
+        SecuritySettings::new([
+            ("ssl.keystore.key", key.serialize_pem()),
+            ("ssl.keystore.certificate.chain", chain),
+            trusted,
+        ])
+    };
+    let listener = ListenerSecurity::load(&stores(3000), "A", SecurityProtocol::Ssl).unwrap();
+    let expiry = listener.certificate_expiry();
+    assert!(listener.validate(&stores(2000), None).unwrap_err().reason.contains("has expired"));
+    listener.refresh(&stores(2000));
+    assert_eq!(listener.certificate_expiry(), expiry);
+    listener.refresh(&stores(3001));
+    assert!(listener.certificate_expiry() > expiry);
+
+    let login = ClientSecurity::load(&stores(3000), SecurityProtocol::Ssl, "").unwrap().unwrap();
+    let first = login.tls_config().unwrap();
+    let is_replaced_by = |last_year| {
+        login.refresh(&stores(last_year));
+        !Arc::ptr_eq(&first, &login.tls_config().unwrap())
+    };
+    assert_eq!([is_replaced_by(2000), is_replaced_by(3001)], [false, true]);
+}
