@@ -6,6 +6,9 @@
 //! The JSON formatter is not tracing-subscriber's, because that one writes a key twice when an event has a field named
 //! `target` or `message`, as some of gregor's events do, and a parser then loses one of the two values.
 
+mod limit;
+
+use limit::RateLimit;
 use runtime::{
     log_writer::LogWriter,
     time::{format_wall, wall_now},
@@ -26,7 +29,9 @@ use tracing::{
 use tracing_subscriber::{
     EnvFilter,
     fmt::{FmtContext, FormatEvent, FormatFields, FormattedFields, format::Writer, time::FormatTime},
+    layer::SubscriberExt,
     registry::LookupSpan,
+    util::SubscriberInitExt,
 };
 
 /// The environment variable that sets the log filter.
@@ -78,10 +83,10 @@ impl LogOptions {
         // The simulator's dependencies enable colors, which break searches in log files.
         let logs = tracing_subscriber::fmt().with_ansi(false).with_env_filter(filter).with_writer(|| LogOutput);
         match self.format.unwrap_or(LogFormat::Text) {
-            LogFormat::Text => logs.with_timer(RuntimeClock).init(),
+            LogFormat::Text => logs.with_timer(RuntimeClock).finish().with(RateLimit::default()).init(),
             LogFormat::Json => {
                 let _ = IS_JSON.set(());
-                logs.event_format(JsonLines).init();
+                logs.event_format(JsonLines).finish().with(RateLimit::default()).init();
                 log_panics();
             }
         }
