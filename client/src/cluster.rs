@@ -113,6 +113,12 @@ struct State {
     closed: bool,
 }
 
+impl State {
+    fn is_rejected_by_all(&self) -> bool {
+        self.view.brokers().keys().all(|broker| self.rejections.contains_key(broker))
+    }
+}
+
 /// The result of the latest metadata refresh.
 #[derive(Clone, Debug)]
 struct RefreshResult {
@@ -294,8 +300,7 @@ impl Cluster {
         let shared = &self.handle.shared;
         let refreshed = shared.refreshes.borrow().error.clone();
         let state = shared.state.lock();
-        let is_unanimous = || state.view.brokers().keys().all(|broker| state.rejections.contains_key(broker));
-        let rejection = state.rejections.values().next().filter(|_| is_unanimous()).cloned();
+        let rejection = state.rejections.values().next().filter(|_| state.is_rejected_by_all()).cloned();
         rejection.or(refreshed.filter(|error| is_rejection(error, state.has_connected)))
     }
 
@@ -504,12 +509,15 @@ fn connection(
             if let Some((endpoint, attempt, wait)) = to_open {
                 task::spawn(run_connection(shared.clone(), broker, purpose, endpoint, attempt, wait));
             }
-            if time::timeout_at(deadline, changes.changed()).await.is_err() {
-                return Err(ClientError::NoBroker { last: format!("timed out connecting to broker {broker}") });
-            }
+            let is_late = time::timeout_at(deadline, changes.changed()).await.is_err();
             let state = shared.state.lock();
-            if let Some(error) = state.rejections.get(&broker).filter(|_| !state.has_connected) {
+            // One broker may not have the credential of a new user yet.
+            let is_final = !state.has_connected && (is_late || state.is_rejected_by_all());
+            if let Some(error) = state.rejections.get(&broker).filter(|_| is_final) {
                 return Err(error.clone());
+            }
+            if is_late {
+                return Err(ClientError::NoBroker { last: format!("timed out connecting to broker {broker}") });
             }
         }
     }

@@ -68,6 +68,8 @@ struct State {
     abandoned: BTreeMap<i32, time::Instant>,
     /// The correlation id of the next request.
     correlation_next: i32,
+    /// The end of the latest throttle time, before which the peer handles no request.
+    throttled_until: Option<time::Instant>,
     closed: Option<CloseCause>,
 }
 
@@ -95,6 +97,7 @@ impl Connection {
                     waiting: BTreeMap::new(),
                     abandoned: BTreeMap::new(),
                     correlation_next: correlation_next.max(2),
+                    throttled_until: None,
                     closed: None,
                 },
             ),
@@ -221,6 +224,21 @@ impl Connection {
         Ok(PendingResponse { connection, correlation_id, version, deadline, timeout, receiver, response: PhantomData })
     }
 
+    /// Records the `throttle_time_ms` of a response (KIP-219). The broker handles no request for that long, so the
+    /// timeout of each request starts afterwards. A retry on a new connection would be charged to the quota again.
+    pub fn throttle(&self, throttle_time_ms: i32) {
+        if throttle_time_ms > 0 {
+            let until = time::now() + Duration::from_millis(throttle_time_ms.unsigned_abs().into());
+            let mut state = self.handle.shared.state.lock();
+            state.throttled_until = state.throttled_until.max(Some(until));
+        }
+    }
+
+    /// Returns the end of the throttle time, unless it has passed.
+    pub fn throttled_until(&self) -> Option<time::Instant> {
+        self.handle.shared.state.lock().throttled_until.filter(|until| *until > time::now())
+    }
+
     /// Closes the connection and fails all pending requests. Does nothing if it is already closed.
     pub fn close(&self) {
         self.handle.shared.close(CloseCause::Local);
@@ -301,8 +319,11 @@ impl<R: Request> PendingResponse<R> {
 
     async fn receive(&mut self, mut extends: impl FnMut() -> bool) -> Result<Bytes, ClientError> {
         let mut waited = time::timeout_at(self.deadline, &mut self.receiver).await;
-        while waited.is_err() && extends() {
-            self.deadline = time::now() + self.timeout;
+        while waited.is_err() {
+            let throttled_until = self.connection.handle.shared.state.lock().throttled_until;
+            let restarted_at = throttled_until.max(extends().then(time::now));
+            let Some(deadline) = restarted_at.map(|at| at + self.timeout).filter(|at| *at > time::now()) else { break };
+            self.deadline = deadline;
             waited = time::timeout_at(self.deadline, &mut self.receiver).await;
         }
         let shared = &self.connection.handle.shared;
@@ -418,7 +439,10 @@ impl Shared {
 
     /// Closes the connection if an abandoned request is overdue. Runs on each new request, so it needs no timer.
     fn close_if_unresponsive(&self) {
-        let is_overdue = |state: &State| state.abandoned.values().any(|due_at| *due_at <= time::now());
+        let is_overdue = |state: &State| {
+            state.abandoned.values().any(|due_at| *due_at <= time::now())
+                && state.throttled_until.is_none_or(|until| until + self.options.request_timeout <= time::now())
+        };
         if is_overdue(&self.state.lock()) {
             self.close(CloseCause::Unresponsive);
         }

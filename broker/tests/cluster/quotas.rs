@@ -105,6 +105,20 @@ fn throttled_consumer_gets_no_records_from_new_connection() {
 }
 
 #[test]
+fn request_timeout_starts_after_throttle_time() {
+    run(9, || async {
+        let (_cluster, admin, _) = start_with_topic().await;
+        set(&admin, &[("user", Some("alice"))], "producer_byte_rate", Some(1_000.0)).await;
+        let alice = connect_as("alice", 1).await;
+        let throttle_time_ms = write(&alice).await;
+        let (request, timeout) = (MetadataRequest::default(), Duration::from_secs(1));
+        assert!(alice.call_with_timeout(&request, timeout).await.is_err(), "the broker has muted the connection");
+        alice.throttle(throttle_time_ms);
+        alice.call_with_timeout(&request, timeout).await.unwrap();
+    });
+}
+
+#[test]
 fn waiting_fetches_share_one_quota() {
     run(7, || async {
         let (_cluster, admin, id) = start_with_topic().await;

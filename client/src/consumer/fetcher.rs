@@ -155,12 +155,15 @@ fn apply_results<T>(
 
 async fn fetch_records(shared: Arc<Shared>, broker: BrokerId, requests: Vec<(PartitionRequest, FetchPosition)>) {
     let result = fetch(&shared, broker, &requests).await;
+    let throttled_until = result.as_ref().ok().and_then(|(_, until)| *until);
     let mut is_stale = false;
     {
         let mut guard = shared.state.lock();
         let state = &mut *guard;
-        state.positions.on_fetch_done(broker);
-        let mut results = result.unwrap_or_else(|error| {
+        if throttled_until.is_none() {
+            state.positions.on_fetch_done(broker);
+        }
+        let mut results = result.map(|(results, _)| results).unwrap_or_else(|error| {
             tracing::debug!(%broker, %error, "fetch request failed");
             BTreeMap::new()
         });
@@ -195,6 +198,15 @@ async fn fetch_records(shared: Arc<Shared>, broker: BrokerId, requests: Vec<(Par
         shared.cluster.request_refresh();
     }
     shared.poll_wakeup.notify_one();
+    // The broker counts as busy during the throttle time. Its partitions do not, so they can follow a new leader.
+    let Some(until) = throttled_until else { return };
+    let consumer = Arc::downgrade(&shared);
+    drop(shared);
+    time::sleep_until(until).await;
+    if let Some(shared) = consumer.upgrade() {
+        shared.state.lock().positions.on_fetch_done(broker);
+        shared.poll_wakeup.notify_one();
+    }
 }
 
 /// The fetch result of one partition.
@@ -205,12 +217,12 @@ enum FetchResult {
     Failed(ErrorCode),
 }
 
-/// Sends one Fetch request, and returns the response data by partition.
+/// Sends one Fetch request, and returns the response data by partition, and the end of the throttle time.
 async fn fetch(
     shared: &Shared,
     broker: BrokerId,
     requests: &[(PartitionRequest, FetchPosition)],
-) -> Result<BTreeMap<PartitionName, (TopicId, PartitionData)>, ClientError> {
+) -> Result<(BTreeMap<PartitionName, (TopicId, PartitionData)>, Option<time::Instant>), ClientError> {
     let options = &shared.options;
     let mut topics: BTreeMap<Arc<str>, FetchTopic> = BTreeMap::new();
     let mut names: BTreeMap<TopicId, Arc<str>> = BTreeMap::new();
@@ -244,8 +256,9 @@ async fn fetch(
     let version = if names.contains_key(&TopicId::ZERO) { highest.min(TOPIC_IDS_MIN_VERSION - 1) } else { highest };
     let timeout = options.fetch_max_wait + options.request_timeout;
     let response = connection.call_at_or_close(version, &request, timeout).await?;
+    connection.throttle(response.throttle_time_ms);
     ClientError::check(response.error_code, None)?;
-    Ok(by_partition(shared, response, &names))
+    Ok((by_partition(shared, response, &names), connection.throttled_until()))
 }
 
 /// Indexes a fetch response by partition, and updates the metadata with its leader hints (KIP-951).

@@ -63,6 +63,7 @@ fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     // Each connection, and whether its Produce requests address topics by id.
     let mut connections: BTreeMap<BrokerId, Option<(Connection, bool)>> = BTreeMap::new();
     let (mut has_leaderless, rejection) = (false, shared.cluster.configuration_error());
+    let mut unthrottled_at = Vec::new();
     let (plan, version_max) = {
         let mut state = shared.state.lock();
         let State { batches, transactions, .. } = &mut *state;
@@ -75,6 +76,11 @@ fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
             };
             let open = || {
                 let connection = shared.cluster.open_connection(leader.broker, ConnectionPurpose::Produce)?;
+                // A batch that waits here can still go to a new leader, or fail with a definite result.
+                if let Some(until) = connection.throttled_until() {
+                    unthrottled_at.push(MonotonicMillis(until.as_millis() + 1));
+                    return None;
+                }
                 let has_ids = connection
                     .version_of::<ProduceRequest>()
                     .is_ok_and(|version| version.min(version_max) >= TOPIC_IDS_MIN_VERSION);
@@ -119,7 +125,7 @@ fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
         let (connection, _) = connection.expect("an open route has a connection");
         send(shared, connection, version_max, request);
     }
-    plan.wake_at
+    plan.wake_at.into_iter().chain(unthrottled_at).min()
 }
 
 /// A Produce request that is queued on its connection.
@@ -137,8 +143,9 @@ fn send(shared: &Arc<Shared>, connection: Connection, version_max: i16, mut requ
         Ok(SubmittedRequest::Acknowledged(pending)) => {
             task::spawn(async move {
                 let result = wait(&shared, pending.wait(), &mut request.batches).await;
-                if let Err(error) = &result {
-                    error.close_on_timeout(&connection);
+                match &result {
+                    Ok(response) => connection.throttle(response.throttle_time_ms),
+                    Err(error) => error.close_on_timeout(&connection),
                 }
                 handle_response(&shared, request, result);
             });
