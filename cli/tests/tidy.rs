@@ -16,7 +16,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("instrumentation", &["mutate"]),
     ("protocol", &[]),
     ("runtime", &["instrumentation"]),
-    ("metadata", &["protocol"]),
+    ("metadata", &["protocol", "instrumentation"]),
     ("storage", &["protocol", "runtime"]),
     ("security", &["protocol", "runtime"]),
     ("client", &["protocol", "runtime", "security"]),
@@ -42,6 +42,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "sim",
         &[
+            "security",
             "protocol",
             "metadata",
             "storage",

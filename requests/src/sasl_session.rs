@@ -114,6 +114,7 @@ impl SaslSession {
             return Err("the SASL session has expired");
         }
         match user.credential {
+            Some(_) if runtime::mutated!("P20", false, true) => Ok(()),
             Some((mechanism, created_at))
                 if image.credential(&user.name, mechanism).is_none_or(|now| now.created_at != created_at) =>
             {

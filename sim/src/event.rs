@@ -4,12 +4,14 @@
 mod disk;
 mod member;
 mod raw;
+mod tenant;
 mod transaction;
 
 pub use client::PartitionName;
 pub use disk::DiskChange;
 pub use member::{CommitValue, GroupMember, MemberAction, MemberEvent};
 pub use raw::{BadBatch, RawReply, RawRequest};
+pub use tenant::{TenantApi, TenantEvent, TenantReply, TenantRequest};
 pub use transaction::{TransactionAction, TransactionEvent, TransactionName};
 
 use crate::stable_keys;

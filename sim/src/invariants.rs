@@ -10,6 +10,7 @@ use crate::{
 use std::fmt;
 
 mod aborted_transactions_are_listed;
+mod access_needs_permission;
 mod acked_records_are_durable;
 mod acknowledged_is_replicated;
 mod active_offsets_do_not_expire;
@@ -26,6 +27,7 @@ mod crashed_replica_is_ineligible;
 mod decisions_are_stable;
 mod delayed_produces_complete;
 mod deletion_is_allowed;
+mod denials_are_justified;
 mod epoch_cache_matches_log;
 mod epochs_advance;
 mod failure_is_final;
@@ -285,6 +287,8 @@ fn about_storage_groups_and_liveness() -> Vec<Box<dyn Invariant>> {
         Box::new(failure_is_final::FailureIsFinal::default()),
         Box::new(node_runs_until_stopped::NodeRunsUntilStopped),
         Box::new(members_are_admitted::MembersAreAdmitted),
+        Box::new(access_needs_permission::AccessNeedsPermission::default()),
+        Box::new(denials_are_justified::DenialsAreJustified),
         Box::new(settles::Settles),
         Box::new(progress_under_minority_fault::ProgressUnderMinorityFault::default()),
     ]
@@ -346,7 +350,9 @@ const NEEDS_FULL_LOG: [&str; 6] = [
 
 /// The invariants that hold even beyond the fault budget: data may be lost, but the data that is served must be
 /// correct.
-const BEYOND_BUDGET: [&str; 34] = [
+const BEYOND_BUDGET: [&str; 36] = [
+    "access_needs_permission",
+    "denials_are_justified",
     "only_dead_brokers_unregister",
     "deletion_is_allowed",
     "crashed_replica_is_ineligible",

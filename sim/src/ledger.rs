@@ -19,6 +19,7 @@ use protocol::ids::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
+mod access;
 mod agreement;
 mod batches;
 mod budget;
@@ -34,6 +35,7 @@ mod reads;
 mod sent;
 mod transactions;
 
+pub use access::{AccessHistory, SentRequest};
 pub use agreement::LogDivergence;
 pub use batches::{Batch, Batches};
 pub use committed::CommittedLog;
@@ -171,6 +173,8 @@ pub struct Ledger {
     pub groups: GroupLogs,
     /// The records that transaction coordinators wrote.
     pub transactions: TransactionLogs,
+    /// The permissions of tenants, and their requests.
+    pub access: AccessHistory,
     /// The records that group members have read.
     reads: GroupReads,
     /// The ids of all topics that have had each name.
@@ -209,8 +213,9 @@ impl Ledger {
                 self.reads.client_event(event);
             }
             AnyEvent::Member(event) => self.reads.member_event(event),
-            AnyEvent::Transaction(_) => {}
+            AnyEvent::Transaction(_) | AnyEvent::Tenant(_) => {}
         }
+        self.observe_access(observed);
         self.observe_client_transactions(observed.event);
     }
 
@@ -433,6 +438,7 @@ impl Ledger {
         }
         let before = self.image.clone();
         delta::apply(&mut self.image, offset, record);
+        self.access.apply(offset, record);
         if let Record::Partition { topic_id, partition, .. } | Record::PartitionChange { topic_id, partition, .. } =
             record
         {

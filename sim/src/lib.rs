@@ -7,6 +7,7 @@
 
 #![cfg_attr(not(madsim), allow(unused))]
 
+pub mod access;
 pub mod clients;
 #[cfg(madsim)]
 pub mod coverage;

@@ -8,6 +8,7 @@
 pub mod auto;
 mod historic;
 mod likely;
+mod security;
 mod transactions;
 
 /// A bug that can be injected to test the simulator.
@@ -31,13 +32,15 @@ pub struct Mutant {
 impl Mutant {
     /// Returns whether a run of this scenario can execute the mutated code.
     pub fn is_reachable_in(&self, scenario: &crate::scenario::Scenario) -> bool {
-        scenario.has_transactions() || transactions::ALL.iter().all(|mutant| mutant.id != self.id)
+        let is_in = |list: &[Mutant]| list.iter().any(|mutant| mutant.id == self.id);
+        (scenario.has_transactions() || !is_in(transactions::ALL))
+            && (scenario.cluster.secured || !is_in(security::ALL))
     }
 }
 
 /// Returns all mutants.
 pub fn all() -> impl Iterator<Item = &'static Mutant> {
-    historic::ALL.iter().chain(transactions::ALL).chain(likely::ALL)
+    historic::ALL.iter().chain(transactions::ALL).chain(security::ALL).chain(likely::ALL)
 }
 
 /// Returns the mutant with this id or name.

@@ -1,6 +1,6 @@
 //! Pure. An event with its time and node, in the form that invariants and the timeline receive.
 
-use crate::event::{ClientEvent, ClusterEvent, MemberEvent, TransactionEvent};
+use crate::event::{ClientEvent, ClusterEvent, MemberEvent, TenantEvent, TransactionEvent};
 use broker::event::ReplicaEvent;
 use controller::event::ControllerEvent;
 use protocol::ids::BrokerId;
@@ -23,6 +23,8 @@ pub enum AnyEvent<'a> {
     Member(&'a MemberEvent),
     /// An operation of a transactional client, or its result.
     Transaction(&'a TransactionEvent),
+    /// A request of a tenant, or its result.
+    Tenant(&'a TenantEvent),
     /// An action of the simulator, such as a fault.
     Simulator(&'a ClusterEvent),
 }
@@ -42,7 +44,7 @@ pub struct ObservedEvent<'a> {
 
 /// A bit set of event kinds. Most invariants check only a few kinds, and a few kinds account for most events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EventKinds(u8);
+pub struct EventKinds(u16);
 
 impl EventKinds {
     /// The empty set.
@@ -63,8 +65,10 @@ impl EventKinds {
     pub const SIMULATOR: Self = Self(1 << 6);
     /// Operations of transactional clients.
     pub const TRANSACTION: Self = Self(1 << 7);
+    /// Requests of tenants and their results.
+    pub const TENANT: Self = Self(1 << 8);
     /// The number of kinds.
-    pub const COUNT: usize = 8;
+    pub const COUNT: usize = 9;
     /// Each single kind, in bit order.
     pub const EACH: [Self; Self::COUNT] = [
         Self::LOG,
@@ -75,9 +79,10 @@ impl EventKinds {
         Self::MEMBER,
         Self::SIMULATOR,
         Self::TRANSACTION,
+        Self::TENANT,
     ];
     /// The set of all kinds.
-    pub const ALL: Self = Self(u8::MAX);
+    pub const ALL: Self = Self(u16::MAX);
 
     /// Returns whether the set contains `kind`.
     pub fn contains(self, kind: Self) -> bool {
@@ -109,6 +114,7 @@ impl AnyEvent<'_> {
             Self::Client(_) => EventKinds::CLIENT,
             Self::Member(_) => EventKinds::MEMBER,
             Self::Transaction(_) => EventKinds::TRANSACTION,
+            Self::Tenant(_) => EventKinds::TENANT,
             Self::Simulator(_) => EventKinds::SIMULATOR,
         }
     }

@@ -8,14 +8,17 @@ use crate::{event::Budget, faults::hold, operations::AdminOperation, when::StepC
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt,
     time::Duration,
 };
 
 mod removal;
+mod security;
+mod time_span;
 mod transactions;
 
 pub use removal::RecordRemoval;
+pub use security::{OPEN_PROPERTY, SECURED_LISTENER};
+pub use time_span::TimeSpan;
 pub use transactions::{Isolation, TransactionProtocol, TransactionSpec};
 
 /// The contents of a scenario file.
@@ -63,6 +66,9 @@ pub struct ClusterSpec {
     /// The number of log directories per broker, each on a separate disk.
     #[serde(skip_serializing_if = "is_one")]
     pub log_directories: i32,
+    /// Whether clients log in with SASL, and the nodes have an authorizer. [`crate::access`] lists the users.
+    #[serde(skip_serializing_if = "is_default")]
+    pub secured: bool,
     /// The fault budget: whether faults may destroy acknowledged records.
     #[serde(skip_serializing_if = "is_default")]
     pub budget: Budget,
@@ -115,6 +121,7 @@ impl Default for ClusterSpec {
             controllers: 3,
             combined: true,
             log_directories: 1,
+            secured: false,
             budget: Budget::Within,
             delay_us: (100, 1000),
             properties: BTreeMap::new(),
@@ -286,14 +293,21 @@ pub enum WorkloadKind {
     Grow,
     /// Throttles the topic's replication from time to time.
     Throttle,
+    /// Sends requests of many kinds as users whose permissions change. Needs a secured cluster, as do the next two.
+    Tenant,
+    /// Creates and deletes the ACLs of tenants, and one of their users.
+    Acls,
+    /// Sets and removes the quotas of producers and consumers. `rate_per_s` is the rate that they must still reach.
+    Quotas,
 }
 
 impl WorkloadKind {
-    /// Returns whether this is an admin workload, which stops when the faults end.
+    /// Returns whether this is an admin workload or a tenant. Both stop when the faults end, and are never killed.
     pub fn is_operator(self) -> bool {
         match self {
             Self::Produce | Self::Consume | Self::Reread | Self::Group | Self::Raw => false,
             Self::Transact | Self::Pipeline => false,
+            Self::Tenant | Self::Acls | Self::Quotas => true,
             Self::Recreate | Self::Reassign | Self::Reconfigure | Self::DeleteRecords | Self::Grow | Self::Throttle => {
                 true
             }
@@ -434,59 +448,6 @@ pub struct Bounds {
     pub max: Option<u64>,
 }
 
-/// A duration in scenario syntax: `10s`, `300ms`, `2m`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct TimeSpan(pub Duration);
-
-impl TimeSpan {
-    /// Creates a duration from milliseconds.
-    pub fn millis(millis: u64) -> Self {
-        Self(Duration::from_millis(millis))
-    }
-
-    /// Returns the duration in nanoseconds.
-    pub fn nanos(self) -> u64 {
-        u64::try_from(self.0.as_nanos()).unwrap_or(u64::MAX)
-    }
-
-    /// Parses a duration such as `10s`, `300ms` or `2m`.
-    ///
-    /// # Errors
-    /// Returns a message that shows the valid forms.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let digits = text.len() - text.trim_start_matches(|symbol: char| symbol.is_ascii_digit()).len();
-        let (number, unit) = text.split_at(digits);
-        let unit_millis = match unit {
-            "ms" => 1,
-            "s" => 1000,
-            "m" => 60_000,
-            _ => return Err(format!("'{text}' is not a duration: write it as 300ms, 10s or 2m")),
-        };
-        let number: u64 =
-            number.parse().map_err(|_| format!("'{text}' is not a duration: write it as 300ms, 10s or 2m"))?;
-        Ok(Self::millis(number.saturating_mul(unit_millis)))
-    }
-}
-
-impl fmt::Display for TimeSpan {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let millis = self.0.as_millis();
-        if millis.is_multiple_of(1000) { write!(f, "{}s", millis / 1000) } else { write!(f, "{millis}ms") }
-    }
-}
-
-impl Serialize for TimeSpan {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
-}
-
-impl<'de> Deserialize<'de> for TimeSpan {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Self::parse(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
-    }
-}
-
 impl Scenario {
     /// Parses and validates a scenario file.
     ///
@@ -548,6 +509,7 @@ impl Scenario {
         if let Some(topic) = self.workloads.iter().flat_map(Workload::topics).find(|name| self.topic(name).is_none()) {
             return Err(format!("a workload uses topic '{topic}', which the scenario does not define"));
         }
+        self.check_security()?;
         self.workloads.iter().try_for_each(|workload| self.check_transactions(workload))
     }
 }

@@ -21,6 +21,7 @@ mod changes;
 mod clients;
 mod conditional;
 mod draws;
+mod security;
 mod sparse;
 mod transactions;
 mod variation;
@@ -68,6 +69,7 @@ pub fn scenario(seed: u64) -> Scenario {
     changes::add(&draws, &mut scenario);
     if !is_varied {
         transactions::add(&draws, &mut scenario);
+        security::add(&draws, &mut scenario);
     }
     scenario
 }

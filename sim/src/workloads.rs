@@ -2,11 +2,12 @@
 //! runs on a separate host. Its operations and their outcomes are recorded in the client history.
 
 use crate::{
+    access::{ADMIN, APPLICATION},
     clients::{PendingOperations, emit_polled, emit_transaction, on_poll_error, with_topic_id},
     event::{ClusterEvent, TransactionAction},
     operations::AdminOperation,
     run::ProgramUnderTest,
-    scenario::{Isolation, Scenario, TimeSpan, TopicSpec, Workload, WorkloadKind},
+    scenario::{Isolation, Scenario, TopicSpec, Workload, WorkloadKind},
     world::SimCluster,
 };
 use client::{
@@ -15,7 +16,10 @@ use client::{
     cluster::{Cluster, ClusterOptions},
     consumer::{ConsumerOptions, GroupOptions, IsolationLevel},
 };
-use protocol::{error_code::ErrorCode, ids::PartitionIndex};
+use protocol::{
+    error_code::ErrorCode,
+    ids::{BrokerId, PartitionIndex},
+};
 use runtime::{
     observe,
     simulation::{now_ns, sleep_until_ns},
@@ -23,6 +27,7 @@ use runtime::{
     time,
 };
 use std::{
+    net::IpAddr,
     pin::Pin,
     sync::{
         Arc,
@@ -31,23 +36,30 @@ use std::{
     time::Duration,
 };
 
+mod acls;
 mod consume;
 mod drain;
+mod login;
 mod member;
 mod operate;
 mod process;
 mod produce;
+mod quotas;
 mod raw;
 mod recreate;
 mod reread;
+mod tenant;
 mod transactions;
 
+pub use login::login;
 pub use process::WorkloadClient;
 
 const TICK_NS: u64 = 100_000_000;
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum time for a request to reach a node once all links are healthy.
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(1);
+/// How long after the network has healed a request may still arrive, even though its connection is closed.
+const LATE_REQUEST_MAX: Duration = Duration::from_secs(11);
 /// The rank of the lock around a client's completion channel. It is a leaf lock.
 const DONE_RANK: u8 = 95;
 
@@ -197,15 +209,19 @@ pub async fn prepare(world: &mut SimCluster, scenario: &Scenario, deadline: u64)
     let shared = world.shared();
     loop {
         let healthy = {
-            let image = &shared.borrow().checker.ledger.image;
-            scenario.topics.iter().all(|topic| {
-                image.topic_by_name(&topic.name).is_some_and(|found| {
-                    found.partition_count() == topic.partitions as usize
-                        && found
-                            .partitions()
-                            .all(|(_, state)| state.isr.len() == topic.replicas as usize && state.leader.is_some())
+            let ledger = &shared.borrow().checker.ledger;
+            let image = &ledger.image;
+            // A broker denies the application's requests until it has the ACLs.
+            let has_acls = |id| !scenario.cluster.secured || ledger.has_all_metadata(BrokerId(id));
+            world.nodes().into_iter().all(has_acls)
+                && scenario.topics.iter().all(|topic| {
+                    image.topic_by_name(&topic.name).is_some_and(|found| {
+                        found.partition_count() == topic.partitions as usize
+                            && found
+                                .partitions()
+                                .all(|(_, state)| state.isr.len() == topic.replicas as usize && state.leader.is_some())
+                    })
                 })
-            })
         };
         if healthy {
             return Ok(());
@@ -238,11 +254,14 @@ async fn create(admin: &Admin, topic: &TopicSpec) {
     }
 }
 
-/// Creates the scenario's topics, retrying until the cluster is up.
+/// Creates the scenario's topics and the application's ACLs, retrying until the cluster is up.
 pub async fn create_topics(cluster: Cluster, scenario: &Scenario) {
     let admin = Admin::new(cluster, ADMIN_TIMEOUT);
     for topic in &scenario.topics {
         create(&admin, topic).await;
+    }
+    while scenario.cluster.secured && admin.create_acls(&scenario.application_acls()).await.is_err() {
+        time::sleep(Duration::from_millis(200)).await;
     }
 }
 
@@ -267,7 +286,10 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
     let numbers = Arc::new(AtomicU32::new(1));
     for (index, workload) in scenario.workloads.iter().enumerate() {
         let topic = scenario.topic(&workload.topic).expect("the scenario was validated");
-        let progress = member::new_progress(&topic.name, hosts.bootstrap());
+        let is_admin = workload.kind.is_operator() || workload.kind == WorkloadKind::Raw;
+        let user = scenario.cluster.secured.then_some(if is_admin { ADMIN } else { APPLICATION });
+        let cluster = login::options(hosts.bootstrap(), user);
+        let progress = member::new_progress(&topic.name, cluster.clone());
         for client in 0..workload.clients {
             // Clients with one transactional id could fence each other for ever, so only the first outlasts the faults.
             let is_rival = workload.transactions.shares_id && client > 0;
@@ -286,23 +308,24 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
                 transactional: transactions::TransactionalClient::new(scenario, index, client),
                 progress: progress.clone(),
                 brokers: scenario.cluster.brokers,
+                tenants: scenario.cluster.secured.then(|| scenario.tenant_addresses()),
                 pending: PendingOperations::default(),
                 instance: Arc::default(),
                 healed: healed.clone(),
                 stopping: stopping.clone(),
             };
             let current = running.track(workload, is_rival);
-            let (numbers, bootstrap) = (numbers.clone(), hosts.bootstrap());
+            let (numbers, cluster) = (numbers.clone(), cluster.clone());
             // Shared by all of the client's processes: the one that finishes reports completion, a killed one does not.
             let done = Arc::new(Lock::new(DONE_RANK, Some(done)));
             let may_be_killed = !workload.kind.is_operator();
             hosts.run(WorkloadClient::new(may_be_killed, spec.pending.clone(), move || {
-                let (spec, done, bootstrap) = (spec.clone(), done.clone(), bootstrap.clone());
+                let (spec, done, cluster) = (spec.clone(), done.clone(), cluster.clone());
                 let number = numbers.fetch_add(1, Ordering::Relaxed);
                 current.store(number, Ordering::Relaxed);
                 Box::pin(async move {
-                    let age = spec.workload.metadata_age.unwrap_or(Workload::METADATA_AGE);
-                    spec.run(Cluster::new(options(bootstrap, age)), number).await;
+                    let metadata_age_max = spec.workload.metadata_age.unwrap_or(Workload::METADATA_AGE).0;
+                    spec.run(Cluster::new(ClusterOptions { metadata_age_max, ..cluster }), number).await;
                     // The receiver is dropped if an invariant was violated.
                     done.lock().take().map(|done| done.send(()).ok());
                 })
@@ -320,6 +343,8 @@ struct ClientSpec {
     transactional: transactions::TransactionalClient,
     progress: member::SharedProgress,
     brokers: i32,
+    /// The addresses of the tenants, or `None` unless the cluster is secured.
+    tenants: Option<Vec<IpAddr>>,
     pending: PendingOperations,
     instance: member::SharedInstanceId,
     /// Signalled when the faults have ended.
@@ -330,7 +355,8 @@ struct ClientSpec {
 impl ClientSpec {
     /// Runs the workload. `number` is the process's unique writer or reader id.
     async fn run(self, cluster: Cluster, number: u32) {
-        let Self { workload, topic, transactional, progress, brokers, pending, instance, healed, stopping } = self;
+        let Self { workload, topic, transactional, progress, brokers, tenants, pending, instance, healed, stopping } =
+            self;
         let partitions = topic.partitions;
         match workload.kind {
             WorkloadKind::Produce => produce::run(cluster, &workload, partitions, (number, pending), stopping).await,
@@ -344,7 +370,10 @@ impl ClientSpec {
                 Box::pin(transactional.run(cluster, &workload, (number, pending), (healed, stopping))).await;
             }
             WorkloadKind::Reread => reread::run(cluster, &workload, partitions, number, stopping).await,
-            WorkloadKind::Raw => raw::run(cluster, &workload, partitions, stopping).await,
+            WorkloadKind::Raw => raw::run(cluster, &workload, partitions, tenants.is_some(), stopping).await,
+            WorkloadKind::Tenant => Box::pin(tenant::run(cluster, &workload, partitions, number, stopping)).await,
+            WorkloadKind::Acls => acls::run(cluster, &topic.name, &tenants.unwrap_or_default(), stopping).await,
+            WorkloadKind::Quotas => quotas::run(cluster, &workload, stopping).await,
             WorkloadKind::Reassign
             | WorkloadKind::Reconfigure
             | WorkloadKind::DeleteRecords
@@ -360,7 +389,7 @@ impl ClientSpec {
 pub fn operate(world: &mut SimCluster, operation: AdminOperation) {
     observe::emit(|| ClusterEvent::Operation { what: operation.to_string() });
     let id = world.add_client();
-    let cluster = options(world.bootstrap(), Workload::METADATA_AGE);
+    let cluster = admin_options(world);
     world.start_client(id, async move {
         operation.execute(&Cluster::new(cluster)).await;
     });
@@ -395,8 +424,9 @@ pub fn probe_brokers(world: &mut SimCluster) -> impl Future<Output = Result<(), 
         .map(|(id, address)| {
             let client = world.add_client();
             let (done, result) = oneshot::channel();
+            let options = login::options(vec![address], world.is_secured().then_some(ADMIN));
             world.start_client(client, async move {
-                let cluster = Cluster::new(ClusterOptions::new([address]));
+                let cluster = Cluster::new(options);
                 let responded = matches!(time::timeout(ADMIN_TIMEOUT, cluster.refresh()).await, Ok(Ok(())));
                 // The receiver is dropped if the run has ended.
                 done.send(responded).ok();
@@ -444,7 +474,7 @@ where
     F: Future<Output = Result<(), String>> + Send + 'static,
 {
     let id = world.add_client();
-    let cluster = options(world.bootstrap(), Workload::METADATA_AGE);
+    let cluster = admin_options(world);
     let (done, result) = oneshot::channel();
     world.start_client(id, async move {
         let outcome = program(Cluster::new(cluster)).await;
@@ -461,8 +491,9 @@ async fn finish(done: oneshot::Receiver<Result<(), String>>, deadline: u64, erro
     }
 }
 
-fn options(bootstrap: Vec<String>, metadata_age: TimeSpan) -> ClusterOptions {
-    ClusterOptions { metadata_age_max: metadata_age.0, ..ClusterOptions::new(bootstrap) }
+fn admin_options(world: &SimCluster) -> ClusterOptions {
+    let options = login::options(world.bootstrap(), world.is_secured().then_some(ADMIN));
+    ClusterOptions { metadata_age_max: Workload::METADATA_AGE.0, ..options }
 }
 
 /// Returns the configuration of a workload's consumer, and records in the history if it uses `read_committed`.

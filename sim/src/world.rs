@@ -7,7 +7,7 @@ use crate::{
     event::ClusterEvent,
     ledger::Ledger,
     recording::{FIRST_CLIENT, Recorder},
-    scenario::{ClusterSpec, GROUP_PROPERTIES, Scenario, Workload, WorkloadKind},
+    scenario::{ClusterSpec, GROUP_PROPERTIES, SECURED_LISTENER, Scenario, Workload, WorkloadKind},
 };
 use broker::{Broker, BrokerConfig, BrokerFailure, ListenerConfig};
 use controller::{Controller, ControllerConfig};
@@ -120,6 +120,7 @@ impl SimCluster {
             ledger.untagged_topics =
                 Some(scenario.workloads.iter().filter(writes).map(|load| load.topic.clone()).collect());
             ledger.server_properties = scenario.cluster.property_names();
+            ledger.access.allows_unprotected = scenario.cluster.allows_unprotected();
         }
         for id in 1..=world.cluster.brokers {
             let is_controller = world.cluster.combined && id <= world.cluster.controllers;
@@ -450,11 +451,12 @@ impl SimCluster {
             advertised_host: ip.to_string(),
             advertised_port: port,
         };
+        let for_clients = if self.cluster.secured { SECURED_LISTENER } else { "PLAINTEXT" };
         BrokerConfig {
             node_id: BrokerId(id),
             cluster_id: cluster_id(),
             rack: None,
-            listeners: vec![listener("PLAINTEXT", CLIENT_PORT), listener(INTER_BROKER, INTER_BROKER_PORT)],
+            listeners: vec![listener(for_clients, CLIENT_PORT), listener(INTER_BROKER, INTER_BROKER_PORT)],
             inter_broker_listener: INTER_BROKER.to_owned(),
             controllers: self.controllers(),
             properties: Arc::clone(&self.properties[&id]),
@@ -546,7 +548,9 @@ fn properties(cluster: &ClusterSpec, id: i32) -> Properties {
     let mut properties = Properties::new();
     let of_node = cluster.node_properties.get(&id.to_string()).into_iter().flatten();
     let given = cluster.properties.iter().chain(of_node).map(|(name, value)| (name.as_str(), value.as_str()));
-    for (name, value) in defaults.into_iter().chain(GROUP_PROPERTIES).chain(given) {
+    let security = cluster.security_properties();
+    let security = security.iter().map(|(name, value)| (*name, value.as_str()));
+    for (name, value) in defaults.into_iter().chain(GROUP_PROPERTIES).chain(security).chain(given) {
         properties.set(name, value, PropertyOrigin::File).expect("the scenario was validated");
     }
     properties

@@ -253,6 +253,7 @@ impl Fetch {
                 false => found.find_authorized(context, AclOperation::Read, &image),
             };
             let is_denied = fetch.follower.is_some() && !fetch.is_from_follower();
+            let is_denied = mutated!("P25", is_denied, false);
             let allowed = if is_denied { found.and(Err(ErrorCode::TopicAuthorizationFailed)) } else { found };
             let mut partitions = Vec::new();
             while let Some(((_, partition), params)) = requested.next_if(|((topic, _), _)| *topic == key) {
@@ -438,22 +439,27 @@ impl Fetch {
         self.response(results)
     }
 
-    /// Removes the records that a consumer may no longer get: while its fetch waited, it may have lost a permission, or
-    /// other consumers may have used up its quota.
+    /// Removes the records that a consumer may no longer get: while its fetch waited, it may have lost a permission,
+    /// its user may have been deleted, or other consumers may have used up its quota.
     fn withhold(&mut self, results: &mut ReadResults) {
-        let security = self.services.metadata.security();
-        let has_new_rules =
-            !Arc::ptr_eq(&std::mem::replace(&mut self.context.security, security), &self.context.security);
+        let before = std::mem::replace(&mut self.context.security, self.services.metadata.security());
+        let has_new_rules = !Arc::ptr_eq(&before, &self.context.security);
         let is_throttled = self.context.fetch_allowance() == Some(0);
-        if self.follower.is_some() || !(has_new_rules || is_throttled) {
+        if self.follower.is_some() || !(mutated!("P24", has_new_rules, false) || is_throttled) {
             return;
         }
+        // This is no error, because the client may have logged in without SCRAM. Otherwise its next request fails.
+        let is_deleted = self.context.security.has_lost_credential(&before, self.context.connection.principal.name());
         let topics = self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |_| topic));
         for (topic, result) in topics.zip(&mut results.partitions) {
             let Ok(fetched) = result else { continue };
             if let Err(error) = self.context.authorize(AclOperation::Read, Resource::Topic(&topic.name)) {
+                reachable!("waiting fetch loses its permission");
                 *result = Err(error);
-            } else if is_throttled {
+            } else if mutated!("P27", false, is_throttled) {
+                *result = Err(ErrorCode::OffsetOutOfRange);
+            } else if is_throttled || is_deleted {
+                sometimes!(is_throttled, "quota withholds records from a consumer");
                 (fetched.records, results.bytes) = (None, 0);
                 fetched.aborted_transactions.clear();
             }

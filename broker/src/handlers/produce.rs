@@ -40,7 +40,7 @@ use protocol::{
 };
 use requests::authorizer::{AclOperation, Resource};
 use runtime::{
-    buggify, rand,
+    buggify, mutated, rand, sometimes,
     time::{self, Instant},
 };
 use std::{sync::Arc, time::Duration};
@@ -185,6 +185,7 @@ async fn append(
                     Ok((replica, bytes, header)) if header.is_transactional() => {
                         transactional.append(ValidBatch { replica, bytes, header, acks, position })
                     }
+                    Ok(_) if mutated!("P26", false, context.throttle_time_ms() > 0) => None,
                     Ok((replica, mut bytes, header)) => {
                         let appended = replica.append_as_leader(&mut bytes, &[header], acks);
                         Some(
@@ -322,6 +323,7 @@ fn error_result(partition: PartitionIndex, rejection: Rejection, version: i16) -
 
 fn finish(services: &Services, context: &RequestContext, mut response: ProduceResponse, acks: i16) -> ResponseAction {
     response.throttle_time_ms = context.throttle_time_ms();
+    sometimes!(response.throttle_time_ms > 0, "quota throttles a producer");
     let topics = response.responses.iter_mut();
     let failed = topics.flat_map(|topic| {
         let topic_id = TopicId(topic.topic_id);

@@ -284,6 +284,11 @@ impl ServerConnection {
         if self.client_id.as_deref() != head.client_id.as_deref() {
             (self.client_id, self.quotas) = (head.client_id.as_deref().map(Arc::from), None);
         }
+        let security = runtime::mutated!(
+            "P19",
+            security,
+            self.quotas.as_ref().map_or_else(|| self.services.metadata.security(), |(known, _)| known.clone())
+        );
         let quotas = self.quotas(&security);
         let context = RequestContext::new(self.info.clone(), &head, self.client_id.clone(), deadline, security);
         let context = RequestContext { quotas, ..context };

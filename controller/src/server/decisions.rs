@@ -28,7 +28,15 @@ use runtime::{
     task,
     time::{self, Instant},
 };
-use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    future::Future,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 /// The capacity of the command channel.
 const QUEUE_CAPACITY: usize = 1_024;
@@ -60,13 +68,21 @@ pub enum ControllerCommand {
 
 /// A handle for sending commands to the controller's event loop.
 #[derive(Clone, Debug)]
-pub struct ControllerHandle(mpsc::Sender<ControllerCommand>);
+pub struct ControllerHandle {
+    commands: mpsc::Sender<ControllerCommand>,
+    is_active: Arc<AtomicBool>,
+}
 
 impl ControllerHandle {
     /// Creates a handle and the receiver for the event loop.
     pub fn channel() -> (Self, mpsc::Receiver<ControllerCommand>) {
         let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
-        (Self(sender), receiver)
+        (Self { commands: sender, is_active: Arc::default() }, receiver)
+    }
+
+    /// Returns whether this controller is active. The metadata of any other one may be arbitrarily old.
+    pub fn is_active(&self) -> bool {
+        self.is_active.load(Ordering::Acquire)
     }
 
     /// Submits a request and waits until its records are committed and applied.
@@ -78,7 +94,7 @@ impl ControllerHandle {
         let response = async {
             let (responder, receiver) = oneshot::channel();
             let request = Box::new(Submission { operation, responder: Some(responder) });
-            let sent = self.0.send(ControllerCommand::Decide(request)).await;
+            let sent = self.commands.send(ControllerCommand::Decide(request)).await;
             sent.map_err(|_| ErrorCode::NotController)?;
             receiver.await.unwrap_or(Err(ErrorCode::NotController))
         };
@@ -88,7 +104,7 @@ impl ControllerHandle {
     /// Reports that the connection carrying a broker's heartbeats was lost.
     pub async fn report_disconnect(&self, broker_id: BrokerId) {
         // If the event loop has exited, there are no sessions to update.
-        let _ = self.0.send(ControllerCommand::Disconnected { broker_id }).await;
+        let _ = self.commands.send(ControllerCommand::Disconnected { broker_id }).await;
     }
 }
 
@@ -151,7 +167,9 @@ impl ActiveController {
                     }
                     tracing::info!(term, "controller became active");
                     emit(|| ControllerEvent::Activated { term });
+                    self.handle.is_active.store(true, Ordering::Release);
                     let reason = self.run_active(term, &mut leadership).await;
+                    self.handle.is_active.store(false, Ordering::Release);
                     tracing::info!(term, ?reason, "controller resigned: no longer active");
                     emit(|| ControllerEvent::Resigned { term });
                     reason
@@ -411,7 +429,7 @@ impl ActiveController {
                 result = prober.probe(&image, broker_id, &broker) => result,
             };
             // If the event loop has exited, the result is not needed.
-            let _ = handle.0.send(ControllerCommand::Probed { broker_id, broker_epoch, result }).await;
+            let _ = handle.commands.send(ControllerCommand::Probed { broker_id, broker_epoch, result }).await;
         });
     }
 }

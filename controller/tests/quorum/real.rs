@@ -7,8 +7,10 @@ use controller::{Controller, ControllerConfig, ControllerError, RaftStartError};
 use metadata::{config::Properties, image::Image, record::Record};
 use protocol::{
     error_code::ErrorCode,
+    frame::{LENGTH_BYTES, encode_request},
     ids::BrokerId,
-    messages::{BrokerHeartbeatRequest, DescribeClusterRequest},
+    internal::require_acls,
+    messages::{BrokerHeartbeatRequest, CreateAclsRequest, DescribeClusterRequest, EnvelopeRequest},
 };
 use runtime::{
     disk::Disk,
@@ -179,6 +181,13 @@ fn standby_controller_returns_not_controller_and_reports_leader() {
         let connection = connect(follower.1).await.unwrap();
         let response = connection.call(&BrokerHeartbeatRequest::default().with_broker_id(101.into())).await.unwrap();
         assert_eq!(response.error_code, ErrorCode::NotController.code());
+
+        // Its ACLs may be out of date, so it does not deny a forwarded request either.
+        let request = encode_request(1, None, 2, &CreateAclsRequest::default()).unwrap().freeze().slice(LENGTH_BYTES..);
+        let mut envelope = EnvelopeRequest::default().with_request_data(request);
+        envelope.request_principal = Some("User:alice".into());
+        require_acls(&mut envelope);
+        assert_eq!(connection.call(&envelope).await.unwrap().error_code, ErrorCode::NotController.code());
 
         // On a busy host another election may occur, so retry until the controllers agree.
         eventually("DescribeCluster to return all voters and the leader", async || {

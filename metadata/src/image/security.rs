@@ -51,6 +51,13 @@ impl SecurityImage {
         self.users.get(user)?.get(&mechanism)
     }
 
+    /// Returns whether a credential that `user` had in the image `before` has been deleted since.
+    pub fn has_lost_credential(&self, before: &Self, user: &str) -> bool {
+        before.user(user).into_iter().flatten().any(|(mechanism, old)| {
+            self.credential(user, *mechanism).is_none_or(|new| new.created_at != old.created_at)
+        })
+    }
+
     /// Returns the names of all users with a credential, in order.
     pub fn user_names(&self) -> impl Iterator<Item = &str> {
         self.users.keys().map(String::as_str)

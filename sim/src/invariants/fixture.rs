@@ -25,8 +25,10 @@ use std::{
 use storage::event::{AppendOrigin, LogEvent};
 use uuid::Uuid;
 
+mod tenants;
 mod transactions;
 
+pub use tenants::read_acl;
 pub use transactions::{STATE_PARTITION, producer, transaction};
 
 /// Runs one invariant and a ledger over the events that a test supplies.

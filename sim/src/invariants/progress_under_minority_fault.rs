@@ -13,6 +13,7 @@
 //! - A controller that is catching up after a disk loss or a voter change counts as impaired while any fault lasts,
 //!   because it may need every other voter to catch up.
 //! - The producer itself is under a fault.
+//! - The producers have a quota, or had one recently ([`CATCH_UP`]): removing it does not end a throttle time.
 //! - Its leader's process stopped recently ([`BACKOFF`]). After repeated failures a client backs off before it
 //!   reconnects and again before it retries, as Kafka's clients do. A leader that is up for less time may never receive
 //!   the request.
@@ -37,7 +38,10 @@ use metadata::{
     image::PartitionImage,
     record::{ConfigResource, Record},
 };
-use protocol::ids::{BrokerId, TopicPartition};
+use protocol::{
+    ids::{BrokerId, TopicPartition},
+    quota::QuotaKind,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 const SECOND: u64 = 1_000_000_000;
@@ -87,6 +91,8 @@ pub struct ProgressUnderMinorityFault {
     stopped_at: BTreeMap<BrokerId, u64>,
     /// The leader and the send time of each partition's pending AlterPartition request.
     pending_alter: BTreeMap<TopicPartition, (BrokerId, u64)>,
+    /// The last time at which the producers had a quota.
+    quota_at: Option<u64>,
     next_check: u64,
     healed: bool,
     /// The amount by which `replica.lag.time.max.ms` exceeds [`BASE_LAG`], in nanoseconds.
@@ -154,6 +160,7 @@ impl ProgressUnderMinorityFault {
         !tolerance.tolerates(&excluded, &impaired.links)
             || awaits_recovery(ledger, state)
             || just_restarted
+            || self.quota_at.is_some_and(|at| now <= at + CATCH_UP)
             || self.is_leader_stuck(tp, state, now)
             || self.has_stale_leader(ledger, tp, state, now)
     }
@@ -203,6 +210,9 @@ impl ProgressUnderMinorityFault {
         let ends = impaired.links.iter().flat_map(|(one, other)| [one, other]);
         for id in impaired.nodes.iter().chain(ends) {
             self.impaired_at.insert(*id, now);
+        }
+        if ledger.image.security.quotas().any(|(_, quotas)| quotas.contains_key(&QuotaKind::ProducerByteRate)) {
+            self.quota_at = Some(now);
         }
         let mut exempt = BTreeMap::new();
         let mut stalls: BTreeMap<TopicPartition, (u64, RecordTag)> = BTreeMap::new();

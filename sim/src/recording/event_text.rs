@@ -38,6 +38,9 @@ pub fn describe(event: AnyEvent<'_>) -> EventText {
         AnyEvent::Client(event) => client(event),
         AnyEvent::Member(event) => member(event),
         AnyEvent::Transaction(event) => transactional_clients::describe(event),
+        AnyEvent::Tenant(event) => {
+            EventText { event: event.kind(), partition: None, what: event.to_string(), notable: false }
+        }
         AnyEvent::Simulator(event) => {
             EventText { event: event.kind(), partition: None, what: format!("{event:?}"), notable: true }
         }

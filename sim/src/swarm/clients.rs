@@ -123,6 +123,9 @@ fn apis_of(kind: WorkloadKind) -> &'static [&'static str] {
         WorkloadKind::Reconfigure | WorkloadKind::Throttle => &["IncrementalAlterConfigs"],
         WorkloadKind::DeleteRecords => &["DeleteRecords"],
         WorkloadKind::Grow => &["CreatePartitions"],
+        WorkloadKind::Tenant => &["Produce", "Fetch"],
+        WorkloadKind::Acls => &["CreateAcls", "DeleteAcls"],
+        WorkloadKind::Quotas => &["AlterClientQuotas"],
     }
 }
 

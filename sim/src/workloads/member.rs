@@ -90,16 +90,16 @@ pub(super) struct GroupProgress {
     read: Lock<BTreeMap<NamedPartition, Offset>>,
     /// The workload's topic. A pattern subscription may match others as well.
     topic: String,
-    /// The cluster's bootstrap addresses.
-    bootstrap: Vec<String>,
+    /// The bootstrap addresses and the login of the members.
+    cluster: ClusterOptions,
 }
 
 /// The group's progress, shared by all of its members.
 pub(super) type SharedProgress = Arc<GroupProgress>;
 
 /// Returns the progress of a group that has not read anything yet.
-pub(super) fn new_progress(topic: &str, bootstrap: Vec<String>) -> SharedProgress {
-    Arc::new(GroupProgress { read: Lock::new(RANK, BTreeMap::new()), topic: topic.to_owned(), bootstrap })
+pub(super) fn new_progress(topic: &str, cluster: ClusterOptions) -> SharedProgress {
+    Arc::new(GroupProgress { read: Lock::new(RANK, BTreeMap::new()), topic: topic.to_owned(), cluster })
 }
 
 impl GroupProgress {
@@ -108,7 +108,7 @@ impl GroupProgress {
     async fn partitions(&self) -> Vec<NamedPartition> {
         let mut topics: BTreeSet<Arc<str>> = self.read.lock().keys().map(|at| at.topic.clone()).collect();
         topics.insert(self.topic.as_str().into());
-        let cluster = Cluster::new(ClusterOptions::new(self.bootstrap.clone()));
+        let cluster = Cluster::new(self.cluster.clone());
         let mut all = Vec::new();
         for topic in topics {
             let found = cluster.topic(&topic, API_TIMEOUT / 5).await;

@@ -4,6 +4,7 @@
 mod batches;
 
 use crate::{
+    access::{ADMIN, PASSWORD},
     event::{BadBatch, ClientEvent, NamedPartition, RawReply, RawRequest},
     scenario::Workload,
 };
@@ -15,7 +16,7 @@ use protocol::{
     ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, WallMillis},
     messages::{
         ApiVersionsRequest, FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest, ProduceRequest, Request,
-        StrBytes, TopicName,
+        SaslAuthenticateRequest, SaslHandshakeRequest, StrBytes, TopicName,
         produce_request::{PartitionProduceData, TopicProduceData},
     },
     record_batch::BatchBuilder,
@@ -44,14 +45,15 @@ const METADATA: i16 = 9;
 const FIND_COORDINATOR: i16 = 4;
 const INIT_PRODUCER_ID: i16 = 2;
 const API_VERSIONS: i16 = 0;
+const SASL: i16 = 1;
 /// The internal topic to which the client tries to produce.
 const INTERNAL_TOPIC: &str = "__consumer_offsets";
 /// The `client.id` of this client, and that of Kafka's admin client.
 const CLIENT_ID: &str = "raw";
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
-pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, stopping: Shutdown) {
-    let raw = RawClient { cluster };
+pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, is_secured: bool, stopping: Shutdown) {
+    let raw = RawClient { cluster, is_secured };
     let mut connections = VecDeque::new();
     loop {
         runtime::select! {
@@ -74,6 +76,7 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, 
 
 struct RawClient {
     cluster: Cluster,
+    is_secured: bool,
 }
 
 impl RawClient {
@@ -89,7 +92,7 @@ impl RawClient {
         let at = super::with_topic_id(&self.cluster, at);
         observe::emit(|| ClientEvent::RawSent { at: at.clone(), request });
         let exchange = || async {
-            match time::timeout(TIMEOUT, exchange(&address, &at, request)).await {
+            match time::timeout(TIMEOUT, exchange(&address, self.is_secured, &at, request)).await {
                 Ok(reply) => reply.unwrap_or(RawReply::Unknown),
                 Err(_) => RawReply::TimedOut,
             }
@@ -124,7 +127,8 @@ impl RawClient {
 
     async fn connect(&self, name: &PartitionName) -> Option<Stream> {
         let address = self.leader(name).await?;
-        time::timeout(TIMEOUT, Stream::connect(&address)).await.ok()?.ok()
+        // Some connections misbehave before they have logged in.
+        time::timeout(TIMEOUT, open(&address, self.is_secured && rand::range(0..4) > 0)).await.ok()?
     }
 
     async fn leave_idle(&self, name: &PartitionName) -> Option<Stream> {
@@ -152,9 +156,21 @@ impl RawClient {
     }
 }
 
-/// Sends a request to a broker and reads the reply. Returns `None` if the connection fails.
-async fn exchange(address: &str, at: &NamedPartition, request: RawRequest) -> Option<RawReply> {
+/// Connects to a broker, and optionally logs in as the admin user.
+async fn open(address: &str, logs_in: bool) -> Option<Stream> {
     let mut stream = Stream::connect(address).await.ok()?;
+    if logs_in {
+        let handshake = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str("PLAIN"));
+        call(&mut stream, CLIENT_ID, SASL, &handshake).await?;
+        let token = SaslAuthenticateRequest::default().with_auth_bytes(format!("\0{ADMIN}\0{PASSWORD}").into());
+        call(&mut stream, CLIENT_ID, SASL, &token).await?;
+    }
+    Some(stream)
+}
+
+/// Sends a request to a broker and reads the reply. Returns `None` if the connection fails.
+async fn exchange(address: &str, logs_in: bool, at: &NamedPartition, request: RawRequest) -> Option<RawReply> {
+    let mut stream = open(address, logs_in).await?;
     let now = WallMillis(time::wall_now());
     match request {
         RawRequest::Batch(bad) => {

@@ -3,7 +3,7 @@
 //! Each incarnation has a new topic id. This client's records have no tags: they exist to expose bugs that confuse
 //! incarnations with the same name. The records of other clients are checked by topic id.
 
-use super::{ADMIN_TIMEOUT, create};
+use super::{ADMIN_TIMEOUT, LATE_REQUEST_MAX, create};
 use crate::scenario::{TopicSpec, Workload};
 use client::{
     admin::Admin,
@@ -16,8 +16,6 @@ use std::time::Duration;
 
 /// How long the client produces to each incarnation of the topic.
 const TOPIC_LIFETIME: Duration = Duration::from_secs(3);
-/// How long after the network has healed a request may still arrive, even though its connection is closed.
-const IN_FLIGHT_MAX: Duration = Duration::from_secs(11);
 /// The producer's request and delivery timeout. Records still pending after it are abandoned with the topic.
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The admin client's shortest retry backoff. A deletion that took longer may have been retried, and the first request
@@ -57,7 +55,7 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, topic: &TopicSpec
     }
     // Ensure that the topic exists at the end, even if a deletion was still in flight.
     if deletion_may_arrive {
-        time::sleep(IN_FLIGHT_MAX).await;
+        time::sleep(LATE_REQUEST_MAX).await;
     }
     create(&admin, topic).await;
 }

@@ -1,15 +1,14 @@
 //! The simulated hosts of clients.
 
 use super::*;
-use crate::workloads::WorkloadClient;
+use crate::{access::client_address, workloads::WorkloadClient};
 
 impl SimCluster {
     /// Adds a host for a client and returns its id.
     pub fn add_client(&mut self) -> i32 {
         let id = FIRST_CLIENT + self.clients.len() as i32;
         let number = id - FIRST_CLIENT;
-        let ip = IpAddr::from([10, 1, (number / 200) as u8, (number % 200 + 1) as u8]);
-        let node = simulation::add_node(&format!("c{number}"), ip);
+        let node = simulation::add_node(&format!("c{number}"), client_address(number));
         self.clients.insert(id, node);
         self.register(node, id);
         self.set_links(id);
@@ -43,6 +42,11 @@ impl SimCluster {
         if !simulation::is_running(self.node(id)) {
             self.start_client(id, self.restartable[&id].start());
         }
+    }
+
+    /// Returns whether clients must log in.
+    pub fn is_secured(&self) -> bool {
+        self.cluster.secured
     }
 
     /// Returns the client listener addresses of all brokers.

@@ -61,6 +61,8 @@ impl RunObservers {
             AnyEvent::Coordinator(event)
         } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Simulator(event)
+        } else if let Some(event) = any.downcast_ref() {
+            AnyEvent::Tenant(event)
         } else {
             if let (Some(recorder), Some(event)) = (&self.recorder, any.downcast_ref()) {
                 recorder.lock().network(envelope.at, event);

@@ -182,8 +182,11 @@ impl ClusterRunArgs {
     }
 }
 
-/// Rejects a scenario that uses a fault which only the simulator can inject.
+/// Rejects a scenario that needs the users of the simulator, or a fault which only the simulator can inject.
 fn check_faults_supported(scenario: &Scenario) -> Result<(), CliError> {
+    if scenario.cluster.secured {
+        return Err(CliError::usage("a secured scenario is not supported on real processes: use `gregor sim run`"));
+    }
     let mut faults = scenario.timeline.iter().filter_map(|step| step.fault.as_deref());
     match faults.find(|fault| !SUPPORTED_FAULTS.contains(fault)) {
         Some(fault) => Err(CliError::usage(format!(

@@ -1,0 +1,57 @@
+//! Pure. Durations in scenario files.
+
+use serde::{Deserialize, Serialize};
+use std::{fmt, time::Duration};
+
+/// A duration in scenario syntax: `10s`, `300ms`, `2m`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TimeSpan(pub Duration);
+
+impl TimeSpan {
+    /// Creates a duration from milliseconds.
+    pub fn millis(millis: u64) -> Self {
+        Self(Duration::from_millis(millis))
+    }
+
+    /// Returns the duration in nanoseconds.
+    pub fn nanos(self) -> u64 {
+        u64::try_from(self.0.as_nanos()).unwrap_or(u64::MAX)
+    }
+
+    /// Parses a duration such as `10s`, `300ms` or `2m`.
+    ///
+    /// # Errors
+    /// Returns a message that shows the valid forms.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let digits = text.len() - text.trim_start_matches(|symbol: char| symbol.is_ascii_digit()).len();
+        let (number, unit) = text.split_at(digits);
+        let unit_millis = match unit {
+            "ms" => 1,
+            "s" => 1000,
+            "m" => 60_000,
+            _ => return Err(format!("'{text}' is not a duration: write it as 300ms, 10s or 2m")),
+        };
+        let number: u64 =
+            number.parse().map_err(|_| format!("'{text}' is not a duration: write it as 300ms, 10s or 2m"))?;
+        Ok(Self::millis(number.saturating_mul(unit_millis)))
+    }
+}
+
+impl fmt::Display for TimeSpan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let millis = self.0.as_millis();
+        if millis.is_multiple_of(1000) { write!(f, "{}s", millis / 1000) } else { write!(f, "{millis}ms") }
+    }
+}
+
+impl Serialize for TimeSpan {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for TimeSpan {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::parse(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+    }
+}
