@@ -350,8 +350,10 @@ fn committed(cluster: &FakeCluster, request: &OffsetFetchRequest, rejection: Opt
 }
 
 fn committed_offset(cluster: &FakeCluster, topic: &str, index: i32) -> OffsetFetchResponsePartitions {
-    let known = cluster.group(|group| group.committed.get(&(topic.to_owned(), index)).cloned());
-    let is_pending = cluster.transactions(|state| state.pending_offsets.contains_key(&(topic.to_owned(), index)));
+    // One lock for both, or a commit in between would hide the offset.
+    let (state, key) = (cluster.shared.state.lock(), (topic.to_owned(), index));
+    let known = state.group.committed.get(&key).cloned();
+    let is_pending = state.transactions.pending_offsets.contains_key(&key);
     let (offset, leader_epoch, metadata) = known.unwrap_or((-1, -1, String::new()));
     OffsetFetchResponsePartitions::default()
         .with_partition_index(index)
