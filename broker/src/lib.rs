@@ -373,7 +373,7 @@ async fn serve_when_unfenced(
         lifecycle.set_ready();
         metadata.wait_until(far_future, |image| image.is_active(node_id)).await;
         if security.needs_refresh() {
-            // No client may see a certificate that a dynamic config has replaced.
+            // No client may see a certificate that a dynamic config has replaced by a valid one.
             security.refresh(&metadata.image()).await;
         }
     };

@@ -54,7 +54,12 @@ impl<'a> CertificateInfo<'a> {
 
     /// Returns whether the certificate may issue others, by the rule of Java's `PKIXValidator` for a trust anchor.
     pub(crate) fn is_authority(&self) -> bool {
-        self.0.is_ca() || (self.is_version_1() && self.0.subject().as_raw() == self.0.issuer().as_raw())
+        self.0.is_ca() || (self.is_version_1() && self.is_self_issued())
+    }
+
+    /// Returns whether the subject is also the issuer, as in a root certificate.
+    pub(crate) fn is_self_issued(&self) -> bool {
+        self.0.subject().as_raw() == self.0.issuer().as_raw()
     }
 
     /// Returns the subject alternative names, in a form that serves only for comparison.

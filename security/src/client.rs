@@ -80,8 +80,7 @@ impl ClientSecurity {
 
     /// Loads the key store and the trust store again if they have changed. Blocks.
     pub fn refresh(&self, settings: &SecuritySettings) {
-        let load = || tls::check_validity(settings).and_then(|()| tls::client_config(settings));
-        if let Some(Err(error)) = self.tls.as_ref().map(|tls| tls.reload(settings, load)) {
+        if let Some(Err(error)) = self.tls.as_ref().map(|tls| tls.reload(settings, || tls::client_config(settings))) {
             tracing::warn!(%error, "TLS reload failed: outgoing connections keep the previous certificates");
         }
     }

@@ -122,13 +122,14 @@ impl ListenerSecurity {
             return Ok(());
         }
         let (old, new) = (tls.current.get(), tls::server_config(settings, tls.client_auth)?);
-        tls::check_validity(settings)?;
+        tls.current.check_replacement(settings)?;
         let now = time::wall_now() / 1_000;
         let allows = |key| settings.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
         let changed = CertificateInfo::parse(&old.certificate).zip(CertificateInfo::parse(&new.certificate));
         if let Some((old, new)) = changed.filter(|_| old.certificate != new.certificate) {
             let keeps_names = old.alternative_names().iter().all(|name| new.alternative_names().contains(name));
             let reasons = [
+                (!new.is_valid_at(now), "that has expired or is not valid yet"),
                 (
                     old.subject() != new.subject() && !allows("ssl.allow.dn.changes"),
                     "with another subject: set ssl.allow.dn.changes",
@@ -159,10 +160,7 @@ impl ListenerSecurity {
     fn refresh_certificates(&self, settings: &SecuritySettings) {
         let Some(tls) = &self.tls else { return };
         let (listener, settings) = (&*self.name, &settings.for_listener(&self.name));
-        let reloaded = tls.current.reload(settings, || {
-            tls::check_validity(settings)?;
-            tls::server_config(settings, tls.client_auth)
-        });
+        let reloaded = tls.current.reload(settings, || tls::server_config(settings, tls.client_auth));
         let expires_at = tls.current.get().expires_at;
         let expires = || time::format_wall(expires_at.saturating_mul(1_000));
         match reloaded {

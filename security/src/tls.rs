@@ -21,7 +21,7 @@ use rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
     version::{TLS12, TLS13},
 };
-use std::sync::Arc;
+use std::{ops::RangeInclusive, sync::Arc};
 use verification::{ClientVerifier, ServerVerifier};
 
 const PROTOCOLS: &str = "ssl.enabled.protocols";
@@ -37,8 +37,24 @@ pub(crate) enum ClientAuth {
 
 /// The current value that was loaded from key and trust stores.
 pub(crate) struct Reloadable<T> {
-    /// The value, the fingerprint of its stores, and the error of the last attempt to replace it.
-    state: Lock<(T, Vec<u8>, Option<SecurityConfigError>)>,
+    /// The value, and the error of the last attempt to replace it.
+    state: Lock<(Loaded<T>, Option<SecurityConfigError>)>,
+}
+
+struct Loaded<T> {
+    value: T,
+    fingerprint: Vec<u8>,
+    validity: Validity,
+}
+
+impl<T> Loaded<T> {
+    fn new(
+        settings: &SecuritySettings,
+        load: impl FnOnce() -> Result<T, SecurityConfigError>,
+    ) -> Result<Self, SecurityConfigError> {
+        // The fingerprint comes first, so that a file that changes during the load is loaded again.
+        Ok(Self { fingerprint: fingerprint(settings), value: load()?, validity: Validity::of(settings)? })
+    }
 }
 
 impl<T: Clone> Reloadable<T> {
@@ -46,19 +62,23 @@ impl<T: Clone> Reloadable<T> {
         settings: &SecuritySettings,
         load: impl FnOnce() -> Result<T, SecurityConfigError>,
     ) -> Result<Self, SecurityConfigError> {
-        // The fingerprint comes first, so that a file that changes during the load is loaded again.
-        let fingerprint = fingerprint(settings);
-        Ok(Self { state: Lock::new(RANK, (load()?, fingerprint, None)) })
+        Ok(Self { state: Lock::new(RANK, (Loaded::new(settings, load)?, None)) })
     }
 
     pub(crate) fn get(&self) -> T {
-        self.state.lock().0.clone()
+        self.state.lock().0.value.clone()
     }
 
     /// Returns whether the stores of `settings` are those of the current value.
     pub(crate) fn is_loaded_from(&self, settings: &SecuritySettings) -> bool {
         let fingerprint = fingerprint(settings);
-        self.state.lock().1 == fingerprint
+        self.state.lock().0.fingerprint == fingerprint
+    }
+
+    /// Applies [`Validity::check_replacement`] to the key store of `settings`.
+    pub(crate) fn check_replacement(&self, settings: &SecuritySettings) -> Result<(), SecurityConfigError> {
+        let new = Validity::of(settings)?;
+        self.state.lock().0.validity.check_replacement(&new, settings)
     }
 
     /// Replaces the value if the stores have changed, and returns whether it did. After an error the value stays. An
@@ -68,15 +88,14 @@ impl<T: Clone> Reloadable<T> {
         settings: &SecuritySettings,
         load: impl FnOnce() -> Result<T, SecurityConfigError>,
     ) -> Result<bool, SecurityConfigError> {
-        let fingerprint = fingerprint(settings);
-        if self.state.lock().1 == fingerprint {
-            self.state.lock().2 = None;
+        if self.is_loaded_from(settings) {
+            self.state.lock().1 = None;
             return Ok(false);
         }
-        let (loaded, mut state) = (load(), self.state.lock());
-        match loaded {
-            Ok(value) => *state = (value, fingerprint, None),
-            Err(error) if state.2.replace(error.clone()).as_ref() == Some(&error) => return Ok(false),
+        let (loaded, mut state) = (Loaded::new(settings, load), self.state.lock());
+        match loaded.and_then(|new| state.0.validity.check_replacement(&new.validity, settings).map(|()| new)) {
+            Ok(new) => *state = (new, None),
+            Err(error) if state.1.replace(error.clone()).as_ref() == Some(&error) => return Ok(false),
             Err(error) => return Err(error),
         }
         Ok(true)
@@ -92,13 +111,33 @@ pub(crate) struct ServerTls {
     pub(crate) expires_at: i64,
 }
 
-/// Checks that the certificate in a new key store is valid now. Otherwise no peer would accept it.
-pub(crate) fn check_validity(settings: &SecuritySettings) -> Result<(), SecurityConfigError> {
-    let Some((chain, _)) = stores::identity(settings)? else { return Ok(()) };
-    let own = chain.first().and_then(|der| CertificateInfo::parse(der));
-    match own.is_none_or(|own| own.is_valid_at(runtime::time::wall_now() / 1_000)) {
-        true => Ok(()),
-        false => Err(settings.error(KEYSTORE, "has a certificate that has expired or is not valid yet")),
+/// When the certificates of a key store are valid, in seconds since the Unix epoch.
+struct Validity {
+    own: RangeInclusive<i64>,
+    /// The period that the whole chain has in common. A root does not count, because peers use their own copy.
+    chain: RangeInclusive<i64>,
+}
+
+impl Validity {
+    fn of(settings: &SecuritySettings) -> Result<Self, SecurityConfigError> {
+        let chain = stores::identity(settings)?.map(|(chain, _)| chain).unwrap_or_default();
+        let mut certificates = chain.iter().filter_map(|der| CertificateInfo::parse(der));
+        let own = certificates.next().map_or((i64::MIN, i64::MAX), |info| info.validity());
+        let issuers = certificates.filter(|info| !info.is_self_issued()).map(|info| info.validity());
+        let common = issuers.fold(own, |common, (from, to)| (from.max(common.0), to.min(common.1)));
+        Ok(Self { own: own.0..=own.1, chain: common.0..=common.1 })
+    }
+
+    /// Refuses to replace a valid certificate or chain by one that no peer would accept now. The two are compared
+    /// separately, because a chain may work with an expired certificate that peers do not need. What has expired
+    /// already is no reason to refuse, or it would hold up a new trust store.
+    fn check_replacement(&self, new: &Self, settings: &SecuritySettings) -> Result<(), SecurityConfigError> {
+        let now = runtime::time::wall_now() / 1_000;
+        let periods = [(&self.own, &new.own), (&self.chain, &new.chain)];
+        match periods.iter().any(|(old, new)| old.contains(&now) && !new.contains(&now)) {
+            true => Err(settings.error(KEYSTORE, "has a certificate that has expired or is not valid yet")),
+            false => Ok(()),
+        }
     }
 }
 

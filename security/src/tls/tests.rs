@@ -187,32 +187,46 @@ fn dynamic_change_is_rejected_when_it_would_lock_peers_out() {
     }
 }
 
-#[test]
-fn listener_and_login_keep_their_certificate_when_replacement_has_expired() {
-    let stores = |last_year| {
-        let (key, mut params) = (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());
-        params.not_after = rcgen::date_time_ymd(last_year, 1, 1);
-        let chain = params.self_signed(&key).unwrap().pem();
-        let trusted = ("ssl.truststore.certificates", chain.clone());
-        SecuritySettings::new([
-            ("ssl.keystore.key", key.serialize_pem()),
-            ("ssl.keystore.certificate.chain", chain),
-            trusted,
-        ])
-    };
-    let listener = ListenerSecurity::load(&stores(3000), "A", SecurityProtocol::Ssl).unwrap();
-    let expiry = listener.certificate_expiry();
-    assert!(listener.validate(&stores(2000), None).unwrap_err().reason.contains("has expired"));
-    listener.refresh(&stores(2000));
-    assert_eq!(listener.certificate_expiry(), expiry);
-    listener.refresh(&stores(3001));
-    assert!(listener.certificate_expiry() > expiry);
+/// Returns a key and a chain, as PEM, whose own, intermediate and root certificates expire in these years.
+fn key_store(last_years: [i32; 3]) -> (String, String) {
+    let [own, intermediate, root] = [0, 1, 2].map(|index| {
+        let mut params = rcgen::CertificateParams::default();
+        params.distinguished_name.push(rcgen::DnType::CommonName, index.to_string());
+        params.not_after = rcgen::date_time_ymd(last_years[index], 1, 1);
+        (params, rcgen::KeyPair::generate().unwrap())
+    });
+    let chain = [(&own, &intermediate), (&intermediate, &root), (&root, &root)].map(|((params, key), issuer)| {
+        params.signed_by(key, &rcgen::Issuer::from_params(&issuer.0, &issuer.1)).unwrap().pem()
+    });
+    (own.1.serialize_pem(), chain.concat())
+}
 
-    let login = ClientSecurity::load(&stores(3000), SecurityProtocol::Ssl, "").unwrap().unwrap();
-    let first = login.tls_config().unwrap();
-    let is_replaced_by = |last_year| {
-        login.refresh(&stores(last_year));
-        !Arc::ptr_eq(&first, &login.tls_config().unwrap())
+#[test]
+fn listener_and_login_never_replace_valid_certificate_by_expired_one() {
+    let stores = |last_years| {
+        let (key, chain) = key_store(last_years);
+        let trusted = ("ssl.truststore.certificates", chain.clone());
+        SecuritySettings::new([("ssl.keystore.key", key), ("ssl.keystore.certificate.chain", chain), trusted])
     };
-    assert_eq!([is_replaced_by(2000), is_replaced_by(3001)], [false, true]);
+    // The years of the old and the new chain, whether a reload takes the new one, and whether a dynamic config may.
+    for (old, new, is_loaded, is_accepted) in [
+        ([3000, 3000, 3000], [2001, 3000, 3000], false, false),
+        ([3000, 3000, 3000], [3000, 2001, 3000], false, false),
+        ([3000, 3000, 3000], [3000, 3000, 2001], true, true),
+        ([3000, 2000, 3000], [2001, 3000, 3000], false, false),
+        ([3000, 2000, 3000], [3000, 2001, 3000], true, true),
+        ([2000, 3000, 3000], [2001, 3000, 3000], true, false),
+        ([2000, 3000, 3000], [3000, 3000, 3000], true, true),
+    ] {
+        let (first, second) = (stores(old), stores(new));
+        let listener = ListenerSecurity::load(&first, "A", SecurityProtocol::Ssl).unwrap();
+        let login = ClientSecurity::load(&first, SecurityProtocol::Ssl, "").unwrap().unwrap();
+        let refusal = listener.validate(&second, None).err().map(|error| error.reason.contains("has expired"));
+        assert_eq!(refusal, (!is_accepted).then_some(true), "{old:?} to {new:?}");
+        let (expiry, config) = (listener.certificate_expiry(), login.tls_config().unwrap());
+        listener.refresh(&second);
+        login.refresh(&second);
+        let changed = [listener.certificate_expiry() != expiry, !Arc::ptr_eq(&login.tls_config().unwrap(), &config)];
+        assert_eq!(changed, [is_loaded; 2], "{old:?} to {new:?}");
+    }
 }
