@@ -517,7 +517,8 @@ fn connection(
                 return Err(error.clone());
             }
             if is_late {
-                return Err(ClientError::NoBroker { last: format!("timed out connecting to broker {broker}") });
+                let cause = state.rejections.get(&broker).map(|error| format!(": {error}")).unwrap_or_default();
+                return Err(ClientError::NoBroker { last: format!("timed out connecting to broker {broker}{cause}") });
             }
         }
     }
