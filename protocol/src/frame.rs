@@ -117,6 +117,11 @@ impl FrameReader {
     }
 }
 
+/// Returns the API key of the request frame at the start of `buffer`, or `None` until its first six bytes have arrived.
+pub fn peek_api_key(buffer: &[u8]) -> Option<ApiKey> {
+    buffer.get(LENGTH_BYTES..)?.try_get_i16().ok().map(ApiKey)
+}
+
 /// A request with a parsed header and an undecoded body.
 #[derive(Clone, Debug)]
 pub struct RequestHead {

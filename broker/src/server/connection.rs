@@ -1,8 +1,8 @@
 //! The connection loop: reads requests, dispatches them to the handlers, and sends the responses in request order.
 //!
 //! This module does not interpret request bodies. Each connection is one task that handles a request inline, without a
-//! channel or another task, unless the request is delayed; its response then waits in [`ResponseQueue`]. All complete
-//! frames are handled before anything is written, and all ready responses are sent in one write.
+//! channel or another task, unless the request is delayed; its response then waits in [`ResponseQueue`]. Consecutive
+//! produce requests are handled before anything is written, and all ready responses are sent in one write.
 
 use super::{
     admission::AdmittedConnection,
@@ -16,8 +16,8 @@ use crate::{
 use bytes::BytesMut;
 use metadata::image::SecurityImage;
 use protocol::{
-    api::{ApiKey, JOIN_GROUP, PRODUCE, Plane, SYNC_GROUP},
-    frame::{FrameError, FrameReader, RequestHead, encode_unsupported_api_versions, parse_request_head},
+    api::{ApiKey, JOIN_GROUP, PRODUCE, Plane, SYNC_GROUP, WRITE_TXN_MARKERS},
+    frame::{FrameError, FrameReader, RequestHead, encode_unsupported_api_versions, parse_request_head, peek_api_key},
     ids::MonotonicMillis,
 };
 use requests::{
@@ -232,7 +232,11 @@ impl ServerConnection {
     }
 
     fn accepts_requests(&self) -> bool {
-        self.reading && self.running.is_none() && self.responses.has_capacity() && !self.is_muted
+        self.reading
+            && self.running.is_none()
+            && self.responses.has_capacity()
+            && !self.is_muted
+            && (self.responses.is_empty() || peek_api_key(&self.received).is_none_or(is_pipelined))
     }
 
     /// Handles buffered requests for as long as new requests may start.
@@ -542,6 +546,13 @@ impl ServerConnection {
         self.timer.reset(self.next_alarm());
         None
     }
+}
+
+/// Returns whether a request may start before the earlier responses are sent. These APIs take effect as they are
+/// authorized. Any other may do its work in a future that runs only once it is first in the queue, so a client that
+/// stops reading could keep an authorized request until its permission is gone.
+fn is_pipelined(api_key: ApiKey) -> bool {
+    api_key == PRODUCE || api_key == WRITE_TXN_MARKERS
 }
 
 /// Returns the time limit for a response. JoinGroup and SyncGroup wait for the other members for up to the rebalance

@@ -2,8 +2,8 @@
 //!
 //! `connection` pushes the outcome of each request and pops the responses that can be sent. A delayed request does not
 //! stop the connection from reading, unless it is a barrier: later requests then start only after it has its response.
-//! Kafka mutes the channel for every request (`SocketServer`). Only delayed produce requests behave differently here,
-//! and the response order is the same.
+//! Kafka mutes the channel for every request (`SocketServer`). Only Produce and WriteTxnMarkers behave differently
+//! here, and the response order is the same.
 
 use protocol::ids::MonotonicMillis;
 use std::{

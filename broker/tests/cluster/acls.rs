@@ -1,10 +1,10 @@
 //! Tests of ACLs in a running cluster, with principals that have some permissions but not all.
 
 use crate::{
-    authentication::{connect_as, start},
+    authentication::{authenticate, connect_as, start},
     authorization::{AUTHORIZER, error_codes, text},
     data::fetch_request,
-    support::{Cluster, batch, create_topic, eventually, list_offset, produce, run},
+    support::{Cluster, RawConnection, batch, create_topic, eventually, list_offset, produce, run},
 };
 use client::Connection;
 use protocol::{
@@ -14,6 +14,7 @@ use protocol::{
         ResourceType,
     },
     error_code::ErrorCode,
+    frame::{decode_response, encode_request},
     messages::{create_acls_request::AclCreation, delete_acls_request::DeleteAclsFilter, *},
 };
 
@@ -143,6 +144,31 @@ fn waiting_fetch_gets_no_record_that_was_written_after_its_acl_was_removed() {
         admin.call(&DeleteAclsRequest::default().with_filters(vec![filter(ANY)])).await.unwrap();
         produce(&admin, "orders", 0, batch(&["a"]), -1).await;
         assert_eq!(error_codes(&waiting.wait().await.unwrap()), [DENIED]);
+    });
+}
+
+#[test]
+fn request_behind_unread_response_is_denied_when_its_acl_is_removed_meanwhile() {
+    run(6, || async {
+        let (_cluster, admin) = start(1, &[]).await;
+        let id = create_topic(&admin, "orders", 1, 1, &[]).await;
+        eventually("the leader", async || list_offset(&admin, "orders", -1, 5).await.0 == 0).await;
+        for _ in 0..8 {
+            produce(&admin, "orders", 0, batch(&[&"x".repeat(900_000)]), -1).await;
+        }
+        create(&admin, vec![acl(Read, ResourceType::Topic, "orders"), acl(Delete, ResourceType::Group, "g")]).await;
+        let mut alice = RawConnection::connect(&Cluster::address(1)).await;
+        authenticate(&mut alice, "\0alice\0alice").await;
+        let mut fetch = fetch_request("orders", id, 0, 0, 0).with_max_bytes(10 << 20);
+        fetch.topics[0].partitions[0].partition_max_bytes = 10 << 20;
+        let deletion = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text("g"))]);
+        let frames = [encode_request(4, None, 13, &fetch).unwrap(), encode_request(5, None, 2, &deletion).unwrap()];
+        alice.send(&frames.concat()).await;
+        runtime::time::sleep(std::time::Duration::from_secs(2)).await;
+        admin.call(&DeleteAclsRequest::default().with_filters(vec![filter(ANY)])).await.unwrap();
+        assert!(alice.next().await.unwrap().len() > 7_000_000);
+        let response = decode_response::<DeleteGroupsRequest>(2, alice.next().await.unwrap()).unwrap();
+        assert_eq!(error_codes(&response), [ErrorCode::GroupAuthorizationFailed]);
     });
 }
 

@@ -206,7 +206,7 @@ fn clients_and_nodes_reauthenticate_without_failing_request() {
     });
 }
 
-async fn authenticate(raw: &mut RawConnection, token: &'static str) -> SaslAuthenticateResponse {
+pub async fn authenticate(raw: &mut RawConnection, token: &'static str) -> SaslAuthenticateResponse {
     raw.send_request(1, 1, &SaslHandshakeRequest::default().with_mechanism(text("PLAIN"))).await;
     raw.next().await.unwrap();
     raw.send_request(2, 2, &SaslAuthenticateRequest::default().with_auth_bytes(token.into())).await;

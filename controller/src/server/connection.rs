@@ -5,7 +5,7 @@
 //! being synced. API-specific code is in `handlers.rs`.
 
 use super::handlers::{ControllerApis, InFlightRequest, api_versions};
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use futures_util::{StreamExt, stream::FuturesOrdered};
 use protocol::{
     api::Plane,
@@ -23,7 +23,14 @@ use runtime::{
     time,
 };
 use security::ListenerSecurity;
-use std::{collections::BTreeSet, future::Future, net::SocketAddr, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    future::Future,
+    net::SocketAddr,
+    pin::Pin,
+    sync::Arc,
+    time::Duration,
+};
 
 /// The maximum number of in-flight requests per connection.
 const IN_FLIGHT_MAX: usize = 64;
@@ -99,8 +106,7 @@ pub async fn serve(
         runtime::select! {
             () = &mut stopping => break CloseReason::Stopping,
             Some(response) = responses.next(), if !responses.is_empty() => {
-                let ResponseAction::Send { head, .. } = response else { break CloseReason::Broken };
-                if !send(&mut write, head, &mut stopping).await {
+                if !send(&mut write, response, &mut responses, &mut stopping).await {
                     break CloseReason::Broken;
                 }
             }
@@ -164,11 +170,59 @@ fn start_requests(
     Ok(())
 }
 
-/// Writes a response. Returns false if the write fails or the controller shuts down.
-async fn send(write: &mut WriteHalf, response: Bytes, stopping: &mut Pin<&mut impl Future<Output = ()>>) -> bool {
-    runtime::select! {
-        // A peer that does not read must not block shutdown.
-        () = stopping => false,
-        sent = write.send(&response, &[]) => sent.is_ok(),
+/// Writes a response, and those that complete meanwhile. Returns false if a write fails, a request closes the
+/// connection, or the controller shuts down.
+///
+/// The other requests keep running. Otherwise a peer that stops reading could keep an authorized request until its
+/// permission is gone.
+async fn send(
+    write: &mut WriteHalf,
+    first: ResponseAction,
+    responses: &mut FuturesOrdered<ResponseFuture>,
+    stopping: &mut Pin<&mut impl Future<Output = ()>>,
+) -> bool {
+    let mut completed = VecDeque::from([first]);
+    while let Some(response) = completed.pop_front() {
+        let ResponseAction::Send { head, .. } = response else { return false };
+        let mut sending = std::pin::pin!(write.send(&head, &[]));
+        let sent = loop {
+            runtime::select! {
+                // A peer that does not read must not block shutdown.
+                () = stopping.as_mut() => return false,
+                sent = sending.as_mut() => break sent,
+                Some(next) = responses.next(), if !responses.is_empty() => completed.push_back(next),
+            }
+        };
+        if sent.is_err() {
+            return false;
+        }
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use runtime::{net::Listener, sync::Notify, task};
+
+    #[test]
+    fn request_runs_while_peer_does_not_read_earlier_response() {
+        task::block_on_real(async {
+            let listener = Listener::bind("127.0.0.1:0").await.unwrap();
+            let stream = Stream::connect(&listener.local_address().to_string()).await.unwrap();
+            let (_read, mut write) = stream.into_split();
+            let ran = Arc::new(Notify::new());
+            let signal = ran.clone();
+            let request: ResponseFuture = Box::pin(async move {
+                signal.notify_one();
+                ResponseAction::NoOp
+            });
+            let mut responses = FuturesOrdered::from_iter([request]);
+            let unread = ResponseAction::Send { head: vec![0; 64 << 20].into(), body: Vec::new() };
+            let mut stopping = std::pin::pin!(ran.notified());
+            let sending = send(&mut write, unread, &mut responses, &mut stopping);
+            assert_eq!(time::timeout(Duration::from_secs(60), sending).await.ok(), Some(false));
+            assert!(responses.is_empty());
+        });
     }
 }
