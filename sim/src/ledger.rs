@@ -336,8 +336,14 @@ impl Ledger {
                 }
                 self.commit(broker, *partition, *high_watermark);
             }
-            ReplicaEvent::FollowerFetched { partition, follower, broker_epoch, .. } => {
-                self.replica_mut(broker, *partition).follower_epochs.insert(*follower, *broker_epoch);
+            ReplicaEvent::FollowerFetched { partition, follower, broker_epoch, fetch_offset, .. } => {
+                let end = self.replica(*follower, *partition).map(|replica| replica.log_end_offset);
+                let known = self.replica_mut(broker, *partition).follower_epochs.entry(*follower);
+                let known = known.or_insert(*broker_epoch);
+                // A fetch that was in flight when `replica_removed` ran still describes the deleted log.
+                if *known != NO_BROKER_EPOCH || end.is_some_and(|end| *fetch_offset <= end) {
+                    *known = *broker_epoch;
+                }
             }
             ReplicaEvent::IsrProposed { partition, isr, proposed, .. } => {
                 let replica = self.replica_mut(broker, *partition);

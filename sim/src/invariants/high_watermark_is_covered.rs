@@ -136,16 +136,19 @@ mod tests {
         assert!(fixture().truncate(3, 1, 0).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_err());
     }
 
-    #[test]
-    fn check_ignores_follower_that_last_fetched_under_old_broker_epoch() {
-        let fetched = |epoch: i64| ReplicaEvent::FollowerFetched {
+    fn fetched(broker_epoch: i64, fetch_offset: i64) -> ReplicaEvent {
+        ReplicaEvent::FollowerFetched {
             partition: orders(),
             leader_epoch: LeaderEpoch(0),
             follower: BrokerId(3),
-            broker_epoch: BrokerEpoch(epoch),
-            fetch_offset: Offset(1),
-        };
-        let fixture = |epoch| fixture().replica(1, fetched(epoch)).truncate(3, 1, 0);
+            broker_epoch: BrokerEpoch(broker_epoch),
+            fetch_offset: Offset(fetch_offset),
+        }
+    }
+
+    #[test]
+    fn check_ignores_follower_that_last_fetched_under_old_broker_epoch() {
+        let fixture = |epoch| fixture().replica(1, fetched(epoch, 1)).truncate(3, 1, 0);
         assert!(fixture(2).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_err());
         assert!(fixture(1).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_ok());
     }
@@ -173,20 +176,18 @@ mod tests {
             adding_replicas: None,
             removing_replicas: None,
         };
-        let reassign_back = |fixture: Fixture<_>, replicas: &[i32]| {
-            let fixture = fixture.record(reassigned(replicas)).log(3, LogEvent::Deleted { partition: orders() });
-            let fixture = fixture.record(reassigned(&[1, 2, 3]));
-            fixture.append(3, 0, 0, 9, AppendOrigin::Follower).truncate(3, 1, 0).high_watermark(
-                1,
-                0,
-                1,
-                &[1, 2, 3],
-                &[1, 2, 3],
-            )
+        // Broker 3 deletes its log and starts an empty one. The leader then handles these fetches.
+        let passes = |replicas: &[i32], fetch_offsets: &[i64]| {
+            let fixture = fixture().replica(1, lead.clone()).record(reassigned(replicas));
+            let fixture = fixture.log(3, LogEvent::Deleted { partition: orders() }).record(reassigned(&[1, 2, 3]));
+            let fixture = fixture.append(3, 0, 0, 9, AppendOrigin::Follower).truncate(3, 1, 0);
+            let fixture = fetch_offsets.iter().fold(fixture, |fixture, offset| fixture.replica(1, fetched(2, *offset)));
+            fixture.high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_ok()
         };
-        let fixture = || fixture().replica(1, lead.clone());
-        assert!(reassign_back(fixture(), &[1, 2]).verdict.is_ok());
-        assert!(reassign_back(fixture(), &[1, 2, 3]).verdict.is_err());
+        assert!(passes(&[1, 2], &[]));
+        assert!(passes(&[1, 2], &[1]), "the fetch came from the deleted log");
+        assert!(!passes(&[1, 2], &[0, 1]), "the leader has heard from the new log");
+        assert!(!passes(&[1, 2, 3], &[]) && !passes(&[1, 2, 3], &[1]), "the replica was never removed");
     }
 
     #[test]
