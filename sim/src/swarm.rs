@@ -447,6 +447,13 @@ mod tests {
     }
 
     #[test]
+    fn generated_secured_scenario_keeps_its_acls() {
+        for drawn in (0..2_000).map(scenario).filter(|drawn| drawn.cluster.secured) {
+            assert!(drawn.can_keep_acls(), "{}", drawn.title);
+        }
+    }
+
+    #[test]
     fn swarm_generates_every_fault_kind() {
         let drawn: BTreeSet<String> =
             (0..200).flat_map(|seed| scenario(seed).timeline).filter_map(|step| step.fault).collect();
