@@ -144,14 +144,15 @@ impl ListenerSecurity {
             let distrusted =
                 |error| settings.error(KEYSTORE, format!("and the trust store do not let nodes connect: {error}"));
             let new_client = tls::client_config(settings)?;
-            // No node can connect with an expired certificate, so its replacement breaks nothing.
-            let old_works = CertificateInfo::parse(&old.certificate).is_some_and(|info| info.is_valid_at(now));
-            let mixed = [(&new, &old_client), (&old, &new_client)].into_iter().filter(|_| old_works);
-            for (server, client) in [(&new, &new_client)].into_iter().chain(mixed) {
+            let connect = |server: &ServerTls, client: &Arc<rustls::ClientConfig>| {
                 // The handshake tests only trust: the names have been compared above.
                 let host = CertificateInfo::parse(&server.certificate).and_then(|info| info.host());
                 tls::try_handshake(server.config.clone(), client.clone(), host.as_deref().unwrap_or("localhost"))
-                    .map_err(distrusted)?;
+            };
+            connect(&new, &new_client).map_err(distrusted)?;
+            // If no node can connect now, as with an expired certificate in the chain, the replacement breaks nothing.
+            if connect(&old, &old_client).is_ok() {
+                connect(&new, &old_client).and_then(|_| connect(&old, &new_client)).map_err(distrusted)?;
             }
         }
         Ok(())

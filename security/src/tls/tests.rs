@@ -193,12 +193,37 @@ fn key_store(last_years: [i32; 3]) -> (String, String) {
         let mut params = rcgen::CertificateParams::default();
         params.distinguished_name.push(rcgen::DnType::CommonName, index.to_string());
         params.not_after = rcgen::date_time_ymd(last_years[index], 1, 1);
+        if index > 0 {
+            params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        }
         (params, rcgen::KeyPair::generate().unwrap())
     });
     let chain = [(&own, &intermediate), (&intermediate, &root), (&root, &root)].map(|((params, key), issuer)| {
         params.signed_by(key, &rcgen::Issuer::from_params(&issuer.0, &issuer.1)).unwrap().pem()
     });
     (own.1.serialize_pem(), chain.concat())
+}
+
+#[test]
+fn inter_broker_listener_accepts_replacement_of_expired_chain() {
+    let stores = |last_years| {
+        let (key, chain) = key_store(last_years);
+        let trusted = ("ssl.truststore.certificates", chain[chain.rfind("-----BEGIN").unwrap()..].to_owned());
+        SecuritySettings::new([
+            ("ssl.keystore.key", key),
+            ("ssl.keystore.certificate.chain", chain),
+            ("ssl.endpoint.identification.algorithm", String::new()),
+            trusted,
+        ])
+    };
+    // The new chain has another root, which only nodes that can still connect would mind.
+    for (old, is_accepted) in [([3000, 3000, 3000], false), ([2000, 3000, 3000], true), ([3000, 2000, 3000], true)] {
+        let first = stores(old);
+        let listener = ListenerSecurity::load(&first, "A", SecurityProtocol::Ssl).unwrap();
+        let login = ClientSecurity::load(&first, SecurityProtocol::Ssl, "").unwrap();
+        let result = listener.validate(&stores([3000, 3000, 3000]), login.as_deref());
+        assert_eq!(result.is_ok(), is_accepted, "{old:?}: {result:?}");
+    }
 }
 
 #[test]
