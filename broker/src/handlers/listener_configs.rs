@@ -20,22 +20,49 @@ pub(super) async fn rejection(
         return None;
     }
     let (image, own) = (services.metadata.image(), ConfigResource::Broker(Some(services.config.node_id)));
-    let before: BTreeMap<&str, &str> =
-        image.configs.for_resource(&own).filter(|(name, _)| is_listener_store(name)).collect();
-    let mut after = if is_incremental { before.clone() } else { BTreeMap::new() };
-    for (name, value) in changes.into_iter().filter(|(name, _)| is_listener_store(name)) {
-        match value {
-            Some(value) => after.insert(name, value),
-            None => after.remove(name),
-        };
-    }
-    if before.is_empty() && after.is_empty() {
-        return None;
-    }
+    let before = image.configs.for_resource(&own).filter(|(name, _)| is_listener_store(name)).collect();
+    let after = stores_after(before, changes, is_incremental)?;
     let after: Vec<_> = after.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let security = services.security.clone();
     let validate = move || security.validate(after.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     task::blocking(validate)
         .await
         .map_or_else(|error| Some(error.to_string()), |result| result.err().map(|error| error.to_string()))
+}
+
+/// Returns the dynamic store configs after `changes`, or `None` if they leave the stores alone. A store file that has
+/// gone bad must not hold up unrelated changes.
+fn stores_after<'a>(
+    before: BTreeMap<&'a str, &'a str>,
+    mut changes: Vec<(&'a str, Option<&'a str>)>,
+    is_incremental: bool,
+) -> Option<BTreeMap<&'a str, &'a str>> {
+    changes.retain(|(name, _)| is_listener_store(name));
+    if changes.is_empty() && (is_incremental || before.is_empty()) {
+        return None;
+    }
+    let mut after = if is_incremental { before } else { BTreeMap::new() };
+    for (name, value) in changes {
+        match value {
+            Some(value) => after.insert(name, value),
+            None => after.remove(name),
+        };
+    }
+    Some(after)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_changes_that_affect_stores_are_validated() {
+        let (store, other) = ("listener.name.a.ssl.keystore.location", ("log.retention.ms", Some("1")));
+        let (none, old) = (BTreeMap::new, || BTreeMap::from([(store, "old.pem")]));
+        assert_eq!(stores_after(old(), vec![other], true), None);
+        assert_eq!(stores_after(none(), vec![other], false), None);
+        assert_eq!(stores_after(old(), vec![other], false), Some(none()), "AlterConfigs deletes the store");
+        assert_eq!(stores_after(old(), vec![(store, None)], true), Some(none()));
+        assert_eq!(stores_after(old(), vec![other, (store, Some("old.pem"))], true), Some(old()), "a reload");
+    }
 }
