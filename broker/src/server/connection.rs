@@ -342,9 +342,9 @@ impl ServerConnection {
     }
 
     fn quotas(&mut self, security: &Arc<SecurityImage>) -> Option<Arc<ClientQuotas>> {
-        if self.info.plane == Plane::Client
-            && self.quotas.as_ref().is_none_or(|(known, _)| !Arc::ptr_eq(known, security))
-        {
+        if self.info.plane != Plane::Client || !security.has_quotas() {
+            self.quotas = None;
+        } else if self.quotas.as_ref().is_none_or(|(known, _)| !Arc::ptr_eq(known, security)) {
             let (user, client_id) = (self.info.principal.name(), self.client_id.as_deref().unwrap_or_default());
             self.quotas =
                 self.services.quotas.for_client(security, user, client_id).map(|quotas| (security.clone(), quotas));
