@@ -294,6 +294,21 @@ impl Ledger {
         }
     }
 
+    fn follower_fetched(
+        &mut self,
+        leader: BrokerId,
+        tp: TopicPartition,
+        (follower, broker_epoch): (BrokerId, BrokerEpoch),
+        fetch_offset: Offset,
+    ) {
+        let end = self.replica(follower, tp).map(|replica| replica.log_end_offset);
+        let known = self.replica_mut(leader, tp).follower_epochs.entry(follower).or_insert(broker_epoch);
+        // A fetch that was in flight when `replica_removed` ran still describes the deleted log.
+        if *known != NO_BROKER_EPOCH || end.is_some_and(|end| fetch_offset <= end) {
+            *known = broker_epoch;
+        }
+    }
+
     fn replica_event(&mut self, broker: BrokerId, event: &ReplicaEvent) {
         match event {
             ReplicaEvent::Registered { broker_epoch } => {
@@ -337,13 +352,7 @@ impl Ledger {
                 self.commit(broker, *partition, *high_watermark);
             }
             ReplicaEvent::FollowerFetched { partition, follower, broker_epoch, fetch_offset, .. } => {
-                let end = self.replica(*follower, *partition).map(|replica| replica.log_end_offset);
-                let known = self.replica_mut(broker, *partition).follower_epochs.entry(*follower);
-                let known = known.or_insert(*broker_epoch);
-                // A fetch that was in flight when `replica_removed` ran still describes the deleted log.
-                if *known != NO_BROKER_EPOCH || end.is_some_and(|end| *fetch_offset <= end) {
-                    *known = *broker_epoch;
-                }
+                self.follower_fetched(broker, *partition, (*follower, *broker_epoch), *fetch_offset);
             }
             ReplicaEvent::IsrProposed { partition, isr, proposed, .. } => {
                 let replica = self.replica_mut(broker, *partition);
