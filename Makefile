@@ -5,8 +5,6 @@ ONLY ?=
 CARGO ?= cargo
 GREGOR = target/debug/gregor
 STATIC = $(shell uname -m)-unknown-linux-gnu
-# The table of APIs declares these modules through a macro, so `cargo fmt` does not find them.
-API_MODULES = broker/src/handlers/*.rs controller/src/control/operations/*.rs controller/src/server/handlers/envelope/*.rs
 
 .DEFAULT_GOAL := help
 .PHONY: help build simulator simulator-pgo release static image cluster test check scenarios sweep selftest auto-mutants interop upgrade-test deb sim-bench fmt fix bless verify clean
@@ -53,7 +51,6 @@ test: ## Run all tests that need only Rust: unit, property, golden, tidy, real c
 
 check: ## Check formatting, lints, docs, and the build without the simulator
 	$(CARGO) fmt --all --check
-	rustfmt --edition 2024 --check $(API_MODULES)
 	$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
 	RUSTFLAGS= $(CARGO) check --release -p cli --quiet
 	RUSTDOCFLAGS="-D warnings --cfg madsim" $(CARGO) doc --workspace --no-deps --quiet
@@ -71,10 +68,10 @@ auto-mutants: build ## Test 300 generated mutants against the unit tests and 200
 	$(GREGOR) sim selftest --auto 300
 
 interop: release ## Run real clients and Kafka's tools against a three-node cluster
-	interop/run
+	tests/interop/run
 
 upgrade-test: release ## Upgrade a cluster from an earlier version under load, and roll it back; FROM=commit
-	interop/upgrade
+	tests/interop/upgrade
 
 deb: release simulator ## Build a Debian package with gregor and gregor-sim, in target/
 	packaging/deb/build
@@ -84,7 +81,6 @@ sim-bench: simulator ## Measure the simulator's speed and the cost of its checks
 
 fmt: ## Format the code, including the API modules that cargo fmt misses
 	$(CARGO) fmt --all
-	rustfmt --edition 2024 $(API_MODULES)
 
 fix: ## Format the code and apply lint fixes
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged --quiet

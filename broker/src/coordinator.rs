@@ -13,7 +13,7 @@ mod tests;
 pub use loading::ShardLoadError;
 pub use shard::{Shard, TransactionalShard, UncommittedResult};
 
-use crate::partitions::ReplicaManager;
+use crate::replica_manager::ReplicaManager;
 use bytes::Bytes;
 use metadata::{
     delta::MetadataChanges,

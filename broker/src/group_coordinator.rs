@@ -13,7 +13,7 @@ mod transactions;
 pub use protocol::topic_name::OFFSETS_TOPIC;
 
 use crate::coordinator::{CoordinatorRuntime, Shard, java_hash};
-use crate::partitions::ReplicaManager;
+use crate::replica_manager::ReplicaManager;
 use groups::{
     assignors::Assignor,
     classic,

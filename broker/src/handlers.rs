@@ -3,18 +3,77 @@
 //! A handler authorizes and validates the request, calls one lower layer, and builds the response. It runs on its
 //! connection's task and must not block; work that has to wait is returned as a future ([`HandlerResult`]).
 
+mod add_offsets_to_txn;
+mod add_partitions_to_txn;
+mod alter_client_quotas;
+mod alter_configs;
+mod alter_partition_reassignments;
+mod alter_replica_log_dirs;
+mod alter_user_scram_credentials;
+mod api_versions;
 mod auto_creation;
+mod broker_authenticate;
+mod broker_probe;
 mod config_validation;
+mod consumer_group_describe;
+mod consumer_group_heartbeat;
 mod coordination;
+mod create_acls;
+mod create_partitions;
+mod create_topics;
+mod delete_acls;
+mod delete_groups;
+mod delete_records;
+mod delete_topics;
+mod describe_acls;
+mod describe_client_quotas;
+mod describe_cluster;
+mod describe_configs;
+mod describe_delegation_token;
+mod describe_groups;
+mod describe_log_dirs;
+mod describe_producers;
+mod describe_quorum;
+mod describe_topic_partitions;
+mod describe_transactions;
+mod describe_user_scram_credentials;
+mod elect_leaders;
+mod end_txn;
+mod fetch;
+mod find_coordinator;
 #[cfg(test)]
 mod fixture;
 mod forward;
+mod heartbeat;
+mod incremental_alter_configs;
+mod init_producer_id;
+mod join_group;
+mod leave_group;
+mod list_config_resources;
+mod list_groups;
+mod list_offsets;
+mod list_partition_reassignments;
+mod list_transactions;
 mod listener_configs;
 mod locate;
+mod metadata;
 mod new_partitions;
+mod offset_commit;
+mod offset_delete;
+mod offset_fetch;
+mod offset_for_leader_epoch;
+mod produce;
 mod producer_ids;
+mod producer_snapshot;
+mod sasl_authenticate;
+mod sasl_handshake;
+mod sync_group;
 mod topic_configs;
+mod txn_offset_commit;
+mod unregister_broker;
+mod update_features;
 mod view;
+mod write_txn_markers;
 
 use crate::{
     config::{BrokerConfig, ServerConfig},
@@ -25,7 +84,7 @@ use crate::{
     lifecycle::BrokerLifecycle,
     metadata_cache::MetadataCache,
     metrics::BrokerMetrics,
-    partitions::ReplicaManager,
+    replica_manager::ReplicaManager,
     transaction_coordinator::{
         TransactionCoordinator,
         markers::{MarkerSender, MarkerWriter},
@@ -173,15 +232,10 @@ impl Services {
 
 type Handler = fn(&Arc<Services>, &RequestContext, RequestHead) -> Result<HandlerResult, FrameError>;
 
-/// Declares the module of each API in the table of `protocol::api`, and the function that finds an API's handler. That
-/// is the module's `handle`, or [`forward::handle`] if the module implements [`forward::ForwardedRequest`].
-///
-/// `cargo fmt` does not see a module that a macro declares; `make fmt` does.
+/// Declares the function that finds the handler of each API in the table of `protocol::api`. That is the `handle` of the
+/// API's module, or [`forward::handle`] if the module implements [`forward::ForwardedRequest`].
 macro_rules! dispatch {
     ([$($module:ident: $request:ty,)*] [$($forwarded_module:ident: $forwarded:ty,)*]) => {
-        $(mod $module;)*
-        $(mod $forwarded_module;)*
-
         fn handler(key: i16) -> Option<Handler> {
             use protocol::{internal::*, messages::*};
             match key {

@@ -15,7 +15,7 @@ pub mod group_coordinator;
 pub mod inter_broker;
 pub mod metrics;
 pub mod partition;
-pub mod partitions;
+pub mod replica_manager;
 pub mod replication;
 pub mod report;
 pub mod throttle;
@@ -29,7 +29,7 @@ mod server;
 
 pub use config::{BrokerConfig, ListenerConfig, ServerConfig};
 pub use failure::BrokerFailure;
-pub use partitions::LogDirLoadError;
+pub use replica_manager::LogDirLoadError;
 
 use controller_link::ControllerLink;
 use handlers::{NodeLinks, Services};
@@ -40,8 +40,8 @@ use metadata::delta::MetadataChanges;
 use metadata::image::{Image, SOLE_LISTENER, supported_features, supported_metadata_versions};
 use metadata::record::{Endpoint, FeatureRange, SecurityProtocol};
 use metadata_cache::MetadataSource;
-use partitions::{LoadedReplicas, ReplicaManager, ReplicaManagerConfig};
 use protocol::ids::{BrokerEpoch, BrokerId, IncarnationId, MetadataOffset};
+use replica_manager::{LoadedReplicas, ReplicaManager, ReplicaManagerConfig};
 use replication::{
     assignments, fetcher::FetcherConfig, fetchers::FetcherManager, isr_updates::AlterPartitionManager, log_info,
 };

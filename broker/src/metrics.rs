@@ -2,7 +2,7 @@
 //!
 //! Values that can be computed when metrics are scraped are not counted here: see `report`.
 //!
-//! `cli/src/http.rs` serves both. Metrics are independent of the events in `event`, which have no subscribers in a
+//! `crates/cli/src/http.rs` serves both. Metrics are independent of the events in `event`, which have no subscribers in a
 //! server.
 
 use protocol::api::{API_TABLE, Api};

@@ -570,5 +570,4 @@ impl PendingElection {
 }
 
 #[cfg(test)]
-#[cfg(madsim)]
 mod tests;

@@ -6,7 +6,7 @@
 use crate::handlers::Services;
 use crate::metrics::{Counter, ReplicaTraffic};
 use crate::partition::{Partition, context::monotonic_now};
-use crate::partitions::ReplicaManager;
+use crate::replica_manager::ReplicaManager;
 use metadata::image::{Image, PartitionImage};
 use protocol::ids::BrokerId;
 use std::collections::BTreeMap;

@@ -16,7 +16,7 @@ mod shard;
 pub mod verification;
 
 use crate::coordinator::{CoordinatorRuntime, Shard, java_hash};
-use crate::partitions::ReplicaManager;
+use crate::replica_manager::ReplicaManager;
 use markers::MarkerSender;
 use metadata::{config::Properties, delta::MetadataChanges, image::Image};
 use protocol::{

@@ -1,7 +1,7 @@
 //! Load generator for the group coordinator of one node: offset commits, rebalances, and offset loading after a
 //! restart.
 //!
-//! Used by `bench/groups`.
+//! Used by `tests/bench/groups`.
 //!
 //! ```text
 //! load_groups commits HOST:PORT TOPIC GROUPS PARTITIONS COUNT RATE   sends COUNT single-partition commits, RATE per second;
@@ -10,10 +10,10 @@
 //! load_groups answers HOST:PORT TOPIC GROUPS PARTITIONS COUNT        polls until every group returns its last committed offsets
 //! ```
 
-use client::consumer::{
+use gregor_client::consumer::{
     ClassicProtocol, Consumer, ConsumerOptions, Generation, GroupProtocol, RebalanceListener, group::ListenerFuture,
 };
-use client::{Assignor, Cluster, ClusterOptions, Connection, ConnectionOptions, GroupOptions, PartitionName};
+use gregor_client::{Assignor, Cluster, ClusterOptions, Connection, ConnectionOptions, GroupOptions, PartitionName};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{
     FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest, StrBytes,

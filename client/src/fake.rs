@@ -259,7 +259,6 @@ where
     F: Future<Output = ()> + 'static,
 {
     task::block_on_real(test());
-    #[cfg(madsim)]
     for seed in 1..=5 {
         let outcome = runtime::simulation::run(seed, runtime::simulation::SimOptions::default(), test);
         if let Err(failure) = outcome.result {

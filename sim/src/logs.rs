@@ -14,7 +14,6 @@ use tracing::{
 
 /// The number of characters after which a line is truncated.
 const LINE_LENGTH_MAX: usize = 400;
-const OWN_CRATES: [&str; 7] = ["broker", "client", "controller", "metadata", "requests", "sim", "storage"];
 
 /// Adds this thread's log lines to a recording until the guard is dropped.
 pub fn capture(into: Recorder) -> tracing::subscriber::DefaultGuard {
@@ -25,8 +24,7 @@ struct LogCapture(Recorder);
 
 impl Subscriber for LogCapture {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        let head = metadata.target().split("::").next().unwrap_or_default();
-        let max_level = if OWN_CRATES.contains(&head) { Level::DEBUG } else { Level::WARN };
+        let max_level = if metadata.target().starts_with("gregor_") { Level::DEBUG } else { Level::WARN };
         *metadata.level() <= max_level
     }
 

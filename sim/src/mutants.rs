@@ -4,7 +4,6 @@
 //! The code declares each mutant with `runtime::mutated!`, and release builds contain none of them. `gregor sim
 //! selftest` verifies that the random search catches every mutant. `auto` has the generated mutants.
 
-#[cfg(madsim)]
 pub mod auto;
 mod historic;
 mod likely;
@@ -28,7 +27,6 @@ pub struct Mutant {
     pub seeds_max: u64,
 }
 
-#[cfg(madsim)]
 impl Mutant {
     /// Returns whether a run of this scenario can execute the mutated code.
     pub fn is_reachable_in(&self, scenario: &crate::scenario::Scenario) -> bool {
@@ -54,7 +52,6 @@ pub fn find(id_or_name: &str) -> Option<&'static Mutant> {
 /// Returns a message if there is no such mutant.
 pub fn resolve(id_or_name: &str) -> Result<String, String> {
     let id = find(id_or_name).map(|mutant| mutant.id);
-    #[cfg(madsim)]
     let id = id.or_else(|| auto::find(id_or_name).map(|mutant| mutant.id));
     id.map(str::to_owned).ok_or_else(|| format!("unknown mutant '{id_or_name}': see `gregor sim list`"))
 }

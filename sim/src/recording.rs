@@ -15,7 +15,6 @@ use crate::{
 use broker::event::ReplicaEvent;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, TopicId, TopicPartition};
-#[cfg(madsim)]
 use runtime::simulation::net;
 use runtime::{observe::NodeId, sync::Lock};
 use serde::{Deserialize, Serialize};
@@ -373,7 +372,6 @@ impl Recording {
     }
 
     /// Records a network event.
-    #[cfg(madsim)]
     pub fn network(&mut self, at: u64, event: &net::NetworkEvent) {
         let direction =
             messages::FlowId { connection: event.connection, from: self.id_of(event.from), to: self.id_of(event.to) };

@@ -42,7 +42,6 @@ pub struct RunSummary {
     pub reached: BTreeMap<String, u64>,
 }
 
-#[cfg(madsim)]
 impl RunSummary {
     /// Summarizes a job that this binary ran. `title` is the title of its scenario.
     pub fn of(job: &crate::token::SimJob, title: &str, outcome: &crate::run::RunOutcome) -> Self {

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-pub use crate::CODE_VERSION;
+pub use code_version::CODE_VERSION;
 
 /// The name and TOML text of each scenario that is built into this binary.
 pub const SCENARIOS: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/scenarios.rs"));
@@ -93,15 +93,6 @@ mod tests {
         }
         assert!(ReplayToken::parse("5bd1").is_err());
         assert!(ReplayToken::parse("swarm:xyz@1").is_err());
-    }
-
-    #[test]
-    fn code_version_covers_every_workspace_crate() {
-        let manifest: toml::Table = include_str!("../../Cargo.toml").parse().unwrap();
-        let members = manifest["workspace"]["members"].as_array().unwrap().iter().filter_map(toml::Value::as_str);
-        let covered: Vec<&str> = env!("GREGOR_CODE_CRATES").split(' ').collect();
-        assert_eq!(covered, members.collect::<Vec<_>>());
-        assert!(covered.contains(&"groups"));
     }
 
     #[test]

@@ -1,9 +1,7 @@
 //! Tests that every kind of fault has an effect: a run with the fault must differ from the same run without it in the
 //! events of brokers, controllers or clients, not only in the event that announces the fault.
 
-#![cfg(madsim)]
-
-use sim::{
+use gregor_sim::{
     faults::{self, FaultKind, hold},
     run::{RunOptions, RunOutcome, run},
     scenario::{Scenario, TimeSpan, TimelineStep},

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::partition::transactions::TransactionMarker;
-use crate::partitions::tests::{Fixture, leader_change, run};
+use crate::replica_manager::tests::{Fixture, leader_change, run};
 use metadata::{
     delta::Delta,
     record::{ConfigResource, Record},

@@ -6,7 +6,7 @@ use super::{
     view::text,
 };
 use crate::partition::Partition;
-use crate::partitions::{DirectoryDescription, moving::FutureReplica};
+use crate::replica_manager::{DirectoryDescription, moving::FutureReplica};
 use protocol::{
     error_code::ErrorCode,
     ids::PartitionIndex,

@@ -1,6 +1,6 @@
 //! State shared by all replicas of a broker: the broker id, the latest metadata, and channels to the higher layers.
 //!
-//! This module makes no decisions. Created by [`crate::partitions`] and read under a partition's lock.
+//! This module makes no decisions. Created by [`crate::replica_manager`] and read under a partition's lock.
 
 use super::isr::{BrokerLookup, IsrProposal};
 use crate::expiry::ExpiryClock;

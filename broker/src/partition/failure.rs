@@ -8,16 +8,16 @@
 //! Corruption affects only one log, and never causes valid records to be discarded. Kafka sends corrupt data and leaves
 //! the check to the receiver; gregor detects it and re-replicates the log:
 //!
-//! 1. A read fails verification (`storage/src/log/reading.rs`, `storage/src/gap_index.rs`). The replica continues to
+//! 1. A read fails verification (`crates/storage/src/log/reading.rs`, `crates/storage/src/gap_index.rs`). The replica continues to
 //!    serve the valid records, and writes the `damaged` marker file so that the next start validates the whole log.
 //! 2. The broker reports the replica to the controller as lost (`broker/src/replication/assignments.rs`).
 //! 3. If another replica has all committed records, the controller makes it the leader in a new leader epoch
 //!    (`controller/src/control/partitions/lost.rs`). Otherwise the corrupt log is the only copy, and stays in use.
-//! 4. The broker quarantines the log as `-stray` (`broker/src/partitions/removal.rs`), re-replicates it, and reports
+//! 4. The broker quarantines the log as `-stray` (`broker/src/replica_manager/removal.rs`), re-replicates it, and reports
 //!    its new directory.
 //!
-//! Corruption that log recovery finds at startup becomes a gap in the log (`storage/src/recovery/corruption.rs`,
-//! `storage/src/log/gaps.rs`). A follower fetches from the start of the gap. If the leader has the records, the
+//! Corruption that log recovery finds at startup becomes a gap in the log (`crates/storage/src/recovery/corruption.rs`,
+//! `crates/storage/src/log/gaps.rs`). A follower fetches from the start of the gap. If the leader has the records, the
 //! follower quarantines its log from there on, truncates it and re-replicates the rest. A replica that is elected with
 //! gaps accepts them, and readers skip them.
 //!

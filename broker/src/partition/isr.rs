@@ -16,7 +16,7 @@
 //! - `broker/src/partition/state/flushed.rs` holds it back until a forced flush completes.
 //! - `broker/src/partition/purgatory.rs` holds the requests that wait for it.
 //! - `broker/src/replication/isr_updates.rs` sends ISR changes to the controller.
-//! - `broker/src/partitions/checkpoints.rs` writes it to disk, as a hint for the next start.
+//! - `broker/src/replica_manager/checkpoints.rs` writes it to disk, as a hint for the next start.
 
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpoch};

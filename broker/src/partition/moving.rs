@@ -1,7 +1,7 @@
 //! Replica movement between log directories (KIP-113): reading the current log, and replacing it with the future
 //! replica.
 //!
-//! `partitions::moving` copies the data. During the final catch-up the log is frozen: appends and truncations fail, and
+//! `replica_manager::moving` copies the data. During the final catch-up the log is frozen: appends and truncations fail, and
 //! producers and the fetcher retry.
 
 use super::state::ReplicaRole;

@@ -4,7 +4,7 @@
 
 use super::fetcher::{Fetcher, FetcherConfig, FetcherPartitions};
 use crate::partition::context::ReplicaContext;
-use crate::partitions::FetcherCommand;
+use crate::replica_manager::FetcherCommand;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
 use runtime::mutated;
 use runtime::sync::{Shutdown, mpsc};

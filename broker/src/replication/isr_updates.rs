@@ -7,7 +7,7 @@
 use crate::controller_link::ControllerLink;
 use crate::partition::context::{QueuedIsrProposal, ReplicaContext};
 use crate::partition::isr::{BrokerLookup, IsrProposal, IsrResponse};
-use crate::partitions::ReplicaManager;
+use crate::replica_manager::ReplicaManager;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, TopicPartition};
 use protocol::messages::{

@@ -6,7 +6,7 @@
 
 use crate::controller_link::ControllerLink;
 use crate::partition::isr::BrokerLookup;
-use crate::partitions::ReplicaManager;
+use crate::replica_manager::ReplicaManager;
 use metadata::image::PartitionImage;
 use protocol::api;
 use protocol::error_code::ErrorCode;

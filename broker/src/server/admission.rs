@@ -167,7 +167,7 @@ impl Admission<'_> {
 
     fn reject(&self, reason: &'static str) -> HandshakeError {
         let listener = &*self.listener.name;
-        tracing::info!(target: "security", listener, peer = %self.peer, reason, "broker authentication failed");
+        tracing::info!(target: "gregor_security", listener, peer = %self.peer, reason, "broker authentication failed");
         HandshakeError::Refused(reason)
     }
 }

@@ -12,7 +12,7 @@
 //! - `broker/src/throttle.rs` limits the rate of replication.
 //!
 //! `broker/src/server/connection.rs` enforces the budget and the response limit by not reading from the socket. It
-//! enforces client quotas (`requests/src/quotas.rs`) in the same way. Brokers share a second budget.
+//! enforces client quotas (`crates/requests/src/quotas.rs`) in the same way. Brokers share a second budget.
 
 use runtime::sync::{OwnedSemaphorePermit, Semaphore};
 use std::sync::{

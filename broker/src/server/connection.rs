@@ -336,7 +336,7 @@ impl ServerConnection {
             None => return Ok(true),
         };
         let ConnectionInfo { peer, listener, principal, .. } = &*self.info;
-        tracing::info!(target: "security", %peer, listener = &**listener, principal = principal.to_string(), "closing connection: {refusal}");
+        tracing::info!(target: "gregor_security", %peer, listener = &**listener, principal = principal.to_string(), "closing connection: {refusal}");
         self.close(refusal);
         Ok(false)
     }

@@ -2,9 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
-#[cfg(not(madsim))]
-compile_error!("these tests run in the simulator: build without RUSTFLAGS in the environment");
-
 mod acls;
 mod admin;
 mod administration;

@@ -3,9 +3,9 @@
 
 use crate::groups;
 use crate::support::{CLUSTER, Cluster, batch, connect_to_leader, create_topic, eventually, produce, run};
-use broker::{Broker, BrokerConfig, ListenerConfig};
 use client::Connection;
 use controller::{Controller, ControllerConfig};
+use gregor_broker::{Broker, BrokerConfig, ListenerConfig};
 use metadata::{config::Properties, image::Image};
 use protocol::{
     error_code::ErrorCode,

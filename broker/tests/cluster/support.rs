@@ -1,9 +1,9 @@
 //! Test support: a simulated cluster of combined nodes, and helpers that send Kafka requests to it.
 
-use broker::{Broker, BrokerConfig, ListenerConfig};
 use bytes::{Bytes, BytesMut};
 use client::{BrokerIdentity, ClientError, Connection, ConnectionOptions};
 use controller::{Controller, ControllerConfig};
+use gregor_broker::{Broker, BrokerConfig, ListenerConfig};
 use metadata::{config::Properties, image::Image, record::Record};
 use protocol::{
     compression::Compression,

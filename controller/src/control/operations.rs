@@ -3,16 +3,27 @@
 //! An operation is the wire request itself, or a struct that adds what pure code cannot obtain, such as random ids.
 //! `server/handlers.rs` dispatches the requests of brokers, and `server/handlers/envelope.rs` those of clients.
 
+mod allocate_producer_ids;
+mod alter_client_quotas;
+mod alter_configs;
+mod alter_partition;
+mod alter_partition_reassignments;
+mod alter_user_scram_credentials;
+mod assign_replicas_to_dirs;
+mod broker_heartbeat;
+mod broker_registration;
+mod create_acls;
+mod create_partitions;
+mod create_topics;
+mod delete_acls;
+mod delete_topics;
+mod elect_leaders;
+mod incremental_alter_configs;
 mod internal;
-
-/// Declares the module of each operation in the table of `protocol::api`. `cargo fmt` does not see a module that a
-/// macro declares; `make fmt` does.
-macro_rules! modules {
-    ([$($module:ident: $request:ty,)*] $other_apis:tt) => { $(mod $module;)* };
-}
-
-protocol::with_apis!(controller, modules);
-protocol::with_apis!(envelope, modules);
+mod list_partition_reassignments;
+mod replica_log_info;
+mod unregister_broker;
+mod update_features;
 
 pub use internal::{BalanceLeaders, Bootstrap, FenceBroker};
 #[cfg(test)]

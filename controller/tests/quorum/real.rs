@@ -3,7 +3,7 @@
 use crate::support::{
     CLUSTER, FakeBroker, RequestOutcome, connect, default_deadline, fetch_metadata, leader_reported_by,
 };
-use controller::{Controller, ControllerConfig, ControllerError, RaftStartError};
+use gregor_controller::{Controller, ControllerConfig, ControllerError, RaftStartError};
 use metadata::{config::Properties, image::Image, record::Record};
 use protocol::{
     error_code::ErrorCode,

@@ -2,7 +2,7 @@
 //! records.
 
 use crate::support::{CLUSTER, FakeBroker, RequestOutcome, default_deadline};
-use controller::{Controller, ControllerConfig, QuorumOptions, event::ControllerEvent};
+use gregor_controller::{Controller, ControllerConfig, QuorumOptions, event::ControllerEvent};
 use metadata::config::Properties;
 use protocol::ids::{BrokerId, MetadataOffset};
 use runtime::{

@@ -3,7 +3,7 @@
 use crate::{
     group_coordinator::GroupCoordinator,
     partition::{appending::AckError, transactions::TransactionMarker},
-    partitions::ReplicaManager,
+    replica_manager::ReplicaManager,
 };
 use futures_util::{TryFutureExt, future::Either};
 use protocol::{

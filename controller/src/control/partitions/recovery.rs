@@ -6,7 +6,7 @@
 //! it is missing.
 //!
 //! Logs are ranked by their last leader epoch and their end offset, less the records that they are missing
-//! (`protocol/src/internal/log_extent.rs`). If only one log ends in a leader epoch that never had a leader, that epoch
+//! (`crates/protocol/src/internal/log_extent.rs`). If only one log ends in a leader epoch that never had a leader, that epoch
 //! is corrupt, and the log is ranked by its previous epoch.
 //!
 //! # Unclean leader election
@@ -24,7 +24,7 @@
 //! - `broker/src/replication/log_info.rs` reports where each log ends, and `controller/src/control/recoveries.rs` holds
 //!   the reports.
 //! - `controller/src/control/partitions/elections.rs` handles an operator's ElectLeaders request.
-//! - `broker/src/partition/quarantine.rs` and `broker/src/partitions/removal.rs` preserve the records that the elected
+//! - `broker/src/partition/quarantine.rs` and `broker/src/replica_manager/removal.rs` preserve the records that the elected
 //!   leader may be missing.
 
 use super::{ChangeBuilder, Election, is_electable, push_change};

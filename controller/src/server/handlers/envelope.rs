@@ -4,6 +4,8 @@
 //! `request_data` is the client's unmodified request, including its header. `response_data` is the response, including
 //! its header, in the client's API version and with the client's correlation id. Neither has a length prefix.
 
+mod describe_quorum;
+
 use super::ControllerApis;
 use crate::control::operations::{IntoOperation, Operation, OperationInputs};
 use bytes::Bytes;
@@ -64,12 +66,9 @@ struct ForwardedRequest<'a> {
     head: RequestHead,
 }
 
-/// Declares the dispatch of the forwarded APIs in the table of `protocol::api`, and the module of each one that is not
-/// an operation. `cargo fmt` does not see a module that a macro declares; `make fmt` does.
+/// Declares the dispatch of the forwarded APIs in the table of `protocol::api`.
 macro_rules! dispatch {
     ([$($operation:ident: $request:ty,)*] [$($module:ident: $quorum:ty,)*]) => {
-        $(mod $module;)*
-
         impl ForwardedRequest<'_> {
             async fn dispatch(&self) -> Result<Bytes, ErrorCode> {
                 use protocol::messages::*;

@@ -1,0 +1,585 @@
+//! The replica manager: holds every replica on this broker and applies metadata changes to them.
+//!
+//! It passes each change to the affected [`crate::partition`] and starts or stops fetching; it never decides leadership
+//! or commits. It stays inactive until the metadata contains the registration of this incarnation, because earlier
+//! metadata may be older than the logs. Driven by the metadata cache, which delivers every image in order.
+
+mod checkpoints;
+mod compaction;
+mod creation;
+mod loading;
+mod metadata_checkpoint;
+pub mod moving;
+mod removal;
+mod retention;
+
+pub use compaction::{CleanerStats, CleanerStatus};
+pub use loading::{LoadedReplicas, LogDirLoadError, ReplicaManagerConfig, ReplicationChannels};
+
+use crate::partition::context::ReplicaContext;
+use crate::partition::state::PartitionUpdate;
+use crate::partition::{
+    Partition, UpdateResult,
+    config::{ReplicaConfig, ThrottledRoles, log_config},
+};
+use metadata::config::effective::{ConfigLayers, broker_long};
+use metadata::config::{Properties, TopicConfig};
+use metadata::delta::MetadataChanges;
+use metadata::image::{Image, PartitionImage};
+use metadata::record::ConfigResource;
+use protocol::ids::{
+    BrokerId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset, PartitionIndex, TopicPartition,
+};
+use removal::observe_quarantine;
+use runtime::disk::{DirectoryLock, Disk};
+use runtime::sync::{AsyncMutex, Lock, Notify, Semaphore, mpsc};
+use runtime::{mutated, reachable, sometimes, task};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use storage::{Checkpoint, LogError};
+
+/// The limit on concurrent log creations, and on concurrent leader epoch syncs. Each one blocks a thread on the disk.
+const DISK_CONCURRENCY: usize = 64;
+
+/// The lock-order rank of the replica map. A partition's lock may be taken under it.
+const RANK: u8 = 5;
+/// The lock-order rank of the lock that serializes metadata updates. It is taken first.
+const ORDER_RANK: u8 = 2;
+
+/// A command for the replica fetchers.
+#[derive(Clone, Debug)]
+pub enum FetcherCommand {
+    /// Start to fetch a partition from its leader.
+    Follow {
+        /// The local follower replica.
+        partition: Arc<Partition>,
+        /// The leader to fetch from.
+        leader: BrokerId,
+        /// The leader epoch to fetch in.
+        leader_epoch: LeaderEpoch,
+    },
+    /// Stop fetching a partition.
+    Stop {
+        /// The partition to remove from its fetcher.
+        partition: TopicPartition,
+    },
+}
+
+/// The state of one log directory.
+struct LogDirectory {
+    disk: Disk,
+    id: DirectoryId,
+    failed: AtomicBool,
+    /// Whether a checkpoint file could not be written because the disk is full.
+    has_stale_checkpoint: AtomicBool,
+    /// The number of quarantined logs and partial logs, as of the last check.
+    strays: AtomicUsize,
+    /// Limits concurrent log creations.
+    creations: Semaphore,
+    /// Limits concurrent leader epoch syncs. Elections must not queue behind creations.
+    elections: Arc<Semaphore>,
+    /// The contents of the checkpoint files. The lock serializes writes to them.
+    checkpoints: AsyncMutex<Checkpoints>,
+    _lock: DirectoryLock,
+}
+
+/// The status of a log directory, for DescribeLogDirs and metrics.
+#[derive(Clone, Debug)]
+pub struct DirectoryDescription {
+    /// The disk, rooted at the log directory.
+    pub disk: Disk,
+    /// Whether the log directory has failed.
+    pub failed: bool,
+    /// The number of quarantined logs and partial logs (`…-stray`).
+    pub strays: usize,
+}
+
+#[derive(Default)]
+struct Checkpoints {
+    high_watermarks: Checkpoint,
+    recovery_points: Checkpoint,
+    log_starts: Checkpoint,
+    first_dirty_offsets: Checkpoint,
+    /// The logs that exist but could not be opened. Their checkpoint entries are retained.
+    unopened: BTreeMap<(String, PartitionIndex), OpenFailure>,
+    /// Whether one of those logs could not be marked as corrupt, in which case no clean shutdown file may be written.
+    is_any_unmarked: bool,
+    /// The offset in the metadata checkpoint, once this process has written one.
+    metadata_offset: MetadataOffset,
+}
+
+/// The reason why a log could not be opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OpenFailure {
+    Corrupt,
+    /// The log is corrupt, and the disk is too full to repair it.
+    NoSpaceToRepair,
+}
+
+impl From<&LogError> for OpenFailure {
+    fn from(error: &LogError) -> Self {
+        match error {
+            LogError::NoSpaceToRepair { .. } => Self::NoSpaceToRepair,
+            _ => Self::Corrupt,
+        }
+    }
+}
+
+/// A replica that the metadata assigns to this broker, or assigned to it before the restart.
+#[derive(Clone)]
+enum HostedPartition {
+    /// The log is open. The replica may have gone offline since.
+    Online(Arc<Partition>),
+    /// The log is being created by the attempt with this id. An earlier attempt may still be running.
+    Creating(u64),
+}
+
+#[derive(Default)]
+struct ReplicaMap {
+    hosted: BTreeMap<TopicPartition, HostedPartition>,
+    /// The names of the partition directories that are being created.
+    creating: BTreeSet<String>,
+    /// The number of creation attempts started, which is also the id of the latest.
+    creations: u64,
+    load: creation::DirectoryLoad,
+    /// The logs that were loaded at startup and are not yet matched to the metadata.
+    unclaimed: BTreeMap<TopicPartition, Arc<Partition>>,
+    /// The replicas whose log could not be opened or created, each with whether a repair only needs disk space.
+    without_log: BTreeMap<TopicPartition, bool>,
+    /// The replicas in `without_log` for which a creation retry is scheduled.
+    retried: BTreeSet<TopicPartition>,
+    /// Whether the metadata contains the registration of this incarnation.
+    is_active: bool,
+    stopped: bool,
+}
+
+/// The state of replica moves between log directories.
+#[derive(Default)]
+struct Moves {
+    in_progress: BTreeMap<TopicPartition, moving::ReplicaMove>,
+    /// The requested log directory of each replica that does not exist here yet.
+    preferred: BTreeMap<TopicPartition, usize>,
+    /// The moves that the last shutdown interrupted: topic, partition and target directory.
+    interrupted: Vec<(String, PartitionIndex, usize)>,
+}
+
+/// Manages all replicas and log directories of this broker.
+pub struct ReplicaManager {
+    context: Arc<ReplicaContext>,
+    properties: Arc<Properties>,
+    incarnation_id: IncarnationId,
+    directories: Vec<LogDirectory>,
+    /// The log directories that were unusable at startup.
+    unusable: Vec<Disk>,
+    replicas: Lock<ReplicaMap>,
+    /// Held while metadata is applied to a replica and its fetcher, so that an older update cannot follow a newer one.
+    apply_lock: Lock<()>,
+    /// Notified when a hosted partition loses its leader, or when a leaderless replica is added.
+    leader_lost: Notify,
+    /// Notified when a replica has become leader or has failed to.
+    election_ended: Arc<Notify>,
+    fetcher_commands: mpsc::UnboundedSender<FetcherCommand>,
+    moves: Lock<Moves>,
+    failures: Lock<Option<mpsc::UnboundedReceiver<usize>>>,
+    /// Notified when a log directory fails.
+    failed: Notify,
+    cleaner: Lock<CleanerStatus>,
+}
+
+impl ReplicaManager {
+    /// Returns the state shared by all replicas.
+    pub fn context(&self) -> &Arc<ReplicaContext> {
+        &self.context
+    }
+
+    /// Returns the log directories that have not failed, for the broker's registration and heartbeats.
+    pub fn online_directories(&self) -> Vec<DirectoryId> {
+        self.directories.iter().filter(|directory| !directory.has_failed()).map(|directory| directory.id).collect()
+    }
+
+    /// Returns the ids of the failed log directories.
+    pub fn failed_directories(&self) -> Vec<DirectoryId> {
+        self.directories.iter().filter(|directory| directory.has_failed()).map(|directory| directory.id).collect()
+    }
+
+    /// Describes all log directories in index order, followed by those that were unusable at startup.
+    pub fn describe_directories(&self) -> Vec<DirectoryDescription> {
+        let describe = |directory: &LogDirectory| DirectoryDescription {
+            disk: directory.disk.clone(),
+            failed: directory.has_failed(),
+            strays: directory.strays.load(Ordering::Relaxed),
+        };
+        let unusable =
+            self.unusable.iter().map(|disk| DirectoryDescription { disk: disk.clone(), failed: true, strays: 0 });
+        self.directories.iter().map(describe).chain(unusable).collect()
+    }
+
+    /// Waits until every log directory has failed, at which point the broker must stop (`LogManager`, KIP-112).
+    pub async fn all_directories_failed(&self) {
+        loop {
+            let failed = self.failed.notified();
+            if self.online_directories().is_empty() {
+                return;
+            }
+            failed.await;
+        }
+    }
+
+    /// Returns the local replica of a partition, if its log is open.
+    pub fn get(&self, tp: TopicPartition) -> Option<Arc<Partition>> {
+        match self.replicas.lock().hosted.get(&tp) {
+            Some(HostedPartition::Online(partition)) => Some(partition.clone()),
+            Some(HostedPartition::Creating(_)) | None => None,
+        }
+    }
+
+    /// Returns every replica whose log is open.
+    pub fn all(&self) -> Vec<Arc<Partition>> {
+        self.replicas.lock().online().collect()
+    }
+
+    /// Returns the assigned replicas that have no usable log, each with whether a restart with more disk space would
+    /// repair it.
+    pub fn without_log(&self) -> BTreeMap<TopicPartition, bool> {
+        self.replicas.lock().without_log.clone()
+    }
+
+    /// Returns the signal that fires when a partition loses its leader, a replica has no log, or an elected replica's
+    /// log has a later leader epoch.
+    pub fn leader_lost(&self) -> &Notify {
+        &self.leader_lost
+    }
+
+    /// Runs the periodic ISR shrink check on every leader replica.
+    pub fn tick(&self) {
+        self.all().iter().for_each(|partition| partition.tick());
+    }
+
+    /// Applies the next image and its changes without waiting. Log creations and leader epoch syncs continue in
+    /// background tasks, and newer metadata may supersede them.
+    pub fn apply(self: &Arc<Self>, image: &Image, changes: &MetadataChanges) {
+        let _guard = self.apply_lock.lock();
+        let image = Arc::new(image.clone());
+        self.context.image.set(image.clone());
+        let is_active = {
+            let replicas = self.replicas.lock();
+            if replicas.stopped {
+                return;
+            }
+            replicas.is_active
+        };
+        if !is_active {
+            let registered = image.broker(self.context.local).map(|broker| broker.incarnation_id);
+            if registered == Some(self.incarnation_id) {
+                self.activate(&image);
+            }
+            return;
+        }
+        for topic in changes.topics_removed.values() {
+            for (partition, _) in topic.partitions() {
+                self.remove(&image, TopicPartition { topic_id: topic.id, partition });
+            }
+        }
+        let reconfigured = ConfigChanges::new(&changes.configs, self.context.local);
+        if reconfigured.all_topics {
+            self.configure_throttles(&image);
+        }
+        if mutated!("S33", false, !changes.partitions.is_empty() && !reconfigured.is_empty()) {
+            self.reconfigure(&image, &reconfigured, &BTreeSet::new());
+        }
+        for tp in &changes.partitions {
+            self.reconcile(&image, *tp, &reconfigured);
+        }
+        if !reconfigured.is_empty() {
+            // Replicas whose partition also changed received both changes atomically above.
+            self.reconfigure(&image, &reconfigured, &changes.partitions);
+        }
+        if !changes.brokers.is_empty() {
+            self.all().iter().for_each(|partition| partition.on_brokers_changed());
+            self.reconcile_leaderless(&image);
+        }
+    }
+
+    /// Activates the replica manager once the metadata contains this incarnation's registration. Logs that the metadata
+    /// does not assign to this broker are quarantined and never used again (KAFKA-14616).
+    fn activate(self: &Arc<Self>, image: &Arc<Image>) {
+        self.replicas.lock().is_active = true;
+        self.check_min_insync_replicas(image);
+        self.configure_throttles(image);
+        for (tp, partition) in image.partitions() {
+            if partition.replicas.contains(&self.context.local) {
+                self.reconcile(image, tp, &ConfigChanges::default());
+            }
+        }
+        self.resume_moves(image);
+        let stray: Vec<_> = self.replicas.lock().unclaimed.values().cloned().collect();
+        sometimes!(!stray.is_empty(), "broker found a log that is not assigned to it");
+        for partition in stray {
+            tracing::warn!(partition = %partition.id(), topic = %partition.topic(), "quarantining stray log: replica is not assigned to this broker");
+            partition.stop();
+            if mutated!("Z12", true, false) {
+                self.quarantine(partition.directory(), &partition.directory_name());
+                observe_quarantine(partition.id());
+            }
+            // Another log may reuse the directory name only after this point.
+            self.replicas.lock().unclaimed.remove(&partition.id());
+        }
+    }
+
+    /// Warns if the node's static `min.insync.replicas` differs from the cluster-wide value, which overrides it.
+    fn check_min_insync_replicas(&self, image: &Image) {
+        let name = "min.insync.replicas";
+        let (own, all) = (self.properties.get(name), image.configs.get(&ConfigResource::Broker(None), name));
+        if let (Some(own), Some(all)) = (own, all)
+            && own.value != all
+        {
+            tracing::warn!(
+                "{name}={} in this node's configuration has no effect: the cluster has {all}; change it for all \
+                 nodes with `kafka-configs --alter --entity-type brokers --entity-default --add-config {name}=N`",
+                own.value
+            );
+        }
+    }
+
+    /// Reconciles the leaderless replicas whose log creation was deferred because another broker might have their
+    /// records.
+    fn reconcile_leaderless(self: &Arc<Self>, image: &Image) {
+        let local = self.context.local;
+        let is_unavailable = |state: &PartitionImage| {
+            state.leader.is_none() && state.replicas.contains(&local) && !image.is_online(state, local)
+        };
+        for (tp, _) in image.partitions().filter(|(_, state)| is_unavailable(state)) {
+            self.reconcile(image, tp, &ConfigChanges::default());
+        }
+    }
+
+    /// Reconciles one partition with the metadata: creates, updates or removes the local replica.
+    fn reconcile(self: &Arc<Self>, image: &Image, tp: TopicPartition, reconfigured: &ConfigChanges) {
+        let state = image.partition(tp).filter(|state| state.replicas.contains(&self.context.local));
+        let (Some(state), Some(topic)) = (state, image.topic(tp.topic_id)) else {
+            self.remove(image, tp);
+            return;
+        };
+        let lost = is_replaceable(state, self.context.local);
+        let (partition, corrupt, creation) = {
+            let mut replicas = self.replicas.lock();
+            let (partition, corrupt) = match replicas.hosted.get(&tp).cloned() {
+                Some(HostedPartition::Online(corrupt)) if lost && corrupt.is_corrupt() => {
+                    let creating = replicas.begin_creation();
+                    replicas.hosted.insert(tp, creating);
+                    (None, Some(corrupt))
+                }
+                Some(HostedPartition::Online(partition)) => {
+                    if lost {
+                        self.correct_assignment(image, &partition);
+                    }
+                    (Some(partition), None)
+                }
+                // The creation task applies the latest metadata when it finishes.
+                Some(HostedPartition::Creating(_)) => return,
+                None => {
+                    let (found, corrupt) = match replicas.unclaimed.remove(&tp) {
+                        corrupt if lost => (None, corrupt),
+                        found => (found, None),
+                    };
+                    let hosted = found.clone().map_or_else(|| replicas.begin_creation(), HostedPartition::Online);
+                    replicas.hosted.insert(tp, hosted);
+                    if let Some(found) = &found {
+                        found.set_config(self.replica_config(image, found));
+                        self.correct_assignment(image, found);
+                    }
+                    (found, corrupt)
+                }
+            };
+            (partition, corrupt, replicas.creations)
+        };
+        if let Some(corrupt) = corrupt {
+            self.quarantine_corrupt(&corrupt);
+        }
+        match partition {
+            Some(partition) => {
+                let config = reconfigured.affects(&partition).then(|| self.replica_config(image, &partition));
+                self.update(&partition, state, config);
+            }
+            None => {
+                let (partitions, topic) = (self.clone(), topic.name.clone());
+                task::spawn(async move {
+                    // The inner future is large and thousands may be queued, so it is allocated only when the job
+                    // starts.
+                    let job = async move { Box::pin(partitions.create(tp, topic, creation)).await };
+                    task::paced(Box::pin(job)).await;
+                });
+            }
+        }
+    }
+
+    /// Applies a partition's metadata and any changed configuration to its replica, then updates the fetchers.
+    fn update(self: &Arc<Self>, partition: &Arc<Partition>, state: &PartitionImage, config: Option<ReplicaConfig>) {
+        let updated = partition.update(&update_of(state), config);
+        self.change_role(partition, updated);
+    }
+
+    /// Acts on the result of an update: finishes an election, or starts or stops fetching.
+    fn change_role(&self, partition: &Arc<Partition>, updated: UpdateResult) {
+        match updated {
+            UpdateResult::Ignored | UpdateResult::StillLeader | UpdateResult::Follows { new_epoch: false, .. } => {}
+            UpdateResult::BehindLog | UpdateResult::Follows { new_epoch: true, leader: None, .. } => {
+                self.leader_lost.notify_one();
+                self.send_to_fetchers(FetcherCommand::Stop { partition: partition.id() });
+            }
+            UpdateResult::Elected(election) => {
+                self.send_to_fetchers(FetcherCommand::Stop { partition: partition.id() });
+                let elections = self.directories[partition.directory()].elections.clone();
+                let ended = self.election_ended.clone();
+                task::spawn(async move {
+                    let _permit = elections.acquire().await;
+                    election.finish().await;
+                    ended.notify_waiters();
+                });
+            }
+            UpdateResult::Follows { new_epoch: true, leader: Some(leader), leader_epoch } => {
+                self.send_to_fetchers(FetcherCommand::Follow { partition: partition.clone(), leader, leader_epoch });
+            }
+        }
+    }
+
+    fn send_to_fetchers(&self, command: FetcherCommand) {
+        // The send fails only if the receiver has already stopped.
+        let _ = self.fetcher_commands.send(command);
+    }
+
+    /// Applies changed configurations to the affected replicas, skipping those in `except`.
+    fn reconfigure(&self, image: &Image, reconfigured: &ConfigChanges, except: &BTreeSet<TopicPartition>) {
+        let is_affected =
+            |partition: &Arc<Partition>| reconfigured.affects(partition) && !except.contains(&partition.id());
+        for partition in self.all().into_iter().filter(is_affected) {
+            reachable!("replica configuration changed");
+            partition.set_config(self.replica_config(image, &partition));
+        }
+    }
+
+    fn configure_throttles(&self, image: &Image) {
+        let layers = ConfigLayers::for_broker(image, &self.properties, Some(self.context.local));
+        let rate = |name| broker_long(&layers, name).unsigned_abs();
+        self.context.throttles.leaders.set_rate(rate("leader.replication.throttled.rate"));
+        self.context.throttles.followers.set_rate(rate("follower.replication.throttled.rate"));
+        self.context.throttles.moves.set_rate(rate("replica.alter.log.dirs.io.max.bytes.per.second"));
+    }
+
+    fn replica_config(&self, image: &Image, partition: &Partition) -> ReplicaConfig {
+        let config = TopicConfig::resolve(image, &self.properties, partition.topic());
+        let (index, local) = (partition.id().partition, self.context.local);
+        let throttled = ThrottledRoles {
+            leader: config.leader_throttled_replicas.contains(index, local),
+            follower: config.follower_throttled_replicas.contains(index, local),
+        };
+        ReplicaConfig { log: log_config(&config), min_insync_replicas: config.min_insync_replicas, throttled }
+    }
+
+    /// Marks a log directory as failed and takes all of its logs offline (KIP-112).
+    fn fail_directory(&self, failed: usize) {
+        let directory = &self.directories[failed];
+        if directory.failed.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        tracing::error!(directory = %directory.disk.root(), "log directory failed");
+        reachable!("a log directory failed");
+        for partition in self.all().iter().filter(|partition| partition.directory() == failed) {
+            partition.go_offline();
+        }
+        self.failed.notify_waiters();
+    }
+}
+
+/// The set of topics whose configuration changed.
+#[derive(Default)]
+struct ConfigChanges {
+    all_topics: bool,
+    topics: BTreeSet<String>,
+}
+
+impl ConfigChanges {
+    fn new(changed: &BTreeSet<ConfigResource>, local: BrokerId) -> Self {
+        let mut reconfigured = Self::default();
+        for resource in changed {
+            match resource {
+                ConfigResource::Broker(broker_id) => {
+                    reconfigured.all_topics |= broker_id.is_none_or(|broker_id| broker_id == local);
+                }
+                ConfigResource::Topic(topic) => drop(reconfigured.topics.insert(topic.clone())),
+                ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => {}
+            }
+        }
+        reconfigured
+    }
+
+    fn is_empty(&self) -> bool {
+        !self.all_topics && self.topics.is_empty()
+    }
+
+    fn affects(&self, partition: &Partition) -> bool {
+        self.all_topics || self.topics.contains(&**partition.topic())
+    }
+}
+
+impl ReplicaMap {
+    fn begin_creation(&mut self) -> HostedPartition {
+        self.creations += 1;
+        HostedPartition::Creating(self.creations)
+    }
+
+    fn is_creating(&self, tp: TopicPartition, creation: u64) -> bool {
+        matches!(self.hosted.get(&tp), Some(HostedPartition::Creating(current)) if *current == creation)
+    }
+
+    /// Abandons a creation attempt, unless a later one has started.
+    fn abandon_creation(&mut self, tp: TopicPartition, creation: u64, is_unrepaired: bool) {
+        if self.is_creating(tp, creation) {
+            self.hosted.remove(&tp);
+            self.without_log.insert(tp, is_unrepaired);
+        }
+    }
+
+    fn online(&self) -> impl Iterator<Item = Arc<Partition>> {
+        self.hosted.values().filter_map(|hosted| match hosted {
+            HostedPartition::Online(partition) => Some(partition.clone()),
+            HostedPartition::Creating(_) => None,
+        })
+    }
+
+    /// Returns every replica whose log is open, including those not yet matched to the metadata.
+    fn with_open_log(&self) -> impl Iterator<Item = Arc<Partition>> {
+        self.online().chain(self.unclaimed.values().cloned())
+    }
+}
+
+impl LogDirectory {
+    fn has_failed(&self) -> bool {
+        self.failed.load(Ordering::Acquire)
+    }
+}
+
+fn update_of(state: &PartitionImage) -> PartitionUpdate<'_> {
+    PartitionUpdate {
+        leader: state.leader,
+        leader_epoch: state.leader_epoch,
+        partition_epoch: state.partition_epoch,
+        replicas: &state.replicas,
+        isr: &state.isr,
+    }
+}
+
+/// Returns whether the broker's replica is out of the ISR, and another broker, which has all committed records, is the
+/// leader.
+fn is_out_of_sync(state: &PartitionImage, local: BrokerId) -> bool {
+    state.leader.is_some_and(|leader| leader != local) && !state.isr.contains(&local)
+}
+
+/// Returns whether the replica is out of sync, and the metadata assigns it to the lost directory (KIP-858).
+fn is_replaceable(state: &PartitionImage, local: BrokerId) -> bool {
+    state.directory_of(local) == DirectoryId::LOST && is_out_of_sync(state, local)
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,506 @@
+//! Log loading and recovery at broker startup, before any request is served.
+//!
+//! The broker first removes the clean shutdown file from every log directory, and only then opens logs. Otherwise a
+//! crash during loading would look like a clean shutdown at the next start (KAFKA-10471).
+//!
+//! After a clean shutdown, the broker lists the logs that failed to open or are missing records when it registers
+//! (`CleanShutdownProof`). The controller removes those replicas from the ISR and the ELR. `crates/storage/src/recovery.rs`
+//! recovers each log.
+
+use super::{
+    Checkpoints, CleanerStatus, FetcherCommand, LogDirectory, Moves, OpenFailure, ReplicaManager, ReplicaMap,
+    compaction, log_config,
+};
+use crate::partition::Partition;
+use crate::partition::context::DirAssignment;
+use crate::partition::context::{
+    CurrentImage, QUARANTINE_COPIES_MAX, QueuedIsrProposal, ReplicaContext, SharedExpiryClock, wall_now,
+};
+use crate::throttle::Throttles;
+use futures_util::stream::{self, StreamExt};
+use metadata::config::{Properties, TopicConfig};
+use metadata::image::Image;
+use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, Offset, PartitionIndex, TopicPartition};
+use runtime::disk::Disk;
+use runtime::sync::{AsyncMutex, Lock, Notify, Semaphore, mpsc};
+use runtime::{mutated, reachable, sometimes, task, time};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+use storage::directory::{CleanShutdown, MetaProperties, SubdirectoryKind};
+use storage::{Checkpoint, Log, LogConfig, LogError, RecoveryMode, checkpoint, directory};
+
+/// Lock rank of the slot that holds the receiver of log directory failures.
+const FAILURES_RANK: u8 = 6;
+/// Lock rank of the move state. It is acquired with no other lock held; a partition lock may be acquired under it.
+const MOVES_RANK: u8 = 7;
+
+/// The name of the metadata log, which belongs to the controller of a combined node and may be in a log directory
+/// (`Topic.CLUSTER_METADATA_TOPIC_NAME`).
+const METADATA_LOG: &str = "__cluster_metadata";
+
+/// How long mutant Z20 delays the removal of the clean shutdown file.
+const LAST_LOG_LOADS: Duration = Duration::from_secs(10);
+
+/// The broker identity and configuration that [`ReplicaManager::load`] takes.
+#[derive(Clone, Debug)]
+pub struct ReplicaManagerConfig {
+    /// The `node.id` of this broker.
+    pub node_id: BrokerId,
+    /// The cluster id, which each `meta.properties` must match.
+    pub cluster_id: String,
+    /// The incarnation id of this broker process.
+    pub incarnation_id: IncarnationId,
+    /// The static broker configuration.
+    pub properties: Arc<Properties>,
+}
+
+/// The receiving ends of the channels from the replicas to the tasks in `replication`.
+pub struct ReplicationChannels {
+    /// ISR proposals, for AlterPartition requests.
+    pub proposals: mpsc::UnboundedReceiver<QueuedIsrProposal>,
+    /// Commands that start and stop the fetching of a partition.
+    pub fetching: mpsc::UnboundedReceiver<FetcherCommand>,
+    /// Log directory assignments, for AssignReplicasToDirs requests.
+    pub assignments: mpsc::UnboundedReceiver<DirAssignment>,
+}
+
+/// The result of loading all log directories.
+pub struct LoadedReplicas {
+    /// The replica manager. It serves no replica until the metadata contains this incarnation's registration.
+    pub partitions: Arc<ReplicaManager>,
+    /// The broker epoch of the last shutdown, if it was clean in every log directory. It proves to the controller that
+    /// no records were lost (KIP-966).
+    pub previous_broker_epoch: Option<BrokerEpoch>,
+    /// The logs that failed to open, or that lost records despite the clean shutdown.
+    pub corrupt_logs: Vec<(String, PartitionIndex)>,
+    /// The channels that the tasks in `replication` consume.
+    pub channels: ReplicationChannels,
+}
+
+/// An error that prevents the broker from using its log directories.
+#[derive(Debug, thiserror::Error)]
+pub enum LogDirLoadError {
+    /// No log directory is configured.
+    #[error("a broker needs at least one log directory")]
+    NoDirectory,
+    /// A log directory belongs to another node or cluster.
+    #[error("{directory} belongs to node {node_id} of cluster {cluster_id}")]
+    Foreign {
+        /// The path of the log directory.
+        directory: String,
+        /// The node id in its `meta.properties`.
+        node_id: BrokerId,
+        /// The cluster id in its `meta.properties`.
+        cluster_id: String,
+    },
+    /// A log directory cannot be locked, read or written.
+    #[error("cannot use log directory {directory}")]
+    Log {
+        /// The path of the log directory.
+        directory: String,
+        /// The underlying storage error.
+        #[source]
+        cause: LogError,
+    },
+}
+
+/// An open log directory and the state of its last shutdown.
+struct OpenedDirectory {
+    directory: LogDirectory,
+    clean: bool,
+    broker_epoch: Option<BrokerEpoch>,
+}
+
+impl ReplicaManager {
+    /// Opens every log in the log directories, and recovers the logs that were not shut down cleanly.
+    ///
+    /// A directory with a disk failure goes offline with all its replicas, provided that another directory works.
+    ///
+    /// A log that fails to open is skipped: the partition is re-replicated from its leader, or has no replica on this
+    /// broker.
+    ///
+    /// # Errors
+    /// See [`LogDirLoadError`].
+    pub async fn load(config: ReplicaManagerConfig, disks: Vec<Disk>) -> Result<LoadedReplicas, LogDirLoadError> {
+        if disks.is_empty() {
+            return Err(LogDirLoadError::NoDirectory);
+        }
+        let (opened, offline) = open_directories(&config, disks).await?;
+        let (proposals, proposals_rx) = mpsc::unbounded_channel();
+        let (fetcher_commands, fetching_rx) = mpsc::unbounded_channel();
+        let (assignments, assignments_rx) = mpsc::unbounded_channel();
+        let (failures, failures_rx) = mpsc::unbounded_channel();
+        let context = Arc::new(ReplicaContext {
+            local: config.node_id,
+            lag_max: Duration::from_millis(config.properties.unsigned("replica.lag.time.max.ms")),
+            transaction_timeout_max_ms: config.properties.unsigned("transaction.max.timeout.ms"),
+            image: CurrentImage::default(),
+            proposals,
+            failures,
+            assignments,
+            throttles: Throttles::new(&config.properties),
+            expiry: SharedExpiryClock::default(),
+            quarantine_permits: opened.iter().map(|_| Semaphore::new(QUARANTINE_COPIES_MAX)).collect(),
+        });
+        let (mut logs, mut interrupted, mut corrupt_logs) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut proof = opened[0].broker_epoch.filter(|_| offline.is_empty());
+        for (number, opened) in opened.iter().enumerate() {
+            let is_loaded = match load_logs(&config, &context, number, opened, &mut logs, &mut interrupted).await {
+                Ok(corrupt) => {
+                    corrupt_logs.extend(corrupt);
+                    true
+                }
+                Err(cause) => {
+                    fail_during_load(number, opened, cause, &mut logs);
+                    false
+                }
+            };
+            proof = proof.filter(|epoch| opened.clean && is_loaded && opened.broker_epoch == Some(*epoch));
+        }
+        let unclaimed = deduplicate_logs(logs, &opened).await?;
+        sometimes!(proof.is_some(), "a broker starts with proof of a clean shutdown");
+        let partitions = Self {
+            context,
+            properties: config.properties,
+            incarnation_id: config.incarnation_id,
+            directories: opened.into_iter().map(|opened| opened.directory).collect(),
+            unusable: offline,
+            replicas: Lock::new(super::RANK, ReplicaMap { unclaimed, ..ReplicaMap::default() }),
+            apply_lock: Lock::new(super::ORDER_RANK, ()),
+            leader_lost: Notify::new(),
+            election_ended: Arc::default(),
+            fetcher_commands,
+            moves: Lock::new(MOVES_RANK, Moves { interrupted, ..Moves::default() }),
+            failures: Lock::new(FAILURES_RANK, Some(failures_rx)),
+            failed: Notify::new(),
+            cleaner: Lock::new(compaction::RANK, CleanerStatus::default()),
+        };
+        let channels =
+            ReplicationChannels { proposals: proposals_rx, fetching: fetching_rx, assignments: assignments_rx };
+        Ok(LoadedReplicas {
+            partitions: Arc::new(partitions),
+            previous_broker_epoch: proof,
+            corrupt_logs: corrupt_logs.into_iter().collect(),
+            channels,
+        })
+    }
+}
+
+/// Locks and opens every log directory. Returns the open directories and the disks that failed. A disk failure is
+/// tolerated as long as another directory works (KIP-112).
+async fn open_directories(
+    config: &ReplicaManagerConfig,
+    disks: Vec<Disk>,
+) -> Result<(Vec<OpenedDirectory>, Vec<Disk>), LogDirLoadError> {
+    let (mut opened, mut offline, mut first) = (Vec::with_capacity(disks.len()), Vec::new(), None);
+    for disk in disks {
+        let root = disk.root();
+        match open_directory(config, disk.clone()).await {
+            Ok(directory) => opened.push(directory),
+            Err(DirectoryError::Log(cause)) if cause.is_disk_failure() => {
+                tracing::error!(directory = %root, error = %cause, "log directory is offline: failed to open it");
+                offline.push(disk);
+                first.get_or_insert(LogDirLoadError::Log { directory: root, cause });
+            }
+            Err(cause) => return Err(cause.in_directory(root)),
+        }
+    }
+    match first {
+        Some(error) if opened.is_empty() => Err(error),
+        _ => {
+            sometimes!(!offline.is_empty(), "a broker starts without one of its log directories");
+            Ok((opened, offline))
+        }
+    }
+}
+
+/// Marks a directory offline after a disk failure during log loading, and drops the logs loaded from it.
+fn fail_during_load(number: usize, opened: &OpenedDirectory, cause: LogError, found: &mut Vec<Arc<Partition>>) {
+    tracing::error!(directory = %opened.directory.disk.root(), error = %cause, "log directory failed during log loading");
+    opened.directory.failed.store(true, Ordering::Release);
+    found.retain(|partition| partition.directory() != number);
+}
+
+/// An error in opening a single log directory.
+enum DirectoryError {
+    Foreign(MetaProperties),
+    Log(LogError),
+}
+
+impl From<LogError> for DirectoryError {
+    fn from(error: LogError) -> Self {
+        Self::Log(error)
+    }
+}
+
+impl DirectoryError {
+    fn in_directory(self, directory: String) -> LogDirLoadError {
+        match self {
+            Self::Foreign(MetaProperties { cluster_id, node_id, .. }) => {
+                LogDirLoadError::Foreign { directory, node_id, cluster_id }
+            }
+            Self::Log(cause) => LogDirLoadError::Log { directory, cause },
+        }
+    }
+}
+
+/// Locks a directory, formats it if it is new, removes its clean shutdown file and reads its checkpoints.
+async fn open_directory(config: &ReplicaManagerConfig, disk: Disk) -> Result<OpenedDirectory, DirectoryError> {
+    let lock = directory::lock(&disk)?;
+    let meta = match MetaProperties::read(&disk)? {
+        Some(meta) if meta.cluster_id != config.cluster_id || meta.node_id != config.node_id => {
+            return Err(DirectoryError::Foreign(meta));
+        }
+        Some(meta) => meta,
+        None => MetaProperties { cluster_id: config.cluster_id.clone(), node_id: config.node_id, directory_id: None },
+    };
+    let id = match meta.directory_id {
+        Some(id) => id,
+        None => {
+            let id = DirectoryId(runtime::rand::uuid());
+            MetaProperties { directory_id: Some(id), ..meta }.write(&disk).await?;
+            id
+        }
+    };
+    let shutdown = take_shutdown_file(&disk).await?;
+    let read = |name| match Checkpoint::read(&disk, name) {
+        Err(error) if !error.is_disk_failure() => {
+            tracing::warn!(%error, "ignoring malformed checkpoint file");
+            Ok(Checkpoint::default())
+        }
+        read => read,
+    };
+    let checkpoints = Checkpoints {
+        high_watermarks: read(checkpoint::HIGH_WATERMARK)?,
+        recovery_points: read(checkpoint::RECOVERY_POINT)?,
+        log_starts: read(checkpoint::LOG_START)?,
+        first_dirty_offsets: read(checkpoint::CLEANER)?,
+        ..Checkpoints::default()
+    };
+    let directory = LogDirectory {
+        disk,
+        id,
+        failed: AtomicBool::new(false),
+        has_stale_checkpoint: AtomicBool::new(false),
+        strays: AtomicUsize::new(0),
+        checkpoints: AsyncMutex::new(checkpoints),
+        creations: Semaphore::new(super::DISK_CONCURRENCY),
+        elections: Arc::new(Semaphore::new(super::DISK_CONCURRENCY)),
+        _lock: lock,
+    };
+    Ok(OpenedDirectory {
+        directory,
+        clean: shutdown.is_some(),
+        broker_epoch: shutdown.and_then(|shutdown| shutdown.broker_epoch),
+    })
+}
+
+/// Reads and removes the clean shutdown file.
+///
+/// Mutant Z20 restores the behavior before KAFKA-10471: the file was removed after the last log had loaded, when the
+/// first logs already took writes. This broker loads all logs before it serves any, so the mutant delays the removal
+/// instead.
+async fn take_shutdown_file(disk: &Disk) -> Result<Option<CleanShutdown>, LogError> {
+    if mutated!("Z20", true, false) {
+        return directory::take_clean_shutdown(disk).await;
+    }
+    let shutdown = directory::read_clean_shutdown(disk)?;
+    if shutdown.is_some() {
+        let disk = disk.clone();
+        task::spawn(async move {
+            time::sleep(LAST_LOG_LOADS).await;
+            if let Err(error) = directory::remove_clean_shutdown(&disk).await {
+                tracing::warn!(%error, "failed to remove the clean shutdown file");
+            }
+        });
+    }
+    Ok(shutdown)
+}
+
+/// Opens every log of a directory, each in its own task so that recovery uses several processors. Returns the logs that
+/// failed to open or have lost records since a clean shutdown. An error applies to the whole directory. A disk failure
+/// is such an error: the log may be intact, and must not be re-replicated.
+async fn load_logs(
+    config: &ReplicaManagerConfig,
+    context: &Arc<ReplicaContext>,
+    number: usize,
+    opened: &OpenedDirectory,
+    found: &mut Vec<Arc<Partition>>,
+    interrupted: &mut Vec<(String, PartitionIndex, usize)>,
+) -> Result<Vec<(String, PartitionIndex)>, LogError> {
+    let disk = &opened.directory.disk;
+    let mut checkpoints = opened.directory.checkpoints.lock().await;
+    let mut loading = Vec::new();
+    for (name, kind) in directory::list(disk)? {
+        match kind {
+            SubdirectoryKind::Log { topic, .. } if topic == METADATA_LOG || directory::is_without_log(disk, &name) => {}
+            SubdirectoryKind::Log { topic, partition } => {
+                let recovery_point = checkpoints.recovery_points.get(&topic, partition);
+                let is_clean = opened.clean && !directory::is_unrecovered(disk, &name);
+                let recovery = match is_clean {
+                    true => RecoveryMode::Clean,
+                    false => RecoveryMode::Unclean { recovery_point: recovery_point.unwrap_or(Offset::ZERO) },
+                };
+                let start = checkpoints.log_starts.get(&topic, partition);
+                let high_watermark = checkpoints.high_watermarks.get(&topic, partition);
+                let cleaned = checkpoints.first_dirty_offsets.get(&topic, partition);
+                let (config, context, disk) = (config.clone(), context.clone(), disk.clone());
+                loading.push(async move {
+                    let path = name.clone();
+                    let location = LogLocation { name, topic, partition, number };
+                    let opened = task::spawn(async move {
+                        let log = open_log(&config.properties, &disk, &location, recovery, (start, cleaned)).await;
+                        log.map(|log| location.to_partition(log, high_watermark, context))
+                            .map_err(|error| (location.name, is_clean, error))
+                    });
+                    opened.await.unwrap_or_else(|error| {
+                        let reason = error.to_string();
+                        Err((path.clone(), is_clean, LogError::Malformed { path, reason }))
+                    })
+                });
+            }
+            SubdirectoryKind::Deleted => directory::remove(disk, &name)?,
+            SubdirectoryKind::Future { topic, partition } => {
+                directory::remove(disk, &name)?;
+                interrupted.push((topic, partition, number));
+            }
+            SubdirectoryKind::Stray => {
+                let is_kept = !directory::remove_unfinished(disk, &name)?;
+                opened.directory.strays.fetch_add(usize::from(is_kept), Ordering::Relaxed);
+            }
+            SubdirectoryKind::Other => {}
+        }
+    }
+    let concurrency = usize::try_from(config.properties.int("num.recovery.threads.per.data.dir")).unwrap_or(1).max(1);
+    let mut loaded = stream::iter(loading).buffered(concurrency);
+    let mut corrupt_logs = Vec::new();
+    while let Some(opened) = loaded.next().await {
+        match opened {
+            Ok(partition) => found.push(partition),
+            Err((.., error)) if error.is_disk_failure() => return Err(error),
+            Err((name, clean, cause)) => {
+                corrupt_logs.extend(mark_unopened(disk, &mut checkpoints, (&name, clean), &cause).await)
+            }
+        }
+    }
+    if opened.clean {
+        let local_logs = found.iter().filter(|partition| partition.directory() == number);
+        corrupt_logs.extend(incomplete_logs(local_logs, &checkpoints.recovery_points));
+    }
+    Ok(corrupt_logs)
+}
+
+/// Marks a log that failed to open as corrupt, and as unrecovered unless `is_clean`. Returns its topic and partition.
+async fn mark_unopened(
+    disk: &Disk,
+    checkpoints: &mut Checkpoints,
+    (name, is_clean): (&str, bool),
+    error: &LogError,
+) -> Option<(String, PartitionIndex)> {
+    tracing::error!(directory = name, %error, "failed to open log");
+    // The next start may follow a clean shutdown, and must still recover this log.
+    let unrecovered = if is_clean { Ok(()) } else { directory::mark_unrecovered(disk, name) };
+    let marked = match unrecovered.and_then(|()| directory::mark_corrupt(disk, name)) {
+        Ok(()) => disk.sync_directory(name).await,
+        Err(error) => Err(std::io::Error::other(error)),
+    };
+    if let Err(error) = marked {
+        tracing::warn!(directory = name, %error, "failed to mark log as corrupt: the next start will recover all logs in this log directory");
+        checkpoints.is_any_unmarked = true;
+    }
+    let tp = directory::parse_name(name).map(|(topic, partition)| (topic.to_owned(), partition))?;
+    checkpoints.unopened.insert(tp.clone(), OpenFailure::from(error));
+    Some(tp)
+}
+
+/// Returns the logs that have lost records since a clean shutdown, at which each recovery point equaled the log end
+/// offset.
+fn incomplete_logs<'a>(
+    logs: impl Iterator<Item = &'a Arc<Partition>>,
+    recovery_points: &Checkpoint,
+) -> Vec<(String, PartitionIndex)> {
+    let (mut incomplete_logs, mut ends) = (Vec::new(), BTreeMap::new());
+    for log in logs {
+        ends.insert((&**log.topic(), log.id().partition), log.extent().end);
+        if log.is_missing_records() {
+            incomplete_logs.push((log.topic().to_string(), log.id().partition));
+        }
+    }
+    for (topic, partition, recovery_point) in recovery_points.iter().filter(|(_, _, offset)| *offset > Offset::ZERO) {
+        let log_end_offset = ends.get(&(topic, partition)).copied().unwrap_or(Offset::ZERO);
+        if log_end_offset < recovery_point {
+            tracing::error!(
+                topic,
+                %partition,
+                %recovery_point,
+                %log_end_offset,
+                "log has lost records since the clean shutdown"
+            );
+            incomplete_logs.push((topic.to_owned(), partition));
+        }
+    }
+    incomplete_logs
+}
+
+/// Indexes the logs by partition. A crash during a move between directories, or a directory that was temporarily
+/// offline, can leave two logs of one partition: this keeps the more complete log and quarantines the other.
+async fn deduplicate_logs(
+    logs: Vec<Arc<Partition>>,
+    opened: &[OpenedDirectory],
+) -> Result<BTreeMap<TopicPartition, Arc<Partition>>, LogDirLoadError> {
+    let mut found: BTreeMap<TopicPartition, Arc<Partition>> = BTreeMap::new();
+    for log in logs {
+        let Some(other) = found.insert(log.id(), log.clone()) else { continue };
+        reachable!("a log was found in two directories");
+        let (kept, lost) =
+            if log.extent().is_more_complete_than(&other.extent()) { (log, other) } else { (other, log) };
+        found.insert(kept.id(), kept);
+        let directory = &opened[lost.directory()].directory;
+        let root = directory.disk.root();
+        tracing::warn!(partition = %lost.id(), topic = %lost.topic(), directory = %root, "quarantining duplicate log as stray");
+        let renamed = directory::quarantine(&directory.disk, &lost.directory_name()).await;
+        renamed.map_err(|cause| LogDirLoadError::Log { directory: root, cause })?;
+    }
+    Ok(found)
+}
+
+/// The location of a log: its directory name, its partition and the index of its log directory.
+struct LogLocation {
+    name: String,
+    topic: String,
+    partition: PartitionIndex,
+    number: usize,
+}
+
+impl LogLocation {
+    fn to_partition(&self, log: Log, high_watermark: Option<Offset>, context: Arc<ReplicaContext>) -> Arc<Partition> {
+        let tp = log.topic_partition();
+        Partition::new(tp, self.topic.as_str().into(), self.number, log, high_watermark, context)
+    }
+}
+
+async fn open_log(
+    properties: &Properties,
+    disk: &Disk,
+    location: &LogLocation,
+    recovery: RecoveryMode,
+    (start, cleaned): (Option<Offset>, Option<Offset>),
+) -> Result<Log, LogError> {
+    // The broker defaults apply until the metadata provides the topic configuration.
+    let defaults = log_config(&TopicConfig::resolve(&Image::default(), properties, &location.topic));
+    let start_state = (recovery, start.unwrap_or(Offset::ZERO));
+    // A compacted log has offset gaps, whether this broker or Kafka compacted it.
+    let opened = LogConfig { compacts: defaults.compacts || cleaned.is_some(), ..defaults.clone() };
+    let mut log = Log::open_from(disk, &location.name, opened, start_state, wall_now()).await?;
+    log.set_config(defaults);
+    if let Some(cleaned) = cleaned {
+        log.set_first_dirty_offset(cleaned);
+    }
+    if log.partition() != location.partition {
+        let reason = format!("the directory contains partition {}", log.partition());
+        return Err(LogError::Malformed { path: location.name.clone(), reason });
+    }
+    Ok(log)
+}

@@ -1,0 +1,91 @@
+//! Log retention: deletes old segments every `log.retention.check.interval.ms`, and immediately when a disk is nearly
+//! full.
+//!
+//! Each [`crate::partition`] has its log decide which segments have expired. The new log start offset is durable before
+//! any file is deleted.
+//!
+//! - `crates/storage/src/retention.rs` selects the segments by `retention.ms` and `retention.bytes`.
+//! - `broker/src/expiry.rs` supplies the time, and ignores a wall clock that has just jumped forward.
+//! - `broker/src/partition/deletion.rs` advances the log start offset, also for DeleteRecords.
+//! - `broker/src/replica_manager/checkpoints.rs` runs the periodic check and checkpoints that offset.
+//! - `crates/storage/src/log/deletion.rs` deletes the segments.
+//!
+//! For the retention of committed offsets, see `crates/groups/src/offsets.rs`.
+
+use super::ReplicaManager;
+use crate::partition::Partition;
+use protocol::ids::WallMillis;
+use runtime::disk::DiskWork;
+use runtime::{task, time};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use storage::{DeletedFiles, directory};
+
+impl ReplicaManager {
+    /// Deletes the segments of a log directory that exceed retention or are otherwise below the log start offset. Does
+    /// so only if `is_due` is set or the disk is nearly full.
+    pub async fn delete_old_segments(&self, dir_index: usize, is_due: bool) {
+        let directory = &self.directories[dir_index];
+        let disk = directory.disk.clone();
+        let check_space = move || {
+            let is_nearly_full = directory::is_nearly_full(&disk);
+            if !is_nearly_full {
+                directory::create_reserve(&disk);
+            }
+            is_nearly_full
+        };
+        let is_nearly_full = directory.disk.blocking(DiskWork::Lookup, check_space).await.unwrap_or(false);
+        if directory.has_failed() || !(is_due || is_nearly_full) {
+            return;
+        }
+        let replicas = self.all().into_iter().filter(|partition| partition.directory() == dir_index);
+        let retired: Vec<Arc<Partition>> = replicas.filter(|partition| partition.apply_retention()).collect();
+        if retired.is_empty() {
+            return;
+        }
+        let stored = self.checkpoint_log_starts(dir_index).await;
+        // A replica that moved in the meantime is checkpointed in another log directory.
+        for partition in retired.into_iter().filter(|partition| partition.directory() == dir_index) {
+            let Some(stored) = stored.get(partition.topic(), partition.id().partition) else { continue };
+            let deleted = partition.delete_segments_below(stored);
+            self.remove_segments_later(&partition, deleted);
+        }
+    }
+
+    /// Removes the logs and records in a log directory that have been quarantined for longer than
+    /// `log.stray.retention.ms`.
+    pub async fn remove_old_strays(&self, dir_index: usize) {
+        let directory = &self.directories[dir_index];
+        if directory.has_failed() {
+            return;
+        }
+        let retention_ms = self.properties.long("log.stray.retention.ms");
+        let now = self.context.expiry.now();
+        let before = if retention_ms < 0 { WallMillis(0) } else { WallMillis(now.0.saturating_sub(retention_ms)) };
+        let disk = directory.disk.clone();
+        match disk.clone().blocking(DiskWork::Maintenance, move || directory::remove_old_strays(&disk, before)).await {
+            Ok(Ok(left)) => directory.strays.store(left, Ordering::Relaxed),
+            error => tracing::warn!(?error, "failed to remove stray logs"),
+        }
+    }
+
+    /// Removes the files of deleted segments after `file.delete.delay.ms`, or immediately if the disk is nearly full.
+    pub(super) fn remove_segments_later(&self, partition: &Partition, deleted: DeletedFiles) {
+        if deleted.is_empty() {
+            return;
+        }
+        let disk = self.directories[partition.directory()].disk.clone();
+        // In-flight fetches hold the files open, so the delay only benefits operators who look for them.
+        let is_nearly_full = directory::is_nearly_full(&disk);
+        let delay = if is_nearly_full { Duration::ZERO } else { partition.file_delete_delay() };
+        tracing::info!(partition = %partition.id(), topic = %partition.topic(), "deleting old log segments");
+        task::spawn(async move {
+            time::sleep(delay).await;
+            let removed = disk.clone().blocking(DiskWork::Maintenance, move || deleted.remove(&disk)).await;
+            if !matches!(removed, Ok(Ok(()))) {
+                tracing::warn!(result = ?removed, "failed to remove deleted segment files");
+            }
+        });
+    }
+}

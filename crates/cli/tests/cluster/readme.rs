@@ -1,0 +1,49 @@
+//! Runs the commands of the README's "Five minutes" section and checks that they work.
+
+use super::{TestCluster, free_ports};
+use std::process::Command;
+
+/// Adapts a README command to the test: free ports, shorter durations, and no dependency on pytest.
+fn adapt_command(line: &str, port: u16) -> String {
+    let start = format!("cluster start --base-port {port}");
+    line.replace("cluster start", &start)
+        .replace("--for 30s --kill-every 5s", "--for 3s --kill-every 1s")
+        .replace("pytest -q", "true")
+}
+
+#[test]
+fn readme_quickstart_commands_succeed() {
+    let readme = include_str!("../../../../README.md");
+    let (_, section) = readme.split_once("## Five minutes").expect("the README has the section");
+    let (section, _) = section.split_once("\n```\n").expect("the code block ends");
+    let commands = section.lines().filter_map(|line| line.strip_prefix("$ "));
+    // Skip make and curl: the binary is already built, and a separate test covers metrics.
+    let commands: Vec<&str> =
+        commands.filter(|line| !line.starts_with("make ") && !line.starts_with("curl ")).collect();
+    assert!(commands.len() > 12, "{commands:?}");
+
+    let base = std::env::temp_dir().join(format!("gregor-readme-{}", std::process::id()));
+    std::fs::create_dir_all(&base).expect("the directory is created");
+    let port = free_ports(3);
+    // These are the README's cluster directories. The guards stop the nodes even if the test fails.
+    let nodes = ["gregor-data", "dedicated"].map(|name| TestCluster { folder: base.join(name), base_port: port });
+    let program =
+        std::path::Path::new(env!("CARGO_BIN_EXE_gregor")).parent().expect("the binary has a parent directory");
+    let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap_or_default());
+    let mut transcript = String::new();
+    for command in commands {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &adapt_command(command, port)]).current_dir(&base).env("PATH", &path);
+        let out = shell.env("GREGOR_BOOTSTRAP", format!("localhost:{port}")).output().expect("the shell runs");
+        let output = String::from_utf8_lossy(&[&out.stdout[..], &out.stderr[..]].concat()).into_owned();
+        assert!(out.status.success(), "{command}\n{output}");
+        transcript += &output;
+    }
+    for output in
+        ["created topic orders", "hello", "updated the configuration of topic orders", "lost 0", "node 3 stopped"]
+    {
+        assert!(transcript.contains(output), "{output} is not in:\n{transcript}");
+    }
+    drop(nodes);
+    std::fs::remove_dir_all(&base).expect("the directory is no longer in use");
+}

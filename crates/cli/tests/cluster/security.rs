@@ -1,0 +1,205 @@
+//! TLS, SASL, ACLs and quotas on real processes: the flags, the client files, the commands, and docs/security.md.
+
+use super::{
+    TestCluster, free_ports,
+    process::{Process, lines_of},
+};
+use security::test_authority::TestAuthority;
+use std::{
+    fs,
+    os::unix::fs::PermissionsExt,
+    path::Path,
+    process::{Command, Stdio},
+    time::Duration,
+};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_gregor");
+
+/// Returns a shell in the cluster's directory, with `gregor` on its path and its own profiles.
+fn shell(nodes: &TestCluster, script: &str) -> Command {
+    let programs = Path::new(PROGRAM).parent().expect("the binary has a parent directory").display();
+    let mut shell = Command::new("sh");
+    shell.args(["-c", script]).current_dir(&nodes.folder).env("XDG_CONFIG_HOME", &nodes.folder);
+    shell.env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap_or_default()));
+    shell.env("SERVER", format!("localhost:{}", nodes.base_port));
+    shell
+}
+
+/// Returns the output of a script, and whether it succeeded.
+fn run(nodes: &TestCluster, script: &str) -> (String, bool) {
+    let out = shell(nodes, script).output().expect("the shell runs");
+    (String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned(), out.status.success())
+}
+
+fn ok(nodes: &TestCluster, script: &str) -> String {
+    let (output, is_success) = run(nodes, script);
+    assert!(is_success, "{script}\n{output}");
+    output
+}
+
+fn assert_fails_with(nodes: &TestCluster, script: &str, expected: &str) {
+    let (output, is_success) = run(nodes, script);
+    assert!(!is_success && output.lines().count() == 1 && output.contains(expected), "{script}\n{output}");
+}
+
+/// Repeats a script until it succeeds and prints `expected`, for a change that a broker applies after its response.
+fn wait_for(nodes: &TestCluster, script: &str, expected: &str) {
+    let attempt = |_| {
+        let (output, is_success) = run(nodes, script);
+        let is_done = is_success && output.contains(expected);
+        std::thread::sleep(Duration::from_millis(if is_done { 0 } else { 250 }));
+        is_done
+    };
+    assert!((0..100).any(attempt), "{script}\n{}", run(nodes, script).0);
+}
+
+/// Starts a consumer of `orders`, and returns it with the lines of its output and its errors.
+fn consumer(nodes: &TestCluster, file: &str) -> (Process, impl Iterator<Item = String> + use<>) {
+    let script = format!("exec gregor consume orders --from-beginning --command-config {file} 2>&1");
+    let mut consumer = Process(shell(nodes, &script).stdout(Stdio::piped()).spawn().expect("the consumer starts"));
+    let lines = lines_of(consumer.0.stdout.take().expect("stdout is piped"));
+    (consumer, lines)
+}
+
+#[test]
+fn security_guide_commands_print_what_it_shows() {
+    let guide = include_str!("../../../../docs/security.md");
+    let base = std::env::temp_dir().join(format!("gregor-guide-{}", std::process::id()));
+    fs::create_dir_all(&base).expect("the directory is created");
+    let port = free_ports(1);
+    // The guards drop in reverse order: the node stops before its parent directory is removed.
+    let here = TestCluster { folder: base.clone(), base_port: port };
+    let _nodes = TestCluster { folder: base.join("gregor-data/cluster"), base_port: port };
+    let blocks = guide.split("```console").skip(1).filter_map(|rest| Some(rest.split_once("\n```")?.0));
+    let text = blocks.collect::<String>().replace("9092", &port.to_string());
+    let text = text.replace("cluster start", &format!("cluster start --base-port {port}"));
+    let mut exports = "export GREGOR_BOOTSTRAP=$SERVER\n".to_owned();
+    let steps: Vec<&str> = text.split("\n$ ").skip(1).collect();
+    assert!(steps.len() > 15, "{steps:?}");
+    for step in steps {
+        let (command, expected) = step.split_once('\n').unwrap_or((step, ""));
+        if command.starts_with("export ") {
+            exports += &format!("{command}\n");
+        }
+        let (output, is_success) = run(&here, &format!("{exports}{command}"));
+        let should_fail = expected.starts_with("gregor: ") || expected.starts_with("denied");
+        assert!(is_success != should_fail && output.contains(expected), "{command}\n{output}");
+    }
+}
+
+#[test]
+fn secured_cluster_replicates_and_keeps_its_users_across_restart() {
+    let nodes = TestCluster::start_with("secured", 3, &["--tls", "--sasl", "scram"]);
+    for entry in fs::read_dir(nodes.folder.join("security")).unwrap() {
+        assert_eq!(entry.as_ref().unwrap().metadata().unwrap().permissions().mode() & 0o777, 0o600, "{entry:?}");
+    }
+    let password = fs::read_to_string(nodes.folder.join("security/admin.password")).unwrap();
+    let records = format!("{}\n", "x".repeat(50_000)).repeat(30);
+    fs::write(nodes.folder.join("records"), &records).unwrap();
+    ok(&nodes, "gregor profile set local --bootstrap $SERVER --command-config security/client.properties");
+    ok(&nodes, "cd node-1 && gregor topic create orders -r 3 --config min.insync.replicas=3");
+    ok(&nodes, "gregor produce orders < records && gregor doctor");
+    // A profile's password does not go to other servers.
+    assert_fails_with(&nodes, "gregor topic list --bootstrap $SERVER", "the listener uses TLS");
+    // A command never uses the profile's user in place of one that was named.
+    ok(&nodes, "grep -v ^bootstrap security/client.properties | sed s/admin/bob/ > bob");
+    assert_fails_with(&nodes, "GREGOR_COMMAND_CONFIG=bob gregor topic list", "a profile is current");
+    assert_fails_with(
+        &nodes,
+        "GREGOR_COMMAND_CONFIG=bob gregor topic list --command-config bob",
+        "cannot authenticate",
+    );
+    ok(&nodes, "GREGOR_COMMAND_CONFIG= gregor topic list");
+    let script = "sed s/SASL_SSL/SSL/ security/client.properties > tls && gregor doctor --command-config tls";
+    assert_fails_with(&nodes, script, "requires SASL: set security.protocol=SASL_SSL, sasl.mechanism=SCRAM-SHA-512");
+
+    let commands = ["stop 3", "start -n 3", "status", "upgrade --dry-run"];
+    let output = commands.map(|command| ok(&nodes, &format!("gregor cluster --dir . {command}"))).concat();
+    assert!(output.contains("kgo.DialTLS()") && !output.contains(&password), "{output}");
+    assert_eq!(fs::read_to_string(nodes.folder.join("security/admin.password")).unwrap(), password);
+    assert_fails_with(&nodes, "gregor cluster --dir . start --sasl plain", "other --tls or --sasl options");
+
+    ok(&nodes, "gregor acl add alice read topic:orders && gregor install-tools bin");
+    let (mut alice, mut lines) = consumer(&nodes, "security/alice.properties");
+    assert!(lines.by_ref().take(30).eq(records.lines()));
+    let configs = "bin/kafka-configs.sh --bootstrap-server $SERVER --command-config security/client.properties";
+    ok(&nodes, &format!("{configs} --alter --user alice --delete-config SCRAM-SHA-512"));
+    let rest: Vec<String> = lines.collect();
+    assert!(matches!(&rest[..], [line] if line.contains("cannot authenticate")), "{rest:?}");
+    assert!(!alice.0.wait().expect("the consumer exits").success());
+}
+
+#[test]
+fn open_connection_stays_when_certificate_file_is_replaced() {
+    let nodes = TestCluster::start_with("new-certificate", 1, &["--tls"]);
+    let old = "--command-config security/client.properties";
+    ok(&nodes, &format!("gregor topic create orders {old} && echo before | gregor produce orders {old}"));
+    let (_consumer, mut lines) = consumer(&nodes, "security/client.properties");
+    assert_eq!(lines.next().as_deref(), Some("before"));
+
+    // The consumer does not trust this authority, so it could not connect again.
+    let authority = TestAuthority::new("second");
+    let key_store = authority.issue("localhost", &["localhost"]).expect("the host is valid").key_store();
+    fs::write(nodes.folder.join("new.pem"), key_store).unwrap();
+    fs::write(nodes.folder.join("ca.pem"), authority.certificate()).unwrap();
+    ok(&nodes, "mv new.pem security/server.pem && sed s,security/ca.pem,ca.pem, security/client.properties > new");
+    wait_for(&nodes, "echo after | gregor produce orders --command-config new", "");
+    assert_eq!(lines.next().as_deref(), Some("after"));
+    assert_fails_with(&nodes, &format!("gregor topic list {old}"), "TLS: invalid peer certificate");
+}
+
+#[test]
+fn kafka_tools_manage_acls_and_quotas_and_stop_at_wrong_password() {
+    let nodes = TestCluster::start_with("secured-tools", 1, &["--sasl", "plain"]);
+    ok(&nodes, "gregor install-tools bin");
+    ok(&nodes, "sed 's/password=.*/password=\"hunter2\";/' security/client.properties > wrong");
+    let admin = "--bootstrap-server $SERVER --command-config security/client.properties";
+    let (acls, configs) = (format!("bin/kafka-acls.sh {admin}"), format!("bin/kafka-configs.sh {admin}"));
+    let resource = "`ResourcePattern(resourceType=TOPIC, name=ord, patternType=PREFIXED)`";
+    let entry = "\t(principal=User:alice, host=*, operation=WRITE, permissionType=DENY)\n\n";
+    let deny = "--deny-principal User:alice --operation Write --topic ord --resource-pattern-type prefixed";
+    assert_eq!(ok(&nodes, &format!("{acls} --add {deny}")), format!("Adding ACLs for resource {resource}: \n {entry}"));
+    let listed = format!("Current ACLs for resource {resource}:\n{entry}");
+    wait_for(&nodes, &format!("{acls} --list --topic orders --resource-pattern-type match"), &listed);
+    let explain = "gregor acl explain alice write topic:orders -o json --command-config security/client.properties";
+    let verdict: serde_json::Value = serde_json::from_str(&run(&nodes, explain).0).expect("the output is JSON");
+    assert_eq!((verdict["allowed"].as_bool(), verdict["acl"]["name"].as_str()), (Some(false), Some("ord")));
+    assert_fails_with(&nodes, "gregor acl list --command-config security/alice.properties", "CLUSTER_AUTHORIZATION");
+    ok(&nodes, &format!("echo y | {acls} --remove {deny}"));
+    ok(&nodes, &format!("{acls} --add --allow-principal User:alice --producer --topic orders"));
+    wait_for(&nodes, explain, "an ACL allows it");
+    let producer = "echo hello | bin/kafka-console-producer.sh --bootstrap-server $SERVER --topic orders";
+    assert_eq!(ok(&nodes, &format!("{producer} --producer.config security/alice.properties")), "");
+
+    for (entity, config, described) in [
+        ("--user a --client-defaults", "request_percentage=5", "user-principal 'a', the default client-id are"),
+        ("--ip 10.0.0.1", "connection_creation_rate=9", "ip '10.0.0.1' are connection_creation_rate=9.0"),
+        ("--user b", "SCRAM-SHA-256=[iterations=5000,password=a,b]", "'b' are SCRAM-SHA-256=iterations=5000"),
+    ] {
+        ok(&nodes, &format!("{configs} --alter {entity} --add-config '{config}'"));
+        wait_for(&nodes, &format!("{configs} --describe {entity}"), described);
+    }
+    ok(&nodes, &format!("{configs} --alter --ip 10.0.0.1 --delete-config connection_creation_rate"));
+
+    for script in [
+        &format!("{producer} --producer.config wrong"),
+        "gregor group list --command-config wrong",
+        "echo hello | gregor produce orders --transactional-id t --command-config wrong",
+    ] {
+        assert_fails_with(&nodes, script, "cannot authenticate");
+    }
+    assert_fails_with(&nodes, "gregor topic list -b $SERVER", "sasl.jaas.config in the file of --command-config");
+    fs::write(nodes.folder.join("ca.pem"), TestAuthority::new("any").certificate()).unwrap();
+    fs::write(nodes.folder.join("tls"), "security.protocol=SSL\nssl.truststore.location=ca.pem").unwrap();
+    assert_fails_with(&nodes, "gregor topic list -b $SERVER --command-config tls", "does not use TLS");
+}
+
+#[test]
+fn test_command_passes_client_files_to_its_child() {
+    let script = r#"grep -qFf "$GREGOR_PASSWORD_FILE" "$KCAT_CONFIG" && test -s "$GREGOR_CA_FILE" &&
+        "$0" acl explain admin alter cluster"#;
+    let out =
+        Command::new(PROGRAM).args(["test", "--tls", "--sasl", "scram", "--", "sh", "-c", script, PROGRAM]).output();
+    let out = out.expect("the binary runs");
+    assert_eq!(out.stdout, b"allowed: the user is in super.users\n", "{}", String::from_utf8_lossy(&out.stderr));
+}

@@ -1,0 +1,46 @@
+//! Runs the first seed of every checked-in scenario, and compares its event log with a snapshot. `make scenarios` runs
+//! all seeds.
+
+#![cfg(feature = "simulation")]
+
+use sim::{
+    run::{self, RunOptions},
+    scenario::Scenario,
+    token::SCENARIOS,
+};
+use std::{
+    collections::BTreeMap,
+    num::NonZero,
+    sync::{
+        Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
+    thread,
+};
+
+#[test]
+fn scenarios_pass_and_event_logs_match_snapshots() {
+    let next = AtomicUsize::new(0);
+    let event_logs: Mutex<BTreeMap<&str, String>> = Mutex::default();
+    let worker = || {
+        while let Some((name, text)) = SCENARIOS.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let scenario = Scenario::parse(text).expect("a checked-in scenario is valid");
+            let seed = scenario.seeds[0];
+            let outcome = run::run(&scenario, seed, RunOptions::default());
+            assert!(outcome.failure.is_none(), "{name}: {:?}", outcome.failure);
+            let event_log = format!("{name}  seed {seed}\n{}", outcome.event_log.join("\n"));
+            event_logs.lock().expect("the lock is not poisoned").insert(name, event_log);
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, NonZero::get) {
+            scope.spawn(worker);
+        }
+    });
+    for (name, event_log) in event_logs.into_inner().expect("the lock is not poisoned") {
+        let mut settings = insta::Settings::clone_current();
+        settings.set_snapshot_path("../../../scenarios/snapshots");
+        settings.set_prepend_module_to_snapshot(false);
+        settings.bind(|| insta::assert_snapshot!(name.replace('/', "_"), event_log));
+    }
+}

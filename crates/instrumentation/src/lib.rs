@@ -1,0 +1,24 @@
+//! Instrumentation for simulation testing: coverage points, rare behavior injection, mutants and typed events.
+//!
+//! This crate does no I/O, except to report automatic mutants, and depends on no executor, so a pure state machine can use it. The simulator installs its
+//! hooks on the thread of a run. On any other thread, coverage points do nothing and `buggify!` never fires. A build
+//! without the feature `simulation` keeps only the events. `runtime` re-exports the macros and, in `runtime::observe`, the rest.
+
+mod digest;
+mod event;
+mod macros;
+
+#[cfg(feature = "simulation")]
+pub mod auto;
+#[cfg(feature = "simulation")]
+pub mod hooks;
+#[cfg(feature = "simulation")]
+pub mod sites;
+
+pub use ::macros::mutate;
+pub use digest::{Digest, fold, name_hash};
+pub use event::{Event, emit, is_observed, set_process_sink};
+
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub use linkme as __linkme;

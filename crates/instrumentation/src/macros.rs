@@ -1,0 +1,105 @@
+//! Instrumentation macros for simulation testing: coverage points, rare behavior injection and mutants.
+//!
+//! Each macro (`sometimes!`, `reachable!`, `buggify!`, `mutated!`) has two definitions. With the simulator, it
+//! registers its name at link time; without the simulator, it compiles to nothing.
+
+/// Registers a macro call site at link time, so that a sweep can report the sites that it never reached.
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __site {
+    ($kind:ident, $name:expr) => {{
+        #[$crate::__linkme::distributed_slice($crate::sites::SITES)]
+        #[linkme(crate = $crate::__linkme)]
+        static SITE: $crate::sites::Site =
+            $crate::sites::Site { kind: $crate::sites::SiteKind::$kind, name: $name, file: file!(), line: line!() };
+        &SITE
+    }};
+}
+
+/// Declares a coverage point: the condition must be true at least once in a sweep. Only counts hits, and never fails a
+/// run.
+#[cfg(feature = "simulation")]
+#[macro_export]
+macro_rules! sometimes {
+    ($condition:expr, $name:literal) => {{
+        let site = $crate::__site!(Sometimes, $name);
+        if $condition {
+            $crate::sites::__reached(site);
+        }
+    }};
+}
+
+/// Declares a conditional coverage point; a no-op in a build without the simulator.
+#[cfg(not(feature = "simulation"))]
+#[macro_export]
+macro_rules! sometimes {
+    ($condition:expr, $name:literal) => {{
+        if false {
+            let _: bool = $condition;
+        }
+    }};
+}
+
+/// Declares a coverage point: this line must be reached at least once in a sweep.
+#[cfg(feature = "simulation")]
+#[macro_export]
+macro_rules! reachable {
+    ($name:literal) => {{
+        $crate::sites::__reached($crate::__site!(Reachable, $name));
+    }};
+}
+
+/// Declares a coverage point; a no-op in a build without the simulator.
+#[cfg(not(feature = "simulation"))]
+#[macro_export]
+macro_rules! reachable {
+    ($name:literal) => {{}};
+}
+
+/// Returns whether to take a rare but legal code path. If the run enables buggify, each named site is active in a
+/// quarter of the runs, and an active site returns `true` a quarter of the time. Always `false` outside a simulation.
+#[cfg(feature = "simulation")]
+#[macro_export]
+macro_rules! buggify {
+    ($name:literal) => {
+        $crate::sites::__buggify($crate::__site!(Buggify, $name))
+    };
+}
+
+/// Returns whether to take a rare but legal code path; always `false` in a build without the simulator.
+#[cfg(not(feature = "simulation"))]
+#[macro_export]
+macro_rules! buggify {
+    ($name:literal) => {
+        false
+    };
+}
+
+/// Declares a mutant (injected bug): yields `correct`, or `mutant` if the run enables the mutant with this id.
+///
+/// `correct` is always evaluated, and `mutant` only if it is enabled. The run counts a divergence whenever the two
+/// differ. To add or skip a side effect, mutate its condition: `if mutated!("S20", false, true) { .. }`.
+#[cfg(feature = "simulation")]
+#[macro_export]
+macro_rules! mutated {
+    ($id:literal, $correct:expr, $mutant:expr $(,)?) => {{
+        let (site, correct) = ($crate::__site!(Mutant, $id), $correct);
+        if $crate::hooks::is_mutant_enabled(const { $crate::name_hash($id) }) {
+            $crate::sites::__mutated(site, correct, $mutant)
+        } else {
+            correct
+        }
+    }};
+}
+
+/// Declares a mutant; always `correct` in a build without the simulator.
+#[cfg(not(feature = "simulation"))]
+#[macro_export]
+macro_rules! mutated {
+    ($id:literal, $correct:expr, $mutant:expr $(,)?) => {{
+        let correct = $correct;
+        // The dead branch keeps the mutant's variables and functions in use.
+        if false { $mutant } else { correct }
+    }};
+}

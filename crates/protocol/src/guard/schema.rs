@@ -1,0 +1,163 @@
+//! Pure. Message schemas: the wire layout of each field in each version, in enough detail for validation.
+//!
+//! `build.rs` generates the schemas of all of Kafka's APIs from the definitions in `crates/protocol/messages`. Those of
+//! gregor's internal RPCs are written by hand. Only [`super::check`] traverses messages with them; they are not used
+//! for decoding.
+
+mod internal;
+
+pub use internal::*;
+
+include!(concat!(env!("OUT_DIR"), "/schemas.rs"));
+
+/// A sentinel that is greater than any real API version.
+pub const NEVER: i16 = i16::MAX;
+
+/// The schemas of one API. Each constant of this type has the name of the API's key in [`crate::api`].
+#[derive(Clone, Copy, Debug)]
+pub struct ApiSchemas {
+    /// The wire layout of the request.
+    pub request: &'static Schema,
+    /// The wire layout of the response.
+    pub response: &'static Schema,
+}
+
+impl ApiSchemas {
+    const fn new(request: &'static Schema, response: &'static Schema) -> Self {
+        Self { request, response }
+    }
+}
+
+/// The wire layout of a message in all supported versions.
+#[derive(Clone, Copy, Debug)]
+pub struct Schema {
+    /// The first flexible version, with compact lengths and tagged fields (KIP-482), or [`NEVER`].
+    pub flexible_since: i16,
+    /// The top-level fields, in wire order.
+    pub fields: &'static [Field],
+}
+
+/// The definition of one field of a message or nested struct.
+#[derive(Clone, Copy, Debug)]
+pub struct Field {
+    /// Kafka's name for the field, used in error messages.
+    pub name: &'static str,
+    /// The field's wire type.
+    pub kind: FieldType,
+    /// The first version that has the field.
+    pub since: i16,
+    /// The last version that has the field.
+    pub until: i16,
+    /// The first version in which the field is nullable, or [`NEVER`].
+    pub nullable_since: i16,
+    /// The tag, if this is a tagged field.
+    pub tag: Option<u32>,
+}
+
+/// The wire type of a field or an array element.
+#[derive(Clone, Copy, Debug)]
+pub enum FieldType {
+    /// One byte, 0 or 1.
+    Bool,
+    /// A signed 8-bit integer.
+    Int8,
+    /// A signed 16-bit integer.
+    Int16,
+    /// An unsigned 16-bit integer.
+    Uint16,
+    /// A signed 32-bit integer.
+    Int32,
+    /// A signed 64-bit integer.
+    Int64,
+    /// A 64-bit IEEE 754 number.
+    Float64,
+    /// A 16-byte UUID.
+    Uuid,
+    /// A length-prefixed UTF-8 string.
+    String,
+    /// A length-prefixed byte array.
+    Bytes,
+    /// An array of a primitive type, prefixed with its element count.
+    Array(&'static FieldType),
+    /// An array of structs, prefixed with its element count.
+    Structs(&'static [Field]),
+    /// A nested struct. If it is nullable, a leading byte indicates whether it is present.
+    Struct(&'static [Field]),
+}
+
+impl Field {
+    const fn new(name: &'static str, kind: FieldType) -> Self {
+        Self { name, kind, since: 0, until: NEVER, nullable_since: NEVER, tag: None }
+    }
+
+    /// Sets the first version that has the field.
+    pub const fn since(mut self, version: i16) -> Self {
+        self.since = version;
+        self
+    }
+
+    /// Sets the last version that has the field.
+    pub const fn until(mut self, version: i16) -> Self {
+        self.until = version;
+        self
+    }
+
+    /// Makes the field nullable in all versions.
+    pub const fn nullable(self) -> Self {
+        self.nullable_since(0)
+    }
+
+    /// Makes the field nullable from `version` on.
+    pub const fn nullable_since(mut self, version: i16) -> Self {
+        self.nullable_since = version;
+        self
+    }
+
+    /// Makes the field a tagged field with this tag.
+    pub const fn tagged(mut self, tag: u32) -> Self {
+        self.tag = Some(tag);
+        self
+    }
+
+    /// Returns whether the field exists in `version`.
+    pub const fn is_in(&self, version: i16) -> bool {
+        self.since <= version && version <= self.until
+    }
+}
+
+/// Declares a field constructor for each primitive type that the hand-written schemas use.
+macro_rules! constructors {
+    ($($name:ident $kind:ident $doc:literal;)*) => {
+        $(
+            #[doc = $doc]
+            pub const fn $name(name: &'static str) -> Field {
+                Field::new(name, FieldType::$kind)
+            }
+        )*
+    };
+}
+
+constructors! {
+    int8 Int8 "A signed 8-bit integer field.";
+    int16 Int16 "A signed 16-bit integer field.";
+    int32 Int32 "A signed 32-bit integer field.";
+    int64 Int64 "A signed 64-bit integer field.";
+    uuid Uuid "A 16-byte UUID field.";
+    string String "A string field.";
+    bytes Bytes "A byte array field.";
+}
+
+/// An array field with elements of a primitive type.
+pub const fn array(name: &'static str, element: &'static FieldType) -> Field {
+    Field::new(name, FieldType::Array(element))
+}
+
+/// An array field with struct elements.
+pub const fn structs(name: &'static str, element: &'static [Field]) -> Field {
+    Field::new(name, FieldType::Structs(element))
+}
+
+/// A field that holds one nested struct.
+pub const fn nested(name: &'static str, fields: &'static [Field]) -> Field {
+    Field::new(name, FieldType::Struct(fields))
+}

@@ -1,0 +1,84 @@
+//! Loads the golden files from the subdirectories of `crates/protocol/tests/golden`, and generates the frames that have no
+//! file.
+
+#[path = "generated.rs"]
+mod generated;
+
+use bytes::Bytes;
+use protocol::api::{API_TABLE, API_VERSIONS, ApiKey, Plane, find};
+use std::fs;
+use std::path::Path;
+
+/// Whether a frame is a request or a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    Request,
+    Response,
+}
+
+/// One captured frame, with the API key, version and direction from its file name.
+#[derive(Clone, Debug)]
+pub struct GoldenFrame {
+    pub path: String,
+    pub key: i16,
+    pub version: i16,
+    pub direction: Direction,
+    pub bytes: Bytes,
+}
+
+impl GoldenFrame {
+    /// Returns a listener type that serves the frame's API.
+    pub fn plane(&self) -> Plane {
+        find(ApiKey(self.key)).expect("golden files use only supported APIs").planes[0]
+    }
+
+    pub fn is_unsupported_api_versions(&self) -> bool {
+        self.key == API_VERSIONS.0 && !find(API_VERSIONS).expect("ApiVersions is a supported API").serves(self.version)
+    }
+}
+
+/// Returns all golden frames, sorted by path. Each supported version of Kafka's APIs has a request and a response.
+pub fn all() -> Vec<GoldenFrame> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/tests/golden");
+    let mut found = Vec::new();
+    for folder in fs::read_dir(&root).expect("the golden directory is readable") {
+        let folder = folder.expect("the directory entry is readable").path();
+        if !folder.is_dir() {
+            continue;
+        }
+        let source = folder.file_name().expect("the directory has a name").to_string_lossy().into_owned();
+        for file in fs::read_dir(&folder).expect("the directory is readable") {
+            let file = file.expect("the directory entry is readable").path();
+            let name = file.file_name().expect("the file has a name").to_string_lossy().into_owned();
+            found.push(golden(&source, &name, fs::read(&file).expect("the file is readable")));
+        }
+    }
+    for api in API_TABLE.iter().filter(|api| api.key.0 < 20_000) {
+        for version in api.min..=api.max {
+            for direction in [Direction::Request, Direction::Response] {
+                if !found.iter().any(|file| (file.key, file.version, file.direction) == (api.key.0, version, direction))
+                {
+                    let path = format!("generated/{}-v{version} {direction:?}", api.key);
+                    let bytes = generated::frame(api, version, direction == Direction::Request).into();
+                    found.push(GoldenFrame { path, key: api.key.0, version, direction, bytes });
+                }
+            }
+        }
+    }
+    found.sort_by(|one, other| one.path.cmp(&other.path));
+    found
+}
+
+fn golden(source: &str, name: &str, bytes: Vec<u8>) -> GoldenFrame {
+    let parts: Vec<&str> = name.split(['-', '.']).collect();
+    let [key, version, _, direction, "bin"] = parts[..] else {
+        panic!("{source}/{name} does not match KEY-vVERSION-N.DIRECTION.bin")
+    };
+    GoldenFrame {
+        path: format!("{source}/{name}"),
+        key: key.parse().expect("the API key is a number"),
+        version: version.trim_start_matches('v').parse().expect("the version is a number"),
+        direction: if direction == "req" { Direction::Request } else { Direction::Response },
+        bytes: bytes.into(),
+    }
+}

@@ -1,0 +1,577 @@
+//! Flush state of one log: its recovery point, and the tasks that fsync it.
+//!
+//! A [`SyncTask`] is created under the partition's lock and awaited outside it, while appends continue. The state that
+//! the log and its tasks share is kept here, behind a separate, briefly held lock. A task that has started runs to
+//! completion even if its caller stops waiting. If it fails, the log goes offline: an fsync is never retried.
+
+use crate::{error::LogError, event::LogEvent, leader_epochs::LeaderEpochs};
+use protocol::ids::{Offset, TopicPartition, WallMillis};
+use runtime::{
+    disk::{Disk, File},
+    sync::{AsyncMutex, Lock, Notify},
+    task::{self, JoinHandle},
+};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    future::Future,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::{Context, Poll},
+};
+
+/// The checkpoint file that stores a log's [`LeaderEpochs`].
+pub(crate) const EPOCHS_FILE: &str = "leader-epoch-checkpoint";
+
+/// The rank of the state lock: it may be taken under a partition's lock, and no other lock is taken under it.
+const RANK: u8 = 200;
+
+/// A pending fsync that owns the files it needs. It starts when it is first awaited, and then runs to completion in its
+/// own task even if the caller stops waiting: the kernel reports a write error only once, so a retry could succeed
+/// although data was dropped.
+#[must_use = "nothing is durable until it is awaited"]
+pub struct SyncTask {
+    shared: Option<Arc<Durability>>,
+    work: Work,
+}
+
+enum Work {
+    Done,
+    Waiting(Pin<Box<dyn Future<Output = Result<(), LogError>> + Send>>),
+    Running(JoinHandle<Result<(), LogError>>),
+}
+
+impl SyncTask {
+    /// Returns a task that is already complete.
+    pub(crate) fn done() -> Self {
+        Self { shared: None, work: Work::Done }
+    }
+
+    /// Whether the task has no work to do.
+    pub fn is_done(&self) -> bool {
+        matches!(self.work, Work::Done)
+    }
+
+    /// Spawns the work unless it is already running, and returns its handle.
+    fn start(&mut self) -> Option<&mut JoinHandle<Result<(), LogError>>> {
+        if let (Work::Waiting(_), Some(shared)) = (&self.work, &self.shared)
+            && let Work::Waiting(work) = std::mem::replace(&mut self.work, Work::Done)
+        {
+            shared.state.lock().running_tasks += 1;
+            let shared = shared.clone();
+            self.work = Work::Running(task::spawn(async move {
+                let done = work.await;
+                shared.state.lock().running_tasks -= 1;
+                shared.task_ended.notify_waiters();
+                done
+            }));
+        }
+        match &mut self.work {
+            Work::Running(running) => Some(running),
+            Work::Done | Work::Waiting(_) => None,
+        }
+    }
+}
+
+impl Future for SyncTask {
+    type Output = Result<(), LogError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        // Mutant S43: dropping the future cancels the fsync, and its error is lost.
+        if runtime::mutated!("S43", false, true)
+            && let Work::Waiting(work) = &mut self.work
+        {
+            return work.as_mut().poll(context);
+        }
+        let Some(running) = self.start() else { return Poll::Ready(Ok(())) };
+        let ended = std::task::ready!(Pin::new(running).poll(context));
+        Poll::Ready(ended.unwrap_or_else(|error| Err(LogError::io("sync", "a log", std::io::Error::other(error)))))
+    }
+}
+
+impl fmt::Debug for SyncTask {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SyncTask").field("done", &self.is_done()).finish()
+    }
+}
+
+/// The data that one task must make durable.
+#[derive(Default)]
+pub(crate) struct SyncPlan {
+    /// The files to fsync.
+    pub files: Vec<File>,
+    /// Whether to fsync the auxiliary files registered with [`Durability::register_aux_file`] too.
+    pub aux_files: bool,
+    /// Whether to write the leader epoch checkpoint, if it has changed.
+    pub epochs: bool,
+    /// Whether to fsync the directory, if its entries have changed.
+    pub dir: bool,
+    /// The recovery point once the task has succeeded.
+    pub target: Option<Offset>,
+    /// Whether this is the log's final task, which waits for all others and fails if any of them failed.
+    pub is_last: bool,
+    /// Whether the log stays online if there is no space for the leader epochs: their old file is intact, and they stay
+    /// pending.
+    pub tolerates_full_disk: bool,
+}
+
+/// The flush state that a log shares with its sync tasks.
+pub(crate) struct Durability {
+    disk: Disk,
+    directory: String,
+    partition: TopicPartition,
+    offline: AtomicBool,
+    /// Whether the log is offline because a write or an fsync failed.
+    failed: AtomicBool,
+    /// Whether appends are blocked until a file deletion is durable and the truncations that depend on it are applied.
+    sync_pending: AtomicBool,
+    state: Lock<FlushState>,
+    /// Held while the leader epoch checkpoint is replaced, because concurrent writers would share one temporary file.
+    writing_epochs: AsyncMutex<()>,
+    task_ended: Notify,
+}
+
+#[derive(Default)]
+struct FlushState {
+    /// The number of tasks that are running.
+    running_tasks: usize,
+    recovery_point: Offset,
+    /// The highest recovery point that the checkpoint file may contain.
+    recovery_point_max: Offset,
+    /// The target offsets of the tasks in flight. A truncation lowers them.
+    running: BTreeMap<u64, Offset>,
+    last_task_id: u64,
+    epochs: String,
+    epochs_changed: u64,
+    epochs_durable: u64,
+    dir_changed: u64,
+    dir_durable: u64,
+    /// The directory change that must be durable before the next append.
+    barrier: u64,
+    /// Deferred file truncations: the directory change that must be durable first, the file, and its new length.
+    truncations: Vec<(u64, File, u64)>,
+    /// The auxiliary files that have not been fsynced yet.
+    aux_files: Vec<AuxFile>,
+    aux_registered: u64,
+    /// The time at which the last task with a target offset was created.
+    flushed_at: WallMillis,
+}
+
+/// An auxiliary file that is written once: an index of a closed segment, or a producer snapshot.
+struct AuxFile {
+    /// The file's registration number, counted from one.
+    number: u64,
+    /// The file is needed only while the log end offset is at least this.
+    min_end_offset: Offset,
+    file: File,
+}
+
+impl Durability {
+    /// Creates the state of a newly opened log. `recovery_point` is the value that the checkpoint file may contain, and
+    /// `epochs` is the content of the leader epoch checkpoint.
+    pub fn new(
+        disk: &Disk,
+        directory: &str,
+        partition: TopicPartition,
+        recovery_point: Offset,
+        log_end_offset: Offset,
+        epochs: &LeaderEpochs,
+    ) -> Arc<Self> {
+        let state = FlushState {
+            recovery_point: recovery_point.min(log_end_offset),
+            recovery_point_max: recovery_point,
+            epochs: epochs.encode(),
+            flushed_at: WallMillis(runtime::time::wall_now()),
+            ..FlushState::default()
+        };
+        Arc::new(Self {
+            disk: disk.clone(),
+            directory: directory.to_owned(),
+            partition,
+            offline: AtomicBool::new(false),
+            failed: AtomicBool::new(false),
+            sync_pending: AtomicBool::new(false),
+            state: Lock::new(RANK, state),
+            writing_epochs: AsyncMutex::new(()),
+            task_ended: Notify::new(),
+        })
+    }
+
+    /// Fails with `Offline` once a write or an fsync has failed.
+    pub fn check_online(&self) -> Result<(), LogError> {
+        // Mutant S14: writes continue after an I/O error.
+        if runtime::mutated!("S14", self.is_offline(), false) {
+            Err(LogError::Offline { directory: self.directory.clone() })
+        } else {
+            Ok(())
+        }
+    }
+
+    pub fn is_offline(&self) -> bool {
+        self.offline.load(Ordering::Acquire)
+    }
+
+    /// Takes the log offline after a failed write or fsync: the on-disk state is unknown, and a retry would not reveal
+    /// it. Some of the records in flight, up to `writing`, may be in the log when it is reopened.
+    pub fn fail(&self, error: &LogError, writing: Offset) {
+        self.failed.store(true, Ordering::Release);
+        if self.offline.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        tracing::error!(directory = self.directory, %error, "log is offline after an I/O error");
+        let partition = self.partition;
+        runtime::observe::emit(|| LogEvent::Failed { partition, writing });
+    }
+
+    /// Takes the log offline without an error, because it is being discarded.
+    pub fn go_offline(&self) {
+        self.offline.store(true, Ordering::Release);
+    }
+
+    /// Fails while a segment deletion is not yet durable.
+    pub fn check_no_sync_pending(&self) -> Result<(), LogError> {
+        if self.sync_pending.load(Ordering::Acquire) {
+            Err(LogError::SyncPending { directory: self.directory.clone() })
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns the offset below which the log is durable. After a truncation to the log start, it is one below that
+    /// offset.
+    pub fn recovery_point(&self) -> Offset {
+        self.state.lock().recovery_point
+    }
+
+    pub fn recovery_point_max(&self) -> Offset {
+        self.state.lock().recovery_point_max
+    }
+
+    pub fn flushed_at(&self) -> WallMillis {
+        self.state.lock().flushed_at
+    }
+
+    /// Records that the checkpoint file now contains the recovery point `stored`.
+    pub fn recovery_point_stored(&self, stored: Offset) {
+        let state = &mut *self.state.lock();
+        state.recovery_point_max = stored.max(state.recovery_point);
+    }
+
+    /// Lowers the recovery point after a truncation. The truncation itself is not durable until the file is fsynced, so
+    /// the recovery point drops to one below `to`, which makes the next flush include that file.
+    pub fn truncated(&self, to: Offset) {
+        let state = &mut *self.state.lock();
+        state.recovery_point = state.recovery_point.min(to.plus(-1));
+        // The tasks in flight started before the truncation.
+        state.running.values_mut().for_each(|target| *target = (*target).min(to.plus(-1)));
+    }
+
+    /// Resets the state after a full truncation. The new start offset `at` may be higher than the old end.
+    pub fn truncated_fully(&self, at: Offset) {
+        let state = &mut *self.state.lock();
+        state.running.clear();
+        state.truncations.clear();
+        state.aux_files.clear();
+        state.recovery_point = at;
+        state.recovery_point_max = state.recovery_point_max.max(at);
+    }
+
+    /// Schedules the changed leader epochs to be checkpointed.
+    pub fn set_epochs(&self, epochs: &LeaderEpochs) {
+        let state = &mut *self.state.lock();
+        state.epochs = epochs.encode();
+        state.epochs_changed += 1;
+    }
+
+    /// Registers a completely written auxiliary file. Flushes include it until one succeeds. A log that ends below
+    /// `min_end_offset` does not need it.
+    pub fn register_aux_file(&self, min_end_offset: Offset, file: File) {
+        let state = &mut *self.state.lock();
+        state.aux_registered += 1;
+        state.aux_files.push(AuxFile { number: state.aux_registered, min_end_offset, file });
+    }
+
+    /// Drops the auxiliary files that a log ending at `end` does not need.
+    pub fn drop_aux_files_above(&self, end: Offset) {
+        self.state.lock().aux_files.retain(|aux| aux.min_end_offset <= end);
+    }
+
+    /// Returns the number of auxiliary files that the next flush will fsync.
+    #[cfg(test)]
+    pub fn aux_files(&self) -> usize {
+        self.state.lock().aux_files.len()
+    }
+
+    /// Records that files were created or deleted, so the directory needs an fsync.
+    pub fn dir_changed(&self) {
+        self.state.lock().dir_changed += 1;
+    }
+
+    /// Records a deletion that a crash must not undo, and blocks appends until it is durable. Only then is
+    /// `truncation`, a file and its new length, applied: otherwise a crash could leave the truncated file followed by
+    /// the deleted segments.
+    pub fn block_until_dir_synced(&self, truncation: Option<(File, u64)>) {
+        let state = &mut *self.state.lock();
+        state.dir_changed += 1;
+        state.barrier = state.dir_changed;
+        self.sync_pending.store(true, Ordering::Release);
+        let barrier = state.barrier;
+        state.truncations.extend(truncation.map(|(file, length)| (barrier, file, length)));
+    }
+
+    /// Creates a task for `plan`. Its fsyncs cover all data written so far.
+    pub fn task(self: &Arc<Self>, plan: SyncPlan) -> SyncTask {
+        let SyncPlan { mut files, aux_files, epochs, dir, target, is_last, tolerates_full_disk } = plan;
+        let (epochs, dir, running, aux_files) = {
+            let state = &mut *self.state.lock();
+            if aux_files {
+                files.extend(state.aux_files.iter().map(|aux| aux.file.clone()));
+            }
+            let aux_files = if aux_files { state.aux_registered } else { 0 };
+            if target.is_some() {
+                state.flushed_at = WallMillis(runtime::time::wall_now());
+            }
+            let target = target.filter(|target| *target > state.recovery_point);
+            let running = target.map(|target| {
+                state.last_task_id += 1;
+                state.running.insert(state.last_task_id, target);
+                state.last_task_id
+            });
+            let dir = (dir && state.dir_durable < state.dir_changed).then_some(state.dir_changed);
+            (epochs && state.epochs_durable < state.epochs_changed, dir, running, aux_files)
+        };
+        if files.is_empty() && !epochs && dir.is_none() && running.is_none() && !is_last {
+            return SyncTask::done();
+        }
+        let syncs: Vec<_> = files.iter().map(File::sync).collect();
+        let guard = TaskGuard { shared: self.clone(), running };
+        let work = async move {
+            let done = guard.shared.execute(syncs, epochs, dir).await;
+            if let Err(error @ LogError::Io { action: "write", .. }) = &done
+                && tolerates_full_disk
+                && error.is_disk_full()
+            {
+                return done;
+            }
+            if is_last {
+                guard.shared.wait_for_tasks(1).await;
+            }
+            guard.shared.end(guard.running, aux_files, done)
+        };
+        SyncTask { shared: Some(self.clone()), work: Work::Waiting(Box::pin(work)) }
+    }
+
+    /// Whether a sync task is running.
+    pub fn is_busy(&self) -> bool {
+        self.state.lock().running_tasks > 0
+    }
+
+    /// Waits until at most `max_running` tasks are running.
+    pub async fn wait_for_tasks(&self, max_running: usize) {
+        loop {
+            let ended = self.task_ended.notified();
+            if self.state.lock().running_tasks <= max_running {
+                return;
+            }
+            ended.await;
+        }
+    }
+
+    async fn execute(
+        &self,
+        syncs: Vec<impl Future<Output = std::io::Result<()>>>,
+        epochs: bool,
+        dir_version: Option<u64>,
+    ) -> Result<(), LogError> {
+        self.check_online()?;
+        // Write the leader epochs first, because recovery does not rebuild them below the recovery point.
+        if epochs {
+            self.write_epochs().await?;
+        }
+        for sync in syncs {
+            sync.await.map_err(|error| LogError::io("sync", &self.directory, error))?;
+        }
+        if let Some(dir_version) = dir_version {
+            self.sync_dir(dir_version).await?;
+        }
+        Ok(())
+    }
+
+    async fn write_epochs(&self) -> Result<(), LogError> {
+        let _writing = self.writing_epochs.lock().await;
+        let (contents, changed, durable, dir_version) = {
+            let state = self.state.lock();
+            (state.epochs.clone(), state.epochs_changed, state.epochs_durable, state.dir_changed)
+        };
+        if durable >= changed {
+            return Ok(()); // a concurrent task has written them
+        }
+        let path = format!("{}/{EPOCHS_FILE}", self.directory);
+        let written = self.disk.write_atomically(&path, contents.as_bytes()).await;
+        written.map_err(|error| LogError::io("write", path, error))?;
+        {
+            let state = &mut *self.state.lock();
+            state.epochs_durable = state.epochs_durable.max(changed);
+        }
+        // The atomic write also fsynced the directory.
+        self.on_dir_synced(dir_version).await
+    }
+
+    async fn sync_dir(&self, dir_version: u64) -> Result<(), LogError> {
+        if self.state.lock().dir_durable >= dir_version {
+            return Ok(());
+        }
+        let synced = self.disk.sync_directory(&self.directory).await;
+        synced.map_err(|error| LogError::io("sync", &self.directory, error))?;
+        self.on_dir_synced(dir_version).await
+    }
+
+    /// Records that the directory is durable up to this change, then applies and fsyncs the truncations that waited for
+    /// it.
+    async fn on_dir_synced(&self, dir_version: u64) -> Result<(), LogError> {
+        for file in self.apply_truncations(dir_version)? {
+            file.sync().await.map_err(|error| LogError::io("sync", &self.directory, error))?;
+        }
+        Ok(())
+    }
+
+    /// Applies the deferred truncations that are due, and returns the truncated files.
+    fn apply_truncations(&self, dir_version: u64) -> Result<Vec<File>, LogError> {
+        let state = &mut *self.state.lock();
+        let mut truncated = Vec::new();
+        state.dir_durable = state.dir_durable.max(dir_version);
+        for (barrier, file, length) in &state.truncations {
+            if *barrier <= dir_version && file.len().is_ok_and(|current| current > *length) {
+                file.truncate(*length).map_err(|error| LogError::io("truncate", &self.directory, error))?;
+                truncated.push(file.clone());
+            }
+        }
+        state.truncations.retain(|(barrier, ..)| *barrier > dir_version);
+        if state.barrier <= state.dir_durable && state.truncations.is_empty() {
+            self.sync_pending.store(false, Ordering::Release);
+        }
+        Ok(truncated)
+    }
+
+    /// Completes a task that also fsynced the auxiliary files numbered up to `aux_count`. The task fails if a
+    /// concurrent one failed: the kernel reports a write error only to the first caller, and the dropped pages may have
+    /// been this task's.
+    fn end(&self, running: Option<u64>, aux_count: u64, done: Result<(), LogError>) -> Result<(), LogError> {
+        let has_failed = self.failed.load(Ordering::Acquire);
+        // Errors on a discarded log are ignored, because its directory may have been renamed.
+        let done = if self.is_offline() && !has_failed { Ok(()) } else { done };
+        // Mutant S13: a failed fsync is ignored, on the assumption that the next one will succeed.
+        let done = if runtime::mutated!("S13", false, done.is_err()) { Ok(()) } else { done };
+        let done = done.and_then(|()| match has_failed {
+            true => Err(LogError::Offline { directory: self.directory.clone() }),
+            false => Ok(()),
+        });
+        let target = {
+            let state = &mut *self.state.lock();
+            if done.is_ok() {
+                state.aux_files.retain(|aux| aux.number > aux_count);
+            }
+            let target = running.and_then(|running| state.running.remove(&running));
+            if let (Ok(()), Some(target)) = (&done, target) {
+                state.recovery_point = state.recovery_point.max(target);
+                state.recovery_point_max = state.recovery_point_max.max(target);
+            }
+            target
+        };
+        match (&done, target) {
+            (Ok(()), Some(up_to)) => {
+                let partition = self.partition;
+                runtime::observe::emit(|| LogEvent::Synced { partition, up_to });
+            }
+            (Ok(()), None) => {}
+            (Err(error), _) => self.fail(error, Offset::ZERO),
+        }
+        done
+    }
+}
+
+/// A guard that removes a task's target offset from the state when the task is dropped.
+struct TaskGuard {
+    shared: Arc<Durability>,
+    running: Option<u64>,
+}
+
+impl Drop for TaskGuard {
+    fn drop(&mut self) {
+        if let Some(running) = self.running {
+            self.shared.state.lock().running.remove(&running);
+        }
+    }
+}
+
+impl fmt::Debug for Durability {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Durability").field("directory", &self.directory).field("offline", &self.is_offline()).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::ids::{PartitionIndex, TopicId};
+    use runtime::{
+        disk::OpenMode,
+        simulation::{self, SimOptions, disk::DiskFaults},
+    };
+
+    #[test]
+    fn aux_file_stays_pending_until_later_flush_succeeds() {
+        let run = simulation::run(1, SimOptions::default(), || async {
+            let device = simulation::disk::SimDisk::new(1);
+            let disk = Disk::simulated(device.clone());
+            let partition =
+                TopicPartition { topic_id: TopicId(uuid::Uuid::from_u128(1)), partition: PartitionIndex(0) };
+            let epochs = LeaderEpochs::default();
+            let shared = Durability::new(&disk, "", partition, Offset::ZERO, Offset::ZERO, &epochs);
+            let write = |name: &str| {
+                let file = disk.open(name, OpenMode::CreateNew).expect("the disk has no faults");
+                file.append(b"index").expect("the disk has no faults");
+                file
+            };
+            let flush = || shared.task(SyncPlan { aux_files: true, target: Some(Offset(9)), ..SyncPlan::default() });
+            shared.register_aux_file(Offset(3), write("first"));
+            let in_flight = flush();
+            shared.register_aux_file(Offset(5), write("second"));
+            assert_eq!(shared.aux_files(), 2, "no file is synced yet");
+            in_flight.await.expect("the disk has no faults");
+            assert_eq!(shared.aux_files(), 1, "the second file was written after the flush began");
+            device.set_faults(DiskFaults { sync_error: 1000, ..DiskFaults::default() });
+            let failed = shared.task(SyncPlan { aux_files: true, target: Some(Offset(12)), ..SyncPlan::default() });
+            assert!(failed.await.is_err());
+            assert_eq!(shared.aux_files(), 1, "a failed flush leaves the file pending");
+            assert!(shared.is_offline());
+        });
+        run.result.expect("the simulation succeeds");
+    }
+
+    #[test]
+    fn flush_fails_when_concurrent_flush_failed() {
+        let run = simulation::run(1, SimOptions::default(), || async {
+            let device = simulation::disk::SimDisk::new(1);
+            let disk = Disk::simulated(device.clone());
+            let partition =
+                TopicPartition { topic_id: TopicId(uuid::Uuid::from_u128(1)), partition: PartitionIndex(0) };
+            let epochs = LeaderEpochs::default();
+            let shared = Durability::new(&disk, "", partition, Offset::ZERO, Offset::ZERO, &epochs);
+            let concurrent = shared.task(SyncPlan { target: Some(Offset(9)), ..SyncPlan::default() });
+            let file = disk.open("first", OpenMode::CreateNew).expect("the disk has no faults");
+            file.append(b"index").expect("the disk has no faults");
+            shared.register_aux_file(Offset(3), file);
+            device.set_faults(DiskFaults { sync_error: 1000, ..DiskFaults::default() });
+            let failed = shared.task(SyncPlan { aux_files: true, target: Some(Offset(12)), ..SyncPlan::default() });
+            assert!(failed.await.is_err());
+            device.set_faults(DiskFaults::default());
+            assert!(concurrent.await.is_err());
+            assert_eq!(shared.recovery_point(), Offset::ZERO);
+        });
+        run.result.expect("the simulation succeeds");
+    }
+}

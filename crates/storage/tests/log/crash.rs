@@ -1,0 +1,374 @@
+//! Crash recovery tests: a power loss is injected at each fsync in turn, and the recovered log must be a valid prefix
+//! that contains all synced records.
+
+use crate::support::*;
+use gregor_storage::{AppendError, Log, LogConfig, LogError, RecoveryMode};
+use protocol::ids::{LeaderEpoch, Offset, ProducerId, WallMillis};
+use runtime::{
+    disk::Disk,
+    simulation::{self, disk::DiskFaults, now_ns, sleep_until_ns},
+    sync::oneshot,
+};
+use std::future::Future;
+
+/// The states that the log has had since its last complete flush.
+struct History {
+    states: Vec<LogModel>,
+    /// The prefix that is known to be durable, which all later states share. `None` during a full truncation.
+    durable: Option<LogModel>,
+    /// The recovery point in the broker's checkpoint file.
+    stored_recovery_point: Offset,
+}
+
+impl History {
+    fn model(&self) -> &LogModel {
+        self.states.last().expect("history is never empty")
+    }
+
+    fn appended(&mut self, batch: &[u8], leader_epoch: i32) {
+        let mut next = self.model().clone();
+        next.append(batch, leader_epoch);
+        self.states.push(next);
+    }
+
+    fn truncated(&mut self, offset: Offset) {
+        let mut next = self.model().clone();
+        next.truncate(offset);
+        if let Some(durable) = &mut self.durable {
+            durable.truncate(offset);
+        }
+        self.states.push(next);
+    }
+
+    fn flushed(&mut self, model: LogModel) {
+        self.states.retain(|state| model.is_prefix_of(state));
+        self.durable = Some(model);
+    }
+
+    fn begin_full_truncation(&mut self, at: Offset) {
+        self.states.push(LogModel { batches: Vec::new(), start_offset: at });
+        self.durable = None;
+    }
+
+    fn end_full_truncation(&mut self) {
+        self.flushed(self.model().clone());
+    }
+}
+
+/// Awaits a script's disk tasks until the power fails at task number `fail_at`, or a task returns an error.
+struct PowerFailure {
+    fail_at: u64,
+    tasks: u64,
+    lost_power: bool,
+    /// The delay from the start of that task to the power loss, in nanoseconds.
+    within: u64,
+}
+
+impl PowerFailure {
+    /// Returns whether the task completed successfully before the power failed.
+    async fn completes(&mut self, task: impl Future<Output = Result<(), LogError>>) -> bool {
+        self.tasks += 1;
+        if self.tasks < self.fail_at {
+            let done = task.await.is_ok();
+            self.lost_power |= !done;
+            return done;
+        }
+        let until = now_ns() + self.within;
+        self.lost_power = true;
+        runtime::select! {
+            done = task => done.is_ok(),
+            () = sleep_until_ns(until) => false,
+        }
+    }
+}
+
+/// Runs random leader and follower operations: appends, rolls, flushes and truncations. Stops at a power loss or a disk
+/// error.
+async fn script(disk: &Disk, device: &simulation::disk::SimDisk, seed: u64, power: &mut PowerFailure) -> History {
+    let mut log = create(disk, tiny_config()).await;
+    if seed % 4 == 1 {
+        device.set_faults(DiskFaults {
+            sync_error: 50,
+            short_write: 10,
+            append_error: 10,
+            slow_sync: 100,
+            ..DiskFaults::default()
+        });
+    }
+    let empty = LogModel::default();
+    let mut history = History { states: vec![empty.clone()], durable: Some(empty), stored_recovery_point: Offset(0) };
+    let mut epoch = 0;
+    for step in 0..60 {
+        let done = take_step(&mut log, &mut history, &mut epoch, step, seed, power).await;
+        if power.lost_power || done.is_err() {
+            power.lost_power = true;
+            break;
+        }
+    }
+    device.set_faults(DiskFaults::default());
+    history
+}
+
+/// Runs the script in a separate simulated process, whose background tasks end with it. Also returns whether the power
+/// failed.
+async fn run_script(
+    disk: &Disk,
+    device: &simulation::disk::SimDisk,
+    seed: u64,
+    mut power: PowerFailure,
+) -> (History, bool) {
+    let node = simulation::add_node("broker", [10, 0, 0, 1].into());
+    let (ended, end) = oneshot::channel();
+    let (disk, device) = (disk.clone(), device.clone());
+    simulation::start(node, async move {
+        let history = script(&disk, &device, seed, &mut power).await;
+        let _ = ended.send((history, power.lost_power));
+    });
+    end.await.expect("script should finish")
+}
+
+async fn take_step(
+    log: &mut Log,
+    history: &mut History,
+    epoch: &mut i32,
+    step: i64,
+    seed: u64,
+    power: &mut PowerFailure,
+) -> Result<(), AppendError> {
+    match simulation::draw("script", seed, 0) % 26 {
+        0..=11 => {
+            let last = log.producers().get(ProducerId(7)).and_then(|entry| entry.last_batch().copied());
+            let batch = producer_batch((7, 0, last.map_or(0, |last| last.last_sequence.0 + 1)), 3, step);
+            assert!(!leader_append(log, batch.clone(), *epoch)?.duplicate);
+            history.appended(&batch, *epoch);
+        }
+        12..=15 => {
+            let mut model = history.model().clone();
+            let bytes: Vec<u8> = (0..3).flat_map(|_| model.append(&plain_batch(2, step), *epoch)).collect();
+            for (_, batch) in &model.batches[model.batches.len() - 3..] {
+                history.appended(batch, *epoch);
+            }
+            log.append_as_follower(&bytes)?;
+        }
+        16..=19 => {
+            let (task, model) = (log.flush(), history.model().clone());
+            if power.completes(task).await {
+                history.flushed(model);
+                assert_eq!(log.recovery_point(), log.log_end_offset());
+                if step % 2 == 0 {
+                    history.stored_recovery_point = log.recovery_point();
+                    log.recovery_point_stored(log.recovery_point());
+                }
+            }
+        }
+        20..=21 => {
+            let back = simulation::draw("script", seed, 1) % 25;
+            let to = Offset((log.log_end_offset().0 - back as i64).max(log.log_start_offset().0));
+            let task = log.truncate_to(to)?;
+            history.truncated(to);
+            *epoch += 1;
+            if !task.is_done() {
+                power.completes(task).await;
+            }
+        }
+        22..=24 => {
+            *epoch += 1;
+            let task = log.assign_epoch(LeaderEpoch(*epoch), log.log_end_offset());
+            power.completes(task).await;
+        }
+        _ => {
+            let at = log.log_end_offset().plus(100);
+            let task = log.truncate_fully_and_start_at(at)?;
+            history.begin_full_truncation(at);
+            if power.completes(task).await {
+                history.end_full_truncation();
+            }
+        }
+    }
+    Ok(())
+}
+
+fn check(log: &Log, history: &History) -> LogModel {
+    let found = LogModel::from_log(log);
+    // A crash during a full truncation may leave an empty log that does not have its new start offset yet.
+    let emptied = history.durable.is_none() && found.batches.is_empty();
+    assert!(
+        emptied || history.states.iter().any(|state| found.is_prefix_of(state)),
+        "offsets up to {} must be a prefix of a written state",
+        found.end()
+    );
+    if let Some(durable) = &history.durable {
+        assert!(durable.is_prefix_of(&found), "{} >= {}", found.end(), durable.end());
+    }
+    assert_matches_model(log, &found);
+    found
+}
+
+/// Runs the script once with a power loss. Returns whether the power failed before the script ended.
+async fn run_with_power_loss(disk: Disk, device: simulation::disk::SimDisk, seed: u64, fail_at: u64) -> bool {
+    let within = simulation::draw("within", seed, 0) % 8_000_000;
+    let power = PowerFailure { fail_at, tasks: 0, lost_power: false, within };
+    let (history, lost_power) = run_script(&disk, &device, seed, power).await;
+    device.power_loss();
+    let recovery = RecoveryMode::Unclean { recovery_point: history.stored_recovery_point };
+
+    // In some runs, the power fails again during recovery.
+    if seed.is_multiple_of(3) {
+        let until = now_ns() + simulation::draw("within", seed, 1) % 4_000_000;
+        runtime::select! {
+            log = open_as_follower(&disk, tiny_config(), recovery) => drop(log.expect("log should open")),
+            () = sleep_until_ns(until) => {}
+        }
+        device.power_loss();
+    }
+    let log = open_as_follower(&disk, tiny_config(), recovery).await.expect("log should open");
+    let found = check(&log, &history);
+    drop(log);
+
+    // Recovery is idempotent, also across another power loss.
+    let log = open_as_follower(&disk, tiny_config(), recovery).await.expect("log should open");
+    assert_eq!(check(&log, &history), found);
+    drop(log);
+    device.power_loss();
+    let mut log = open_as_follower(&disk, tiny_config(), recovery).await.expect("log should open");
+    assert_eq!(check(&log, &history), found);
+
+    // The log accepts appends again and survives a clean shutdown.
+    let mut model = found;
+    let batch = plain_batch(4, 0);
+    let epoch = log.latest_epoch().map_or(0, |epoch| epoch.0);
+    model.append(&batch, epoch);
+    leader_append(&mut log, batch, epoch).expect("disk is healthy");
+    log.close().expect("disk is healthy").await.expect("disk is healthy");
+    device.power_loss();
+    let log = open(&disk, tiny_config(), RecoveryMode::Clean).await.expect("log should open");
+    assert_matches_model(&log, &model);
+    lost_power
+}
+
+#[test]
+fn synced_records_survive_power_loss_at_every_fsync() {
+    for seed in 0..48 {
+        let mut fail_at = 1;
+        while simulated(seed * 1000 + fail_at, move |disk, device| run_with_power_loss(disk, device, seed, fail_at)) {
+            fail_at += 1;
+        }
+        assert!(fail_at > 5, "script has too few fsyncs: {fail_at}");
+    }
+}
+
+#[test]
+fn log_loses_no_records_after_process_crash() {
+    for seed in 0..48 {
+        simulated(seed, move |disk, device| async move {
+            let power = PowerFailure { fail_at: 10, tasks: 0, lost_power: false, within: 1_000_000 };
+            let (history, _) = run_script(&disk, &device, seed, power).await;
+            let recovery = RecoveryMode::Unclean { recovery_point: history.stored_recovery_point };
+            let log = open_as_follower(&disk, tiny_config(), recovery).await.expect("log should open");
+            // The only allowed difference: an interrupted truncation may leave the records that it was about to remove.
+            let found = check(&log, &history);
+            let failed = seed % 4 == 1;
+            assert!(failed || history.model().is_prefix_of(&found));
+        });
+    }
+}
+
+#[test]
+fn log_creation_is_atomic_under_power_loss() {
+    let mut created = [0; 2];
+    for seed in 0..60 {
+        let exists = simulated(seed, move |disk, device| async move {
+            let until = now_ns() + simulation::draw("within", seed, 0) % 12_000_000;
+            let done = runtime::select! {
+                log = Log::create(&disk, DIRECTORY, topic_id(), protocol::ids::PartitionIndex(3), tiny_config(), NOW) => {
+                    log.expect("disk is healthy");
+                    true
+                }
+                () = sleep_until_ns(until) => false,
+            };
+            device.power_loss();
+            match open(&disk, tiny_config(), RecoveryMode::Unclean { recovery_point: Offset(0) }).await {
+                Ok(log) => {
+                    assert_eq!((log.topic_id(), log.log_end_offset()), (topic_id(), Offset(0)));
+                    true
+                }
+                Err(error) => {
+                    assert!(!done, "{error}");
+                    create(&disk, tiny_config()).await;
+                    false
+                }
+            }
+        });
+        created[usize::from(exists)] += 1;
+    }
+    assert!(created.iter().all(|count| *count > 5), "{created:?}");
+}
+
+#[test]
+fn log_stays_contiguous_when_power_loss_undoes_segment_deletion() {
+    for seed in 0..60 {
+        simulated(seed, |disk, device| async move {
+            let config = LogConfig { retention_ms: 1000, ..tiny_config() };
+            let (mut log, mut model) = (create(&disk, config.clone()).await, LogModel::default());
+            for at in 0..60 {
+                let batch = plain_batch(3, at);
+                model.append(&batch, 0);
+                leader_append(&mut log, batch, 0).expect("disk is healthy");
+            }
+            log.flush().await.expect("disk is healthy");
+            let recovery_point = log.recovery_point();
+            let high_watermark = log.log_end_offset();
+            delete_old_segments(&mut log, WallMillis(1030), high_watermark);
+            let start = log.log_start_offset();
+            assert!(start > Offset(50));
+            device.power_loss();
+            let log = Log::open(&disk, DIRECTORY, config, RecoveryMode::Unclean { recovery_point }, NOW)
+                .await
+                .expect("log should open");
+            assert!(log.log_start_offset() <= start);
+            let found = LogModel::from_log(&log);
+            assert!(model.batches.ends_with(&found.batches));
+            assert_eq!(found.end(), model.end());
+        });
+    }
+}
+
+#[test]
+fn flushed_records_survive_power_loss_when_crashed_process_created_segment() {
+    for seed in 0..40 {
+        simulated(seed, |disk, device| async move {
+            let mut log = create(&disk, tiny_config()).await;
+            leader_append(&mut log, producer_batch((7, 0, 0), 1, 0), 0).expect("disk is healthy");
+            log.flush().await.expect("disk is healthy");
+            let unclean = RecoveryMode::Unclean { recovery_point: log.recovery_point() };
+            assert!(log.roll(NOW).expect("disk is healthy"));
+            drop(log);
+            let mut log = open(&disk, tiny_config(), unclean).await.expect("log should open");
+            leader_append(&mut log, plain_batch(1, 0), 0).expect("disk is healthy");
+            log.flush().await.expect("disk is healthy");
+            device.power_loss();
+            assert_eq!(open(&disk, tiny_config(), unclean).await.expect("log should open").log_end_offset(), Offset(2));
+        });
+    }
+}
+
+#[test]
+fn truncated_segments_stay_deleted_after_process_crash_and_power_loss() {
+    for seed in 0..40 {
+        simulated(seed, |disk, device| async move {
+            let mut log = create(&disk, tiny_config()).await;
+            for _ in 0..3 {
+                leader_append(&mut log, plain_batch(2, 0), 0).expect("disk is healthy");
+                assert!(log.roll(NOW).expect("disk is healthy"));
+            }
+            log.flush().await.expect("disk is healthy");
+            let unclean = RecoveryMode::Unclean { recovery_point: Offset(2) };
+            drop(log.truncate_to(Offset(2)).expect("disk is healthy"));
+            drop(log);
+            let end = open(&disk, tiny_config(), unclean).await.expect("log should open").log_end_offset();
+            assert!(end < Offset(6));
+            device.power_loss();
+            assert_eq!(open(&disk, tiny_config(), unclean).await.expect("log should open").log_end_offset(), end);
+        });
+    }
+}

@@ -1,0 +1,12 @@
+//! Log tests on a simulated disk: model-based tests, compaction, crash recovery, corruption, disk errors, and
+//! compatibility with Kafka's files.
+
+mod compaction;
+mod corruption;
+mod crash;
+mod failures;
+mod gap_index;
+mod kafka_files;
+mod model;
+mod support;
+mod transactions;
