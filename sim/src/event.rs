@@ -3,6 +3,7 @@
 
 mod disk;
 mod member;
+pub mod observed;
 mod raw;
 mod tenant;
 mod transaction;

@@ -1,105 +1,24 @@
-//! Pure. The invariants that are checked in every run. Each has one file and one entry in [`all`].
+//! Pure. The invariants that are checked in every run. Each has one file and one entry in the list of its group.
 //!
 //! An invariant reads events and the [`Ledger`], never a broker's internal state.
 
 use crate::{
-    event::{Budget, ClusterEvent},
+    event::{
+        Budget, ClusterEvent,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
     ledger::Ledger,
-    observed::{AnyEvent, EventKinds, ObservedEvent},
 };
 use std::fmt;
 
-mod aborted_transactions_are_listed;
-mod access_needs_permission;
-mod acked_records_are_durable;
-mod acknowledged_is_replicated;
-mod active_offsets_do_not_expire;
-mod bad_requests_are_rejected;
-mod commits_are_fenced;
-mod committed_copies_survive;
-mod committed_records_are_not_skipped;
-mod committed_transactions_are_durable;
-mod compaction_keeps_latest_value;
-mod compaction_keeps_markers;
-mod coordinator_state_matches_log;
-mod corruption_is_never_served;
-mod crashed_replica_is_ineligible;
-mod decisions_are_stable;
-mod delayed_produces_complete;
-mod deletion_is_allowed;
-mod denials_are_justified;
-mod epoch_cache_matches_log;
-mod epochs_advance;
-mod failure_is_final;
-mod fenced_broker_is_not_leader;
-mod fenced_epochs_do_not_append;
-mod fenced_producers_do_not_commit;
 #[cfg(test)]
 pub(crate) mod fixture;
-mod flushed_before_visible;
-mod follower_high_watermark_is_committed;
-mod follower_log_is_leader_prefix;
-mod generations_advance;
-mod group_offsets_advance;
-mod groups_keep_their_partition;
-mod groups_skip_nothing;
-mod high_watermark_is_covered;
-mod isr_covers_high_watermark;
-mod isr_expansion_needs_recent_fetch;
-mod leader_has_directory;
-mod leader_is_complete;
-mod log_matches_topic_id;
-mod lone_producer_never_fails;
-mod markers_end_one_transaction;
-mod maximal_isr_is_superset;
-mod members_are_admitted;
-mod metadata_prefixes_agree;
-mod no_circular_information_flow;
-mod no_false_corruption_reports;
-mod no_hanging_transactions;
-mod no_truncation_of_committed;
-mod node_runs_until_stopped;
-mod offset_commits_are_durable;
-mod offsets_belong_to_topic;
-mod one_broker_epoch;
-mod one_coordinator;
-mod one_leader_per_epoch;
-mod one_offset_per_value;
-mod one_owner;
-mod one_value_per_offset;
-mod only_committed_transactions_are_read;
-mod only_dead_brokers_unregister;
-mod out_of_range_is_justified;
-mod pipeline_is_exactly_once;
-mod polls_in_order;
-mod prefixes_agree;
-mod processed_once;
-mod producer_epochs_advance;
-mod producer_ids_are_unique;
-mod producer_sequence;
-mod producer_state_matches_log;
-mod progress_under_minority_fault;
-mod reads_are_committed;
-mod reads_are_stable;
-mod reads_were_sent;
-mod real_time_order;
-mod reassignment_ends_in_sync;
-mod recovery_keeps_synced;
-mod rejected_records_are_never_read;
-mod send_order;
-mod served_metadata_is_committed;
-mod served_offsets_match_log;
-mod settles;
-mod stable_offsets_are_decided;
-mod transaction_property;
-mod transaction_state_matches_log;
-mod transaction_transitions_are_legal;
-mod transactions_are_atomic;
-mod transactions_end;
-mod truncated_data_is_quarantined;
-mod truncation_converges;
-mod unclean_election_is_declared;
-mod unflushed_data_is_recovered;
+mod groups;
+mod liveness;
+mod replication;
+mod security;
+mod storage;
+mod transactions;
 
 /// A property of the cluster that holds in every run within the fault budget.
 pub trait Invariant {
@@ -186,112 +105,12 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Returns a new instance of every invariant.
+/// Returns a new instance of every invariant. If one event violates several, the first in this order is reported.
 pub fn all() -> Vec<Box<dyn Invariant>> {
-    [about_replication(), about_transactions(), about_storage_groups_and_liveness()].into_iter().flatten().collect()
-}
-
-fn about_replication() -> Vec<Box<dyn Invariant>> {
-    vec![
-        Box::new(metadata_prefixes_agree::MetadataPrefixesAgree::default()),
-        Box::new(epochs_advance::EpochsAdvance::default()),
-        Box::new(one_broker_epoch::OneBrokerEpoch::default()),
-        Box::new(fenced_broker_is_not_leader::FencedBrokerIsNotLeader::default()),
-        Box::new(unclean_election_is_declared::UncleanElectionIsDeclared),
-        Box::new(isr_covers_high_watermark::IsrCoversHighWatermark),
-        Box::new(leader_is_complete::LeaderIsComplete),
-        Box::new(prefixes_agree::PrefixesAgree),
-        Box::new(maximal_isr_is_superset::MaximalIsrIsSuperset),
-        Box::new(high_watermark_is_covered::HighWatermarkIsCovered::default()),
-        Box::new(isr_expansion_needs_recent_fetch::IsrExpansionNeedsRecentFetch::default()),
-        Box::new(one_leader_per_epoch::OneLeaderPerEpoch::default()),
-        Box::new(no_truncation_of_committed::NoTruncationOfCommitted::default()),
-        Box::new(only_dead_brokers_unregister::OnlyDeadBrokersUnregister),
-        Box::new(leader_has_directory::LeaderHasDirectory::default()),
-        Box::new(committed_copies_survive::CommittedCopiesSurvive::default()),
-        Box::new(truncated_data_is_quarantined::TruncatedDataIsQuarantined::default()),
-        Box::new(flushed_before_visible::FlushedBeforeVisible::default()),
-        Box::new(follower_log_is_leader_prefix::FollowerLogIsLeaderPrefix::default()),
-        Box::new(acknowledged_is_replicated::AcknowledgedIsReplicated),
-        Box::new(crashed_replica_is_ineligible::CrashedReplicaIsIneligible::default()),
-        Box::new(follower_high_watermark_is_committed::FollowerHighWatermarkIsCommitted),
-        Box::new(log_matches_topic_id::LogMatchesTopicId::default()),
-        Box::new(acked_records_are_durable::AckedRecordsAreDurable),
-        Box::new(one_value_per_offset::OneValuePerOffset::default()),
-        Box::new(one_offset_per_value::OneOffsetPerValue),
-        Box::new(send_order::SendOrder::default()),
-        Box::new(real_time_order::RealTimeOrder::default()),
-    ]
-}
-
-fn about_transactions() -> Vec<Box<dyn Invariant>> {
-    vec![
-        Box::new(reads_are_stable::ReadsAreStable),
-        Box::new(aborted_transactions_are_listed::AbortedTransactionsAreListed),
-        Box::new(producer_state_matches_log::ProducerStateMatchesLog),
-        Box::new(producer_ids_are_unique::ProducerIdsAreUnique::default()),
-        Box::new(fenced_epochs_do_not_append::FencedEpochsDoNotAppend::default()),
-        Box::new(markers_end_one_transaction::MarkersEndOneTransaction::default()),
-        Box::new(decisions_are_stable::DecisionsAreStable::default()),
-        Box::new(transaction_transitions_are_legal::TransactionTransitionsAreLegal::default()),
-        Box::new(no_hanging_transactions::NoHangingTransactions),
-        Box::new(transaction_state_matches_log::TransactionStateMatchesLog),
-        Box::new(compaction_keeps_markers::CompactionKeepsMarkers::default()),
-        Box::new(transactions_end::TransactionsEnd::default()),
-        Box::new(transactions_are_atomic::INVARIANT),
-        Box::new(committed_transactions_are_durable::INVARIANT),
-        Box::new(only_committed_transactions_are_read::INVARIANT),
-        Box::new(committed_records_are_not_skipped::INVARIANT),
-        Box::new(fenced_producers_do_not_commit::INVARIANT),
-        Box::new(no_circular_information_flow::INVARIANT),
-        Box::new(pipeline_is_exactly_once::INVARIANT),
-        Box::new(group_offsets_advance::INVARIANT),
-        Box::new(producer_epochs_advance::INVARIANT),
-        Box::new(lone_producer_never_fails::INVARIANT),
-    ]
-}
-
-fn about_storage_groups_and_liveness() -> Vec<Box<dyn Invariant>> {
-    vec![
-        Box::new(producer_sequence::ProducerSequence::default()),
-        Box::new(recovery_keeps_synced::RecoveryKeepsSynced::default()),
-        Box::new(served_metadata_is_committed::ServedMetadataIsCommitted::default()),
-        Box::new(reassignment_ends_in_sync::ReassignmentEndsInSync),
-        Box::new(epoch_cache_matches_log::EpochCacheMatchesLog::default()),
-        Box::new(polls_in_order::PollsInOrder::default()),
-        Box::new(reads_are_committed::ReadsAreCommitted),
-        Box::new(reads_were_sent::ReadsWereSent),
-        Box::new(groups_keep_their_partition::GroupsKeepTheirPartition::default()),
-        Box::new(offsets_belong_to_topic::OffsetsBelongToTopic::default()),
-        Box::new(offset_commits_are_durable::OffsetCommitsAreDurable::default()),
-        Box::new(served_offsets_match_log::ServedOffsetsMatchLog),
-        Box::new(stable_offsets_are_decided::StableOffsetsAreDecided),
-        Box::new(active_offsets_do_not_expire::ActiveOffsetsDoNotExpire::default()),
-        Box::new(commits_are_fenced::CommitsAreFenced::default()),
-        Box::new(one_owner::OneOwner::default()),
-        Box::new(generations_advance::GenerationsAdvance),
-        Box::new(one_coordinator::OneCoordinator::default()),
-        Box::new(coordinator_state_matches_log::CoordinatorStateMatchesLog::default()),
-        Box::new(groups_skip_nothing::GroupsSkipNothing::default()),
-        Box::new(processed_once::ProcessedOnce::default()),
-        Box::new(rejected_records_are_never_read::RejectedRecordsAreNeverRead),
-        Box::new(out_of_range_is_justified::OutOfRangeIsJustified),
-        Box::new(deletion_is_allowed::DeletionIsAllowed::default()),
-        Box::new(compaction_keeps_latest_value::CompactionKeepsLatestValue::default()),
-        Box::new(unflushed_data_is_recovered::UnflushedDataIsRecovered::default()),
-        Box::new(truncation_converges::TruncationConverges::default()),
-        Box::new(delayed_produces_complete::DelayedProducesComplete::default()),
-        Box::new(corruption_is_never_served::CorruptionIsNeverServed::default()),
-        Box::new(bad_requests_are_rejected::BadRequestsAreRejected),
-        Box::new(no_false_corruption_reports::NoFalseCorruptionReports),
-        Box::new(failure_is_final::FailureIsFinal::default()),
-        Box::new(node_runs_until_stopped::NodeRunsUntilStopped),
-        Box::new(members_are_admitted::MembersAreAdmitted),
-        Box::new(access_needs_permission::AccessNeedsPermission::default()),
-        Box::new(denials_are_justified::DenialsAreJustified),
-        Box::new(settles::Settles),
-        Box::new(progress_under_minority_fault::ProgressUnderMinorityFault::default()),
-    ]
+    [replication::all(), transactions::all(), groups::all(), storage::all(), security::all(), liveness::all()]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// For each kind of event, the indexes of the invariants that check it. Most events concern only a few invariants.

@@ -3,11 +3,15 @@
 //!
 //! All invariants share one ledger, so that each event is applied once.
 
-use crate::event::{Budget, ClusterEvent, DiskChange, NamedPartition, PartitionName};
-use crate::observed::{AnyEvent, ObservedEvent};
-use crate::operations::AdminOperation;
-use crate::sorted_map::SortedMap;
-use crate::transaction_history::TransactionHistory;
+use crate::{
+    event::{
+        Budget, ClusterEvent, DiskChange, NamedPartition, PartitionName,
+        observed::{AnyEvent, ObservedEvent},
+    },
+    ledger::sorted_map::SortedMap,
+    operations::AdminOperation,
+    transaction_history::TransactionHistory,
+};
 use broker::event::ReplicaEvent;
 use metadata::{
     delta,
@@ -33,6 +37,7 @@ mod logs;
 mod quorum;
 mod reads;
 mod sent;
+pub mod sorted_map;
 mod transactions;
 
 pub use access::{AccessHistory, SentRequest};

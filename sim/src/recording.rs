@@ -4,19 +4,25 @@
 //! Recording does not change a run: this module draws no random numbers, never waits and emits no events. A recorded
 //! run has the same trace hash as an unrecorded one. Its entries come from events, network bytes and log lines.
 
+pub mod client_stats;
+pub mod delivery;
 pub mod event_text;
+pub mod liveness;
+pub mod logs;
 pub mod messages;
+pub mod timeline;
 
 use crate::{
-    event::{ClusterEvent, Impairment},
+    event::{
+        ClusterEvent, Impairment,
+        observed::{AnyEvent, ObservedEvent},
+    },
     ledger::Ledger,
-    observed::{AnyEvent, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, TopicId, TopicPartition};
-use runtime::simulation::net;
-use runtime::{observe::NodeId, sync::Lock};
+use runtime::{observe::NodeId, simulation::net, sync::Lock};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,9 +1,12 @@
 //! Pure. The HTML report of a recorded run: one self-contained file that shows a lane per node, messages, faults, and a
 //! track per partition.
 
+pub mod event_log;
+pub mod summary;
+
 use crate::{
     recording::{FIRST_CLIENT, ProcessState, RecordedEvent, RecordingEntry, RunPhase},
-    summary::RunSummary,
+    report::summary::RunSummary,
 };
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,18 +4,18 @@
 //! checks liveness: it ends all faults, and the cluster must recover within a deadline.
 
 use crate::{
-    delivery::DeliveryStats,
     event::{Budget, ClusterEvent},
-    faults::{self, EndResult, Fault, FaultTarget},
-    history::HistoryStats,
     invariants::{RunEnd, Violation},
-    logs,
     operations::AdminOperation,
-    recording::{Recorder, Recording, RecordingEntry, RunPhase},
-    scenario::{Expect, Scenario, TimeSpan, TimelineStep},
-    when::{self, StepCondition},
+    recording::{
+        Recorder, Recording, RecordingEntry, RunPhase, client_stats::HistoryStats, delivery::DeliveryStats, logs,
+    },
+    scenario::{Expect, Scenario, TimeSpan, TimelineStep, when, when::StepCondition},
     workloads,
-    world::SimCluster,
+    world::{
+        SimCluster, faults,
+        faults::{EndResult, Fault, FaultTarget},
+    },
 };
 use client::PartitionName;
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
@@ -134,7 +134,6 @@ pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Op
         keep_lines: options.keep,
         buggify: true,
         watchdog_timeout: STUCK_TIMEOUT,
-        stable_key: crate::stable_keys::key,
         ..simulation::SimOptions::default()
     };
     let run = simulation::run(seed, sim_options, {

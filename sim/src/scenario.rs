@@ -4,7 +4,7 @@
 //! The swarm also generates a scenario from each seed, so that any failure it finds can be printed, saved and edited by
 //! hand.
 
-use crate::{event::Budget, faults::hold, operations::AdminOperation, when::StepCondition};
+use crate::{event::Budget, operations::AdminOperation, scenario::when::StepCondition, world::faults::hold};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,6 +15,7 @@ mod removal;
 mod security;
 mod time_span;
 mod transactions;
+pub mod when;
 
 pub use removal::RecordRemoval;
 pub use security::{OPEN_PROPERTY, SECURED_LISTENER};
@@ -465,7 +466,7 @@ impl Scenario {
     }
 
     fn check(&self) -> Result<(), String> {
-        let known = crate::faults::all();
+        let known = crate::world::faults::all();
         for step in &self.timeline {
             if let Some(fault) = &step.fault
                 && !known.iter().any(|kind| kind.name == fault)

@@ -12,8 +12,10 @@ use crate::{
 use broker::{Broker, BrokerConfig, BrokerFailure, ListenerConfig};
 use controller::{Controller, ControllerConfig};
 use metadata::config::{Properties, PropertyOrigin};
-use protocol::api::ApiKey;
-use protocol::ids::{BrokerId, ClusterUuid, PartitionIndex};
+use protocol::{
+    api::ApiKey,
+    ids::{BrokerId, ClusterUuid, PartitionIndex},
+};
 use runtime::{
     disk::Disk,
     hold::HoldPoint,
@@ -37,6 +39,7 @@ mod clients;
 mod clocks;
 mod corruption;
 mod disks;
+pub mod faults;
 mod links;
 mod maintenance;
 mod node_loss;
@@ -365,7 +368,7 @@ impl SimCluster {
 
     /// Returns the second node of a fault between two nodes: the one that `target` specifies, or else the node with the
     /// next id.
-    pub fn peer(&self, target: crate::faults::FaultTarget) -> i32 {
+    pub fn peer(&self, target: crate::world::faults::FaultTarget) -> i32 {
         let next = || {
             let nodes = self.nodes();
             nodes.iter().copied().find(|id| *id > target.node).unwrap_or(nodes[0])

@@ -3,11 +3,7 @@
 
 #![cfg(feature = "simulation")]
 
-use sim::{
-    run::{self, RunOptions},
-    scenario::Scenario,
-    token::SCENARIOS,
-};
+use sim::{run, run::RunOptions, scenario::Scenario, search::token::SCENARIOS};
 use std::{
     collections::BTreeMap,
     num::NonZero,

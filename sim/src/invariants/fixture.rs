@@ -2,12 +2,13 @@
 
 use super::{Invariant, RunEnd};
 use crate::{
-    event::{Budget, ClientEvent, ClusterEvent, GroupMember, MemberEvent, NamedPartition, PartitionName, RecordTag},
+    event::{
+        Budget, ClientEvent, ClusterEvent, GroupMember, MemberEvent, NamedPartition, PartitionName, RecordTag,
+        observed::{AnyEvent, ObservedEvent},
+    },
     ledger::Ledger,
-    observed::{AnyEvent, ObservedEvent},
 };
-use broker::event::OffsetsAction;
-use broker::event::ReplicaEvent;
+use broker::event::{OffsetsAction, ReplicaEvent};
 use controller::event::ControllerEvent;
 use groups::{
     ids::{Generation, GroupEpoch, MemberEpoch},

@@ -5,8 +5,10 @@
 
 use crate::{
     access::{AccessRules, client_address},
-    event::{ClusterEvent, TenantEvent, TenantReply, TenantRequest},
-    observed::{AnyEvent, ObservedEvent},
+    event::{
+        ClusterEvent, TenantEvent, TenantReply, TenantRequest,
+        observed::{AnyEvent, ObservedEvent},
+    },
     recording::FIRST_CLIENT,
 };
 use controller::event::ControllerEvent;

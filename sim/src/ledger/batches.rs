@@ -1,6 +1,6 @@
 //! Pure. A log in the ledger: the headers of its batches.
 
-use crate::sorted_map::count_below;
+use crate::ledger::sorted_map::count_below;
 use protocol::{
     ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence},
     record_batch::EndTransactionMarker,

@@ -3,8 +3,7 @@
 
 use super::Ledger;
 use crate::{
-    event::{Budget, NamedPartition, PartitionName},
-    observed::AnyEvent,
+    event::{Budget, NamedPartition, PartitionName, observed::AnyEvent},
     transaction_history::{IsRemoved, TransactionHistory},
 };
 use broker::event::ReplicaEvent;

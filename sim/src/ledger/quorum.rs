@@ -2,8 +2,10 @@
 //! images that a restore rolled back.
 
 use super::Ledger;
-use crate::event::ClusterEvent;
-use crate::observed::{AnyEvent, ObservedEvent};
+use crate::event::{
+    ClusterEvent,
+    observed::{AnyEvent, ObservedEvent},
+};
 use broker::event::ReplicaEvent;
 use controller::event::ControllerEvent;
 use metadata::record::Record;

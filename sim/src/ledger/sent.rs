@@ -3,7 +3,7 @@
 
 use crate::{
     event::{ClientEvent, NamedPartition, RecordTag},
-    sorted_map::SortedMap,
+    ledger::sorted_map::SortedMap,
 };
 use protocol::ids::Offset;
 use std::collections::BTreeMap;

@@ -1,11 +1,7 @@
 //! Pure. Describes each event in a sentence whose implied subject is the node, for readers who do not know the code.
 
-use crate::{
-    event::{ClientEvent, MemberAction, MemberEvent, PartitionName},
-    observed::AnyEvent,
-};
-use broker::event::OffsetsAction;
-use broker::event::ReplicaEvent;
+use crate::event::{ClientEvent, MemberAction, MemberEvent, PartitionName, observed::AnyEvent};
+use broker::event::{OffsetsAction, ReplicaEvent};
 use controller::event::ControllerEvent;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use runtime::observe::Event;

@@ -5,7 +5,7 @@
 use super::*;
 use crate::{
     ledger::Ledger,
-    liveness::ClientLiveness,
+    recording::liveness::ClientLiveness,
     scenario::{Isolation, Workload, WorkloadKind},
     workloads::RunningClients,
 };

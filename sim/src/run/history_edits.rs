@@ -4,9 +4,11 @@
 
 use super::*;
 use crate::{
-    event::{ClientEvent, MemberEvent, PartitionName, RecordTag, TransactionEvent},
+    event::{
+        ClientEvent, MemberEvent, PartitionName, RecordTag, TransactionEvent,
+        observed::{AnyEvent, ObservedEvent},
+    },
     invariants::InvariantChecker,
-    observed::{AnyEvent, ObservedEvent},
 };
 use broker::event::ReplicaEvent;
 use controller::event::ControllerEvent;

@@ -2,7 +2,7 @@
 //! the schedule of faults or client operations.
 
 use super::*;
-use crate::swarm;
+use crate::search::swarm;
 use runtime::{rand, task, time};
 
 /// Draws random numbers, logs, spawns and sleeps, without contacting any node.
@@ -10,7 +10,7 @@ async fn bystander(_bootstrap: Vec<String>) -> Result<(), String> {
     for _ in 0..500 {
         let drawn = rand::range(1..60);
         tracing::info!(drawn, "extra log line");
-        task::spawn(async move { time::sleep(Duration::from_millis(drawn)).await });
+        task::spawn("bystander", async move { time::sleep(Duration::from_millis(drawn)).await });
         time::sleep(Duration::from_millis(rand::range(1..90))).await;
     }
     Ok(())

@@ -2,12 +2,11 @@
 
 use super::TransactionHistory;
 use crate::{
-    event::{ClientEvent, RecordTag, TransactionAction, TransactionEvent, TransactionName},
+    event::{ClientEvent, RecordTag, TransactionAction, TransactionEvent, TransactionName, observed::AnyEvent},
     invariants::{
         Invariant, RunEnd,
         fixture::{Fixture, named_partition, orders_name},
     },
-    observed::AnyEvent,
 };
 use client::{ClientError, TransactionError, UnansweredRequests};
 use protocol::{

@@ -63,7 +63,9 @@ pub(super) async fn run(
         let record = tagged_record(tag, keyed);
         match producer.enqueue(&workload.topic, Some(partition), record).await {
             Ok(delivery) if workload.waits => await_outcome(to, tag, is_acks_all, delivery, pending.clone()).await,
-            Ok(delivery) => drop(task::spawn(await_outcome(to, tag, is_acks_all, delivery, pending.clone()))),
+            Ok(delivery) => {
+                drop(task::spawn("delivery", await_outcome(to, tag, is_acks_all, delivery, pending.clone())))
+            }
             Err(error) => {
                 pending.complete(tag);
                 emit_failure(&to, tag, &error);

@@ -2,8 +2,8 @@
 //! recorder.
 
 use crate::{
+    event::observed::{AnyEvent, ObservedEvent},
     invariants::InvariantChecker,
-    observed::{AnyEvent, ObservedEvent},
     recording::Recorder,
 };
 use protocol::ids::BrokerId;
@@ -16,13 +16,13 @@ pub struct RunObservers {
     /// The ledger and the invariants that are checked against it.
     pub checker: InvariantChecker,
     /// The condensed event log of the run so far.
-    pub timeline: crate::timeline::Timeline,
+    pub timeline: crate::recording::timeline::Timeline,
     /// The outcomes of client operations.
-    pub history: crate::history::HistoryStats,
+    pub history: crate::recording::client_stats::HistoryStats,
     /// How many times consumer groups processed each produced record.
-    pub delivery: crate::delivery::DeliveryStats,
+    pub delivery: crate::recording::delivery::DeliveryStats,
     /// The progress of clients after the faults have ended.
-    pub liveness: crate::liveness::ClientLiveness,
+    pub liveness: crate::recording::liveness::ClientLiveness,
     /// The full event recording, if the run is recorded.
     pub recorder: Option<Recorder>,
     /// Maps the runtime's node ids to the ids of cluster nodes and clients.

@@ -22,14 +22,17 @@ use client::{
 use protocol::ids::{BrokerId, PartitionIndex};
 use runtime::{observe, sync::Lock, task, time};
 use sim::{
-    driver,
-    event::{ClientEvent, TransactionEvent},
-    history::HistoryStats,
+    event::{
+        ClientEvent, TransactionEvent,
+        observed::{AnyEvent, ObservedEvent},
+    },
     invariants::{InvariantChecker, RunEnd, Violation},
-    observed::{AnyEvent, ObservedEvent},
     operations::AdminOperation,
+    recording::client_stats::HistoryStats,
     scenario::{GROUP_PROPERTIES, RecordRemoval, Scenario, TimelineStep},
-    workloads::{self, ClientHosts, WorkloadClient},
+    search::driver,
+    workloads,
+    workloads::{ClientHosts, WorkloadClient},
 };
 use std::{
     any::Any,
@@ -90,7 +93,7 @@ impl ClientHosts for LocalClients {
     }
 
     fn run(&mut self, client: WorkloadClient) {
-        drop(task::spawn(client.start()));
+        drop(task::spawn("workload", client.start()));
     }
 }
 
@@ -307,7 +310,9 @@ impl ScenarioRunner {
 
     /// Returns whether a step's `when` condition holds, according to the state that the brokers report.
     async fn condition_holds(&self, step: &TimelineStep) -> bool {
-        let Some(condition) = step.when.as_deref().and_then(|text| sim::when::StepCondition::parse(text).ok()) else {
+        let Some(condition) =
+            step.when.as_deref().and_then(|text| sim::scenario::when::StepCondition::parse(text).ok())
+        else {
             return false;
         };
         let (topic, partition) = condition.partition();
@@ -334,7 +339,10 @@ impl ScenarioRunner {
         if let Some(text) = &step.operation {
             self.print_event("OPERATOR", text);
             let (operation, bootstrap) = (AdminOperation::parse(text)?, self.cluster.bootstrap());
-            task::spawn(async move { operation.execute(&Cluster::new(ClusterOptions::new(bootstrap))).await });
+            task::spawn(
+                "operation",
+                async move { operation.execute(&Cluster::new(ClusterOptions::new(bootstrap))).await },
+            );
             return Ok(());
         }
         if let Some(selector) = &step.restart {

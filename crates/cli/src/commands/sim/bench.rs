@@ -7,9 +7,10 @@ use crate::{
     procfs,
 };
 use sim::{
-    run::{self, RunOptions, RunOutcome},
+    run,
+    run::{RunOptions, RunOutcome},
     scenario::Scenario,
-    swarm,
+    search::swarm,
 };
 use std::process::ExitCode;
 

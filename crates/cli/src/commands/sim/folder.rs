@@ -4,14 +4,15 @@
 use crate::output::{CliError, table};
 use runtime::{disk::Disk, task::block_on_real};
 use sim::{
-    driver,
-    event_log::{EventLogFilter, format_event_log},
     recording::RecordingEntry,
     report,
+    report::{
+        event_log::{EventLogFilter, format_event_log},
+        summary::RunSummary,
+    },
     run::RunOutcome,
     scenario::Scenario,
-    summary::RunSummary,
-    token::SimJob,
+    search::{driver, token::SimJob},
 };
 use std::{
     path::{Path, PathBuf},

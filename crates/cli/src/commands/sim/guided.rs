@@ -4,8 +4,9 @@
 use super::{folder, sweep};
 use crate::output::CliError;
 use runtime::time;
-use sim::{
-    driver::{self, JobPlan, JobProgress, JobResult},
+use sim::search::{
+    driver,
+    driver::{JobPlan, JobProgress, JobResult},
     guide::SearchGuide,
     token::{SWARM, SimJob},
 };

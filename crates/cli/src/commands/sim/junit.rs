@@ -4,7 +4,7 @@
 //! and `quick-xml` alone passes on the control characters that XML forbids.
 
 use super::sweep::has_failed;
-use sim::{driver::JobResult, token::ReplayToken};
+use sim::search::{driver::JobResult, token::ReplayToken};
 use std::fmt::Write;
 
 /// Returns a test suite with one test case per run.
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
     use sim::{
         run::{RunFailure, RunOutcome},
-        token::SimJob,
+        search::token::SimJob,
     };
 
     #[test]

@@ -10,9 +10,13 @@ use runtime::{
     task::block_on_real,
 };
 use sim::{
-    driver::{self, JobPlan, JobResult, PROCESS_FAILURE, ProcessOptions},
-    mutants::{self, Mutant},
-    token::{ReplayToken, SCENARIOS, SWARM, SimJob},
+    mutants,
+    mutants::Mutant,
+    search::{
+        driver,
+        driver::{JobPlan, JobResult, PROCESS_FAILURE, ProcessOptions},
+        token::{ReplayToken, SCENARIOS, SWARM, SimJob},
+    },
 };
 use std::process::ExitCode;
 
@@ -80,7 +84,7 @@ impl SelftestArgs {
         let job = |seed| SimJob { source: SWARM.into(), seed, mutant: Some(mutant.id.to_string()) };
         let seeds = 1..=self.rate.unwrap_or(mutant.seeds_max);
         // The other seeds count as misses without being run.
-        let relevant = seeds.clone().filter(move |seed| mutant.is_reachable_in(&sim::swarm::scenario(*seed)));
+        let relevant = seeds.clone().filter(move |seed| mutant.is_reachable_in(&sim::search::swarm::scenario(*seed)));
         let plan =
             JobPlan { stop_at_failure: self.rate.is_none(), ..JobPlan::new(relevant.map(job), parallel(self.jobs)) };
         let mut results = block_on_real(driver::execute(plan, |_, _| {}))?;

@@ -4,11 +4,14 @@ use super::{EXIT_VERSION_MISMATCH, folder, parallel};
 use crate::output::{CliError, table};
 use runtime::{disk::Disk, task::block_on_real, time};
 use sim::{
-    driver::{self, JobPlan},
     run::RunOutcome,
     scenario::Scenario,
-    shrink,
-    token::{CODE_VERSION, ReplayToken, SimJob},
+    search::{
+        driver,
+        driver::JobPlan,
+        shrink,
+        token::{CODE_VERSION, ReplayToken, SimJob},
+    },
 };
 use std::{
     io::{IsTerminal, Write},

@@ -3,9 +3,13 @@
 use crate::output::{self, CliError, OutputFormat};
 use clap::Subcommand;
 use sim::{
-    driver, faults, invariants, mutants,
+    invariants, mutants,
     run::{RunOptions, RunOutcome},
-    token::{CODE_VERSION, ReplayToken, SCENARIOS, SimJob},
+    search::{
+        driver,
+        token::{CODE_VERSION, ReplayToken, SCENARIOS, SimJob},
+    },
+    world::faults,
 };
 use std::{path::PathBuf, process::ExitCode};
 

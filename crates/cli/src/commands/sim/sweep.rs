@@ -5,11 +5,15 @@ use super::{EXIT_COVERAGE_MISSED, EXIT_NOT_DETERMINISTIC, folder, guided, hexade
 use crate::output::{self, CliError, OutputFormat};
 use runtime::{task::block_on_real, time};
 use sim::{
-    coverage::{self, Coverage},
-    driver::{self, JobPlan, JobProgress, JobResult, ProcessOptions},
-    faults,
     scenario::TimeSpan,
-    token::{ReplayToken, SCENARIOS, SWARM, SimJob},
+    search::{
+        coverage,
+        coverage::Coverage,
+        driver,
+        driver::{JobPlan, JobProgress, JobResult, ProcessOptions},
+        token::{ReplayToken, SCENARIOS, SWARM, SimJob},
+    },
+    world::faults,
 };
 use std::{
     collections::BTreeMap,
@@ -206,7 +210,7 @@ fn select_jobs(names: &[String], seeds: Option<u64>) -> Result<Vec<SimJob>, CliE
         let source = if source.ends_with(".toml") {
             std::path::absolute(&source)?.to_string_lossy().into_owned()
         } else {
-            sim::token::builtin_scenario(&source).map_err(CliError::usage)?.0.to_string()
+            sim::search::token::builtin_scenario(&source).map_err(CliError::usage)?.0.to_string()
         };
         let own = if scenario.seeds.is_empty() { vec![1] } else { scenario.seeds };
         let seeds = seeds.map_or(own, |count| (1..=count).collect());

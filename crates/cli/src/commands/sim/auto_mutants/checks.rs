@@ -7,7 +7,7 @@
 
 use crate::output::CliError;
 use runtime::time;
-use sim::{mutants::auto, run::RunOutcome, token::SWARM};
+use sim::{mutants::auto, run::RunOutcome, search::token::SWARM};
 use std::{
     collections::BTreeSet,
     fmt, fs,

@@ -1,0 +1,53 @@
+//! Pure. A coordinator admits every member that follows the group protocol. Scenario members never exceed a group's
+//! limits and always share an assignor, so any rejection is a bug.
+//!
+//! A member that is rejected because another member uses its `group.instance.id`, or did until it crashed, is reported
+//! as terminated instead.
+
+use crate::{
+    event::{
+        MemberAction, MemberEvent,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::Invariant,
+    ledger::Ledger,
+};
+
+/// Detects group members that a coordinator rejects without cause.
+pub struct MembersAreAdmitted;
+
+impl Invariant for MembersAreAdmitted {
+    fn name(&self) -> &'static str {
+        "members_are_admitted"
+    }
+
+    fn description(&self) -> &'static str {
+        "91: a coordinator admits every member that follows the group protocol"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::MEMBER
+    }
+
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Member(MemberEvent { member, action: MemberAction::Rejected { error } }) => {
+                Err(format!("{member} was rejected by the coordinator: {error}"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, member};
+
+    #[test]
+    fn check_fails_when_member_is_rejected() {
+        let run = |action| Fixture::new(MembersAreAdmitted).member(MemberEvent { member: member(1), action });
+        assert!(run(MemberAction::Rejected { error: "the group is full".into() }).verdict.is_err());
+        assert!(run(MemberAction::Ended).verdict.is_ok());
+    }
+}

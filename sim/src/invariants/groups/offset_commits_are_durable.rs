@@ -1,0 +1,206 @@
+//! Pure. Offset commit durability: an acknowledged offset commit is committed in the coordinator's log, and a later
+//! offset fetch returns it or a newer one (`GroupCoordinatorService.commitOffsets`, A20: the response is sent once its
+//! records are below the high watermark). A fetched offset must itself be committed: a member that resumes from an
+//! offset that is later lost skips records. A transactional offset counts from its commit marker.
+//!
+//! Exemption: an acknowledged commit may be absent from the log if the same member has committed a newer offset,
+//! because the client then drops the older commits that it has not sent yet.
+
+use crate::{
+    event::{
+        CommitValue, GroupMember, MemberAction, MemberEvent, PartitionName,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use groups::record::CommittedOffset;
+use protocol::ids::Offset;
+use std::collections::BTreeMap;
+
+/// Detects lost offset commits, and offset fetches that return stale or uncommitted offsets.
+#[derive(Default)]
+pub struct OffsetCommitsAreDurable {
+    invoked: BTreeMap<(GroupMember, u64), BTreeMap<PartitionName, CommitValue>>,
+    /// For each pending offset fetch, the end offset of the batch with the last commit that was committed at its
+    /// invocation.
+    floors: BTreeMap<(GroupMember, u64), BTreeMap<PartitionName, Option<Offset>>>,
+}
+
+impl Invariant for OffsetCommitsAreDurable {
+    fn name(&self) -> &'static str {
+        "offset_commits_are_durable"
+    }
+
+    fn description(&self) -> &'static str {
+        "57: an acknowledged offset commit is durable, and a later offset fetch returns it or a newer one"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::MEMBER
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Member(MemberEvent { member, action }) = observed.event else { return Ok(()) };
+        match action {
+            MemberAction::CommitInvoked { attempt, offsets, .. } => {
+                self.invoked.insert((member.clone(), *attempt), offsets.clone());
+                Ok(())
+            }
+            MemberAction::CommitAcknowledged { attempt, .. } => {
+                let offsets = self.invoked.remove(&(member.clone(), *attempt)).unwrap_or_default();
+                offsets.iter().try_for_each(|(tp, expected)| is_committed(ledger, (member, *attempt), tp, expected))
+            }
+            MemberAction::FetchInvoked { attempt, partitions } => {
+                let committed = ledger.group_high_watermark(&member.group);
+                let floor = |tp: &PartitionName| {
+                    let commits = ledger.groups.commits(&member.group, tp);
+                    commits.rev().map(|(end, _)| end).find(|end| *end <= committed)
+                };
+                let floors = partitions.iter().map(|tp| (tp.clone(), floor(tp))).collect();
+                self.floors.insert((member.clone(), *attempt), floors);
+                Ok(())
+            }
+            MemberAction::FetchCompleted { attempt, offsets } => {
+                let floors = self.floors.remove(&(member.clone(), *attempt)).unwrap_or_default();
+                floors.iter().try_for_each(|(tp, floor)| is_fresh(ledger, member, tp, *floor, offsets.get(tp)))
+            }
+            MemberAction::CommitsFirst
+            | MemberAction::Assigned { .. }
+            | MemberAction::Revoked { .. }
+            | MemberAction::Rejected { .. }
+            | MemberAction::StoppedPolling
+            | MemberAction::Ended => Ok(()),
+        }
+    }
+}
+
+fn is_same(written: &CommittedOffset, (offset, metadata): &CommitValue) -> bool {
+    written.offset == *offset && written.metadata == *metadata
+}
+
+fn is_committed(
+    ledger: &Ledger,
+    (member, attempt): (&GroupMember, u64),
+    tp: &PartitionName,
+    expected: &CommitValue,
+) -> Result<(), String> {
+    let committed = ledger.group_high_watermark(&member.group);
+    // A client that has committed a newer offset drops its unsent older commits.
+    let is_newer = |written: &CommittedOffset| member.attempt_of(&written.metadata) > Some(attempt);
+    let holds = |written: &CommittedOffset| is_same(written, expected) || is_newer(written);
+    let mut commits = ledger.groups.commits(&member.group, tp).rev();
+    if commits.any(|(end, written)| end <= committed && written.is_some_and(holds)) {
+        return Ok(());
+    }
+    let (offset, metadata) = expected;
+    Err(format!(
+        "{member}: commit of offset {offset} ({metadata}) for {tp} succeeded, but is not in the log below {committed}"
+    ))
+}
+
+fn is_fresh(
+    ledger: &Ledger,
+    member: &GroupMember,
+    tp: &PartitionName,
+    floor: Option<Offset>,
+    fetched: Option<&CommitValue>,
+) -> Result<(), String> {
+    let committed = ledger.group_high_watermark(&member.group);
+    let is_newer = |end: Offset| end <= committed && floor.is_none_or(|floor| end >= floor);
+    let mut newer = ledger.groups.commits(&member.group, tp).rev().filter(|(end, _)| is_newer(*end));
+    let is_deleted = |written: &CommittedOffset| ledger.is_of_deleted_topic(written);
+    let is_valid = match fetched {
+        None => floor.is_none() || newer.any(|(_, written)| written.is_none_or(is_deleted)),
+        Some(fetched) => newer.any(|(_, written)| written.is_some_and(|written| is_same(written, fetched))),
+    };
+    if is_valid {
+        return Ok(());
+    }
+    let fetched = fetched.map_or("nothing".to_owned(), |(offset, metadata)| format!("{offset} ({metadata})"));
+    let floor = floor.map_or("nothing".to_owned(), |floor| format!("the batch ending at {floor}"));
+    Err(format!(
+        "{member} fetched {fetched} for {tp}, but the last commit was {floor} and none below {committed} matches"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, commit, member, orders_name};
+
+    fn offsets(offset: i64, metadata: &str) -> BTreeMap<PartitionName, CommitValue> {
+        [(orders_name(), (Offset(offset), metadata.to_owned()))].into()
+    }
+
+    fn invoked(attempt: u64, offset: i64, metadata: &str) -> MemberEvent {
+        let offsets = offsets(offset, metadata);
+        MemberEvent {
+            member: member(1),
+            action: MemberAction::CommitInvoked { attempt, id: String::new(), generation: 1, offsets },
+        }
+    }
+
+    fn acknowledged(attempt: u64) -> MemberEvent {
+        MemberEvent { member: member(1), action: MemberAction::CommitAcknowledged { attempt, generation: 1 } }
+    }
+
+    fn fetch_request() -> MemberEvent {
+        MemberEvent {
+            member: member(2),
+            action: MemberAction::FetchInvoked { attempt: 0, partitions: vec![orders_name()] },
+        }
+    }
+
+    fn fetch_response(offsets: BTreeMap<PartitionName, CommitValue>) -> MemberEvent {
+        MemberEvent { member: member(2), action: MemberAction::FetchCompleted { attempt: 0, offsets } }
+    }
+
+    fn fixture() -> Fixture<OffsetCommitsAreDurable> {
+        Fixture::new(OffsetCommitsAreDurable::default()).cluster()
+    }
+
+    #[test]
+    fn check_requires_acknowledged_commit_below_high_watermark() {
+        let written = || fixture().member(invoked(0, 5, "a")).groups(0, 1, vec![commit(5, "a")]);
+        assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(acknowledged(0)).verdict.is_ok());
+        assert!(written().member(acknowledged(0)).verdict.is_err());
+        let other = fixture().member(invoked(0, 5, "a")).groups(0, 1, vec![commit(5, "b")]);
+        assert!(other.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(acknowledged(0)).verdict.is_err());
+    }
+
+    #[test]
+    fn check_allows_unwritten_commit_when_member_committed_newer_one() {
+        let overtaken = |metadata: &str| {
+            let fixture = fixture().member(invoked(3, 5, "a")).groups(0, 1, vec![commit(5, metadata)]);
+            fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(acknowledged(3)).verdict
+        };
+        assert!(overtaken(&member(1).commit_metadata(4)).is_ok());
+        assert!(overtaken(&member(1).commit_metadata(2)).is_err());
+        assert!(overtaken(&member(2).commit_metadata(4)).is_err());
+    }
+
+    #[test]
+    fn check_requires_offset_fetch_to_return_last_or_newer_commit() {
+        let fetching = || {
+            let two = fixture().groups(0, 1, vec![commit(5, "a")]).groups(1, 1, vec![commit(7, "b")]);
+            two.high_watermark(1, 1, 2, &[1, 2, 3], &[1, 2, 3]).member(fetch_request())
+        };
+        assert!(fetching().member(fetch_response(offsets(7, "b"))).verdict.is_ok());
+        let newer = || fetching().groups(2, 1, vec![commit(9, "c")]);
+        let committed = newer().high_watermark(1, 1, 3, &[1, 2, 3], &[1, 2, 3]);
+        assert!(committed.member(fetch_response(offsets(9, "c"))).verdict.is_ok());
+        assert!(newer().member(fetch_response(offsets(9, "c"))).verdict.is_err(), "the offset is not committed");
+        assert!(fetching().member(fetch_response(offsets(5, "a"))).verdict.is_err());
+        assert!(fetching().member(fetch_response(offsets(7, ""))).verdict.is_err());
+        assert!(fetching().member(fetch_response(BTreeMap::new())).verdict.is_err());
+        assert!(fixture().member(fetch_request()).member(fetch_response(BTreeMap::new())).verdict.is_ok());
+    }
+
+    #[test]
+    fn check_fails_when_offset_fetch_returns_overwritten_commit() {
+        let replaced =
+            fixture().groups(0, 1, vec![commit(5, "a")]).groups(0, 2, vec![commit(7, "b")]).member(fetch_request());
+        assert!(replaced.member(fetch_response(offsets(5, "a"))).verdict.is_err());
+    }
+}

@@ -1,0 +1,75 @@
+//! Pure. Invariants of the metadata log, leader election and replication, and of what producers and consumers see.
+
+use super::Invariant;
+
+mod acked_records_are_durable;
+mod acknowledged_is_replicated;
+mod committed_copies_survive;
+mod crashed_replica_is_ineligible;
+mod delayed_produces_complete;
+mod epochs_advance;
+mod fenced_broker_is_not_leader;
+mod follower_high_watermark_is_committed;
+mod follower_log_is_leader_prefix;
+mod high_watermark_is_covered;
+mod isr_covers_high_watermark;
+mod isr_expansion_needs_recent_fetch;
+mod leader_has_directory;
+mod leader_is_complete;
+mod maximal_isr_is_superset;
+mod metadata_prefixes_agree;
+mod no_truncation_of_committed;
+mod one_broker_epoch;
+mod one_leader_per_epoch;
+mod one_offset_per_value;
+mod one_value_per_offset;
+mod only_dead_brokers_unregister;
+mod polls_in_order;
+mod prefixes_agree;
+mod reads_are_committed;
+mod reads_were_sent;
+mod real_time_order;
+mod reassignment_ends_in_sync;
+mod rejected_records_are_never_read;
+mod send_order;
+mod served_metadata_is_committed;
+mod truncation_converges;
+mod unclean_election_is_declared;
+
+pub(super) fn all() -> Vec<Box<dyn Invariant>> {
+    vec![
+        Box::new(metadata_prefixes_agree::MetadataPrefixesAgree::default()),
+        Box::new(epochs_advance::EpochsAdvance::default()),
+        Box::new(one_broker_epoch::OneBrokerEpoch::default()),
+        Box::new(fenced_broker_is_not_leader::FencedBrokerIsNotLeader::default()),
+        Box::new(unclean_election_is_declared::UncleanElectionIsDeclared),
+        Box::new(isr_covers_high_watermark::IsrCoversHighWatermark),
+        Box::new(leader_is_complete::LeaderIsComplete),
+        Box::new(prefixes_agree::PrefixesAgree),
+        Box::new(maximal_isr_is_superset::MaximalIsrIsSuperset),
+        Box::new(high_watermark_is_covered::HighWatermarkIsCovered::default()),
+        Box::new(isr_expansion_needs_recent_fetch::IsrExpansionNeedsRecentFetch::default()),
+        Box::new(one_leader_per_epoch::OneLeaderPerEpoch::default()),
+        Box::new(no_truncation_of_committed::NoTruncationOfCommitted::default()),
+        Box::new(only_dead_brokers_unregister::OnlyDeadBrokersUnregister),
+        Box::new(leader_has_directory::LeaderHasDirectory::default()),
+        Box::new(committed_copies_survive::CommittedCopiesSurvive::default()),
+        Box::new(follower_log_is_leader_prefix::FollowerLogIsLeaderPrefix::default()),
+        Box::new(acknowledged_is_replicated::AcknowledgedIsReplicated),
+        Box::new(crashed_replica_is_ineligible::CrashedReplicaIsIneligible::default()),
+        Box::new(follower_high_watermark_is_committed::FollowerHighWatermarkIsCommitted),
+        Box::new(acked_records_are_durable::AckedRecordsAreDurable),
+        Box::new(one_value_per_offset::OneValuePerOffset::default()),
+        Box::new(one_offset_per_value::OneOffsetPerValue),
+        Box::new(send_order::SendOrder::default()),
+        Box::new(real_time_order::RealTimeOrder::default()),
+        Box::new(served_metadata_is_committed::ServedMetadataIsCommitted::default()),
+        Box::new(reassignment_ends_in_sync::ReassignmentEndsInSync),
+        Box::new(polls_in_order::PollsInOrder::default()),
+        Box::new(reads_are_committed::ReadsAreCommitted),
+        Box::new(reads_were_sent::ReadsWereSent),
+        Box::new(rejected_records_are_never_read::RejectedRecordsAreNeverRead),
+        Box::new(truncation_converges::TruncationConverges::default()),
+        Box::new(delayed_produces_complete::DelayedProducesComplete::default()),
+    ]
+}

@@ -1,0 +1,95 @@
+//! Pure. Broker fencing: in the controller's metadata, a broker that is fenced or in controlled shutdown is neither in
+//! an ISR nor a leader (KIP-841). The records of one controller operation are applied together, so the check runs at
+//! the first event with a later timestamp.
+
+use crate::{
+    event::observed::{EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use metadata::record::Record;
+use protocol::ids::BrokerId;
+use std::collections::BTreeSet;
+
+/// Detects fenced or shutting-down brokers that are still leaders or ISR members.
+#[derive(Default)]
+pub struct FencedBrokerIsNotLeader {
+    changed_at: Option<u64>,
+}
+
+impl Invariant for FencedBrokerIsNotLeader {
+    fn name(&self) -> &'static str {
+        "fenced_broker_is_not_leader"
+    }
+
+    fn description(&self) -> &'static str {
+        "8: a broker that is fenced or shutting down is neither a leader nor in an ISR"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER
+    }
+
+    fn precheck_kinds(&self) -> EventKinds {
+        EventKinds::ALL
+    }
+
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if self.changed_at.is_none_or(|at| at == observed.at) {
+            return Ok(());
+        }
+        self.changed_at = None;
+        let inactive: BTreeSet<BrokerId> = ledger
+            .image
+            .brokers()
+            .filter(|(_, broker)| broker.fenced || broker.controlled_shutdown)
+            .map(|(id, _)| id)
+            .collect();
+        if inactive.is_empty() {
+            return Ok(());
+        }
+        for topic in ledger.image.topics() {
+            for (partition, state) in topic.partitions() {
+                if let Some(broker) = state.isr.iter().chain(&state.leader).find(|broker| inactive.contains(broker)) {
+                    return Err(format!(
+                        "broker {broker} is fenced or shutting down, but {}-{partition} has leader {:?} and ISR {:?}",
+                        topic.name, state.leader, state.isr
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let is_relevant = |record: &Record| {
+            matches!(
+                record,
+                Record::RegisterBroker { .. }
+                    | Record::FenceBroker { .. }
+                    | Record::BrokerControlledShutdown { .. }
+                    | Record::Partition { .. }
+                    | Record::PartitionChange { .. }
+            )
+        };
+        if ledger.new_record.as_ref().is_some_and(|(_, record, _)| is_relevant(record)) {
+            self.changed_at = Some(observed.at);
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::Fixture;
+    use protocol::ids::BrokerEpoch;
+
+    #[test]
+    fn check_fails_when_fenced_broker_is_in_isr() {
+        let fixture = || Fixture::new(FencedBrokerIsNotLeader::default()).cluster();
+        let fence = Record::FenceBroker { broker_id: BrokerId(3), broker_epoch: BrokerEpoch(2) };
+        assert!(fixture().record(Record::NoOp).record(Record::NoOp).verdict.is_ok());
+        assert!(fixture().record(fence).record(Record::NoOp).verdict.is_err());
+    }
+}

@@ -1,0 +1,194 @@
+//! Pure. No electable replica truncates its log below the committed offset (KIP-101).
+//!
+//! A replica outside the ISR and ELR may have a divergent suffix and must truncate it, wherever it starts, but must not
+//! truncate a batch that equals the committed one. Such a replica has two exemptions:
+//!
+//! - The batch was uncommitted when a leader without it was elected, and a later leader has the batch and commits it. A
+//!   replica that still follows the intermediate leader truncates the batch and fetches it again.
+//! - The replica lost a record in the middle of its log, and truncates there to fetch it again.
+
+use crate::{
+    event::observed::{AnyEvent, EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use broker::event::ReplicaEvent;
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use std::collections::BTreeMap;
+use storage::event::LogEvent;
+
+/// Detects truncations that remove committed batches.
+#[derive(Default)]
+pub struct NoTruncationOfCommitted {
+    /// For each partition, the first offset that each leader epoch committed.
+    committed_in: BTreeMap<TopicPartition, BTreeMap<Offset, LeaderEpoch>>,
+    /// The leader epoch in which each follower is fetching.
+    follows_in: BTreeMap<(BrokerId, TopicPartition), LeaderEpoch>,
+}
+
+impl NoTruncationOfCommitted {
+    /// Returns whether a replica is not electable and still follows an epoch older than the one that committed
+    /// `offset`.
+    fn is_stale_follower(&self, ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset: Offset) -> bool {
+        let epochs = self.committed_in.get(&partition).and_then(|epochs| epochs.range(..=offset).next_back());
+        let follows_in = self.follows_in.get(&(broker, partition));
+        let is_stale = epochs.zip(follows_in).is_some_and(|((_, committed_in), follows_in)| follows_in < committed_in);
+        is_stale && is_ineligible(ledger, broker, partition)
+    }
+}
+
+/// Returns whether a replica is outside the ISR, the ELR and the last known ELR.
+fn is_ineligible(ledger: &Ledger, broker: BrokerId, partition: TopicPartition) -> bool {
+    ledger.image.partition(partition).is_some_and(|state| {
+        !state.isr.contains(&broker) && !state.elr.contains(&broker) && !state.last_known_elr.contains(&broker)
+    })
+}
+
+/// Returns whether the committed record at `offset` is missing or corrupt on a replica that is not electable.
+fn is_hole(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset: Offset) -> bool {
+    let is_committed =
+        ledger.committed.get(&partition).is_some_and(|committed| committed.log.containing(offset).is_some());
+    let has = ledger.replica(broker, partition).is_some_and(|replica| replica.log.containing(offset).is_some());
+    let is_corrupt = ledger.is_corrupt_at(broker, partition, offset);
+    is_committed && (!has || is_corrupt) && is_ineligible(ledger, broker, partition)
+}
+
+impl Invariant for NoTruncationOfCommitted {
+    fn name(&self) -> &'static str {
+        "no_truncation_of_committed"
+    }
+
+    fn description(&self) -> &'static str {
+        "17: no replica truncates a committed batch"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::REPLICA
+    }
+
+    fn precheck_kinds(&self) -> EventKinds {
+        EventKinds::LOG
+    }
+
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let (partition, to) = match observed.event {
+            AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => (partition, *to),
+            // A reset discards the whole log, which is allowed only for records that another replica has deleted.
+            AnyEvent::Log(LogEvent::Restarted { partition, .. }) => (partition, ledger.deleted_below(*partition)),
+            _ => return Ok(()),
+        };
+        let (Some(committed), Some(replica)) =
+            (ledger.committed.get(partition), ledger.replica(observed.broker, *partition))
+        else {
+            return Ok(());
+        };
+        if is_hole(ledger, observed.broker, *partition, to) {
+            return Ok(());
+        }
+        for batch in replica.log.between(to, Offset(i64::MAX)) {
+            let kept = committed.log.at(batch.base_offset);
+            if kept.is_some_and(|kept| kept.crc == batch.crc && kept.leader_epoch == batch.leader_epoch)
+                && !self.is_stale_follower(ledger, observed.broker, *partition, batch.base_offset)
+            {
+                return Err(format!(
+                    "{partition}: broker {} truncates its log to {to}, but offset {} is committed",
+                    observed.broker, batch.base_offset
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leader_epoch, leading: true, .. }) => {
+                if let Some((_, first)) = ledger.newly_committed.first() {
+                    let epochs = self.committed_in.entry(*partition).or_default();
+                    if epochs.last_key_value().is_none_or(|(_, last)| last < leader_epoch) {
+                        epochs.insert(first.base_offset, *leader_epoch);
+                    }
+                }
+            }
+            AnyEvent::Replica(ReplicaEvent::BecameFollower { partition, leader_epoch, .. }) => {
+                self.follows_in.insert((observed.broker, *partition), *leader_epoch);
+            }
+            AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, .. }) => {
+                self.follows_in.remove(&(observed.broker, *partition));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, in_sync, orders};
+    use storage::event::AppendOrigin;
+
+    #[test]
+    fn check_fails_when_committed_batch_is_truncated() {
+        let fixture = |crc| {
+            Fixture::new(NoTruncationOfCommitted::default())
+                .append(1, 0, 0, 9, AppendOrigin::Leader)
+                .append(2, 0, 0, crc, AppendOrigin::Follower)
+                .high_watermark(1, 0, 1, &[1, 2], &[1, 2])
+                .truncate(2, 1, 0)
+        };
+        assert!(fixture(8).verdict.is_ok());
+        assert!(fixture(9).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_log_with_committed_batches_is_reset() {
+        let empties = |deleted| {
+            let fixture = Fixture::new(NoTruncationOfCommitted::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let mut fixture =
+                fixture.append(2, 0, 0, 9, AppendOrigin::Follower).high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
+            if deleted {
+                fixture = fixture.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(1), kept_bytes: 0 });
+            }
+            fixture.log(2, LogEvent::Restarted { partition: orders(), at: Offset(1) }).verdict
+        };
+        assert!(empties(true).is_ok());
+        assert!(empties(false).is_err());
+    }
+
+    #[test]
+    fn check_allows_truncation_to_missing_record_only_outside_isr() {
+        let truncates = |isr: &[i32]| {
+            let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster();
+            let append = |fixture: Fixture<_>, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader);
+            let fixture = (0..3).fold(fixture, append).high_watermark(1, 0, 3, &[1, 3], &[1, 3]);
+            let fixture = fixture.append(2, 0, 0, 9, AppendOrigin::Follower).append(2, 2, 0, 9, AppendOrigin::Follower);
+            fixture.record(in_sync(isr)).truncate(2, 3, 1).verdict
+        };
+        assert!(truncates(&[1, 3]).is_ok());
+        assert!(truncates(&[1, 2, 3]).is_err());
+    }
+
+    /// Broker 1 led epoch 1 and replicated an uncommitted record to broker 2. Broker 3 led epoch 2 without it. Broker 2
+    /// leads epoch 3 and commits it, while broker 1 still follows broker 3.
+    fn stale_truncation(isr: &[i32], follows_in: i32, committed_in: i32) -> Result<(), String> {
+        let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster();
+        let fixture = fixture.append(1, 0, 1, 9, AppendOrigin::Leader).append(2, 0, 1, 9, AppendOrigin::Follower);
+        let follows = ReplicaEvent::BecameFollower {
+            partition: orders(),
+            leader_epoch: LeaderEpoch(follows_in),
+            leader: Some(BrokerId(3)),
+            log_end_offset: Offset(1),
+            high_watermark: Offset(0),
+        };
+        let fixture = fixture.replica(1, follows).record(in_sync(isr));
+        fixture.high_watermark(2, committed_in, 1, &[2], &[2]).truncate(1, 1, 0).verdict
+    }
+
+    #[test]
+    fn check_allows_truncation_by_follower_of_older_epoch_only_outside_isr() {
+        assert!(stale_truncation(&[2], 2, 3).is_ok());
+        assert!(stale_truncation(&[1, 2], 2, 3).is_err());
+        assert!(stale_truncation(&[2], 3, 3).is_err());
+        assert!(stale_truncation(&[2], 3, 2).is_err());
+    }
+}

@@ -1,0 +1,79 @@
+//! Pure. Only one broker appends as leader in a leader epoch, and a pair of offset and leader epoch identifies the same
+//! batch on every replica (KIP-101, KIP-279).
+
+use crate::{
+    event::observed::{AnyEvent, EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
+use std::collections::BTreeMap;
+use storage::event::{AppendOrigin, LogEvent};
+
+/// Detects split brain: two leaders, or two different batches at one offset, in the same leader epoch.
+#[derive(Default)]
+pub struct OneLeaderPerEpoch {
+    appending: BTreeMap<(TopicPartition, LeaderEpoch), BrokerId>,
+}
+
+impl Invariant for OneLeaderPerEpoch {
+    fn name(&self) -> &'static str {
+        "one_leader_per_epoch"
+    }
+
+    fn description(&self) -> &'static str {
+        "16: one broker appends per leader epoch, and an offset in that epoch holds the same batch on all replicas"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Log(LogEvent::Appended { partition, base_offset, leader_epoch, crc, origin, .. }) =
+            observed.event
+        else {
+            return Ok(());
+        };
+        if *origin == AppendOrigin::Leader {
+            let first = *self.appending.entry((*partition, *leader_epoch)).or_insert(observed.broker);
+            if first != observed.broker {
+                let second = observed.broker;
+                return Err(format!(
+                    "{partition}: brokers {first} and {second} both append in leader epoch {leader_epoch}"
+                ));
+            }
+        }
+        let crc = ledger.written_crc(*partition, *base_offset, *crc);
+        let known = ledger.first_written_crc(*partition, *leader_epoch, *base_offset).unwrap_or(crc);
+        // This also detects a leader that lost unsynced data and then leads again in the same epoch.
+        if known != crc {
+            return Err(format!(
+                "{partition}: offset {base_offset} of leader epoch {leader_epoch} has CRC {known:08x}, but on \
+                 broker {} has {crc:08x}",
+                observed.broker
+            ));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::Fixture;
+
+    #[test]
+    fn check_fails_when_two_leaders_append_in_same_epoch() {
+        let fixture = || Fixture::new(OneLeaderPerEpoch::default()).append(1, 0, 4, 9, AppendOrigin::Leader);
+        assert!(fixture().append(2, 1, 5, 9, AppendOrigin::Leader).verdict.is_ok());
+        assert!(fixture().append(2, 1, 4, 9, AppendOrigin::Leader).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_batches_differ_at_same_offset_and_epoch() {
+        let fixture = || Fixture::new(OneLeaderPerEpoch::default()).append(1, 0, 4, 9, AppendOrigin::Leader);
+        assert!(fixture().append(2, 0, 4, 9, AppendOrigin::Follower).verdict.is_ok());
+        assert!(fixture().append(2, 0, 4, 8, AppendOrigin::Follower).verdict.is_err());
+    }
+}

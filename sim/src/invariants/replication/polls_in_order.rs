@@ -1,0 +1,105 @@
+//! Pure. Poll skip and nonmonotonic poll: a consumer with a manual assignment receives every record of a partition once
+//! and in order, except for records removed in the meantime (Jepsen, `kafka.clj`). It does not receive transaction
+//! markers, nor, with `read_committed`, aborted records.
+
+use crate::{
+    event::{
+        ClientEvent, NamedPartition,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::Invariant,
+    ledger::{Ledger, Visibility},
+};
+use protocol::ids::Offset;
+use std::collections::BTreeMap;
+
+/// Detects skipped, repeated and reordered records in the polls of standalone consumers.
+#[derive(Default)]
+pub struct PollsInOrder {
+    last: BTreeMap<(u32, NamedPartition), Offset>,
+}
+
+impl Invariant for PollsInOrder {
+    fn name(&self) -> &'static str {
+        "polls_in_order"
+    }
+
+    fn description(&self) -> &'static str {
+        "29: a consumer receives every record once and in order, except for deleted records"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::CLIENT
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Client(
+            ClientEvent::Polled { from, offset, reader, .. } | ClientEvent::PolledForeign { from, offset, reader },
+        ) = observed.event
+        else {
+            return Ok(());
+        };
+        // A group member starts from its group's committed offset.
+        if (ClientEvent::FIRST_MEMBER..ClientEvent::COMMITTED_DRAIN).contains(reader) {
+            return Ok(());
+        }
+        let last = self.last.insert((*reader, from.clone()), *offset);
+        let expected = last.map_or(Offset::ZERO, |last| last.plus(1));
+        let is_removed =
+            |skipped: Offset| skipped < ledger.deleted_below(from.by_id()) || ledger.is_removed(from, skipped);
+        let is_hidden = |skipped: Offset| match ledger.visibility(from.by_id(), skipped) {
+            Visibility::Marker => true,
+            Visibility::Aborted => ledger.client_transactions.is_read_committed(*reader),
+            // The client history alone does not show where the markers are.
+            Visibility::Visible => ledger.has_only_client_history() && ledger.client_transactions.writes(&from.topic),
+            Visibility::Undecided => false,
+        };
+        if *offset >= expected && (expected.0..offset.0).map(Offset).all(|at| is_removed(at) || is_hidden(at)) {
+            return Ok(());
+        }
+        Err(format!("{from}: consumer {reader} expected offset {expected} but received {offset}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::{TransactionAction, TransactionEvent},
+        invariants::fixture::{Fixture, orders, producer},
+    };
+    use protocol::transaction::TransactionResult;
+    use storage::event::LogEvent;
+
+    #[test]
+    fn check_fails_when_poll_skips_or_repeats_record() {
+        let fixture = || Fixture::new(PollsInOrder::default()).cluster().polled(1, 0, 7);
+        assert!(fixture().polled(2, 1, 7).polled(1, 0, 8).verdict.is_ok());
+        assert!(fixture().polled(3, 2, 7).verdict.is_err());
+        assert!(fixture().polled(1, 0, 7).verdict.is_err());
+    }
+
+    #[test]
+    fn check_allows_skipping_markers_and_with_read_committed_aborted_records() {
+        let first_read = |result, reader, offset| {
+            let reads_committed =
+                TransactionEvent { client: 8, action: TransactionAction::ReadsCommitted { reader: 8, group: None } };
+            let fixture = Fixture::new(PollsInOrder::default()).cluster().data(producer(1, 0));
+            let fixture = fixture.marker(producer(1, 0), result).observe(-1, AnyEvent::Transaction(&reads_committed));
+            let fixture = if offset > 0 { fixture } else { fixture.polled(1, 0, reader) };
+            fixture.polled(2, 2, reader).verdict
+        };
+        assert!(first_read(TransactionResult::Abort, 7, 0).is_ok());
+        assert!(first_read(TransactionResult::Abort, 7, 2).is_err());
+        assert!(first_read(TransactionResult::Abort, 8, 2).is_ok());
+        assert!(first_read(TransactionResult::Commit, 8, 2).is_err());
+    }
+
+    #[test]
+    fn check_allows_skipping_only_deleted_records() {
+        let deleted = || LogEvent::StartAdvanced { partition: orders(), to: Offset(3), kept_bytes: 0 };
+        let fixture = || Fixture::new(PollsInOrder::default()).cluster().polled(1, 0, 7).log(1, deleted());
+        assert!(fixture().polled(4, 3, 7).verdict.is_ok());
+        assert!(fixture().polled(5, 4, 7).verdict.is_err());
+    }
+}

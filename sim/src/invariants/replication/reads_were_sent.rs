@@ -1,0 +1,77 @@
+//! Pure. Every record that a consumer receives was produced to the partition that it was read from. This holds under
+//! any amount of data loss: records may disappear, but are never fabricated.
+
+use crate::{
+    event::{
+        ClientEvent,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::Invariant,
+    ledger::Ledger,
+};
+
+/// Detects consumed records that no producer sent to that partition.
+pub struct ReadsWereSent;
+
+impl Invariant for ReadsWereSent {
+    fn name(&self) -> &'static str {
+        "reads_were_sent"
+    }
+
+    fn description(&self) -> &'static str {
+        "68: every consumed record was produced to the partition that it was read from"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::CLIENT
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Client(ClientEvent::PolledForeign { from, offset, .. }) = observed.event
+            && ledger.untagged_topics.as_ref().is_some_and(|foreign| !foreign.contains(&*from.topic))
+        {
+            return Err(format!("an untagged record was read from {from} at {offset}, but was never sent"));
+        }
+        let AnyEvent::Client(ClientEvent::Polled { from, offset, tag, .. }) = observed.event else { return Ok(()) };
+        match ledger.sent.get(*tag) {
+            Some(sent) if sent.to.has_same_name(from) => Ok(()),
+            Some(sent) => Err(format!("record {tag} was read from {from} at {offset}, but was sent to {}", sent.to)),
+            None => Err(format!("record {tag} was read from {from} at {offset}, but was never sent")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::NamedPartition,
+        invariants::fixture::{Fixture, named_partition, tag},
+    };
+
+    #[test]
+    fn check_fails_when_read_record_was_never_sent() {
+        let fixture = || Fixture::new(ReadsWereSent).invoked(1);
+        assert!(fixture().polled(1, 5, 0).verdict.is_ok());
+        assert!(fixture().polled(2, 5, 0).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_record_was_sent_to_another_partition() {
+        let elsewhere = NamedPartition { topic: "elsewhere".into(), ..named_partition() };
+        let sent = ClientEvent::SendInvoked { to: elsewhere, tag: tag(1), safe: true, keyed: None };
+        assert!(Fixture::new(ReadsWereSent).client(sent).polled(1, 5, 0).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_on_untagged_record_when_all_producers_tag_records() {
+        let reads = |foreign| {
+            let mut fixture = Fixture::new(ReadsWereSent);
+            fixture.ledger.untagged_topics = foreign;
+            let (from, offset, reader) = (named_partition(), protocol::ids::Offset(0), 0);
+            fixture.client(ClientEvent::PolledForeign { from, offset, reader }).verdict
+        };
+        assert!(reads(Some(["orders".to_owned()].into())).is_ok() && reads(None).is_ok());
+        assert!(reads(Some(["fleeting".to_owned()].into())).is_err());
+    }
+}

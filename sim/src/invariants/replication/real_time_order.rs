@@ -1,0 +1,85 @@
+//! Pure. Real-time order: a record that was acknowledged before another was sent has the lower offset.
+
+use crate::{
+    event::{
+        ClientEvent, NamedPartition, RecordTag,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use protocol::ids::{Offset, TopicId};
+use std::collections::BTreeMap;
+
+/// Detects acknowledged offsets that contradict the real-time order of sends.
+#[derive(Default)]
+pub struct RealTimeOrder {
+    /// The highest acknowledged offset of each partition.
+    acknowledged: BTreeMap<NamedPartition, Offset>,
+    /// For each pending record, the topic id and the highest acknowledged offset at the time that it was sent.
+    at_invocation: BTreeMap<RecordTag, (TopicId, Offset)>,
+}
+
+impl Invariant for RealTimeOrder {
+    fn name(&self) -> &'static str {
+        "real_time_order"
+    }
+
+    fn description(&self) -> &'static str {
+        "33: a record acknowledged before another is sent has the lower offset"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::CLIENT
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Client(ClientEvent::SendInvoked { to, tag, safe: true, .. }) => {
+                let to = ledger.resolve_topic_id(to);
+                if let Some(offset) = self.acknowledged.get(&to) {
+                    self.at_invocation.insert(*tag, (to.topic_id, *offset));
+                }
+                Ok(())
+            }
+            AnyEvent::Client(ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), safe: true }) => {
+                let before = self.at_invocation.remove(tag);
+                let largest = self.acknowledged.entry(to.clone()).or_insert(*offset);
+                *largest = (*largest).max(*offset);
+                match before {
+                    Some((topic_id, before)) if topic_id == to.topic_id && before >= *offset => Err(format!(
+                        "{to}: offset {before} was acknowledged before {tag} was sent, but {tag} is at offset \
+                         {offset}"
+                    )),
+                    _ => Ok(()),
+                }
+            }
+            AnyEvent::Client(ClientEvent::SendRejected { tag, .. } | ClientEvent::SendUnknown { tag, .. }) => {
+                self.at_invocation.remove(tag);
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, named_partition, tag};
+
+    #[test]
+    fn check_fails_when_later_record_gets_lower_offset() {
+        let fixture = || Fixture::new(RealTimeOrder::default()).invoked(1).acknowledged(1, 5).invoked(2);
+        assert!(fixture().acknowledged(2, 6).verdict.is_ok());
+        assert!(fixture().acknowledged(2, 4).verdict.is_err());
+    }
+
+    #[test]
+    fn check_covers_record_sent_before_topic_id_is_known() {
+        let to = NamedPartition { topic_id: TopicId::ZERO, ..named_partition() };
+        let invoked = ClientEvent::SendInvoked { to, tag: tag(2), safe: true, keyed: None };
+        let fixture = Fixture::new(RealTimeOrder::default()).cluster().invoked(1).acknowledged(1, 5).client(invoked);
+        assert!(fixture.acknowledged(2, 4).verdict.is_err());
+    }
+}

@@ -1,0 +1,112 @@
+//! Pure. A partition reassignment completes only when all target replicas are in the ISR, and does not shrink the ISR
+//! below `min.insync.replicas` (KAFKA-15665). A cancelled reassignment adds no replicas.
+
+use crate::{
+    event::observed::{EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use metadata::{image::PartitionImage, record::Record};
+use protocol::ids::{BrokerId, TopicPartition};
+use std::collections::BTreeSet;
+
+/// Checks the replicas and the ISR in each metadata record that ends a reassignment.
+pub struct ReassignmentEndsInSync;
+
+impl ReassignmentEndsInSync {
+    fn check_end(tp: TopicPartition, before: &PartitionImage, after: &PartitionImage) -> Result<(), String> {
+        let set = |brokers: &[BrokerId]| -> BTreeSet<BrokerId> { brokers.iter().copied().collect() };
+        let (replicas, isr) = (set(&after.replicas), set(&after.isr));
+        let target: BTreeSet<BrokerId> =
+            set(&before.replicas).difference(&set(&before.removing_replicas)).copied().collect();
+        let original: BTreeSet<BrokerId> =
+            set(&before.replicas).difference(&set(&before.adding_replicas)).copied().collect();
+        // A cancellation restores the original replicas. A new reassignment that completes at once may replace this
+        // one.
+        if isr.is_subset(&replicas) && (replicas == original || isr == replicas) {
+            return Ok(());
+        }
+        Err(format!(
+            "{tp}: reassignment to {target:?} from {original:?} ended with replicas {replicas:?} and ISR {isr:?}"
+        ))
+    }
+}
+
+impl Invariant for ReassignmentEndsInSync {
+    fn name(&self) -> &'static str {
+        "reassignment_ends_in_sync"
+    }
+
+    fn description(&self) -> &'static str {
+        "22: a reassignment completes only when all target replicas are in the ISR"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let Some((_, Record::PartitionChange { topic_id, partition, .. }, before)) = &ledger.new_record else {
+            return Ok(());
+        };
+        let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
+        match (before.partition(tp), ledger.image.partition(tp)) {
+            (Some(before), Some(after)) if !after.is_reassigning() => {
+                // A reassignment that only removes replicas may start and complete in one record.
+                let has_removed = before.replicas.iter().any(|id| !after.replicas.contains(id));
+                if before.is_reassigning() || has_removed { Self::check_end(tp, before, after) } else { Ok(()) }
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders};
+
+    fn change(replicas: &[i32], adding: &[i32], removing: &[i32], isr: &[i32]) -> Record {
+        let ids = |ids: &[i32]| Some(ids.iter().copied().map(BrokerId).collect::<Vec<_>>());
+        Record::PartitionChange {
+            topic_id: orders().topic_id,
+            partition: orders().partition,
+            isr: ids(isr),
+            elr: None,
+            last_known_elr: None,
+            leader: None,
+            leader_recovery_state: None,
+            replicas: ids(replicas),
+            adding_replicas: ids(adding),
+            removing_replicas: ids(removing),
+        }
+    }
+
+    fn run(end: Record) -> Result<(), String> {
+        let run = Fixture::new(ReassignmentEndsInSync).cluster();
+        run.record(change(&[4, 2, 1, 3], &[4], &[1, 3], &[1, 2, 3])).record(end).verdict
+    }
+
+    #[test]
+    fn check_fails_when_reassignment_completes_before_targets_are_in_isr() {
+        assert!(run(change(&[4, 2], &[], &[], &[4, 2])).is_ok());
+        assert!(run(change(&[4, 2], &[], &[], &[4])).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_reassignment_ends_at_neither_target_nor_origin() {
+        assert!(run(change(&[2, 1, 3], &[], &[], &[1, 2, 3])).is_ok());
+        assert!(run(change(&[2, 1, 3], &[], &[], &[1, 2, 4])).is_err(), "broker 4 is no longer a replica");
+        assert!(run(change(&[4, 1], &[], &[], &[1])).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_immediate_reassignment_leaves_replica_out_of_sync() {
+        let ends = |isr: &[i32]| {
+            let fixture = Fixture::new(ReassignmentEndsInSync).cluster().record(change(&[1, 2, 3], &[], &[], &[1]));
+            fixture.record(change(&[1, 2], &[], &[], isr)).verdict
+        };
+        assert!(ends(&[1, 2]).is_ok());
+        assert!(ends(&[1]).is_err());
+    }
+}

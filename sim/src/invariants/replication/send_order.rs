@@ -1,0 +1,62 @@
+//! Pure. Nonmonotonic send: the final drain reads the records of one idempotent producer in one partition in the order
+//! in which they were sent (KIP-98; Jepsen, `kafka.clj`).
+
+use crate::{
+    event::{
+        ClientEvent, NamedPartition, RecordTag,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use protocol::ids::Offset;
+use std::collections::BTreeMap;
+
+/// Detects reordered records from idempotent producers.
+#[derive(Default)]
+pub struct SendOrder {
+    last: BTreeMap<(NamedPartition, u32), (RecordTag, Offset)>,
+}
+
+impl Invariant for SendOrder {
+    fn name(&self) -> &'static str {
+        "send_order"
+    }
+
+    fn description(&self) -> &'static str {
+        "31: an idempotent producer's records appear in send order"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::CLIENT
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Client(ClientEvent::Polled { from, offset, tag, reader: ClientEvent::DRAIN })
+                if ledger.sent.get(*tag).is_some_and(|sent| sent.safe) =>
+            {
+                match self.last.insert((from.clone(), tag.writer), (*tag, *offset)) {
+                    Some((earlier, at)) if earlier.operation >= tag.operation => {
+                        Err(format!("{from}: record {earlier} at offset {at} precedes {tag} at offset {offset}"))
+                    }
+                    _ => Ok(()),
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::Fixture;
+
+    #[test]
+    fn check_fails_when_records_are_out_of_send_order() {
+        let fixture = || Fixture::new(SendOrder::default()).invoked(1).invoked(2);
+        assert!(fixture().polled(1, 5, ClientEvent::DRAIN).polled(2, 6, ClientEvent::DRAIN).verdict.is_ok());
+        assert!(fixture().polled(2, 5, ClientEvent::DRAIN).polled(1, 6, ClientEvent::DRAIN).verdict.is_err());
+    }
+}

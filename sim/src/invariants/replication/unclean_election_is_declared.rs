@@ -1,0 +1,123 @@
+//! Pure. An elected leader is an active broker from the ISR or ELR, unless the same record declares an unclean leader
+//! election by marking the partition as recovering (KIP-966).
+
+use crate::{
+    event::observed::{EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use metadata::record::{LeaderRecoveryState, Record};
+use protocol::ids::{BrokerId, TopicPartition};
+use std::collections::BTreeSet;
+
+/// Checks every leader election against the partition's previous ISR and ELR.
+pub struct UncleanElectionIsDeclared;
+
+impl Invariant for UncleanElectionIsDeclared {
+    fn name(&self) -> &'static str {
+        "unclean_election_is_declared"
+    }
+
+    fn description(&self) -> &'static str {
+        "10: an elected leader is active, and is in the ISR or ELR unless the election is declared unclean"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let Some((_, record, before)) = &ledger.new_record else { return Ok(()) };
+        let Record::PartitionChange { topic_id, partition, leader: Some(Some(leader)), .. } = record else {
+            return Ok(());
+        };
+        let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
+        let (Some(old), Some(new)) = (before.partition(tp), ledger.image.partition(tp)) else { return Ok(()) };
+        if !ledger.image.is_active(*leader) {
+            return Err(format!("{tp}: broker {leader} was elected although it is fenced, shutting down or unknown"));
+        }
+        // The record that completes a reassignment may elect a replica that it adds to the ISR: that replica was in the
+        // leader's maximal ISR.
+        let stays = |id: &&BrokerId| !old.removing_replicas.contains(id);
+        let target: BTreeSet<&BrokerId> = old.replicas.iter().filter(stays).collect();
+        let is_complete = new.replicas.iter().collect::<BTreeSet<_>>() == target;
+        let reassigned = old.is_reassigning() && !new.is_reassigning() && is_complete && new.isr.contains(leader);
+        let complete = old.isr.contains(leader) || old.elr.contains(leader) || reassigned;
+        if !complete && new.leader_recovery_state != LeaderRecoveryState::Recovering {
+            return Err(format!(
+                "{tp}: broker {leader} was elected from outside ISR {:?} and ELR {:?}, but the election was not \
+                 declared unclean",
+                old.isr, old.elr
+            ));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, in_sync, orders, register};
+    use protocol::ids::{BrokerEpoch, BrokerId};
+
+    fn change(leader: Option<i32>, isr: &[i32], recovering: bool) -> Record {
+        Record::PartitionChange {
+            topic_id: orders().topic_id,
+            partition: orders().partition,
+            isr: Some(isr.iter().copied().map(BrokerId).collect()),
+            elr: None,
+            last_known_elr: None,
+            leader: Some(leader.map(BrokerId)),
+            leader_recovery_state: recovering.then_some(LeaderRecoveryState::Recovering),
+            replicas: None,
+            adding_replicas: None,
+            removing_replicas: None,
+        }
+    }
+
+    #[test]
+    fn check_fails_on_undeclared_election_from_outside_isr() {
+        let fixture = || Fixture::new(UncleanElectionIsDeclared).cluster().record(change(Some(2), &[2], false));
+        assert!(fixture().verdict.is_ok());
+        assert!(fixture().record(change(Some(3), &[3], true)).verdict.is_ok());
+        assert!(fixture().record(change(Some(3), &[3], false)).verdict.is_err());
+    }
+
+    #[test]
+    fn added_replica_may_lead_only_when_reassignment_completes() {
+        let reassign = |to: &[i32], adding: &[i32], removing: &[i32], leader: Option<i32>, isr: &[i32]| {
+            let ids = |ids: &[i32]| Some(ids.iter().copied().map(BrokerId).collect::<Vec<_>>());
+            let Record::PartitionChange { topic_id, partition, .. } = in_sync(isr) else {
+                unreachable!("in_sync returns a PartitionChange")
+            };
+            Record::PartitionChange {
+                topic_id,
+                partition,
+                isr: ids(isr),
+                elr: None,
+                last_known_elr: None,
+                leader: leader.map(|leader| Some(BrokerId(leader))),
+                leader_recovery_state: None,
+                replicas: ids(to),
+                adding_replicas: ids(adding),
+                removing_replicas: ids(removing),
+            }
+        };
+        let reassigning = || {
+            let fixture = Fixture::new(UncleanElectionIsDeclared).cluster().record(register(4));
+            fixture.record(reassign(&[4, 2, 1, 3], &[4], &[1, 3], None, &[1, 2, 3]))
+        };
+        assert!(reassigning().record(reassign(&[4, 2], &[], &[], Some(4), &[4, 2])).verdict.is_ok());
+        assert!(
+            reassigning().record(reassign(&[2, 1, 3], &[], &[], Some(4), &[4, 2])).verdict.is_err(),
+            "the reassignment was cancelled"
+        );
+    }
+
+    #[test]
+    fn check_fails_when_fenced_broker_is_elected() {
+        let fence = Record::FenceBroker { broker_id: BrokerId(2), broker_epoch: BrokerEpoch(1) };
+        let fixture = Fixture::new(UncleanElectionIsDeclared).cluster().record(fence);
+        assert!(fixture.record(change(Some(2), &[2], false)).verdict.is_err());
+    }
+}

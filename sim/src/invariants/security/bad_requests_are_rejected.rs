@@ -1,0 +1,101 @@
+//! Pure. Request validation: for any bytes that a client sends, the broker rejects malformed input with a specific
+//! error code, accepts no batch that consumers cannot read, rejects client writes to internal topics, and serves the
+//! large requests that real tools send.
+//!
+//! Source: `LogValidator`, `ProduceRequest.validateRecords`, `KafkaApis.handleProduceRequest` (`Topic.isInternal`).
+
+use crate::{
+    event::{
+        ClientEvent, RawReply, RawRequest,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use protocol::error_code::ErrorCode;
+
+/// Checks the broker's responses to the raw protocol client.
+pub struct BadRequestsAreRejected;
+
+impl Invariant for BadRequestsAreRejected {
+    fn name(&self) -> &'static str {
+        "bad_requests_are_rejected"
+    }
+
+    fn description(&self) -> &'static str {
+        "80: malformed batches and client writes to internal topics are rejected, and large requests are served"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::CLIENT
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Client(ClientEvent::RawReplied { at, request, reply }) = observed.event else { return Ok(()) };
+        let is_wrong = matches!(
+            (request, reply),
+            (_, RawReply::Rejected(ErrorCode::UnknownServerError))
+                | (RawRequest::Batch(_) | RawRequest::ToInternalTopic { .. }, RawReply::Accepted(_))
+                | (
+                    RawRequest::ManyGroups(_) | RawRequest::Batch(_) | RawRequest::ToInternalTopic { .. },
+                    RawReply::Closed
+                )
+        );
+        // Faults can delay responses, so a timeout is a violation only if no fault has been injected.
+        let is_wrong = is_wrong || (*reply == RawReply::TimedOut && ledger.faults.is_empty());
+        if is_wrong { Err(format!("{at}: the leader was sent {request}: {reply}")) } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::{BadBatch, ClusterEvent, Impairment},
+        invariants::fixture::{Fixture, named_partition},
+    };
+    use protocol::ids::Offset;
+
+    fn verdict(request: RawRequest, reply: RawReply) -> Result<(), String> {
+        let at = named_partition();
+        Fixture::new(BadRequestsAreRejected).client(ClientEvent::RawReplied { at, request, reply }).verdict
+    }
+
+    #[test]
+    fn check_fails_when_malformed_batch_is_accepted() {
+        let request = RawRequest::Batch(BadBatch::KeyLength);
+        assert!(verdict(request, RawReply::Accepted(Offset(3))).is_err());
+        assert!(verdict(request, RawReply::Rejected(ErrorCode::UnknownServerError)).is_err());
+        assert!(verdict(request, RawReply::Rejected(ErrorCode::InvalidRecord)).is_ok());
+        assert!(verdict(request, RawReply::Unknown).is_ok());
+    }
+
+    #[test]
+    fn check_fails_when_write_to_internal_topic_is_accepted() {
+        let request = RawRequest::ToInternalTopic { as_admin: true };
+        assert!(verdict(request, RawReply::Accepted(Offset(3))).is_err());
+        assert!(verdict(request, RawReply::Rejected(ErrorCode::InvalidTopicException)).is_ok());
+        assert!(verdict(RawRequest::FirstSequence, RawReply::Accepted(Offset(3))).is_ok());
+    }
+
+    #[test]
+    fn check_fails_when_large_or_produce_request_closes_connection() {
+        assert!(verdict(RawRequest::ManyGroups(10_500), RawReply::Closed).is_err());
+        assert!(verdict(RawRequest::OversizedCount, RawReply::Closed).is_ok());
+        assert!(verdict(RawRequest::Batch(BadBatch::KeyLength), RawReply::Closed).is_err());
+        assert!(verdict(RawRequest::ToInternalTopic { as_admin: false }, RawReply::Closed).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_request_times_out_without_fault() {
+        let timed_out = || ClientEvent::RawReplied {
+            at: named_partition(),
+            request: RawRequest::Batch(BadBatch::KeyLength),
+            reply: RawReply::TimedOut,
+        };
+        let fault =
+            ClusterEvent::FaultBegan { id: 1, kind: "kill", what: String::new(), impairs: Impairment::Nodes(vec![1]) };
+        assert!(Fixture::new(BadRequestsAreRejected).client(timed_out()).verdict.is_err());
+        assert!(Fixture::new(BadRequestsAreRejected).inject(fault).client(timed_out()).verdict.is_ok());
+    }
+}

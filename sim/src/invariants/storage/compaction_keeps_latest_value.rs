@@ -1,0 +1,404 @@
+//! Pure. Log compaction: the latest record of each key is retained, a tombstone is retained for `delete.retention.ms`,
+//! a deleted value never reappears, and an uncommitted record never counts as a key's latest record (Kafka's `Cleaner`,
+//! KAFKA-4529, KIP-534).
+//!
+//! A transactional record counts once its transaction is committed: an aborted one may be removed, and neither an
+//! aborted nor an undecided one replaces an earlier value.
+//!
+//! Exemption: the cleaner may remove the latest known record of a key if a later record may exist whose acknowledgement
+//! was lost. That requires a send for this key with an indeterminate result, and a later offset whose contents no
+//! client has seen. After the final drain, only an indeterminate tombstone explains a key without records, because the
+//! drain would have read any other record. That tombstone also needs a later unseen offset.
+
+use crate::{
+    event::{
+        ClientEvent, NamedPartition, PartitionName, RecordKey, RecordTag,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, RunEnd},
+    ledger::{Ledger, Visibility},
+};
+use metadata::record::{ConfigResource, Record};
+use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+use storage::event::{CleanedBatch, LogEvent};
+
+/// A keyed record whose offset is known.
+#[derive(Clone, Copy)]
+struct KnownRecord {
+    keyed: RecordKey,
+    /// The time at which the record was sent, in nanoseconds.
+    sent_at: u64,
+    /// Whether the final drain has read the record.
+    is_read: bool,
+}
+
+/// The records of one partition whose offsets clients have seen.
+#[derive(Default)]
+struct PartitionHistory {
+    records: BTreeMap<Offset, KnownRecord>,
+    /// The offsets of records without a key.
+    unkeyed: BTreeSet<Offset>,
+}
+
+impl PartitionHistory {
+    fn has_later(&self, ledger: &Ledger, tp: TopicPartition, key: u32, offset: Offset) -> bool {
+        let mut later = self.records.range(offset.plus(1)..);
+        later.any(|(at, known)| known.keyed.key == key && ledger.visibility(tp, *at) == Visibility::Visible)
+    }
+
+    /// Returns whether a committed offset between `after` and `to` holds a record that no client has seen.
+    fn has_unknown(&self, ledger: &Ledger, tp: TopicPartition, (after, to): (Offset, Offset)) -> bool {
+        let Some(log) = ledger.committed.get(&tp).map(|committed| &committed.log) else { return false };
+        let batches = log.containing(after).into_iter().chain(log.between(after, to));
+        let mut offsets = batches.flat_map(|batch| batch.base_offset.0..=batch.last_offset.0);
+        let is_known = |offset| self.records.contains_key(&offset) || self.unkeyed.contains(&offset);
+        offsets.any(|offset| offset > after.0 && !is_known(Offset(offset)) && !ledger.is_skipped(tp, Offset(offset)))
+    }
+}
+
+/// Checks each compaction pass, and the final drain, against the keyed records in the client history.
+#[derive(Default)]
+pub struct CompactionKeepsLatestValue {
+    /// The key and the send time, in nanoseconds, of each keyed record.
+    keys: BTreeMap<RecordTag, (RecordKey, u64)>,
+    partitions: BTreeMap<NamedPartition, PartitionHistory>,
+    /// The records whose result or offset is unknown, by the name of their destination partition.
+    indeterminate: BTreeMap<PartitionName, BTreeMap<RecordTag, RecordKey>>,
+    /// The topics that have ever been compacted, because brokers see a change of `cleanup.policy` late.
+    compacted: BTreeSet<TopicId>,
+    /// Whether a clock fault occurred, after which brokers' measurements of elapsed time are unreliable.
+    clocks_differ: bool,
+}
+
+impl Invariant for CompactionKeepsLatestValue {
+    fn name(&self) -> &'static str {
+        "compaction_keeps_latest_value"
+    }
+
+    fn description(&self) -> &'static str {
+        "63, 65: compaction keeps each key's latest record and unexpired tombstones, and resurrects no value"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::CLIENT | EventKinds::REPLICA | EventKinds::CONTROLLER
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        self.config_changed(ledger);
+        match observed.event {
+            AnyEvent::Client(event) => self.client_event(ledger, event, observed.at),
+            AnyEvent::Log(LogEvent::Cleaned { partition, to, batches, .. }) => {
+                self.clocks_differ |= ledger.faults.keys().any(|kind| kind.starts_with("clock-"));
+                return self.check_compaction(ledger, (observed.broker, *partition), *to, batches);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
+        if !end.drained {
+            return Ok(());
+        }
+        // Without the markers in the log, it is unknown which records were aborted.
+        if ledger.has_only_client_history()
+            && self.keys.keys().any(|tag| ledger.client_transactions.transaction_of(*tag).is_some())
+        {
+            return Ok(());
+        }
+        // Deleted topics are exempt, even if a new topic has the same name.
+        let exists =
+            |name: &NamedPartition| ledger.has_only_client_history() || ledger.image.topic(name.topic_id).is_some();
+        let mut existing = self.partitions.iter().filter(|(name, _)| exists(name));
+        existing.try_for_each(|(name, partition)| self.check_drained(ledger, name, partition))
+    }
+}
+
+impl CompactionKeepsLatestValue {
+    /// Tracks the topics whose `cleanup.policy` includes `compact`.
+    fn config_changed(&mut self, ledger: &Ledger) {
+        if let Some((_, Record::Config { resource: ConfigResource::Topic(topic), name, value: Some(value) }, _)) =
+            &ledger.new_record
+            && name == "cleanup.policy"
+            && value.contains("compact")
+            && let Some(topic) = ledger.image.topic_by_name(topic)
+        {
+            self.compacted.insert(topic.id);
+        }
+    }
+
+    /// Returns whether a send for this key has an indeterminate result. If `is_tombstone` is set, only tombstones
+    /// count.
+    fn has_indeterminate(&self, name: &NamedPartition, key: u32, is_tombstone: bool) -> bool {
+        let is_match = |keyed: &RecordKey| keyed.key == key && (keyed.is_tombstone || !is_tombstone);
+        self.indeterminate.get(&name.name()).is_some_and(|indeterminate| indeterminate.values().any(is_match))
+    }
+
+    fn client_event(&mut self, ledger: &Ledger, event: &ClientEvent, at: u64) {
+        match event {
+            ClientEvent::SendInvoked { to, tag, keyed: Some(keyed), .. } => {
+                self.keys.insert(*tag, (*keyed, at));
+                self.indeterminate.entry(to.name()).or_default().insert(*tag, *keyed);
+            }
+            ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), safe: true } => {
+                self.note_offset(ledger, (to, *offset), *tag, false);
+            }
+            ClientEvent::Polled { from, tag, offset, reader } => {
+                self.note_offset(ledger, (from, *offset), *tag, *reader == ClientEvent::DRAIN);
+            }
+            ClientEvent::PolledForeign { from, offset, .. } => self.note_unkeyed(from, *offset),
+            ClientEvent::SendRejected { to, tag, .. } => {
+                self.indeterminate.entry(to.name()).or_default().remove(tag);
+            }
+            _ => {}
+        }
+    }
+
+    fn note_unkeyed(&mut self, name: &NamedPartition, offset: Offset) {
+        if self.compacted.contains(&name.topic_id) {
+            self.partitions.entry(name.clone()).or_default().unkeyed.insert(offset);
+        }
+    }
+
+    /// Records the offset at which a client saw a record.
+    fn note_offset(
+        &mut self,
+        ledger: &Ledger,
+        (name, offset): (&NamedPartition, Offset),
+        tag: RecordTag,
+        is_read: bool,
+    ) {
+        let Some((keyed, sent_at)) = self.keys.get(&tag).copied() else { return self.note_unkeyed(name, offset) };
+        // A producer without idempotence may have written the record again at a later offset.
+        if ledger.sent.get(tag).is_none_or(|sent| sent.safe) {
+            self.indeterminate.entry(name.name()).or_default().remove(&tag);
+        }
+        let partition = self.partitions.entry(name.clone()).or_default();
+        partition.records.entry(offset).or_insert(KnownRecord { keyed, sent_at, is_read }).is_read |= is_read;
+    }
+
+    /// Checks the records that one replica's cleaner removes, against the client history so far.
+    fn check_compaction(
+        &self,
+        ledger: &Ledger,
+        (broker, tp): (BrokerId, TopicPartition),
+        to: Offset,
+        batches: &[CleanedBatch],
+    ) -> Result<(), String> {
+        let committed = ledger.true_high_watermark(tp);
+        if to > committed {
+            return Err(format!("{tp}: broker {broker} compacts up to {to}, past committed offset {committed}"));
+        }
+        let Some(topic) = ledger.image.topic(tp.topic_id) else { return Ok(()) };
+        let is_compacted =
+            self.compacted.contains(&tp.topic_id) || ledger.server_properties.contains("log.cleanup.policy");
+        if !is_compacted && batches.iter().any(|batch| !batch.removed.is_empty()) {
+            return Err(format!("{tp}: broker {broker} compacts a topic whose cleanup.policy is delete"));
+        }
+        let name = NamedPartition { topic: topic.name.clone(), topic_id: tp.topic_id, partition: tp.partition };
+        let Some(partition) = self.partitions.get(&name) else { return Ok(()) };
+        for offset in batches.iter().flat_map(|batch| &batch.removed) {
+            let Some(known) = partition.records.get(offset).filter(|_| *offset >= ledger.deleted_below(tp)) else {
+                continue;
+            };
+            let RecordKey { key, is_tombstone } = known.keyed;
+            let may_be_later =
+                || self.has_indeterminate(&name, key, false) && partition.has_unknown(ledger, tp, (*offset, committed));
+            if ledger.is_skipped(tp, *offset) || partition.has_later(ledger, tp, key, *offset) || may_be_later() {
+                continue;
+            }
+            let age_ms = ledger.now.saturating_sub(known.sent_at) / 1_000_000;
+            if !is_tombstone {
+                return Err(format!("{name}: broker {broker} removed {offset}, the latest value of key {key}"));
+            }
+            if !self.clocks_differ && age_ms < delete_retention_ms(ledger, &name.topic) {
+                return Err(format!(
+                    "{name}: broker {broker} removed {offset}, a tombstone for key {key}, after only {age_ms} ms"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the records that the final drain read from a partition.
+    fn check_drained(
+        &self,
+        ledger: &Ledger,
+        name: &NamedPartition,
+        partition: &PartitionHistory,
+    ) -> Result<(), String> {
+        let deleted = ledger.deleted_below(name.by_id());
+        let mut keys: BTreeMap<u32, Vec<(Offset, KnownRecord)>> = BTreeMap::new();
+        for (offset, known) in
+            partition.records.range(deleted..).filter(|(at, _)| !ledger.is_skipped(name.by_id(), **at))
+        {
+            keys.entry(known.keyed.key).or_default().push((*offset, *known));
+        }
+        let end = ledger.true_high_watermark(name.by_id());
+        for (key, records) in keys {
+            let Some(((last, known), earlier)) = records.split_last() else { continue };
+            // The client history alone does not show which offsets existed.
+            let may_be_later =
+                || ledger.has_only_client_history() || partition.has_unknown(ledger, name.by_id(), (*last, end));
+            if known.is_read || self.has_indeterminate(name, key, true) && may_be_later() {
+                continue;
+            }
+            if !known.keyed.is_tombstone {
+                return Err(format!("{name}: offset {last}, the latest value of key {key}, is missing"));
+            }
+            if let Some((stale, _)) = earlier.iter().find(|(_, known)| known.is_read && !known.keyed.is_tombstone) {
+                return Err(format!("{name}: key {key} was deleted at {last}, but its value at {stale} reappeared"));
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn delete_retention_ms(ledger: &Ledger, topic: &str) -> u64 {
+    let configured = ledger.image.configs.get(&ConfigResource::Topic(topic.into()), "delete.retention.ms");
+    configured.and_then(|configured| configured.parse().ok()).unwrap_or(86_400_000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, named_partition, orders, producer, tag};
+    use protocol::transaction::TransactionResult;
+
+    /// Sends records of one key, given as operation number and tombstone flag. Each is acknowledged at the offset of
+    /// its index.
+    fn fixture(operations: &[(u64, bool)]) -> Fixture<CompactionKeepsLatestValue> {
+        written("compact", operations)
+    }
+
+    /// Sends the records to a topic with this `cleanup.policy`.
+    fn written(cleanup_policy: &str, operations: &[(u64, bool)]) -> Fixture<CompactionKeepsLatestValue> {
+        let config = |name: &str, value: &str| Record::Config {
+            resource: ConfigResource::Topic("orders".into()),
+            name: name.into(),
+            value: Some(value.into()),
+        };
+        let fixture = Fixture::new(CompactionKeepsLatestValue::default())
+            .cluster()
+            .record(config("delete.retention.ms", "20000"));
+        let fixture = fixture.record(config("cleanup.policy", cleanup_policy));
+        let fixture =
+            (0..6).fold(fixture, |fixture, at| fixture.append(1, at, 1, 9, storage::event::AppendOrigin::Leader));
+        let fixture = fixture.high_watermark(1, 1, 5, &[1, 2, 3], &[1, 2, 3]);
+        operations.iter().enumerate().fold(fixture, |fixture, (at, (operation, is_tombstone))| {
+            let keyed = Some(RecordKey { key: 7, is_tombstone: *is_tombstone });
+            let sent = ClientEvent::SendInvoked { to: named_partition(), tag: tag(*operation), safe: true, keyed };
+            fixture.client(sent).acknowledged(*operation, at as i64)
+        })
+    }
+
+    fn compact(fixture: Fixture<CompactionKeepsLatestValue>, to: i64, removed: &[i64]) -> Result<(), String> {
+        let removed = removed.iter().copied().map(Offset).collect();
+        let batch = CleanedBatch { base_offset: Offset(0), last_offset: Offset(0), crc: None, removed };
+        let batches = vec![batch];
+        fixture.log(1, LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(to), batches }).verdict
+    }
+
+    #[test]
+    fn check_fails_when_compaction_removes_latest_value() {
+        let values = || fixture(&[(1, false), (2, false)]);
+        assert!(compact(values(), 5, &[0]).is_ok());
+        assert!(compact(values(), 5, &[1]).is_err());
+        // A record with an indeterminate result may be later, if there is an unseen offset for it.
+        assert!(compact(indeterminate(values(), false), 5, &[1]).is_ok());
+        let full = || fixture(&[(1, false), (2, false), (4, false), (5, false), (6, false)]);
+        assert!(compact(indeterminate(full(), false), 5, &[3]).is_ok());
+        assert!(compact(indeterminate(full(), false), 5, &[4]).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_aborted_record_replaces_committed_one() {
+        let removes = |result, offset| {
+            let resource = ConfigResource::Topic("orders".into());
+            let config = Record::Config { resource, name: "cleanup.policy".into(), value: Some("compact".into()) };
+            let fixture = Fixture::new(CompactionKeepsLatestValue::default()).cluster().record(config);
+            let fixture = fixture.data(producer(1, 0)).data(producer(2, 0));
+            let fixture = fixture.marker(producer(1, 0), TransactionResult::Commit).marker(producer(2, 0), result);
+            let keyed = Some(RecordKey { key: 7, is_tombstone: false });
+            let sent = |at| ClientEvent::SendInvoked { to: named_partition(), tag: tag(at), safe: true, keyed };
+            compact(fixture.client(sent(0)).acknowledged(0, 0).client(sent(1)).acknowledged(1, 1), 4, &[offset])
+        };
+        assert!(removes(TransactionResult::Commit, 0).is_ok() && removes(TransactionResult::Commit, 1).is_err());
+        assert!(removes(TransactionResult::Abort, 0).is_err() && removes(TransactionResult::Abort, 1).is_ok());
+    }
+
+    #[test]
+    fn check_fails_when_topic_with_delete_policy_is_compacted() {
+        let operations = [(1, false), (2, false)];
+        assert!(compact(written("compact,delete", &operations), 5, &[0]).is_ok());
+        assert!(compact(written("delete", &operations), 5, &[0]).is_err());
+        assert!(compact(written("delete", &operations), 5, &[]).is_ok());
+    }
+
+    /// Sends a record of the same key whose result stays indeterminate.
+    fn indeterminate(
+        fixture: Fixture<CompactionKeepsLatestValue>,
+        is_tombstone: bool,
+    ) -> Fixture<CompactionKeepsLatestValue> {
+        let keyed = Some(RecordKey { key: 7, is_tombstone });
+        fixture.client(ClientEvent::SendInvoked { to: named_partition(), tag: tag(3), safe: true, keyed })
+    }
+
+    #[test]
+    fn check_allows_removal_when_non_idempotent_producer_may_have_duplicated_record() {
+        let compact_copy = |safe| {
+            let keyed = Some(RecordKey { key: 7, is_tombstone: false });
+            let sent = ClientEvent::SendInvoked { to: named_partition(), tag: tag(2), safe, keyed };
+            compact(fixture(&[(1, false)]).client(sent).polled(2, 1, 0), 5, &[1])
+        };
+        assert!(compact_copy(false).is_ok());
+        assert!(compact_copy(true).is_err());
+    }
+
+    #[test]
+    fn check_allows_missing_key_at_end_only_with_indeterminate_tombstone() {
+        let drained = RunEnd { drained: true, ..RunEnd::default() };
+        let values = || fixture(&[(1, false), (2, false)]);
+        assert!(indeterminate(values(), true).end(&drained).is_ok());
+        assert!(indeterminate(values(), false).end(&drained).is_err());
+    }
+
+    #[test]
+    fn check_ignores_indeterminate_tombstone_when_no_offset_is_unseen() {
+        let drained = RunEnd { drained: true, ..RunEnd::default() };
+        let read_to = |end| {
+            (2..end).fold(fixture(&[(1, false), (2, false)]), |fixture, at| fixture.polled(10 + at as u64, at, 7))
+        };
+        assert!(indeterminate(read_to(4), true).end(&drained).is_ok());
+        assert!(indeterminate(read_to(5), true).end(&drained).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_compaction_passes_committed_offset() {
+        assert!(compact(fixture(&[(1, false), (2, false)]), 6, &[0]).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_tombstone_is_removed_before_delete_retention_ms() {
+        let deleted = || fixture(&[(1, false), (2, true)]);
+        assert!(compact(deleted().wait(21), 5, &[0, 1]).is_ok());
+        assert!(compact(deleted().wait(19), 5, &[0, 1]).is_err());
+    }
+
+    #[test]
+    fn check_fails_at_end_when_latest_value_is_missing_or_deleted_value_reappears() {
+        let drained = RunEnd { drained: true, ..RunEnd::default() };
+        let read = |operations: &[(u64, bool)], read: &[i64]| {
+            let read_at =
+                |fixture: Fixture<_>, at: &i64| fixture.polled(operations[*at as usize].0, *at, ClientEvent::DRAIN);
+            read.iter().fold(fixture(operations), read_at).end(&drained)
+        };
+        let values = [(1, false), (2, false)];
+        assert!(read(&values, &[1]).is_ok() && read(&values, &[0, 1]).is_ok());
+        assert!(read(&values, &[0]).is_err());
+        let deleted = [(1, false), (2, true)];
+        assert!(read(&deleted, &[0, 1]).is_ok() && read(&deleted, &[]).is_ok());
+        assert!(read(&deleted, &[0]).is_err());
+    }
+}

@@ -1,0 +1,89 @@
+//! Pure. After a write or an fsync of a log fails, nothing is appended to the log or reported as durable until it is
+//! reopened. The contents of the device are unknown, and a later successful fsync does not cover the dropped pages
+//! (KIP-112; Rebello and others, 2020: "Can applications recover from fsync failures?").
+
+use crate::{
+    event::observed::{AnyEvent, EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use protocol::ids::{BrokerId, TopicPartition};
+use runtime::observe::Event;
+use std::collections::BTreeSet;
+use storage::event::LogEvent;
+
+/// Detects appends and fsyncs on a log that has had an I/O error.
+#[derive(Default)]
+pub struct FailureIsFinal {
+    failed: BTreeSet<(BrokerId, TopicPartition)>,
+}
+
+impl Invariant for FailureIsFinal {
+    fn name(&self) -> &'static str {
+        "failure_is_final"
+    }
+
+    fn description(&self) -> &'static str {
+        "69: after a failed write or sync, a log accepts no appends or syncs until it is reopened"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG
+    }
+
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Log(event) = observed.event else { return Ok(()) };
+        let broker = observed.broker;
+        match event {
+            LogEvent::Failed { partition, .. } => {
+                self.failed.insert((broker, *partition));
+            }
+            LogEvent::Opened { partition, .. } => {
+                self.failed.remove(&(broker, *partition));
+            }
+            LogEvent::Appended { partition, base_offset: offset, .. }
+            | LogEvent::Synced { partition, up_to: offset }
+                if self.failed.contains(&(broker, *partition)) =>
+            {
+                let kind = event.kind();
+                return Err(format!("{partition}: {kind} at {offset} on broker {broker} after an I/O error"));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders};
+    use protocol::ids::Offset;
+    use storage::event::AppendOrigin;
+
+    fn failed() -> Fixture<FailureIsFinal> {
+        let fixture = Fixture::new(FailureIsFinal::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+        fixture.log(1, LogEvent::Failed { partition: orders(), writing: Offset(1) })
+    }
+
+    #[test]
+    fn check_fails_when_append_follows_io_error() {
+        assert!(failed().verdict.is_ok());
+        assert!(failed().append(1, 1, 0, 9, AppendOrigin::Leader).verdict.is_err());
+        assert!(failed().append(2, 0, 0, 9, AppendOrigin::Follower).verdict.is_ok(), "other brokers are unaffected");
+    }
+
+    #[test]
+    fn check_fails_when_sync_succeeds_after_io_error() {
+        let synced = LogEvent::Synced { partition: orders(), up_to: Offset(1) };
+        assert!(failed().log(1, synced).verdict.is_err());
+    }
+
+    #[test]
+    fn check_allows_append_after_log_is_reopened() {
+        let (start, end) = (Offset(0), Offset(1));
+        let opened =
+            LogEvent::Opened { partition: orders(), log_start_offset: start, log_end_offset: end, truncated_bytes: 0 };
+        assert!(failed().log(1, opened).append(1, 1, 0, 9, AppendOrigin::Leader).verdict.is_ok());
+    }
+}

@@ -1,0 +1,121 @@
+//! Pure. Topic recreation: a log that is opened for a topic holds only records that were written under that topic id,
+//! and none from an earlier topic of the same name (KAFKA-14616).
+
+use crate::{
+    event::observed::{AnyEvent, EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use std::collections::BTreeSet;
+use storage::event::LogEvent;
+
+/// Detects logs that are opened with records of another topic.
+#[derive(Default)]
+pub struct LogMatchesTopicId {
+    /// The replicas that were ever opened or written to.
+    known: BTreeSet<(BrokerId, TopicPartition)>,
+}
+
+/// Returns whether any replica ever appended this batch to the partition.
+fn is_written(ledger: &Ledger, (tp, at, epoch, crc): (TopicPartition, Offset, LeaderEpoch, u32)) -> bool {
+    ledger.first_written_crc(tp, epoch, at) == Some(ledger.written_crc(tp, at, crc))
+}
+
+impl Invariant for LogMatchesTopicId {
+    fn name(&self) -> &'static str {
+        "log_matches_topic_id"
+    }
+
+    fn description(&self) -> &'static str {
+        "24: a log holds only records of its topic id, never those of an earlier topic of the same name"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let broker = observed.broker;
+        match observed.event {
+            AnyEvent::Log(LogEvent::Appended { partition, .. }) => {
+                self.known.insert((broker, *partition));
+                Ok(())
+            }
+            AnyEvent::Log(LogEvent::Recovered { partition, base_offset, leader_epoch, crc, .. })
+                // The CRC covers neither the leader epoch nor the base offset, so either may be corrupt. A corrupt
+                // epoch shows only at the next batch, so its batch may survive as the last one in the log.
+                if !ledger.corrupt_offsets(broker, *partition).any(|corrupt| {
+                    corrupt == *base_offset || is_written(ledger, (*partition, corrupt, *leader_epoch, *crc))
+                }) && !is_written(ledger, (*partition, *base_offset, *leader_epoch, *crc)) =>
+            {
+                Err(format!(
+                    "{partition}: broker {broker} recovered batch {crc:08x} of leader epoch {leader_epoch} at \
+                     offset {base_offset}, which was never written to this topic"
+                ))
+            }
+            AnyEvent::Log(LogEvent::Opened { partition, log_start_offset, log_end_offset, .. }) => {
+                if self.known.insert((broker, *partition)) && log_end_offset > log_start_offset {
+                    return Err(format!(
+                        "{partition}: broker {broker} never hosted this topic, but opened a log with offsets \
+                         {log_start_offset} to {log_end_offset}"
+                    ));
+                }
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::ClusterEvent,
+        invariants::fixture::{Fixture, orders},
+    };
+    use protocol::ids::{ProducerEpoch, ProducerId, Sequence};
+    use storage::event::AppendOrigin;
+
+    fn opened(end: i64) -> LogEvent {
+        LogEvent::Opened {
+            partition: orders(),
+            log_start_offset: Offset(0),
+            log_end_offset: Offset(end),
+            truncated_bytes: 0,
+        }
+    }
+
+    #[test]
+    fn check_fails_when_new_replica_opens_non_empty_log() {
+        let fixture = || Fixture::new(LogMatchesTopicId::default()).append(2, 0, 0, 9, AppendOrigin::Leader);
+        assert!(fixture().log(1, opened(0)).verdict.is_ok());
+        assert!(fixture().log(1, opened(1)).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_recovered_batch_was_never_written() {
+        let recovered = |crc| LogEvent::Recovered {
+            partition: orders(),
+            base_offset: Offset(0),
+            last_offset: Offset(0),
+            leader_epoch: LeaderEpoch(0),
+            crc,
+            producer_id: ProducerId::NONE,
+            producer_epoch: ProducerEpoch::NONE,
+            base_sequence: Sequence::NONE,
+            kind: storage::event::BatchKind::Plain,
+        };
+        let fixture = || Fixture::new(LogMatchesTopicId::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+        assert!(fixture().log(1, recovered(9)).verdict.is_ok());
+        assert!(fixture().log(1, recovered(8)).verdict.is_err());
+        // The batch's base offset is corrupt.
+        let corrupted = || {
+            let other = fixture().append(1, 1, 0, 8, AppendOrigin::Leader);
+            other.inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(1) })
+        };
+        assert!(corrupted().log(1, recovered(8)).verdict.is_ok());
+        assert!(corrupted().log(1, recovered(7)).verdict.is_err());
+    }
+}

@@ -1,0 +1,342 @@
+//! Pure. Log recovery: after a crash, a log has every record that was synced to disk, and no record that it did not
+//! have before.
+
+use crate::{
+    event::{
+        ClusterEvent, DiskChange,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::Invariant,
+    ledger::{Batch, Ledger, Node},
+};
+use protocol::ids::{BrokerId, Offset, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+use storage::event::LogEvent;
+
+/// Compares each recovered log with its contents before the crash.
+#[derive(Default)]
+pub struct RecoveryKeepsSynced {
+    /// The replicas whose host lost power since they were last opened. All others had at most a process crash and must
+    /// lose nothing. A process crash during recovery does not clear the entry, because the data stays lost.
+    lost_power: BTreeSet<(BrokerId, TopicPartition)>,
+    /// The corrupt batches that a recovery in progress has reported as missing. The ledger drops them at that report.
+    removed_corrupt: BTreeMap<(BrokerId, TopicPartition), Vec<Offset>>,
+}
+
+/// Checks that a batch recovered below the synced offset equals the batch that was synced there.
+fn recovered(ledger: &Ledger, broker: BrokerId, event: &LogEvent) -> Result<(), String> {
+    let LogEvent::Recovered { partition, base_offset, last_offset, leader_epoch, crc, .. } = event else {
+        return Ok(());
+    };
+    let Some(replica) = ledger.replica(broker, *partition) else { return Ok(()) };
+    // The CRC does not cover the leader epoch, so recovery may find a different epoch from the first corrupt batch on.
+    let is_intact = ledger.first_corrupt_offset(broker, *partition).is_none_or(|corrupt| *base_offset < corrupt);
+    if *last_offset >= replica.synced || !is_intact || replica.emptying {
+        return Ok(());
+    }
+    let written = ledger.written_crc(*partition, *base_offset, *crc);
+    match replica.log.at(*base_offset) {
+        Some(held) if held.crc != written || held.leader_epoch != *leader_epoch => Err(format!(
+            "{partition}: broker {broker} synced batch {:08x} of leader epoch {} at offset {base_offset}, but \
+             recovered {written:08x} of leader epoch {leader_epoch}",
+            held.crc, held.leader_epoch
+        )),
+        _ => Ok(()),
+    }
+}
+
+impl Invariant for RecoveryKeepsSynced {
+    fn name(&self) -> &'static str {
+        "recovery_keeps_synced"
+    }
+
+    fn description(&self) -> &'static str {
+        "66: log recovery keeps all synced records and adds none that were not written"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::SIMULATOR
+    }
+
+    fn precheck_kinds(&self) -> EventKinds {
+        EventKinds::LOG
+    }
+
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Log(event @ LogEvent::Recovered { .. }) = observed.event {
+            return recovered(ledger, observed.broker, event);
+        }
+        if let AnyEvent::Log(LogEvent::Missing { partition, from, to }) = observed.event {
+            let corrupt = ledger.corrupt_offsets(observed.broker, *partition).filter(|at| (*from..*to).contains(at));
+            self.removed_corrupt.entry((observed.broker, *partition)).or_default().extend(corrupt);
+        }
+        let AnyEvent::Log(LogEvent::Opened { partition, log_start_offset, log_end_offset, .. }) = observed.event else {
+            return Ok(());
+        };
+        let removed_corrupt = self.removed_corrupt.remove(&(observed.broker, *partition)).unwrap_or_default();
+        let Some(replica) = ledger.replica(observed.broker, *partition) else { return Ok(()) };
+        let broker = observed.broker;
+        let deleted = ledger.deleted_below(*partition);
+        let start = replica.log_start_offset.max(deleted);
+        if *log_start_offset > start {
+            return Err(format!(
+                "{partition}: broker {broker} recovered log start offset {log_start_offset}, but it was {start}"
+            ));
+        }
+        let lost_power = self.lost_power.contains(&(broker, *partition));
+        let floor = if lost_power { replica.synced } else { replica.log_end_offset };
+        // Corruption in the part of the log that recovery checks looks like a torn write. A log that was being reset to
+        // its leader's log start offset may have been emptied before a disk error interrupted the reset.
+        let floor = if replica.emptying { Offset::ZERO } else { floor };
+        // A write that failed below the reported log end went to a log that had just been truncated. If the truncation
+        // failed just after a gap, the log ends with the batch before the gap.
+        let floor = if replica.failed_write_end > Offset::ZERO && replica.failed_write_end < floor {
+            let kept = replica.log.between(Offset::ZERO, replica.failed_write_end).last();
+            kept.map_or(replica.log_start_offset, Batch::end).min(replica.failed_write_end)
+        } else {
+            floor
+        };
+        let explains = |corrupt: Offset| {
+            let begin = ledger.cleaned(*partition).map_or(corrupt, |cleaned| cleaned.removed_run_start(corrupt));
+            // A corrupt leader epoch makes the next batch look invalid.
+            let end = replica.log.at(corrupt).map_or(corrupt, Batch::end);
+            (begin..=end).contains(log_end_offset)
+        };
+        let floor = if ledger.corrupt_offsets(broker, *partition).any(explains) { Offset::ZERO } else { floor };
+        // Only the corrupt batch itself may be removed: the records after a gap must survive.
+        let start_of_removed = |end: Offset, corrupt: &Offset| match replica.log.at(*corrupt) {
+            Some(batch) if batch.end() >= end => batch.base_offset.min(end),
+            _ => end,
+        };
+        let floor = removed_corrupt.iter().rev().fold(floor, start_of_removed);
+        // A log that is truncated there ends with the last batch that compaction retained.
+        let floor = ledger.cleaned(*partition).map_or(floor, |cleaned| cleaned.removed_run_start(floor));
+        if *log_end_offset < floor {
+            return Err(format!(
+                "{partition}: broker {broker} had records up to {floor}, but recovered up to {log_end_offset}"
+            ));
+        }
+        // An unsynced truncation may be undone, and a partial write may have left complete batches.
+        let untruncated = replica.unsynced_truncation.map_or(Offset::ZERO, |(_, from)| from);
+        let before = replica.log_end_offset.max(untruncated).max(replica.failed_write_end);
+        if *log_end_offset > before {
+            return Err(format!("{partition}: broker {broker} wrote up to {before}, but recovered {log_end_offset}"));
+        }
+        Ok(())
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            // A backup of a running node contains only synced data.
+            AnyEvent::Simulator(
+                ClusterEvent::Crashed { broker, power: true }
+                | ClusterEvent::DiskChanged { broker, change: DiskChange::PartitionsRestored },
+            ) => {
+                let broker = BrokerId(*broker);
+                let replicas = ledger.nodes.get(&broker).into_iter().flat_map(Node::partitions);
+                self.lost_power.extend(replicas.map(|partition| (broker, *partition)));
+            }
+            AnyEvent::Log(LogEvent::Opened { partition, .. }) => {
+                self.lost_power.remove(&(observed.broker, *partition));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders};
+    use protocol::ids::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
+    use storage::event::AppendOrigin;
+
+    fn verdict(crashes: &[bool], recovered: i64) -> Result<(), String> {
+        let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+        let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(1) });
+        let fixture = fixture.append(1, 1, 0, 9, AppendOrigin::Leader);
+        let crash =
+            |fixture: Fixture<_>, power: &bool| fixture.inject(ClusterEvent::Crashed { broker: 1, power: *power });
+        let fixture = crashes.iter().fold(fixture, crash);
+        let opened = LogEvent::Opened {
+            partition: orders(),
+            log_start_offset: Offset(0),
+            log_end_offset: Offset(recovered),
+            truncated_bytes: 0,
+        };
+        fixture.log(1, opened).verdict
+    }
+
+    #[test]
+    fn check_fails_when_recovered_batch_differs_from_synced_batch() {
+        let recovers = |crc, synced| {
+            let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = fixture.append(1, 1, 0, 9, AppendOrigin::Leader);
+            let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(synced) });
+            let recovered = LogEvent::Recovered {
+                partition: orders(),
+                base_offset: Offset(1),
+                last_offset: Offset(1),
+                leader_epoch: LeaderEpoch(0),
+                crc,
+                producer_id: ProducerId::NONE,
+                producer_epoch: ProducerEpoch::NONE,
+                base_sequence: Sequence::NONE,
+                kind: storage::event::BatchKind::Plain,
+            };
+            fixture.inject(ClusterEvent::Crashed { broker: 1, power: true }).log(1, recovered).verdict
+        };
+        assert!(recovers(9, 2).is_ok());
+        assert!(recovers(8, 2).is_err());
+        assert!(recovers(8, 1).is_ok(), "an unsynced truncation may be undone");
+    }
+
+    #[test]
+    fn check_requires_batches_before_gap_when_truncation_fails_after_it() {
+        let opens = |end| {
+            let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Follower);
+            let fixture = fixture.append(1, 5, 0, 9, AppendOrigin::Follower);
+            let fixture = fixture.log(1, LogEvent::Failed { partition: orders(), writing: Offset(5) });
+            let (log_start_offset, log_end_offset) = (Offset::ZERO, Offset(end));
+            let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 };
+            fixture.inject(ClusterEvent::Crashed { broker: 1, power: false }).log(1, opened).verdict
+        };
+        assert!(opens(1).is_ok());
+        assert!(opens(0).is_err());
+    }
+
+    #[test]
+    fn check_allows_missing_last_batch_only_when_it_is_corrupt() {
+        let opens = |corrupt, end| {
+            let (partition, fixture) = (orders(), Fixture::new(RecoveryKeepsSynced::default()));
+            let fixture = (0..3).fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader));
+            let fixture = fixture.inject(ClusterEvent::Corrupted { broker: 1, partition, offset: Offset(corrupt) });
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
+            let fixture = fixture.log(1, LogEvent::Missing { partition, from: Offset(end), to: Offset(3) });
+            let (log_start_offset, log_end_offset) = (Offset::ZERO, Offset(end));
+            fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 }).verdict
+        };
+        assert!(opens(2, 2).is_ok());
+        assert!(opens(0, 2).is_err(), "another batch is corrupt");
+        assert!(opens(2, 1).is_err(), "an intact batch before the corrupt one is missing");
+        assert!(opens(1, 1).is_err(), "an intact batch after the corrupt one is missing");
+    }
+
+    #[test]
+    fn check_fails_when_recovery_loses_start_of_log() {
+        let opens = |deleted: bool| {
+            let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let mut fixture = fixture.append(1, 1, 0, 9, AppendOrigin::Leader);
+            if deleted {
+                fixture = fixture.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(1), kept_bytes: 0 });
+            }
+            let (log_start_offset, log_end_offset) = (Offset(1), Offset(2));
+            let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 };
+            fixture.inject(ClusterEvent::Crashed { broker: 1, power: false }).log(1, opened).verdict
+        };
+        assert!(opens(true).is_ok());
+        assert!(opens(false).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_power_loss_drops_synced_records() {
+        assert!(verdict(&[true], 1).is_ok());
+        assert!(verdict(&[true], 0).is_err());
+    }
+
+    #[test]
+    fn check_ignores_sync_that_completes_after_log_deletion() {
+        let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+        let fixture = fixture.log(1, LogEvent::Deleted { partition: orders() });
+        let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(1) });
+        let opened = LogEvent::Opened {
+            partition: orders(),
+            log_start_offset: Offset(0),
+            log_end_offset: Offset(0),
+            truncated_bytes: 0,
+        };
+        assert!(fixture.inject(ClusterEvent::Crashed { broker: 1, power: true }).log(1, opened).verdict.is_ok());
+    }
+
+    #[test]
+    fn check_allows_empty_log_after_interrupted_reset() {
+        let fixture = || Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+        let opened = || LogEvent::Opened {
+            partition: orders(),
+            log_start_offset: Offset(0),
+            log_end_offset: Offset(0),
+            truncated_bytes: 0,
+        };
+        let emptying = LogEvent::Emptying { partition: orders(), at: Offset(7) };
+        let emptied = || fixture().log(1, emptying.clone()).log(1, opened());
+        assert!(emptied().verdict.is_ok());
+        assert!(fixture().log(1, opened()).verdict.is_err());
+        let again = emptied().append(1, 0, 1, 9, AppendOrigin::Follower);
+        assert!(again.log(1, opened()).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_recovery_extends_past_failed_write() {
+        let recovered = |end: i64| {
+            let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = fixture.log(1, LogEvent::Failed { partition: orders(), writing: Offset(3) });
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
+            let (start, end) = (Offset(0), Offset(end));
+            let opened = LogEvent::Opened {
+                partition: orders(),
+                log_start_offset: start,
+                log_end_offset: end,
+                truncated_bytes: 0,
+            };
+            fixture.log(1, opened).verdict
+        };
+        assert!(recovered(3).is_ok());
+        assert!(recovered(4).is_err());
+    }
+
+    #[test]
+    fn check_remembers_power_loss_when_process_crashes_during_recovery() {
+        assert!(verdict(&[true, false], 1).is_ok());
+        assert!(verdict(&[true, false], 0).is_err());
+    }
+
+    #[test]
+    fn check_requires_unchanged_log_end_after_process_crash() {
+        assert!(verdict(&[false], 2).is_ok());
+        assert!(verdict(&[false], 1).is_err());
+        assert!(verdict(&[false], 3).is_err());
+    }
+
+    #[test]
+    fn check_requires_synced_records_when_power_loss_undoes_log_deletion() {
+        let recovers = |end| {
+            let fixture = (0..3).fold(Fixture::new(RecoveryKeepsSynced::default()), |fixture, at| {
+                fixture.append(1, at, 0, 9, AppendOrigin::Leader)
+            });
+            let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(2) });
+            let fixture = fixture.log(1, LogEvent::Deleted { partition: orders() });
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: true });
+            let fixture = (0..end).fold(fixture, |fixture, at| fixture.log(1, found(at)));
+            let (log_start_offset, log_end_offset) = (Offset(0), Offset(end));
+            let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 };
+            fixture.log(1, opened).verdict
+        };
+        assert!(recovers(2).is_ok());
+        assert!(recovers(1).is_err());
+    }
+
+    fn found(offset: i64) -> LogEvent {
+        LogEvent::Recovered {
+            partition: orders(),
+            base_offset: Offset(offset),
+            last_offset: Offset(offset),
+            leader_epoch: LeaderEpoch(0),
+            crc: 9,
+            producer_id: ProducerId::NONE,
+            producer_epoch: ProducerEpoch::NONE,
+            base_sequence: Sequence::NONE,
+            kind: storage::event::BatchKind::Plain,
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! Pure. After an unclean shutdown a log goes through log recovery before it is used, however often the recovery is
+//! interrupted. Nothing makes an unclean shutdown look clean (KAFKA-10471). `recovery_keeps_synced` covers the result
+//! of the recovery.
+
+use crate::{
+    event::{
+        ClusterEvent,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::Invariant,
+    ledger::{Ledger, Node},
+};
+use protocol::ids::{BrokerId, Offset, TopicPartition};
+use std::collections::BTreeMap;
+use storage::event::LogEvent;
+
+/// Checks that log recovery scans every batch that may not have been durable at a crash.
+#[derive(Default)]
+pub struct UnflushedDataIsRecovered {
+    /// The logs that were open at a crash, each with the offset ranges that the current incarnation has recovered.
+    unclean: BTreeMap<(BrokerId, TopicPartition), Vec<(Offset, Offset)>>,
+}
+
+impl Invariant for UnflushedDataIsRecovered {
+    fn name(&self) -> &'static str {
+        "unflushed_data_is_recovered"
+    }
+
+    fn description(&self) -> &'static str {
+        "67: after an unclean shutdown, log recovery scans every batch that may not be durable"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::SIMULATOR
+    }
+
+    fn precheck_kinds(&self) -> EventKinds {
+        EventKinds::LOG
+    }
+
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Log(LogEvent::Opened { partition, log_start_offset, log_end_offset, .. }) = observed.event else {
+            return Ok(());
+        };
+        let broker = observed.broker;
+        let Some(recovered) = self.unclean.remove(&(broker, *partition)) else { return Ok(()) };
+        let Some(replica) = ledger.replica(broker, *partition) else { return Ok(()) };
+        let durable_end = replica.synced_before_truncation().max(*log_start_offset).min(*log_end_offset);
+        // Recovery cannot scan records that compaction removed.
+        let end =
+            ledger.cleaned(*partition).map_or(*log_end_offset, |cleaned| cleaned.removed_run_start(*log_end_offset));
+        // The ranges that the log reports as missing count as scanned.
+        let scanned = || recovered.iter().chain(&replica.found_missing).copied();
+        // So do the gaps that it replicated from its leader.
+        let never_written = |at: Offset| {
+            let next = replica.log.between(at, Offset(i64::MAX)).first().map(|batch| batch.base_offset);
+            next.filter(|next| *next > at && replica.log.at(at).is_none()).map(|next| (at, next))
+        };
+        // The ledger fills such a gap with the batches that compaction removed from it, on any replica.
+        let compacted = |at: Offset| {
+            let (cleaned, batch) = (ledger.cleaned(*partition)?, replica.log.at(at)?);
+            cleaned.is_same_batch_removed(batch).then(|| (at, batch.end()))
+        };
+        let mut at = durable_end;
+        while let Some((_, to)) =
+            scanned().find(|(from, to)| *from <= at && at < *to).or_else(|| never_written(at)).or_else(|| compacted(at))
+        {
+            at = to;
+        }
+        if at >= end {
+            return Ok(());
+        }
+        Err(format!(
+            "{partition}: broker {broker} crashed with its log durable up to {durable_end}, and opened it up to \
+             {log_end_offset} after recovering only {recovered:?}"
+        ))
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. }) => {
+                let broker = BrokerId(*broker);
+                let replicas = ledger.nodes.get(&broker).into_iter().flat_map(Node::partitions);
+                self.unclean.extend(replicas.map(|partition| ((broker, *partition), Vec::new())));
+            }
+            AnyEvent::Log(LogEvent::Recovered { partition, base_offset, last_offset, .. }) => {
+                if let Some(recovered) = self.unclean.get_mut(&(observed.broker, *partition)) {
+                    let begin = ledger
+                        .cleaned(*partition)
+                        .map_or(*base_offset, |cleaned| cleaned.removed_run_start(*base_offset));
+                    match recovered.last_mut().filter(|(from, to)| (*from..=*to).contains(&begin)) {
+                        Some((_, to)) => *to = (*to).max(last_offset.plus(1)),
+                        None => recovered.push((begin, last_offset.plus(1))),
+                    }
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders};
+    use protocol::ids::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
+    use storage::event::{AppendOrigin, CleanedBatch};
+
+    fn recovered(offset: i64) -> LogEvent {
+        LogEvent::Recovered {
+            partition: orders(),
+            base_offset: Offset(offset),
+            last_offset: Offset(offset),
+            leader_epoch: LeaderEpoch(0),
+            crc: 9,
+            producer_id: ProducerId::NONE,
+            producer_epoch: ProducerEpoch::NONE,
+            base_sequence: Sequence::NONE,
+            kind: storage::event::BatchKind::Plain,
+        }
+    }
+
+    #[test]
+    fn recovery_may_skip_gaps_replicated_from_leader() {
+        let recovers = |offsets: &[i64]| {
+            let fixture = Fixture::new(UnflushedDataIsRecovered::default());
+            let fixture = [0, 1, 5, 6]
+                .into_iter()
+                .fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Follower));
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
+            let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(7));
+            let fixture = offsets.iter().fold(fixture, |fixture, offset| fixture.log(1, recovered(*offset)));
+            fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 }).verdict
+        };
+        assert!(recovers(&[0, 1, 5, 6]).is_ok());
+        assert!(recovers(&[0, 1, 6]).is_err());
+    }
+
+    #[test]
+    fn recovery_may_skip_replicated_gap_that_starts_with_compacted_batch() {
+        let recovers = |offsets: &[i64]| {
+            let fixture = Fixture::new(UnflushedDataIsRecovered::default());
+            let fixture = (0..5).fold(fixture, |fixture, offset| fixture.append(2, offset, 0, 9, AppendOrigin::Leader));
+            let gone =
+                CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed: vec![Offset(1)] };
+            let (partition, from, to) = (orders(), Offset(0), Offset(5));
+            let fixture = fixture.log(2, LogEvent::Cleaned { partition, from, to, batches: vec![gone] });
+            let fixture =
+                [0, 3, 4].into_iter().fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Follower));
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
+            let fixture = offsets.iter().fold(fixture, |fixture, offset| fixture.log(1, recovered(*offset)));
+            fixture
+                .log(1, LogEvent::Opened { partition, log_start_offset: from, log_end_offset: to, truncated_bytes: 0 })
+                .verdict
+        };
+        assert_eq!(recovers(&[0, 3, 4]), Ok(()));
+        assert!(recovers(&[0, 4]).is_err());
+    }
+
+    #[test]
+    fn recovery_must_scan_batch_when_compacted_one_is_of_another_epoch() {
+        let fixture = Fixture::new(UnflushedDataIsRecovered::default());
+        let fixture = (0..3).fold(fixture, |fixture, offset| fixture.append(2, offset, 0, 9, AppendOrigin::Leader));
+        let gone = CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed: vec![Offset(1)] };
+        let (partition, from, to) = (orders(), Offset(0), Offset(3));
+        let fixture = fixture.log(2, LogEvent::Cleaned { partition, from, to, batches: vec![gone] });
+        let fixture = fixture.append(1, 0, 0, 9, AppendOrigin::Follower);
+        let fixture = (1..3).fold(fixture, |fixture, offset| fixture.append(1, offset, 1, 9, AppendOrigin::Leader));
+        let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false }).log(1, recovered(0));
+        let opened = LogEvent::Opened { partition, log_start_offset: from, log_end_offset: to, truncated_bytes: 0 };
+        assert!(fixture.log(1, opened).verdict.is_err());
+    }
+
+    /// Appends three records, syncs the first, crashes, recovers `offsets`, and opens the log.
+    fn verdict(offsets: &[i64]) -> Result<(), String> {
+        verdict_with_gap(None, offsets)
+    }
+
+    /// Like `verdict`, for a log that reports the offset `missing` as missing.
+    fn verdict_with_gap(missing: Option<i64>, offsets: &[i64]) -> Result<(), String> {
+        let fixture = Fixture::new(UnflushedDataIsRecovered::default());
+        let fixture = (0..3).fold(fixture, |fixture, offset| fixture.append(1, offset, 0, 9, AppendOrigin::Leader));
+        let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(1) });
+        let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
+        let fixture = offsets.iter().fold(fixture, |fixture, offset| fixture.log(1, recovered(*offset)));
+        let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(3));
+        let fixture = missing.into_iter().fold(fixture, |fixture, at| {
+            fixture.log(1, LogEvent::Missing { partition, from: Offset(at), to: Offset(at + 1) })
+        });
+        fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 }).verdict
+    }
+
+    #[test]
+    fn recovery_may_skip_only_records_removed_by_compaction() {
+        let recovers = |removed: &[i64]| {
+            let fixture = Fixture::new(UnflushedDataIsRecovered::default());
+            let fixture = (0..5).fold(fixture, |fixture, offset| fixture.append(1, offset, 0, 9, AppendOrigin::Leader));
+            let removed = removed.iter().copied().map(Offset).collect();
+            let gone = CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed };
+            let (partition, from, to) = (orders(), Offset(0), Offset(4));
+            let fixture = fixture.log(1, LogEvent::Cleaned { partition, from, to, batches: vec![gone] });
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
+            let fixture = [0, 3, 4].into_iter().fold(fixture, |fixture, offset| fixture.log(1, recovered(offset)));
+            let (log_start_offset, log_end_offset) = (Offset(0), Offset(5));
+            fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 }).verdict
+        };
+        assert!(recovers(&[1, 2]).is_ok());
+        assert!(recovers(&[1]).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_recovery_skips_unsynced_batches_after_crash() {
+        assert!(verdict(&[1, 2]).is_ok());
+        assert!(verdict(&[0, 1, 2]).is_ok());
+        assert!(verdict(&[]).is_err());
+        assert!(verdict(&[2]).is_err());
+        assert!(verdict(&[0, 2]).is_err());
+        assert!(verdict_with_gap(Some(1), &[0, 2]).is_ok());
+        assert!(verdict_with_gap(Some(0), &[0, 2]).is_err());
+    }
+
+    #[test]
+    fn segments_count_as_durable_when_power_loss_undoes_their_removal() {
+        let opens = |removal: LogEvent| {
+            let fixture = (0..3).fold(Fixture::new(UnflushedDataIsRecovered::default()), |fixture, offset| {
+                fixture.append(1, offset, 0, 9, AppendOrigin::Leader)
+            });
+            let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(3) }).log(1, removal);
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: true }).log(1, recovered(2));
+            let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(3));
+            fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 })
+        };
+        let removals = [
+            LogEvent::Restarted { partition: orders(), at: Offset(9) },
+            LogEvent::Truncated { partition: orders(), to: Offset(1), from: Offset(3) },
+        ];
+        for removal in removals {
+            let fixture = opens(removal);
+            assert!(fixture.verdict.is_ok());
+            let replica = fixture.ledger.replica(BrokerId(1), orders()).expect("the replica exists again");
+            assert_eq!(replica.log.all().len(), 3);
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Pure. Log compaction removes a marker only after all records of its transaction, and only after
+//! `delete.retention.ms`. Without the marker a replica would take the records for part of the producer's next
+//! transaction (KAFKA-14055, KIP-534). Compaction also stays below the last stable offset.
+
+use crate::{
+    event::observed::{AnyEvent, EventKinds, ObservedEvent},
+    invariants::{Invariant, storage::compaction_keeps_latest_value::delete_retention_ms},
+    ledger::Ledger,
+};
+use protocol::ids::{Offset, TopicPartition};
+use std::collections::BTreeMap;
+use storage::event::LogEvent;
+
+/// Checks each compaction pass against the transactions in the committed log.
+#[derive(Default)]
+pub struct CompactionKeepsMarkers {
+    /// The time at which each marker was committed, in nanoseconds.
+    committed_at: BTreeMap<(TopicPartition, Offset), u64>,
+}
+
+impl Invariant for CompactionKeepsMarkers {
+    fn name(&self) -> &'static str {
+        "compaction_keeps_markers"
+    }
+
+    fn description(&self) -> &'static str {
+        "64: compaction stays below the last stable offset, and a marker outlives the records of its transaction"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::LOG
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let markers = ledger.newly_committed.iter().filter(|(_, batch)| batch.marker().is_some());
+        self.committed_at.extend(markers.map(|(tp, batch)| ((*tp, batch.base_offset), observed.at)));
+        let AnyEvent::Log(LogEvent::Cleaned { partition, batches, .. }) = observed.event else { return Ok(()) };
+        let (Some(committed), Some(topic)) = (ledger.committed.get(partition), ledger.image.topic(partition.topic_id))
+        else {
+            return Ok(());
+        };
+        let (stable, deleted) = (ledger.last_stable_offset_max(*partition), ledger.deleted_below(*partition));
+        let clocks_differ = ledger.faults.keys().any(|kind| kind.starts_with("clock-"));
+        for cleaned in batches.iter().filter(|cleaned| cleaned.crc.is_none() || !cleaned.removed.is_empty()) {
+            let offset = cleaned.base_offset;
+            let violation =
+                |what| Err(format!("{partition}: broker {} removed offset {offset}, {what}", observed.broker));
+            if offset >= stable {
+                return violation(format!("but the last stable offset is {stable}"));
+            }
+            let marker = committed.log.at(offset).filter(|batch| batch.marker().is_some());
+            let Some(transaction) = marker.and_then(|marker| committed.transactions.of(marker)) else { continue };
+            let mut retained = transaction.batches.iter().filter(|batch| batch.base_offset >= deleted);
+            if let Some(batch) = retained.find(|batch| !ledger.is_emptied(*partition, batch)) {
+                return violation(format!("the marker of the records at {}", batch.base_offset));
+            }
+            let age_ms = (observed.at - self.committed_at[&(*partition, offset)]) / 1_000_000;
+            if !clocks_differ && age_ms < delete_retention_ms(ledger, &topic.name) {
+                return violation(format!("a marker, after only {age_ms} ms"));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders, producer};
+    use protocol::transaction::TransactionResult;
+    use storage::event::CleanedBatch;
+
+    /// Offset 0 is aborted at 1, and offset 2 is open. The cleaner removes `removed` after `seconds`.
+    fn compacts(seconds: u64, removed: &[i64]) -> Result<(), String> {
+        let fixture = Fixture::new(CompactionKeepsMarkers::default()).cluster().data(producer(1, 0));
+        let fixture = fixture.marker(producer(1, 0), TransactionResult::Abort).data(producer(1, 0));
+        let batch = |at| CleanedBatch { base_offset: at, last_offset: at, crc: None, removed: vec![at] };
+        let batches = removed.iter().copied().map(Offset).map(batch).collect();
+        let cleaned = LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(3), batches };
+        fixture.wait(seconds).log(1, cleaned).verdict
+    }
+
+    #[test]
+    fn check_fails_when_marker_is_removed_before_its_records_or_too_early() {
+        const DAY: u64 = 86_400;
+        assert!(compacts(0, &[0]).is_ok() && compacts(DAY, &[0, 1]).is_ok());
+        assert!(compacts(DAY, &[1]).is_err());
+        assert!(compacts(0, &[0, 1]).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_open_transaction_is_compacted() {
+        assert!(compacts(0, &[2]).is_err());
+    }
+}

@@ -1,0 +1,92 @@
+//! Pure. Every marker states a decision that its coordinator has committed, and a marker that ends a transaction states
+//! the decision on that very transaction. A late marker of an earlier transaction must not end the next one
+//! (KAFKA-19446), and neither must the marker of a coordinator whose decision was truncated.
+//!
+//! `transaction_transitions_are_legal` checks that the coordinator never revises a decision.
+
+use crate::{
+    event::observed::{EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use protocol::transaction::{ProducerIdAndEpoch, TransactionResult};
+use std::collections::BTreeSet;
+use transactions::metadata::TransactionMetadata;
+
+/// Compares each committed marker with the decisions in `__transaction_state`.
+#[derive(Default)]
+pub struct DecisionsAreStable {
+    /// All decisions that have been committed.
+    decisions: BTreeSet<(ProducerIdAndEpoch, TransactionResult)>,
+}
+
+impl Invariant for DecisionsAreStable {
+    fn name(&self) -> &'static str {
+        "decisions_are_stable"
+    }
+
+    fn description(&self) -> &'static str {
+        "47: a transaction ends in every partition as its coordinator decided, and only after the decision"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let logs = &ledger.transactions;
+        self.decisions.extend(logs.newly_committed.iter().filter_map(|change| decision(change.after.as_ref()?)));
+        for (tp, batch) in ledger.newly_committed.iter().filter(|_| !logs.is_incomplete) {
+            let Some(result) = batch.marker().map(|marker| marker.result) else { continue };
+            let (producer, offset) = (batch.producer(), batch.base_offset);
+            let violation =
+                |reason| Err(format!("{tp}: the {result} marker of {producer} at offset {offset} {reason}"));
+            if !self.decisions.contains(&(producer, result)) {
+                return violation("was never decided".to_owned());
+            }
+            let stored = logs.of_producer(producer.id);
+            // The coordinator does not wait for the marker of a deleted partition.
+            if let Some(ended) = ledger.committed[tp].transactions.of(batch).filter(|_| !ledger.is_topic_deleted(*tp))
+                && stored.and_then(decision) != Some((producer, result))
+            {
+                let state = stored.map_or("unknown".into(), |now| format!("{} with {}", now.state, now.producer));
+                return violation(format!("ends the transaction from {}, which is {state}", ended.first_offset()));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn decision(metadata: &TransactionMetadata) -> Option<(ProducerIdAndEpoch, TransactionResult)> {
+    Some((metadata.producer, metadata.state.prepared()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, producer};
+    use TransactionResult::{Abort, Commit};
+    use transactions::metadata::TransactionState::{CompleteCommit, Ongoing, PrepareCommit};
+
+    fn ongoing() -> Fixture<DecisionsAreStable> {
+        Fixture::new(DecisionsAreStable::default()).cluster().stored(Ongoing, producer(1, 0)).data(producer(1, 0))
+    }
+
+    #[test]
+    fn check_fails_when_marker_precedes_or_contradicts_decision() {
+        let decided = || ongoing().stored(PrepareCommit, producer(1, 0));
+        assert_eq!(decided().marker(producer(1, 0), Commit).verdict, Ok(()));
+        assert!(decided().marker(producer(1, 0), Abort).verdict.is_err());
+        assert!(ongoing().marker(producer(1, 0), Commit).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_repeated_marker_ends_next_transaction() {
+        let next = || {
+            let ended = ongoing().stored(PrepareCommit, producer(1, 0)).marker(producer(1, 0), Commit);
+            ended.stored(CompleteCommit, producer(1, 0)).stored(Ongoing, producer(1, 0))
+        };
+        assert_eq!(next().marker(producer(1, 0), Commit).verdict, Ok(()));
+        assert!(next().data(producer(1, 0)).marker(producer(1, 0), Commit).verdict.is_err());
+    }
+}

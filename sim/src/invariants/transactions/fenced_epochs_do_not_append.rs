@@ -1,0 +1,69 @@
+//! Pure. Producer fencing: once a partition has a batch or a marker with some producer epoch, it accepts no records
+//! with a lower epoch of that producer, and no marker with a lower epoch ends a transaction
+//! (`ProducerAppendInfo.checkProducerEpoch`).
+//!
+//! The expiration of producer state is no excuse, because the leader then verifies the epoch with the coordinator. A
+//! repeated marker that ends nothing may have any epoch.
+
+use crate::{
+    event::observed::{EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use protocol::ids::{ProducerEpoch, ProducerId, TopicPartition};
+use std::collections::BTreeMap;
+
+/// Detects committed batches with a fenced producer epoch.
+#[derive(Default)]
+pub struct FencedEpochsDoNotAppend {
+    /// The highest epoch of each producer, by partition.
+    epochs: BTreeMap<(TopicPartition, ProducerId), ProducerEpoch>,
+}
+
+impl Invariant for FencedEpochsDoNotAppend {
+    fn name(&self) -> &'static str {
+        "fenced_epochs_do_not_append"
+    }
+
+    fn description(&self) -> &'static str {
+        "42: a partition accepts nothing from a producer epoch after it has stored a higher one"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+        for (tp, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.producer_id != ProducerId::NONE) {
+            let highest = self.epochs.entry((*tp, batch.producer_id)).or_insert(batch.producer_epoch);
+            let has_effect = || batch.marker().is_none() || ledger.committed[tp].transactions.of(batch).is_some();
+            if batch.producer_epoch < *highest && has_effect() {
+                return Err(format!(
+                    "{tp}: offset {} is from {}, after epoch {highest}",
+                    batch.base_offset,
+                    batch.producer()
+                ));
+            }
+            *highest = batch.producer_epoch.max(*highest);
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, producer};
+    use protocol::transaction::TransactionResult::Abort;
+
+    #[test]
+    fn check_fails_when_fenced_epoch_appends_or_ends_transaction() {
+        let fenced = || {
+            let fixture = Fixture::new(FencedEpochsDoNotAppend::default()).cluster();
+            fixture.data(producer(1, 0)).marker(producer(1, 1), Abort)
+        };
+        assert_eq!(fenced().marker(producer(1, 0), Abort).data(producer(1, 1)).data(producer(2, 0)).verdict, Ok(()));
+        assert!(fenced().data(producer(1, 0)).verdict.is_err());
+        assert!(fenced().data(producer(1, 2)).marker(producer(1, 1), Abort).verdict.is_err());
+    }
+}

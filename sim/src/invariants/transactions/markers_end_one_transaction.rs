@@ -1,0 +1,120 @@
+//! Pure. The records between two markers of a producer are all from one transaction of the application, and so from
+//! one producer epoch (KIP-890).
+//!
+//! Exemption: without epoch bumps, a producer's own late request may join its next transaction (KAFKA-17754). A late
+//! marker is no excuse in either protocol, because leaders drop a marker that they have already written.
+
+use crate::{
+    event::{
+        ClientEvent, TransactionName,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use protocol::ids::{Offset, TopicPartition};
+use std::collections::BTreeMap;
+
+/// Detects transactions in a partition that mix the records of several application transactions.
+#[derive(Default)]
+pub struct MarkersEndOneTransaction {
+    /// The application transaction that clients have seen in each transaction of a partition, by its first offset.
+    seen: BTreeMap<(TopicPartition, Offset), TransactionName>,
+}
+
+impl Invariant for MarkersEndOneTransaction {
+    fn name(&self) -> &'static str {
+        "markers_end_one_transaction"
+    }
+
+    fn description(&self) -> &'static str {
+        "46: a marker decides the records of exactly one application transaction"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CLIENT
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        for (tp, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.marker().is_none()) {
+            if let Some(transaction) = ledger.committed[tp].transactions.of(batch)
+                && transaction.producer() != batch.producer()
+            {
+                let (first, earlier) = (transaction.first_offset(), transaction.producer());
+                return Err(format!(
+                    "{tp}: offset {} of {} joins the transaction that {earlier} began at {first}",
+                    batch.base_offset,
+                    batch.producer()
+                ));
+            }
+        }
+        let AnyEvent::Client(
+            ClientEvent::SendAcknowledged { to: at, tag, offset: Some(offset), .. }
+            | ClientEvent::Polled { from: at, tag, offset, .. },
+        ) = observed.event
+        else {
+            return Ok(());
+        };
+        let clients = &ledger.client_transactions;
+        let committed = ledger.committed.get(&at.by_id()).filter(|_| !ledger.is_topic_deleted(at.by_id()));
+        let Some((name, committed)) = clients.transaction_of(*tag).zip(committed) else {
+            return Ok(());
+        };
+        let Some(transaction) = committed.log.containing(*offset).and_then(|batch| committed.transactions.of(batch))
+        else {
+            return Err(format!("{at}: offset {offset} has a record of {name}, but is in no transaction"));
+        };
+        let first = transaction.first_offset();
+        let other = *self.seen.entry((at.by_id(), first)).or_insert(name);
+        if other == name || [name, other].into_iter().any(|name| clients.may_be_affected_by_late_request(name)) {
+            return Ok(());
+        }
+        Err(format!("{at}: the transaction from offset {first} has records of {other} and, at {offset}, of {name}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::{TransactionAction, TransactionEvent},
+        invariants::fixture::{Fixture, producer},
+    };
+    use client::UnansweredRequests;
+    use protocol::transaction::{TransactionResult::Commit, TransactionVersion};
+
+    fn fixture() -> Fixture<MarkersEndOneTransaction> {
+        Fixture::new(MarkersEndOneTransaction::default()).cluster()
+    }
+
+    /// The client begins a transaction, and its record is acknowledged at `offset`.
+    fn writes(
+        fixture: Fixture<MarkersEndOneTransaction>,
+        number: u32,
+        offset: i64,
+    ) -> Fixture<MarkersEndOneTransaction> {
+        let (version, unanswered) = (TransactionVersion::V1, UnansweredRequests::default());
+        let began = TransactionAction::Began { number, producer: producer(1, 0), version, unanswered };
+        let fixture = act(fixture, began).invoked(number.into()).data(producer(1, 0));
+        fixture.acknowledged(number.into(), offset)
+    }
+
+    fn act(fixture: Fixture<MarkersEndOneTransaction>, action: TransactionAction) -> Fixture<MarkersEndOneTransaction> {
+        fixture.observe(-1, AnyEvent::Transaction(&TransactionEvent { client: 1, action }))
+    }
+
+    #[test]
+    fn check_fails_when_no_marker_separates_application_transactions() {
+        let first =
+            || writes(act(fixture(), TransactionAction::InitInvoked { transactional_id: "payments".into() }), 0, 0);
+        assert_eq!(writes(first().marker(producer(1, 0), Commit), 1, 2).verdict, Ok(()));
+        assert!(writes(first(), 1, 1).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_transaction_spans_two_epochs() {
+        let first = || fixture().data(producer(1, 0));
+        assert_eq!(first().marker(producer(1, 1), Commit).data(producer(1, 1)).verdict, Ok(()));
+        assert!(first().data(producer(1, 1)).verdict.is_err());
+    }
+}

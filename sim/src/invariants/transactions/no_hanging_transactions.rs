@@ -1,0 +1,96 @@
+//! Pure. Every transaction that is open in a partition is in progress at its coordinator, with that partition and that
+//! producer epoch. Otherwise no marker would ever end it, and it would block `read_committed` consumers for good
+//! (KIP-890, KAFKA-14402).
+//!
+//! The check compares committed logs. A leader appends only after the coordinator has committed the partition, and a
+//! coordinator completes a transaction only after all its markers are committed. Deleted topics are exempt.
+
+use crate::{
+    event::observed::{EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::{Ledger, is_in_progress},
+};
+use protocol::{ids::TopicPartition, transaction::ProducerIdAndEpoch};
+use storage::event::BatchKind;
+use transactions::metadata::TransactionState;
+
+/// Detects open transactions that no coordinator will end.
+pub struct NoHangingTransactions;
+
+impl Invariant for NoHangingTransactions {
+    fn name(&self) -> &'static str {
+        "no_hanging_transactions"
+    }
+
+    fn description(&self) -> &'static str {
+        "53: every open transaction in a partition is in progress at its coordinator"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if ledger.transactions.is_incomplete {
+            return Ok(());
+        }
+        for (tp, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.kind == BatchKind::Transactional) {
+            check_registered(ledger, *tp, batch.producer())
+                .map_err(|reason| format!("{tp}: {} wrote offset {}, {reason}", batch.producer(), batch.base_offset))?;
+        }
+        for before in ledger.transactions.newly_committed.iter().filter_map(|change| change.before.as_ref()) {
+            for (tp, open) in ledger.open_transactions().filter(|(_, open)| open.producer().id == before.producer.id) {
+                check_registered(ledger, tp, open.producer()).map_err(|reason| {
+                    format!("{tp}: {} has no marker for offset {}, {reason}", open.producer(), open.first_offset())
+                })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Checks that the coordinator has a transaction of this producer in progress, and that it includes the partition.
+fn check_registered(ledger: &Ledger, tp: TopicPartition, producer: ProducerIdAndEpoch) -> Result<(), String> {
+    let Some(topic) = ledger.image.topic(tp.topic_id) else { return Ok(()) };
+    let stored = ledger.transactions.of_producer(producer.id).ok_or("but no transactional id has that producer id")?;
+    // A decision may bump the epoch.
+    let bumps = 0..=i32::from(stored.state != TransactionState::Ongoing);
+    if !is_in_progress(stored) || !bumps.contains(&(i32::from(stored.producer.epoch.0) - i32::from(producer.epoch.0))) {
+        return Err(format!("but its coordinator has the state {} in epoch {}", stored.state, stored.producer.epoch));
+    }
+    match stored.partitions.get(&topic.name).is_some_and(|partitions| partitions.contains(&tp.partition)) {
+        true => Ok(()),
+        false => Err(format!("but its transaction has the partitions {:?}", stored.partitions)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, producer, transaction};
+    use TransactionState::{CompleteAbort, Ongoing, PrepareAbort};
+    use protocol::transaction::TransactionResult::Abort;
+
+    fn fixture() -> Fixture<NoHangingTransactions> {
+        Fixture::new(NoHangingTransactions).cluster()
+    }
+
+    #[test]
+    fn check_fails_when_records_are_outside_registered_transaction() {
+        let writes = |state, epoch| fixture().stored(state, producer(1, epoch)).data(producer(1, 0)).verdict;
+        assert!(writes(Ongoing, 0).is_ok() && writes(PrepareAbort, 1).is_ok());
+        assert!(writes(Ongoing, 1).is_err() && writes(CompleteAbort, 0).is_err());
+        assert!(fixture().data(producer(1, 0)).verdict.is_err());
+        let mut elsewhere = transaction(Ongoing, producer(1, 0));
+        elsewhere.partitions.clear();
+        assert!(fixture().stored_as("payments", Some(elsewhere)).data(producer(1, 0)).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_transaction_completes_without_marker() {
+        let decided =
+            || fixture().stored(Ongoing, producer(1, 0)).data(producer(1, 0)).stored(PrepareAbort, producer(1, 1));
+        assert_eq!(decided().marker(producer(1, 1), Abort).stored(CompleteAbort, producer(1, 1)).verdict, Ok(()));
+        assert!(decided().stored(CompleteAbort, producer(1, 1)).verdict.is_err());
+    }
+}

@@ -1,0 +1,103 @@
+//! Pure. A producer id is given out once: to one transactional id, which never returns to it, or to one idempotent
+//! producer. Its epoch is not negative and never falls, and a transaction leaves one epoch for the marker that fences
+//! it (`TransactionMetadata.isEpochExhausted`, KAFKA-19367).
+//!
+//! Two idempotent producers with one id violate `producer_sequence`.
+
+use crate::{
+    event::observed::{EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::{Ledger, TransactionTransition},
+};
+use protocol::ids::{ProducerEpoch, ProducerId};
+use std::collections::{BTreeMap, BTreeSet};
+use storage::event::BatchKind;
+use transactions::{metadata::TransactionState, record::TransactionalId};
+
+/// Detects producer ids that are used twice, and epochs that fall or overflow.
+#[derive(Default)]
+pub struct ProducerIdsAreUnique {
+    /// The transactional id that each producer id was given to.
+    owners: BTreeMap<ProducerId, TransactionalId>,
+    /// The producer ids of batches outside transactions.
+    idempotent: BTreeSet<ProducerId>,
+}
+
+impl Invariant for ProducerIdsAreUnique {
+    fn name(&self) -> &'static str {
+        "producer_ids_are_unique"
+    }
+
+    fn description(&self) -> &'static str {
+        "41: no producer id is given out twice, and its epoch never falls or overflows"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+        for (partition, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.kind == BatchKind::Plain) {
+            if self.idempotent.insert(batch.producer_id)
+                && let Some(owner) = self.owners.get(&batch.producer_id)
+            {
+                return Err(format!("{partition}: an idempotent producer has id {}, like {owner}", batch.producer_id));
+            }
+        }
+        ledger.transactions.newly_committed.iter().try_for_each(|transition| self.check_transition(transition))
+    }
+}
+
+impl ProducerIdsAreUnique {
+    fn check_transition(&mut self, transition: &TransactionTransition) -> Result<(), String> {
+        let TransactionTransition { id, before, after: Some(after), .. } = transition else { return Ok(()) };
+        let producer = after.producer;
+        let is_exhausted = after.state == TransactionState::Ongoing && producer.epoch == ProducerEpoch(i16::MAX);
+        if producer.id < ProducerId(0) || producer.epoch < ProducerEpoch(0) || is_exhausted {
+            return Err(format!("{id} is {} with {producer}", after.state));
+        }
+        if let Some(before) = before.as_ref().filter(|before| before.producer.id == producer.id) {
+            return match producer.epoch < before.producer.epoch {
+                true => Err(format!("{id} has {producer} after epoch {}", before.producer.epoch)),
+                false => Ok(()),
+            };
+        }
+        match self.owners.insert(producer.id, id.clone()) {
+            Some(owner) => Err(format!("{id} gets producer id {}, which {owner} has had", producer.id)),
+            None if self.idempotent.contains(&producer.id) => {
+                Err(format!("{id} gets producer id {}, which an idempotent producer has", producer.id))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders, producer, transaction};
+    use TransactionState::{Empty, Ongoing};
+    use protocol::ids::Sequence;
+
+    fn fixture() -> Fixture<ProducerIdsAreUnique> {
+        Fixture::new(ProducerIdsAreUnique::default()).cluster().stored(Empty, producer(1, 5))
+    }
+
+    #[test]
+    fn check_fails_when_producer_id_is_given_out_twice() {
+        let other = |id| fixture().stored_as("refunds", Some(transaction(Empty, producer(id, 0)))).verdict;
+        assert!(other(2).is_ok() && other(1).is_err());
+        assert!(fixture().stored(Empty, producer(2, 0)).stored(Empty, producer(1, 6)).verdict.is_err());
+        let idempotent = |id| fixture().commit_batch(orders(), producer(id, 0), Sequence(0), BatchKind::Plain);
+        assert!(idempotent(2).verdict.is_ok() && idempotent(1).verdict.is_err());
+        assert!(idempotent(2).stored(Empty, producer(2, 0)).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_epoch_falls_or_is_exhausted() {
+        assert_eq!(fixture().stored(Empty, producer(1, 6)).verdict, Ok(()));
+        assert!(fixture().stored(Empty, producer(1, 4)).verdict.is_err());
+        assert!(fixture().stored(Empty, producer(2, i16::MIN)).verdict.is_err());
+        assert!(fixture().stored(Ongoing, producer(1, i16::MAX)).verdict.is_err());
+    }
+}

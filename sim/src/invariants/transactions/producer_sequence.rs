@@ -1,0 +1,167 @@
+//! Pure. Idempotent producer: the committed batches of one producer in one partition have contiguous sequence numbers
+//! without duplicates. A new producer epoch starts at sequence zero, and so does the first batch of a partition
+//! (KIP-98, KIP-360, KAFKA-15591).
+//!
+//! Retention, compaction and the expiration of producer state do not excuse a gap, because this check remembers every
+//! committed batch. As in Kafka, a partition that has held records accepts any first sequence from a new producer
+//! (KIP-360), unless its transaction has version 2 (KAFKA-18202). Markers and a group's offsets have no sequence
+//! numbers, but a marker may start a new epoch.
+
+use crate::{
+    event::observed::{EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use broker::group_coordinator::OFFSETS_TOPIC;
+use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
+use std::collections::BTreeMap;
+use storage::event::BatchKind;
+use transactions::metadata::TransactionState;
+
+/// Detects gaps and duplicates in the sequence numbers of committed batches.
+#[derive(Default)]
+pub struct ProducerSequence {
+    /// The current epoch and the next expected sequence number of each producer, by partition.
+    next: BTreeMap<(TopicPartition, ProducerId), (ProducerEpoch, Sequence)>,
+}
+
+impl Invariant for ProducerSequence {
+    fn name(&self) -> &'static str {
+        "producer_sequence"
+    }
+
+    fn description(&self) -> &'static str {
+        "38: a producer's committed batches have contiguous sequence numbers without duplicates"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+        for (partition, batch) in &ledger.newly_committed {
+            if batch.producer_id == ProducerId::NONE {
+                continue;
+            }
+            let key = (*partition, batch.producer_id);
+            if let BatchKind::Control(_) = batch.kind {
+                if self.next.get(&key).is_none_or(|(epoch, _)| *epoch < batch.producer_epoch) {
+                    self.next.insert(key, (batch.producer_epoch, Sequence(0)));
+                }
+                continue;
+            }
+            let is_transactional = batch.kind == BatchKind::Transactional;
+            if is_transactional
+                && ledger.image.topic(partition.topic_id).is_some_and(|topic| &*topic.name == OFFSETS_TOPIC)
+            {
+                continue;
+            }
+            let has_version_2 = || {
+                let stored = ledger.transactions.of_producer(batch.producer_id).filter(|_| is_transactional);
+                stored.is_some_and(|stored| stored.state == TransactionState::Ongoing && stored.version.bumps_epoch())
+            };
+            let records = (batch.last_offset.0 - batch.base_offset.0 + 1) as i32;
+            let next = (batch.producer_epoch, batch.base_sequence.plus(records));
+            let last = self.next.insert(key, next);
+            let expected = match last {
+                Some((epoch, sequence)) if epoch == batch.producer_epoch => Some(sequence),
+                Some((epoch, _)) if epoch > batch.producer_epoch => {
+                    return Err(format!(
+                        "{partition}: producer {} wrote offset {} in epoch {}, after epoch {epoch}",
+                        batch.producer_id, batch.base_offset, batch.producer_epoch
+                    ));
+                }
+                Some(_) => Some(Sequence(0)),
+                None if batch.base_offset > Offset::ZERO && !has_version_2() => None,
+                None => Some(Sequence(0)),
+            };
+            if expected.is_some_and(|expected| expected != batch.base_sequence) {
+                return Err(format!(
+                    "{partition}: producer {} wrote sequence {} at offset {}, but {} was expected",
+                    batch.producer_id,
+                    batch.base_sequence,
+                    batch.base_offset,
+                    expected.expect("checked above")
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders, producer, transaction};
+    use protocol::{
+        ids::LeaderEpoch,
+        transaction::{TransactionResult, TransactionVersion},
+    };
+    use storage::event::{AppendOrigin, LogEvent};
+    use transactions::metadata::TransactionMetadata;
+
+    fn batch(offset: i64, epoch: i16, sequence: i32) -> LogEvent {
+        LogEvent::Appended {
+            partition: orders(),
+            base_offset: Offset(offset),
+            last_offset: Offset(offset),
+            leader_epoch: LeaderEpoch(0),
+            crc: offset as u32,
+            producer_id: ProducerId(3),
+            producer_epoch: ProducerEpoch(epoch),
+            base_sequence: Sequence(sequence),
+            kind: BatchKind::Plain,
+            origin: AppendOrigin::Leader,
+        }
+    }
+
+    fn verdict(second: LogEvent) -> Result<(), String> {
+        let fixture = Fixture::new(ProducerSequence::default()).log(1, batch(0, 0, 0)).log(1, second);
+        fixture.high_watermark(1, 0, 2, &[1, 2], &[1, 2]).verdict
+    }
+
+    #[test]
+    fn check_fails_when_sequence_is_duplicated_or_skipped() {
+        assert!(verdict(batch(1, 0, 1)).is_ok());
+        assert!(verdict(batch(1, 0, 0)).is_err());
+        assert!(verdict(batch(1, 0, 2)).is_err());
+        assert!(verdict(batch(1, 1, 0)).is_ok());
+        assert!(verdict(batch(1, 1, 1)).is_err());
+    }
+
+    #[test]
+    fn check_requires_sequence_zero_from_new_producer_when_partition_is_empty() {
+        let first = |offset: i32, sequence| {
+            let write = |fixture: Fixture<_>, id, sequence| {
+                fixture.commit_batch(orders(), producer(id, 0), Sequence(sequence), BatchKind::Plain)
+            };
+            let fixture =
+                (0..offset).fold(Fixture::new(ProducerSequence::default()), |fixture, at| write(fixture, 3, at));
+            write(fixture, 4, sequence).verdict
+        };
+        assert!(first(0, 0).is_ok() && first(2, 0).is_ok());
+        assert!(first(0, 5).is_err() && first(2, 5).is_ok());
+    }
+
+    #[test]
+    fn check_restarts_sequence_only_after_marker_with_new_epoch() {
+        let next = |epoch, sequence| {
+            let fixture = Fixture::new(ProducerSequence::default()).cluster().data(producer(1, 0));
+            let fixture = fixture.marker(producer(1, epoch), TransactionResult::Commit);
+            fixture.commit_batch(orders(), producer(1, epoch), Sequence(sequence), BatchKind::Transactional).verdict
+        };
+        assert!(next(0, 1).is_ok() && next(1, 0).is_ok());
+        assert!(next(0, 0).is_err() && next(1, 1).is_err());
+    }
+
+    #[test]
+    fn check_requires_sequence_zero_from_new_producer_with_transaction_version_2() {
+        let first = |version| {
+            let ongoing = TransactionMetadata { version, ..transaction(TransactionState::Ongoing, producer(2, 0)) };
+            let fixture = Fixture::new(ProducerSequence::default()).cluster().data(producer(1, 0));
+            let fixture = fixture.stored_as("payments", Some(ongoing));
+            fixture.commit_batch(orders(), producer(2, 0), Sequence(5), BatchKind::Transactional).verdict
+        };
+        assert!(first(TransactionVersion::V0).is_ok() && first(TransactionVersion::V2).is_err());
+    }
+}

@@ -1,0 +1,51 @@
+//! Pure. The form of the invariants that the [transaction history](crate::transaction_history) checks.
+
+use crate::{
+    event::observed::{EventKinds, ObservedEvent},
+    invariants::{Invariant, RunEnd},
+    ledger::Ledger,
+    transaction_history::AnomalyKind,
+};
+
+/// An invariant that holds while the client history has no anomaly of some kinds.
+pub struct TransactionProperty {
+    /// The file name of the invariant.
+    pub name: &'static str,
+    /// Its number and statement.
+    pub description: &'static str,
+    /// The kinds of anomalies that violate it.
+    pub forbids: &'static [AnomalyKind],
+}
+
+impl TransactionProperty {
+    fn verdict(&self, ledger: &Ledger) -> Result<(), String> {
+        let history = &ledger.client_transactions;
+        let found = history.anomalies().iter().find(|anomaly| self.forbids.contains(&anomaly.kind));
+        let Some(anomaly) = found.filter(|_| ledger.guarantees_transactions()) else { return Ok(()) };
+        let transactions = anomaly.transactions.iter().map(|name| format!("; {}", history.describe(*name)));
+        Err(anomaly.message.clone() + &transactions.collect::<String>())
+    }
+}
+
+impl Invariant for TransactionProperty {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn description(&self) -> &'static str {
+        self.description
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::CLIENT | EventKinds::TRANSACTION
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+        self.verdict(ledger)
+    }
+
+    fn at_end(&mut self, ledger: &mut Ledger, _end: &RunEnd) -> Result<(), String> {
+        ledger.finish_client_transactions();
+        self.verdict(ledger)
+    }
+}

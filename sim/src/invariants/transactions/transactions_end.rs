@@ -1,0 +1,110 @@
+//! Pure. Liveness: after the faults have ended, every transaction is complete within its timeout and [`SLACK`], whether
+//! or not its producer is alive. At the end of the run no partition has an open transaction, so its last stable offset
+//! is its high watermark.
+
+use crate::{
+    event::{
+        ClusterEvent,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, RunEnd},
+    ledger::{Ledger, is_in_progress},
+};
+use std::collections::BTreeMap;
+use transactions::record::TransactionalId;
+
+/// The time for the cluster to recover, and for the markers to be written, in nanoseconds.
+const SLACK: u64 = 30_000_000_000;
+
+/// Detects transactions that stay in progress after the faults have ended.
+#[derive(Default)]
+pub struct TransactionsEnd {
+    /// The start and the timeout of each transaction in progress, in nanoseconds.
+    in_progress: BTreeMap<TransactionalId, (u64, u64)>,
+    /// The time since which no fault has occurred, once the faults are healed.
+    healthy_since: Option<u64>,
+}
+
+impl Invariant for TransactionsEnd {
+    fn name(&self) -> &'static str {
+        "transactions_end"
+    }
+
+    fn description(&self) -> &'static str {
+        "72: after the faults end, every transaction ends within its timeout, and no partition stays blocked"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::FETCHES | EventKinds::SIMULATOR
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let now = observed.at;
+        for change in &ledger.transactions.newly_committed {
+            match change.after.as_ref().filter(|after| is_in_progress(after)) {
+                Some(after) => {
+                    let timeout = u64::from(after.timeout_ms.unsigned_abs()) * 1_000_000;
+                    self.in_progress.entry(change.id.clone()).or_insert((now, timeout));
+                }
+                None => drop(self.in_progress.remove(&change.id)),
+            }
+        }
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::Healed) => self.healthy_since = Some(now),
+            AnyEvent::Simulator(ClusterEvent::Crashed { .. } | ClusterEvent::Stopped { .. }) => {
+                self.healthy_since = self.healthy_since.map(|_| now);
+            }
+            _ => {}
+        }
+        let Some(healthy_since) = self.healthy_since.filter(|_| !ledger.transactions.is_incomplete) else {
+            return Ok(());
+        };
+        match self.in_progress.iter().find(|(_, (began, timeout))| now > healthy_since.max(*began) + timeout + SLACK) {
+            Some((id, (began, timeout))) => Err(format!(
+                "a transaction of {id} has been in progress for {} s, but its timeout is {} ms",
+                (now - began) / 1_000_000_000,
+                timeout / 1_000_000
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
+        match ledger.open_transactions().next().filter(|_| end.drained) {
+            Some((tp, open)) => Err(format!(
+                "{tp}: the transaction of {} from offset {} never ended",
+                open.producer(),
+                open.first_offset()
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, producer};
+    use protocol::transaction::TransactionResult;
+    use transactions::metadata::TransactionState::{CompleteAbort, Ongoing, PrepareAbort};
+
+    fn ongoing() -> Fixture<TransactionsEnd> {
+        Fixture::new(TransactionsEnd::default()).cluster().stored(Ongoing, producer(1, 0)).data(producer(1, 0))
+    }
+
+    #[test]
+    fn check_fails_when_transaction_outlasts_timeout_after_healing() {
+        let healed = || ongoing().wait(100).inject(ClusterEvent::Healed);
+        assert_eq!(healed().wait(34).data(producer(1, 0)).verdict, Ok(()));
+        assert!(healed().wait(36).data(producer(1, 0)).verdict.is_err());
+        assert!(healed().stored(PrepareAbort, producer(1, 1)).wait(36).data(producer(2, 0)).verdict.is_err());
+        assert_eq!(healed().stored(CompleteAbort, producer(1, 1)).wait(36).data(producer(2, 0)).verdict, Ok(()));
+    }
+
+    #[test]
+    fn check_fails_at_end_when_partition_has_open_transaction() {
+        let drained = RunEnd { drained: true, ..RunEnd::default() };
+        assert_eq!(ongoing().marker(producer(1, 1), TransactionResult::Abort).end(&drained), Ok(()));
+        assert!(ongoing().end(&drained).is_err());
+    }
+}

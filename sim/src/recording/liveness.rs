@@ -1,0 +1,203 @@
+//! Pure. Tracks client liveness after the faults have ended: which producers had a new record acknowledged in which
+//! partition, which groups processed one, which standalone consumers read one, and which clients committed a new
+//! transaction. Nothing is restarted for a stuck client, so that the check detects it.
+
+use crate::event::{ClientEvent, MemberEvent, RecordTag, TransactionAction, TransactionEvent, observed::AnyEvent};
+use protocol::ids::{Offset, TopicPartition};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// The progress that clients have made in the current liveness check.
+#[derive(Clone, Debug, Default)]
+pub struct ClientLiveness {
+    /// The group of each group member, by reader id.
+    groups: BTreeMap<u32, String>,
+    /// The first operation number that each producer has sent since the check started.
+    first: BTreeMap<u32, u64>,
+    /// The records whose outcome the producer does not know yet, with their topics.
+    pending: BTreeMap<RecordTag, Arc<str>>,
+    /// The pending records that were sent before the check started.
+    old_pending: BTreeMap<RecordTag, Arc<str>>,
+    acknowledged: BTreeSet<(u32, TopicPartition)>,
+    processed: BTreeSet<(String, TopicPartition)>,
+    read: BTreeSet<(u32, TopicPartition)>,
+    /// Each reader's position in each partition. It is kept across checks.
+    positions: BTreeMap<(u32, TopicPartition), Offset>,
+    /// The writers that use transactions, with the group of each one that is in a pipeline. It is kept across checks.
+    transactional: BTreeMap<u32, Option<Arc<str>>>,
+    /// The writers whose current transaction has a new record.
+    writing: BTreeSet<u32>,
+    /// The writers that have committed a transaction with a new record.
+    committed: BTreeSet<u32>,
+}
+
+impl ClientLiveness {
+    /// Starts a new check: only records sent from now on count as progress.
+    pub fn begin(&mut self) {
+        let Self { groups, pending, positions, transactional, .. } = std::mem::take(self);
+        *self = Self { groups, old_pending: pending.clone(), pending, positions, transactional, ..Self::default() };
+    }
+
+    /// Updates the tracked progress from a client or group member event.
+    pub fn observe(&mut self, fact: &AnyEvent<'_>) {
+        match fact {
+            AnyEvent::Transaction(event) => self.transaction_event(event),
+            AnyEvent::Client(ClientEvent::SendInvoked { tag, .. }) if self.transactional.contains_key(&tag.writer) => {
+                self.writing.insert(tag.writer);
+            }
+            AnyEvent::Client(ClientEvent::SendInvoked { to, tag, .. }) => {
+                drop(self.pending.insert(*tag, to.topic.clone()))
+            }
+            AnyEvent::Client(
+                ClientEvent::SendAcknowledged { tag, .. }
+                | ClientEvent::SendRejected { tag, .. }
+                | ClientEvent::SendUnknown { tag, .. },
+            ) => {
+                self.pending.remove(tag);
+                self.old_pending.remove(tag);
+            }
+            AnyEvent::Client(
+                ClientEvent::Polled { from, offset, reader, .. } | ClientEvent::PolledForeign { from, offset, reader },
+            ) => drop(self.positions.insert((*reader, from.by_id()), offset.plus(1))),
+            _ => {}
+        }
+        match fact {
+            AnyEvent::Member(MemberEvent { member, .. }) if !self.groups.contains_key(&member.reader) => {
+                self.groups.insert(member.reader, member.group.clone());
+            }
+            AnyEvent::Client(ClientEvent::SendInvoked { tag, .. }) => {
+                self.first.entry(tag.writer).or_insert(tag.operation);
+            }
+            AnyEvent::Client(ClientEvent::SendAcknowledged { to, tag, .. }) if self.is_new(*tag) => {
+                self.acknowledged.insert((tag.writer, to.by_id()));
+            }
+            AnyEvent::Client(ClientEvent::Polled { from, tag, reader, .. }) if self.is_new(*tag) => {
+                match self.groups.get(reader) {
+                    Some(group) => drop(self.processed.insert((group.clone(), from.by_id()))),
+                    None => drop(self.read.insert((*reader, from.by_id()))),
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn transaction_event(&mut self, TransactionEvent { client, action }: &TransactionEvent) {
+        match action {
+            TransactionAction::InitInvoked { .. } => drop(self.transactional.entry(*client).or_default()),
+            TransactionAction::ReadsCommitted { group: Some(group), .. } => {
+                self.transactional.insert(*client, Some(group.clone()));
+            }
+            TransactionAction::Began { .. } => drop(self.writing.remove(client)),
+            TransactionAction::Committed => self.committed.extend(self.writing.take(client)),
+            _ => {}
+        }
+    }
+
+    /// Returns whether this client has committed a transaction with a new record.
+    pub fn has_committed(&self, writer: u32) -> bool {
+        self.committed.contains(&writer)
+    }
+
+    /// Returns whether a member of this pipeline has committed a transaction with a new record.
+    pub fn has_pipeline_committed(&self, group: &str) -> bool {
+        self.committed.iter().any(|writer| self.transactional[writer].as_deref() == Some(group))
+    }
+
+    fn is_new(&self, tag: RecordTag) -> bool {
+        self.first.get(&tag.writer).is_some_and(|first| tag.operation >= *first)
+    }
+
+    /// Returns a record that was sent before the check started, to a topic that `is_checked` selects, and whose
+    /// producer is still waiting for the acknowledgement.
+    pub fn stuck_record(&self, is_checked: impl Fn(&str) -> bool) -> Option<RecordTag> {
+        self.old_pending.iter().find(|(_, topic)| is_checked(topic)).map(|(tag, _)| *tag)
+    }
+
+    /// Returns whether this producer had a new record acknowledged in the partition.
+    pub fn has_written(&self, writer: u32, to: TopicPartition) -> bool {
+        self.acknowledged.contains(&(writer, to))
+    }
+
+    /// Returns whether this standalone consumer has read a new record from the partition.
+    pub fn has_read(&self, reader: u32, tp: TopicPartition) -> bool {
+        self.read.contains(&(reader, tp))
+    }
+
+    /// Returns the offset after the last record that this reader read from the partition, or zero if it read none.
+    pub fn position(&self, reader: u32, tp: TopicPartition) -> Offset {
+        self.positions.get(&(reader, tp)).copied().unwrap_or(Offset::ZERO)
+    }
+
+    /// Returns whether a member of this group has processed a new record from the partition.
+    pub fn has_processed(&self, group: &str, tp: TopicPartition) -> bool {
+        self.processed.contains(&(group.to_owned(), tp))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::MemberAction,
+        invariants::fixture::{member, named_partition, orders, tag},
+    };
+
+    #[test]
+    fn liveness_counts_only_commits_with_new_record() {
+        let mut liveness = ClientLiveness::default();
+        let act = |liveness: &mut ClientLiveness, action| {
+            liveness.observe(&AnyEvent::Transaction(&TransactionEvent { client: 1, action }));
+        };
+        let sent = ClientEvent::SendInvoked { to: named_partition(), tag: tag(1), safe: true, keyed: None };
+        act(&mut liveness, TransactionAction::ReadsCommitted { reader: 9, group: Some("pipeline".into()) });
+        liveness.observe(&AnyEvent::Client(&sent));
+        liveness.begin();
+        act(&mut liveness, TransactionAction::Committed);
+        assert!(!liveness.has_committed(1) && liveness.stuck_record(|_| true).is_none());
+        liveness.observe(&AnyEvent::Client(&sent));
+        act(&mut liveness, TransactionAction::Committed);
+        assert!(liveness.has_committed(1) && liveness.has_pipeline_committed("pipeline"));
+    }
+
+    #[test]
+    fn liveness_counts_only_records_sent_after_check_started() {
+        let mut liveness = ClientLiveness::default();
+        let observe = |liveness: &mut ClientLiveness, event| liveness.observe(&AnyEvent::Client(&event));
+        let invoked = |operation| ClientEvent::SendInvoked {
+            to: named_partition(),
+            tag: tag(operation),
+            safe: true,
+            keyed: None,
+        };
+        let acknowledged = |operation| {
+            let offset = Some(Offset(operation as i64));
+            ClientEvent::SendAcknowledged { to: named_partition(), tag: tag(operation), offset, safe: true }
+        };
+        let reader = member(1).reader;
+        let polled = |operation| ClientEvent::Polled {
+            from: named_partition(),
+            offset: Offset(operation as i64),
+            tag: tag(operation),
+            reader,
+        };
+        liveness.observe(&AnyEvent::Member(&MemberEvent { member: member(1), action: MemberAction::CommitsFirst }));
+        observe(&mut liveness, invoked(1));
+        liveness.begin();
+        observe(&mut liveness, acknowledged(1));
+        observe(&mut liveness, polled(1));
+        assert!(!liveness.has_written(1, orders()) && !liveness.has_processed("readers", orders()));
+        observe(&mut liveness, invoked(2));
+        observe(&mut liveness, acknowledged(1));
+        assert!(!liveness.has_written(1, orders()));
+        observe(&mut liveness, acknowledged(2));
+        observe(&mut liveness, polled(2));
+        assert!(liveness.has_written(1, orders()) && liveness.has_processed("readers", orders()));
+        let by_another = ClientEvent::Polled { from: named_partition(), offset: Offset(2), tag: tag(2), reader: 7 };
+        assert!(!liveness.has_read(7, orders()));
+        observe(&mut liveness, by_another);
+        assert!(liveness.has_read(7, orders()) && !liveness.has_read(reader, orders()));
+        assert_eq!([7, 8].map(|reader| liveness.position(reader, orders())), [Offset(3), Offset(0)]);
+    }
+}

@@ -1,0 +1,129 @@
+//! Coverage of a random search. The search must reach every `sometimes!`, `reachable!` and `buggify!` that is linked
+//! into this program, and inject every kind of fault. Otherwise it could pass only because it never exercised the code.
+
+use crate::{run::RunOutcome, world::faults};
+use runtime::observe::{Site, SiteKind, sites};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The number of runs from which a sweep fails if it misses a coverage point.
+pub const MIN_RUNS: usize = 2_000;
+
+/// A coverage point counts as reached if at least one run in this many reaches it. A single hit in a sweep may be luck.
+const ONE_IN: u64 = 500;
+
+/// The ledger models only one log per partition on each broker.
+const NO_DIRECTORY_MOVES: &str = "no workload moves replicas between log directories";
+
+/// The reason for code that handles a legal interleaving in which two events are microseconds apart.
+const RARE_INTERLEAVING: &str = "defensive code for an interleaving that thousands of runs have not produced";
+
+/// The coverage points that no swarm run can reach, each with the reason.
+const EXEMPT: &[(&str, &str)] = &[
+    ("a log changed while it was copied to another directory", NO_DIRECTORY_MOVES),
+    ("a log was found in two directories", NO_DIRECTORY_MOVES),
+    ("a replica moved to another directory", NO_DIRECTORY_MOVES),
+    ("controller: a decision's outcome is unknown", RARE_INTERLEAVING),
+    ("controller: a stale decision is not applied", RARE_INTERLEAVING),
+    ("deposed leader sent a batch of a later leader epoch", RARE_INTERLEAVING),
+    ("fetch request has an invalid session epoch", "gregor's own clients never send such a fetch"),
+];
+
+/// The number of runs that reached each required coverage point, including the points that no run reached.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Coverage {
+    /// The number of runs that reached each point, by name.
+    pub names: BTreeMap<String, u64>,
+    /// The total number of runs.
+    pub runs: u64,
+}
+
+impl Coverage {
+    /// Computes the coverage of these runs.
+    pub fn of<'a>(outcomes: impl IntoIterator<Item = &'a RunOutcome>) -> Self {
+        Self::with_required(required(), outcomes)
+    }
+
+    fn with_required<'a>(required: BTreeSet<String>, outcomes: impl IntoIterator<Item = &'a RunOutcome>) -> Self {
+        let mut names: BTreeMap<String, u64> = required.into_iter().map(|name| (name, 0)).collect();
+        let mut all = 0;
+        for outcome in outcomes {
+            all += 1;
+            let faults = outcome.faults.keys().map(|kind| fault_point(kind));
+            for name in outcome.reached.keys().cloned().chain(faults) {
+                if let Some(runs) = names.get_mut(&name) {
+                    *runs += 1;
+                }
+            }
+        }
+        Self { names, runs: all }
+    }
+
+    /// Returns the coverage points that no run reached, or that too small a share of the runs reached.
+    pub fn missing(&self) -> Vec<&str> {
+        self.names
+            .iter()
+            .filter(|(_, runs)| **runs == 0 || **runs * ONE_IN < self.runs)
+            .map(|(name, _)| name.as_str())
+            .collect()
+    }
+
+    /// Returns up to `count` reached points with their run counts, the rarest first.
+    pub fn rarest(&self, count: usize) -> Vec<(&str, u64)> {
+        let mut reached: Vec<(&str, u64)> =
+            self.names.iter().filter(|(_, runs)| **runs > 0).map(|(name, runs)| (name.as_str(), *runs)).collect();
+        reached.sort_by_key(|(name, runs)| (*runs, *name));
+        reached.truncate(count);
+        reached
+    }
+}
+
+/// Returns the name of the coverage point for a kind of fault.
+fn fault_point(kind: &str) -> String {
+    format!("fault: {kind}")
+}
+
+/// Returns the names of all coverage points that a search must reach.
+fn required() -> BTreeSet<String> {
+    let is_point = |site: &Site| matches!(site.kind, SiteKind::Sometimes | SiteKind::Reachable | SiteKind::Buggify);
+    let is_required = |site: &Site| EXEMPT.iter().all(|(name, _)| *name != site.name);
+    let points =
+        sites().into_iter().filter(|site| is_point(site) && is_required(site)).map(|site| site.name.to_string());
+    points.chain(faults::all().iter().map(|kind| fault_point(kind.name))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn outcome(reached: &[&str], faults: &[&str]) -> RunOutcome {
+        let counts = |names: &[&str]| names.iter().map(|name| (name.to_string(), 3)).collect();
+        RunOutcome { reached: counts(reached), faults: counts(faults), ..RunOutcome::default() }
+    }
+
+    #[test]
+    fn coverage_lists_missing_points_and_sorts_rarest_first() {
+        let required = ["a", "b", "c", "fault: kill"].map(str::to_owned).into();
+        let runs = [outcome(&["a", "b", "unknown"], &["kill"]), outcome(&["a"], &[])];
+        let reached = Coverage::with_required(required, &runs);
+        assert_eq!(reached.missing(), ["c"]);
+        let many = Coverage { runs: ONE_IN + 1, ..reached.clone() };
+        assert_eq!(many.missing(), ["b", "c", "fault: kill"], "one hit in this many runs is not enough");
+        assert_eq!(reached.rarest(2), [("b", 1), ("fault: kill", 1)]);
+    }
+
+    #[test]
+    fn required_points_include_every_crate_and_exemptions_exist() {
+        let required = required();
+        for name in
+            ["the ISR shrank", "roll before an append", "log recovery truncated a torn tail", "fault: power-loss"]
+        {
+            assert!(required.contains(name), "{name}");
+        }
+        for (name, reason) in EXEMPT {
+            assert!(
+                !reason.is_empty() && sites().iter().any(|site| site.name == *name),
+                "{name} is not a coverage point"
+            );
+        }
+    }
+}

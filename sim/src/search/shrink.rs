@@ -1,0 +1,326 @@
+//! Pure. Minimizes a failing scenario to a small one that fails in the same way. Applies delta debugging (Zeller and
+//! Hildebrandt, 2002) to the timeline, then reduces the clients, the cluster, the strength of faults, and finally the
+//! gaps between steps.
+//!
+//! The seed never changes. Every random draw is keyed by its purpose, so removing one element does not change the other
+//! draws.
+
+use crate::{
+    scenario::{ClusterSpec, Scenario, TimeSpan, TimelineStep, WorkloadKind},
+    world::faults,
+};
+use std::time::Duration;
+
+/// The lower bound for shortening a fault's duration.
+const DURATION_MIN: Duration = Duration::from_millis(100);
+
+/// One minimization pass: returns its candidates, largest reduction first. Every candidate is smaller than the input,
+/// which guarantees termination.
+type Pass = fn(&Scenario) -> Vec<Scenario>;
+
+const PASSES: &[Pass] = &[shorter, fewer_steps, fewer_clients, smaller_cluster, weaker, shorter_gaps];
+
+/// The state of a minimization. The caller takes candidates, runs them, and reports which of them failed.
+#[derive(Clone, Debug)]
+pub struct Shrinker {
+    /// The smallest failing scenario found so far.
+    pub best: Scenario,
+    /// The number of candidates that have been run.
+    pub evaluated: u32,
+    pass: usize,
+    /// Whether the current round of passes has found a smaller failing scenario.
+    found: bool,
+    pending: Vec<Scenario>,
+}
+
+impl Shrinker {
+    /// Starts minimizing a scenario that is known to fail.
+    pub fn new(scenario: Scenario) -> Self {
+        let pending = PASSES[0](&scenario);
+        Self { best: scenario, evaluated: 0, pass: 0, found: false, pending }
+    }
+
+    /// Returns up to `count` candidates, largest reduction first. An empty result means that the minimization is
+    /// complete.
+    pub fn candidates(&mut self, count: usize) -> Vec<Scenario> {
+        while self.pending.is_empty() {
+            self.pass += 1;
+            if self.pass == PASSES.len() {
+                if !std::mem::take(&mut self.found) {
+                    return Vec::new();
+                }
+                self.pass = 0;
+            }
+            self.pending = PASSES[self.pass](&self.best);
+        }
+        self.pending.drain(..count.min(self.pending.len())).collect()
+    }
+
+    /// Records, in the order of `candidates`, whether each one failed in the same way as the original scenario.
+    /// Minimization continues from the first one that did.
+    pub fn record_results(&mut self, candidates: Vec<Scenario>, fails: &[bool]) {
+        self.evaluated += candidates.len() as u32;
+        if let Some(smaller) = candidates.into_iter().zip(fails).find_map(|(one, fails)| fails.then_some(one)) {
+            self.found = true;
+            self.pending = PASSES[self.pass](&smaller);
+            self.best = smaller;
+        }
+    }
+}
+
+/// Shortens the run, and drops the steps that would start after its new end.
+fn shorter(base: &Scenario) -> Vec<Scenario> {
+    let shortened = |per_cent: u32| {
+        let lasts = TimeSpan((base.lasts.0 * per_cent / 100).max(Duration::from_secs(1)));
+        let timeline = base.timeline.iter().filter(|step| step.at.is_none_or(|at| at < lasts)).cloned().collect();
+        Scenario { lasts, timeline, ..base.clone() }
+    };
+    [25, 50, 75, 90].map(shortened).into_iter().filter(|one| one.lasts < base.lasts).collect()
+}
+
+/// Removes chunks of the timeline: halves, then quarters, down to single steps.
+fn fewer_steps(base: &Scenario) -> Vec<Scenario> {
+    let all = base.timeline.len();
+    let mut candidates = Vec::new();
+    let mut piece = all.div_ceil(2);
+    while piece > 0 {
+        for begin in (0..all).step_by(piece) {
+            let kept = base.timeline.iter().enumerate().filter(|(at, _)| !(begin..begin + piece).contains(at));
+            candidates.push(Scenario { timeline: kept.map(|(_, step)| step.clone()).collect(), ..base.clone() });
+        }
+        piece = if piece == 1 { 0 } else { piece.div_ceil(2) };
+    }
+    candidates
+}
+
+/// The record limits to try for a producer that has no limit yet.
+const RECORDS: [u64; 6] = [4, 8, 16, 32, 64, 256];
+
+/// Removes workloads and clients, and lowers the record count and rate of producers.
+fn fewer_clients(base: &Scenario) -> Vec<Scenario> {
+    let mut candidates = Vec::new();
+    for at in (0..base.workloads.len()).rev() {
+        let mut one = base.clone();
+        one.workloads.remove(at);
+        candidates.push(one);
+    }
+    let mut with = |at: usize, change: &dyn Fn(&mut crate::scenario::Workload)| {
+        let mut one = base.clone();
+        change(&mut one.workloads[at]);
+        if one != *base {
+            candidates.push(one);
+        }
+    };
+    for (at, workload) in base.workloads.iter().enumerate() {
+        with(at, &|workload| workload.clients = 1);
+        if matches!(workload.kind, WorkloadKind::Produce | WorkloadKind::Transact) {
+            match workload.records {
+                None => RECORDS.iter().for_each(|most| with(at, &|workload| workload.records = Some(*most))),
+                Some(most) => {
+                    for fewer in [most / 2, most * 3 / 4, most - 1] {
+                        with(at, &|workload| workload.records = Some(fewer.max(1).min(most)));
+                    }
+                }
+            }
+            with(at, &|workload| workload.rate_per_s = (workload.rate_per_s / 2).max(1));
+        }
+    }
+    candidates
+}
+
+/// Reduces the number of topics, partitions and brokers, and resets configuration to its defaults.
+fn smaller_cluster(base: &Scenario) -> Vec<Scenario> {
+    let mut candidates = Vec::new();
+    let mut with = |change: &dyn Fn(&mut Scenario)| {
+        let mut one = base.clone();
+        change(&mut one);
+        if one != *base {
+            candidates.push(one);
+        }
+    };
+    for at in 1..base.topics.len() {
+        with(&|one| {
+            let removed = one.topics.remove(at).name;
+            one.workloads.retain(|workload| workload.topics().all(|topic| *topic != removed));
+        });
+    }
+    with(&|one| one.cluster.properties.clear());
+    with(&|one| one.topics.iter_mut().for_each(|topic| topic.configs.clear()));
+    with(&|one| one.workloads.iter_mut().for_each(|workload| workload.keys = None));
+    with(&|one| one.topics.iter_mut().for_each(|topic| topic.partitions = 1));
+    with(&|one| one.cluster.brokers = one.cluster.brokers.min(3));
+    with(&|one| one.cluster.delay_us = ClusterSpec::default().delay_us);
+    with(&|one| one.cluster.combined = true);
+    with(&|one| one.cluster.node_properties.clear());
+    for node in base.cluster.node_properties.keys() {
+        with(&|one| drop(one.cluster.node_properties.remove(node)));
+    }
+    for key in base.cluster.properties.keys() {
+        with(&|one| drop(one.cluster.properties.remove(key)));
+    }
+    candidates
+}
+
+/// Pairs of a fault and a milder fault to try in its place.
+const MILDER: &[(&str, &str)] = &[
+    ("power-loss", "kill"),
+    ("crash-loop", "kill"),
+    ("kill", "restart"),
+    ("disk-replaced", "power-loss"),
+    ("lost-files", "kill"),
+    ("isolate", "partition"),
+    ("bridge", "partition"),
+    ("flapping-link", "partition"),
+    ("partition", "one-way-cut"),
+    ("disk-stall", "disk-slow"),
+];
+
+/// Replaces faults with milder ones, and reduces their duration and strength.
+fn weaker(base: &Scenario) -> Vec<Scenario> {
+    let mut candidates = Vec::new();
+    for (at, step) in base.timeline.iter().enumerate() {
+        let mut with = |change: &dyn Fn(&mut TimelineStep)| {
+            let mut one = base.clone();
+            change(&mut one.timeline[at]);
+            if one != *base {
+                candidates.push(one);
+            }
+        };
+        let kind = step.fault.as_deref();
+        if let Some((_, milder)) = MILDER.iter().find(|(worse, _)| kind == Some(worse)) {
+            with(&|step| step.fault = Some((*milder).into()));
+        }
+        with(&|step| step.other = None);
+        if step.node.as_deref() == Some("all") {
+            with(&|step| step.node = Some(format!("leader of {}-0", base.topics[0].name)));
+        }
+        if let Some(lasts) = step.lasts {
+            with(&|step| step.lasts = Some(TimeSpan(rounded(lasts.0 / 4).max(DURATION_MIN).min(lasts.0))));
+            with(&|step| step.lasts = Some(TimeSpan(rounded(lasts.0 / 2).max(DURATION_MIN).min(lasts.0))));
+        }
+        let least = kind.and_then(faults::find).and_then(|kind| kind.strength).map(|(least, _)| least);
+        if let (Some(strength), Some(least)) = (step.strength, least) {
+            with(&|step| step.strength = Some((strength / 2).max(least).min(strength)));
+        }
+    }
+    candidates
+}
+
+/// Returns candidates in which the step at index `step` waits for a condition instead of a fixed time, one for each
+/// condition in `conditions`. Such a scenario still reproduces on other hosts and after small code changes.
+pub fn conditional_candidates(base: &Scenario, step: usize, conditions: &[String]) -> Vec<Scenario> {
+    let instead = |condition: &String| {
+        let mut one = base.clone();
+        let step = &mut one.timeline[step];
+        (step.at, step.when) = (None, Some(condition.clone()));
+        one
+    };
+    let is_timed = base.timeline[step].at.is_some() && base.timeline[step].every.is_none();
+    if is_timed { conditions.iter().map(instead).collect() } else { Vec::new() }
+}
+
+/// Rounds a duration of more than one second down to a multiple of 100 ms.
+fn rounded(lasts: Duration) -> Duration {
+    let millis = lasts.as_millis() as u64;
+    Duration::from_millis(if millis > 1_000 { millis / 100 * 100 } else { millis })
+}
+
+/// Halves a gap in the timeline by moving a step and all later steps earlier.
+fn shorter_gaps(base: &Scenario) -> Vec<Scenario> {
+    let mut candidates = Vec::new();
+    for (at, step) in base.timeline.iter().enumerate() {
+        let before = base.timeline[..at].iter().filter_map(|step| step.at).max().unwrap_or(TimeSpan::millis(1_000));
+        let Some(gap) = step.at.and_then(|at| at.0.checked_sub(before.0)).filter(|gap| *gap > DURATION_MIN * 5) else {
+            continue;
+        };
+        let sooner = rounded(gap / 2);
+        let mut one = base.clone();
+        for later in &mut one.timeline[at..] {
+            later.at = later.at.map(|at| TimeSpan(at.0.saturating_sub(sooner)));
+        }
+        one.lasts = TimeSpan(one.lasts.0.saturating_sub(sooner).max(Duration::from_secs(1)));
+        candidates.push(one);
+    }
+    candidates
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::search::swarm;
+
+    /// Minimizes `scenario` to completion, with `fails` as the oracle.
+    fn shrunk(scenario: Scenario, fails: impl Fn(&Scenario) -> bool) -> Shrinker {
+        assert!(fails(&scenario));
+        let mut search = Shrinker::new(scenario);
+        loop {
+            let candidates = search.candidates(2);
+            if candidates.is_empty() {
+                return search;
+            }
+            let results: Vec<bool> = candidates.iter().map(&fails).collect();
+            search.record_results(candidates, &results);
+            assert!(search.evaluated < 5_000, "minimization does not terminate: {}", search.best.to_toml());
+        }
+    }
+
+    fn faults_of(scenario: &Scenario) -> Vec<&str> {
+        scenario.timeline.iter().filter_map(|step| step.fault.as_deref()).collect()
+    }
+
+    #[test]
+    fn shrinker_removes_everything_irrelevant_to_failure() {
+        let busy = (0..).map(swarm::scenario).find(|one| one.timeline.len() > 12 && faults_of(one).contains(&"loss"));
+        let fails = |one: &Scenario| faults_of(one).contains(&"loss") && !one.workloads.is_empty();
+        let small = shrunk(busy.expect("some seed generates a matching scenario"), fails).best;
+        assert_eq!((faults_of(&small), small.workloads.len()), (vec!["loss"], 1));
+        assert_eq!((small.workloads[0].clients, small.topics.len(), small.cluster.brokers), (1, 1, 3));
+        assert!(small.cluster.properties.is_empty() && small.lasts <= TimeSpan::millis(2_000), "{}", small.to_toml());
+    }
+
+    #[test]
+    fn shrinker_keeps_faults_that_fail_only_in_combination() {
+        let both = |one: &Scenario| {
+            let faults = faults_of(one);
+            let kills = faults.iter().filter(|fault| ["kill", "restart"].contains(fault)).count();
+            kills >= 2 && faults.contains(&"pause")
+        };
+        let busy = (0..).map(swarm::scenario).find(|one| both(one)).expect("some seed generates a matching scenario");
+        let small = shrunk(busy, both).best;
+        assert_eq!(faults_of(&small).len(), 3, "{}", small.to_toml());
+        assert!(!faults_of(&small).contains(&"kill"), "the milder restart also reproduces the failure");
+    }
+
+    #[test]
+    fn candidates_differ_from_input_and_round_trip_through_toml() {
+        for seed in 0..30 {
+            let scenario = swarm::scenario(seed);
+            for candidate in PASSES.iter().flat_map(|pass| pass(&scenario)) {
+                assert_ne!(candidate, scenario);
+                assert_eq!(Scenario::parse(&candidate.to_toml()).as_ref(), Ok(&candidate));
+            }
+        }
+    }
+
+    #[test]
+    fn conditional_candidates_replace_step_time_with_condition() {
+        let base = swarm::scenario(7);
+        let conditions = ["leader_epoch(orders-0) >= 2".to_owned(), "high_watermark(orders-0) >= 40".to_owned()];
+        let candidates = conditional_candidates(&base, 0, &conditions);
+        assert_eq!(candidates.len(), 2);
+        for (candidate, condition) in candidates.iter().zip(&conditions) {
+            assert_eq!((candidate.timeline[0].at, candidate.timeline[0].when.as_ref()), (None, Some(condition)));
+            assert_eq!(Scenario::parse(&candidate.to_toml()).as_ref(), Ok(candidate));
+            assert!(
+                conditional_candidates(candidate, 0, &conditions).is_empty(),
+                "the step already waits for a condition"
+            );
+        }
+    }
+
+    #[test]
+    fn shrinker_reaches_minimal_scenario_when_every_candidate_fails() {
+        let small = shrunk(swarm::scenario(7), |_| true).best;
+        assert!(small.timeline.is_empty() && small.workloads.is_empty() && small.topics.len() == 1);
+    }
+}

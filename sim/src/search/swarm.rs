@@ -1,0 +1,480 @@
+//! Pure. Generates a scenario from a seed: which kinds of faults are enabled, and their frequency, duration, strength
+//! and targets.
+//!
+//! Swarm testing (Groce and others, 2012): each seed disables many kinds, so that the enabled ones interact more often.
+//!
+//! Each enabled kind draws a score for each step, and the highest score wins, so a new kind of fault changes only the
+//! steps that it wins. One seed in eight instead varies a built-in scenario (`sim/src/search/swarm/variation.rs`).
+
+use crate::{
+    event::Budget,
+    scenario::{
+        Acks, ClusterSpec, DeliverySemantics, Expect, RebalanceMode, Scenario, TimeSpan, TimelineStep, TopicSpec,
+        Workload, WorkloadKind,
+    },
+    world::{faults, faults::hold},
+};
+use draws::KeyedRng;
+use std::collections::BTreeMap;
+
+mod changes;
+mod clients;
+mod conditional;
+mod draws;
+mod security;
+mod sparse;
+mod transactions;
+mod variation;
+
+/// The duration of the fault injection phase, in milliseconds.
+const DURATION_MS: u64 = 45_000;
+/// The margin at both ends of the phase in which no fault starts, in milliseconds. The first margin lets clients write
+/// some data.
+const QUIET_MS: u64 = 2_000;
+
+/// The kinds of faults that cause a leader failover.
+const FAILOVER_FAULTS: [&str; 5] = ["kill", "power-loss", "pause", "restart", "isolate"];
+/// The kinds of faults that may target all nodes at once. The fault budget limits how many nodes they actually hit.
+const ALL_NODE_FAULTS: [&str; 4] = ["kill", "power-loss", "pause", "restart"];
+/// Ordinals of the draws keyed by a fault kind's name: whether the kind is enabled, and its score for each step.
+const ON: u64 = 0;
+const FIRST_SCORE: u64 = 1;
+/// The node selector for the coordinator of the scenario's only group.
+const COORDINATOR: &str = "leader of __consumer_offsets-0";
+/// The kinds of faults that corrupt data at rest.
+const CORRUPTION_FAULTS: [&str; 3] = ["bit-flip", "header-flip", "misdirected-write"];
+/// The longest delay between a fault that causes a failover and the kill of the next leader, in milliseconds.
+const NEXT_KILL_MS_MAX: u64 = 2_000;
+
+/// The percentage of seeds that have a consumer group.
+const GROUP_PERCENT: u64 = 30;
+/// One in this many seeds generates a variation of a built-in scenario.
+const VARIED_EVERY: u64 = 8;
+
+/// Returns the scenario for a seed. Most are fully random; some are variations of a built-in scenario that is known to
+/// be dangerous.
+pub fn scenario(seed: u64) -> Scenario {
+    let draws = KeyedRng { seed };
+    let is_varied = draws.draw("varied", 0).is_multiple_of(VARIED_EVERY);
+    let mut scenario = match is_varied {
+        true => variation::scenario(&draws),
+        false => {
+            let mut scenario = drawn(&draws);
+            clients::draw(&draws, &mut scenario);
+            scenario.timeline.extend(conditional::steps(&draws, scenario.cluster.brokers));
+            sparse::stretch(&draws, &mut scenario);
+            scenario
+        }
+    };
+    changes::add(&draws, &mut scenario);
+    if !is_varied {
+        transactions::add(&draws, &mut scenario);
+        security::add(&draws, &mut scenario);
+    }
+    scenario
+}
+
+fn drawn(draws: &KeyedRng) -> Scenario {
+    let seed = draws.seed;
+    let partitions = partitions(draws);
+    // Mostly the usual production setup. The other cases behave differently: the leader may be the only in-sync
+    // replica, or every replica is required.
+    let (replicas, min_insync_replicas) = match draws.draw("replicas", 0) % 10 {
+        0 | 1 => (2, 1),
+        2 => (3, 1),
+        3 => (3, 3),
+        _ => (3, 2),
+    };
+    let mut workloads = vec![Workload {
+        kind: WorkloadKind::Produce,
+        topic: "orders".into(),
+        clients: draws.between("clients", 0, 1, 3) as i32,
+        rate_per_s: draws.log_between("rate", 0, 5, 60) as u32,
+        acks: Acks::All,
+        waits: draws.chance("waits", 0, 50),
+        idempotent: true,
+        gives_up: None,
+        records: None,
+        keys: None,
+        assigning: RebalanceMode::default(),
+        delivers: DeliverySemantics::default(),
+        metadata_age: None,
+        fetch_min_bytes: None,
+        pattern: None,
+        isolation: Default::default(),
+        transactions: Default::default(),
+    }];
+    if draws.chance("consume", 0, 50) {
+        workloads.push(Workload { kind: WorkloadKind::Consume, clients: 1, ..workloads[0].clone() });
+    }
+    workloads.extend(group(draws, &workloads[0]));
+    if draws.chance("reread", 0, 25) {
+        workloads.push(Workload { kind: WorkloadKind::Reread, clients: 1, ..workloads[0].clone() });
+    }
+    workloads.extend(weak_producer(draws, &workloads[0]));
+    workloads.extend(operators(draws, &workloads[0]));
+    let nodes = Topology::draw(draws, &workloads);
+    let (replicas, min_insync_replicas) = (replicas.min(nodes.brokers as i16), min_insync_replicas.min(nodes.brokers));
+    let configs = compaction(draws, &mut workloads).unwrap_or_else(|| retention(draws));
+    let mut topics = vec![TopicSpec { name: "orders".into(), partitions, replicas, min_insync_replicas, configs }];
+    if draws.chance("recreate", 0, 20) {
+        topics.push(TopicSpec { name: "fleeting".into(), partitions: 1, ..topics[0].clone() });
+        workloads.push(Workload {
+            kind: WorkloadKind::Recreate,
+            topic: "fleeting".into(),
+            clients: 1,
+            ..workloads[0].clone()
+        });
+    }
+    Scenario {
+        title: format!("swarm scenario for seed {seed:x}"),
+        seeds: vec![seed],
+        pins: Vec::new(),
+        lasts: TimeSpan::millis(DURATION_MS),
+        cluster: cluster(draws, nodes, &workloads),
+        timeline: timeline(draws, nodes.brokers, has_group(&workloads)),
+        topics,
+        workloads,
+        expect: Expect::default(),
+    }
+}
+
+/// Returns, for some seeds, a non-idempotent producer with acks=0, acks=1, or acks=all and a short delivery timeout.
+fn weak_producer(draws: &KeyedRng, template: &Workload) -> Option<Workload> {
+    // With acks=all and a short delivery timeout, the producer also sees rejected records.
+    let gives_up = Some(TimeSpan::millis(draws.log_between("gives-up", 0, 500, 5_000)));
+    let (acks, gives_up) = match draws.draw("acks", 0) % 4 {
+        0 => (Acks::Zero, None),
+        1 => (Acks::One, None),
+        _ => (Acks::All, gives_up),
+    };
+    let workload = Workload { clients: 1, acks, idempotent: false, gives_up, ..template.clone() };
+    draws.chance("mixed-acks", 0, 30).then_some(workload)
+}
+
+/// Draws the partition count. Groups often get more partitions, which finds more bugs: with only one or two, an
+/// assignor rarely reverses a pending revocation.
+fn partitions(draws: &KeyedRng) -> i32 {
+    let has_many = draws.chance("group", 0, GROUP_PERCENT) && draws.chance("many-partitions", 0, 60);
+    let (least, most) = if has_many { (4, 8) } else { (1, 3) };
+    draws.between("partitions", 0, least, most) as i32
+}
+
+/// Returns the consumer group workload, if the seed has one.
+fn group(draws: &KeyedRng, template: &Workload) -> Option<Workload> {
+    let assigning = RebalanceMode::ALL[draws.draw("assigning", 0) as usize % RebalanceMode::ALL.len()];
+    let clients = draws.between("members", 0, 1, 4) as i32;
+    let delivers =
+        if draws.chance("delivers", 0, 25) { DeliverySemantics::AtMostOnce } else { DeliverySemantics::AtLeastOnce };
+    let members = Workload { kind: WorkloadKind::Group, clients, assigning, delivers, ..template.clone() };
+    draws.chance("group", 0, GROUP_PERCENT).then_some(members)
+}
+
+/// Returns the admin workloads for the topic, each of which runs on a separate host.
+fn operators(draws: &KeyedRng, template: &Workload) -> Vec<Workload> {
+    let operators = [
+        (WorkloadKind::Reassign, draws.chance("reassign", 0, 20)),
+        (WorkloadKind::Reconfigure, draws.chance("reconfigure", 0, 15)),
+        (WorkloadKind::DeleteRecords, draws.chance("delete-records", 0, 15)),
+        (WorkloadKind::Grow, draws.chance("grow", 0, 15)),
+        (WorkloadKind::Throttle, draws.chance("throttle", 0, 10)),
+    ];
+    let on = operators.into_iter().filter(|(_, on)| *on);
+    on.map(|(kind, _)| Workload { kind, clients: 1, ..template.clone() }).collect()
+}
+
+/// Returns the scenario that benchmarks the simulator: five brokers, three dedicated controllers, six producers that
+/// write a total of 500 records per second with replication factor 3, and the faults that the seed draws.
+pub fn benchmark(seed: u64) -> Scenario {
+    const BROKERS: i32 = 5;
+    let produce = Workload {
+        kind: WorkloadKind::Produce,
+        topic: "orders".into(),
+        clients: 6,
+        rate_per_s: 83,
+        acks: Acks::All,
+        waits: false,
+        idempotent: true,
+        gives_up: None,
+        records: None,
+        keys: None,
+        assigning: RebalanceMode::default(),
+        delivers: DeliverySemantics::default(),
+        metadata_age: None,
+        fetch_min_bytes: None,
+        pattern: None,
+        isolation: Default::default(),
+        transactions: Default::default(),
+    };
+    let orders = TopicSpec {
+        name: "orders".into(),
+        partitions: 6,
+        replicas: 3,
+        min_insync_replicas: 2,
+        configs: BTreeMap::new(),
+    };
+    Scenario {
+        title: format!("500 records per second under the swarm's faults for seed {seed:x}"),
+        seeds: vec![seed],
+        pins: Vec::new(),
+        lasts: TimeSpan::millis(DURATION_MS),
+        cluster: ClusterSpec { brokers: BROKERS, combined: false, ..ClusterSpec::default() },
+        timeline: timeline(&KeyedRng { seed }, BROKERS, false),
+        topics: vec![orders],
+        workloads: vec![produce],
+        expect: Expect::default(),
+    }
+}
+
+/// Returns the topic configs for log compaction if the seed enables it, and limits the workloads to a small set of
+/// keys. Compaction is never combined with a DeleteRecords workload, because a compacted topic rejects that request.
+fn compaction(draws: &KeyedRng, workloads: &mut [Workload]) -> Option<BTreeMap<String, String>> {
+    let is_on = draws.chance("compaction", 0, 20);
+    if !is_on || workloads.iter().any(|workload| workload.kind == WorkloadKind::DeleteRecords) {
+        return None;
+    }
+    let keys = draws.log_between("keys", 0, 2, 60) as u32;
+    workloads.iter_mut().for_each(|workload| workload.keys = Some(keys));
+    let configs = [
+        ("cleanup.policy", "compact".to_string()),
+        ("min.cleanable.dirty.ratio", "0.05".to_string()),
+        ("segment.bytes", draws.log_between("compacted-segment", 0, 512, 8_192).to_string()),
+        ("delete.retention.ms", draws.log_between("delete-retention", 0, 15_000, 60_000).to_string()),
+        ("file.delete.delay.ms", "1000".to_string()),
+    ];
+    Some(configs.map(|(key, value)| (key.to_string(), value)).into())
+}
+
+/// Returns the topic's retention configs, if the seed enables retention: a time limit of a few seconds, or a size limit
+/// of a few segments.
+fn retention(draws: &KeyedRng) -> BTreeMap<String, String> {
+    let mut configs = BTreeMap::new();
+    let mut set = |key: &str, value: u64| configs.insert(key.to_string(), value.to_string());
+    match draws.draw("retention", 0) % 8 {
+        0 => drop(set("retention.ms", draws.log_between("retention-ms", 0, 1_000, 10_000))),
+        1 => drop(set("retention.bytes", draws.log_between("retention-bytes", 0, 2_048, 32_768))),
+        _ => return configs,
+    }
+    set("segment.bytes", draws.log_between("retained-segment", 0, 1_024, 8_192));
+    set("file.delete.delay.ms", 1_000);
+    configs
+}
+
+/// The number of brokers and controllers, and whether they run in combined mode.
+#[derive(Clone, Copy)]
+struct Topology {
+    brokers: i32,
+    controllers: i32,
+    combined: bool,
+}
+
+impl Topology {
+    /// Draws the cluster size: usually three brokers and three controllers, sometimes fewer or more. A reassignment
+    /// workload gets four or five brokers.
+    fn draw(draws: &KeyedRng, workloads: &[Workload]) -> Self {
+        let reassigns = workloads.iter().any(|workload| workload.kind == WorkloadKind::Reassign);
+        let brokers = match draws.draw("brokers", 0) % 20 {
+            _ if reassigns => draws.between("brokers", 1, 4, 5),
+            0 => 1,
+            1 => 2,
+            2 | 3 => draws.between("brokers", 2, 4, 7),
+            _ => 3,
+        } as i32;
+        let controllers = match draws.draw("controllers", 0) % 10 {
+            0 => 1,
+            1 => 5,
+            _ => 3,
+        };
+        // An even number of controllers tolerates no more failures than the next lower odd number.
+        let odd = |count: i32| count - (count + 1) % 2;
+        match draws.chance("combined", 0, 60) {
+            true => Self { brokers, controllers: odd(controllers.min(brokers)), combined: true },
+            false => Self { brokers, controllers, combined: false },
+        }
+    }
+}
+
+/// The size of a workload's record on disk when it is the only record in its batch, in bytes.
+const RECORD_BYTES: u64 = 90;
+
+fn cluster(draws: &KeyedRng, nodes: Topology, workloads: &[Workload]) -> ClusterSpec {
+    let producing = workloads.iter().filter(|workload| workload.kind == WorkloadKind::Produce);
+    let longest = draws.log_between("delay", 0, 200, 20_000);
+    // A follower never catches up if it may fetch less than is produced during one round trip, so allow at least four
+    // times that.
+    let records_per_s: u64 = producing.map(|workload| workload.clients as u64 * u64::from(workload.rate_per_s)).sum();
+    let round_trip_us = 2 * longest + 5_000;
+    let fetch_least = (4 * records_per_s * RECORD_BYTES * round_trip_us / 1_000_000).max(512);
+    let mut properties = BTreeMap::new();
+    let mut set = |name: &str, value: u64| properties.insert(name.to_string(), value.to_string());
+    set("log.segment.bytes", draws.log_between("segment", 0, 2_048, 65_536));
+    set("replica.lag.time.max.ms", draws.between("lag", 0, 1_000, 5_000));
+    set("replica.fetch.max.bytes", draws.log_between("fetch", 0, fetch_least, 65_536));
+    set("broker.session.timeout.ms", draws.between("session", 0, 2_000, 4_000));
+    set("log.retention.check.interval.ms", draws.log_between("retention-check", 0, 300, 3_000));
+    // Let committed offsets expire within a run if a clock jumps, and make the coordinator load them in many small
+    // reads.
+    set("offsets.retention.check.interval.ms", draws.log_between("offsets-check", 0, 300, 5_000));
+    set("offsets.load.buffer.size", draws.log_between("offsets-load", 0, 1_024, 1 << 20));
+    if draws.chance("offsets-retention", 0, 50) {
+        set("offsets.retention.minutes", 1);
+    }
+    // Fewer invariants apply when the faults exceed what the cluster can tolerate.
+    let budget = match (draws.chance("beyond", 0, 25), draws.chance("edge", 0, 15)) {
+        (true, _) => Budget::Beyond,
+        (false, true) => Budget::Edge,
+        (false, false) => Budget::Within,
+    };
+    let Topology { brokers, controllers, combined } = nodes;
+    let delay_us = (longest / 10, longest);
+    ClusterSpec { brokers, controllers, combined, budget, delay_us, properties, ..ClusterSpec::default() }
+}
+
+fn has_group(workloads: &[Workload]) -> bool {
+    workloads.iter().any(|workload| workload.kind == WorkloadKind::Group)
+}
+
+fn timeline(draws: &KeyedRng, brokers: i32, has_group: bool) -> Vec<TimelineStep> {
+    let any_broker = |what, step| draws.between(what, step, 1, brokers as u64).to_string();
+    // Client crashes and late requests are drawn separately.
+    let kinds =
+        faults::all().iter().filter(|kind| ![faults::client_kill::KIND.name, hold::LATE.name].contains(&kind.name));
+    let kinds = kinds.filter(|kind| !changes::draws(kind.name));
+    let mut on: Vec<_> = kinds.filter(|kind| draws.chance(kind.name, ON, 50)).collect();
+    // A run without a leader failover tests little.
+    if !on.iter().any(|kind| FAILOVER_FAULTS.contains(&kind.name)) {
+        let any = FAILOVER_FAULTS[draws.draw("deposing", 0) as usize % FAILOVER_FAULTS.len()];
+        on.extend(faults::find(any));
+    }
+    // The mean gap between faults is fixed per seed.
+    let pause_ms = draws.log_between("pause", 0, 500, 8_000);
+    let mut steps = Vec::new();
+    let mut at = QUIET_MS;
+    for step in 0.. {
+        at += draws.between("begin", step, pause_ms / 2, pause_ms * 3 / 2);
+        if at + QUIET_MS > DURATION_MS {
+            break;
+        }
+        // The first step always causes a leader failover.
+        let failover = on.iter().find(|kind| step == 0 && FAILOVER_FAULTS.contains(&kind.name));
+        // The kind with the highest score gets the step, so adding a kind changes only the steps that it wins.
+        let most = on.iter().max_by_key(|kind| draws.draw(kind.name, FIRST_SCORE + step));
+        let kind = failover.or(most).expect("a fault that causes a failover is enabled");
+        let least = if failover.is_some() { 4_500 } else { 200 };
+        let lasts = draws.log_between("lasts", step, least, kind.max_duration_ms);
+        // Half of the faults target the partition leader or the group coordinator; the rest target other nodes.
+        let node = match draws.draw("whom", step) % 8 {
+            _ if failover.is_some() => "leader of orders-0".to_string(),
+            0 | 1 if has_group => COORDINATOR.to_string(),
+            0..=3 => "leader of orders-0".to_string(),
+            4 => "active controller".to_string(),
+            5 if ALL_NODE_FAULTS.contains(&kind.name) && draws.chance("all-nodes", step, 50) => "all".to_string(),
+            _ => any_broker("node", step),
+        };
+        steps.push(TimelineStep {
+            at: Some(TimeSpan::millis(at)),
+            fault: Some(kind.name.into()),
+            node: Some(node.clone()),
+            other: Some(any_broker("other", step)),
+            lasts: Some(TimeSpan::millis(lasts)),
+            strength: kind.strength.map(|(least, most)| draws.log_between("strength", step, least, most)),
+            api: kind
+                .name
+                .starts_with("hold-")
+                .then(|| hold::APIS[draws.draw("api", step) as usize % hold::APIS.len()].into()),
+            ..TimelineStep::default()
+        });
+        steps.extend(follow_ups(draws, step, (kind.name, &node), (at, lasts), brokers));
+        // Half of the time, the next fault may overlap this one.
+        at += if draws.chance("overlap", step, 50) { 0 } else { lasts };
+    }
+    steps
+}
+
+/// Returns the steps that sometimes follow a fault: a rolling restart of all brokers after a restart, a restart of a
+/// node with corrupt data, or a kill of the next leader before its election is widely known.
+fn follow_ups(
+    draws: &KeyedRng,
+    step: u64,
+    (kind, node): (&str, &String),
+    (at, lasts): (u64, u64),
+    brokers: i32,
+) -> Vec<TimelineStep> {
+    let fault = |at, kind: &str, node: String, lasts| TimelineStep {
+        at: Some(TimeSpan::millis(at)),
+        fault: Some(kind.into()),
+        node: Some(node),
+        lasts: Some(TimeSpan::millis(lasts)),
+        ..TimelineStep::default()
+    };
+    let mut steps = Vec::new();
+    if kind == "restart" && draws.chance("roll", step, 30) {
+        let pause = draws.log_between("roll-pause", step, 300, 5_000);
+        steps.extend((1..=brokers).map(|id| fault(at + lasts + id as u64 * pause, kind, id.to_string(), lasts)));
+    }
+    // Corruption is detected only when the data is read, so restart the node, possibly without its indexes and
+    // checkpoints.
+    if CORRUPTION_FAULTS.contains(&kind) && draws.chance("corrupt-read", step, 60) {
+        for reader in 0..draws.between("corrupt-readers", step, 1, 2) {
+            let nth = step * 2 + reader;
+            let begins = at + draws.log_between("corrupt-read-at", nth, 100, 4_000);
+            let by = draws.draw("corrupt-read-by", nth) as usize % (2 * FAILOVER_FAULTS.len());
+            let what = FAILOVER_FAULTS.get(by).unwrap_or(&"lost-files");
+            let lasts = draws.log_between("corrupt-read-lasts", nth, 100, 3_000);
+            let strength = Some(draws.draw("corrupt-read-strength", nth) >> 24);
+            steps.push(TimelineStep { strength, ..fault(begins, what, node.clone(), lasts) });
+        }
+    }
+    if FAILOVER_FAULTS.contains(&kind) && draws.chance("successor", step, 20) {
+        let begins = at + draws.log_between("successor-at", step, 100, NEXT_KILL_MS_MAX);
+        let lasts = draws.log_between("successor-lasts", step, 200, 8_000);
+        steps.push(fault(begins, "kill", "leader of orders-0".into(), lasts));
+    }
+    steps
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn generated_scenario_round_trips_through_toml() {
+        for seed in 0..50 {
+            let drawn = scenario(seed);
+            assert_eq!(Scenario::parse(&drawn.to_toml()).expect("a generated scenario parses"), drawn);
+        }
+    }
+
+    #[test]
+    fn generated_secured_scenario_keeps_its_acls() {
+        for drawn in (0..2_000).map(scenario).filter(|drawn| drawn.cluster.secured) {
+            assert!(drawn.can_keep_acls(), "{}", drawn.title);
+        }
+    }
+
+    #[test]
+    fn swarm_generates_every_fault_kind() {
+        let drawn: BTreeSet<String> =
+            (0..200).flat_map(|seed| scenario(seed).timeline).filter_map(|step| step.fault).collect();
+        assert_eq!(drawn, faults::all().iter().map(|kind| kind.name.to_string()).collect());
+    }
+
+    #[test]
+    fn coordinator_selector_matches_offsets_partition_of_group() {
+        let partitions = crate::world::OFFSETS_PARTITIONS.parse().expect("the partition count is a number");
+        let at = broker::group_coordinator::partition_for(
+            &metadata::image::Image::default(),
+            &benchmark(1).workloads[0].group(),
+            partitions,
+        );
+        assert_eq!(COORDINATOR, format!("leader of __consumer_offsets-{}", at.0));
+    }
+
+    #[test]
+    fn different_seeds_generate_different_scenarios() {
+        let files: BTreeSet<String> =
+            (0..100).map(|seed| scenario(seed).to_toml().replace(&format!("{seed:x}"), "")).collect();
+        assert_eq!(files.len(), 100);
+    }
+}

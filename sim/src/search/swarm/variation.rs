@@ -1,0 +1,105 @@
+//! Pure. Generates variations of built-in scenarios: faults move earlier or later, change their duration or node, or
+//! are dropped, and some random faults are added.
+//!
+//! A built-in scenario records a specific sequence of events that once proved dangerous. Random generation rarely
+//! repeats such a sequence, and the next bug is often close to the one that was fixed. The built-in scenarios therefore
+//! serve as a fuzzer's corpus.
+
+use super::{KeyedRng, has_group, timeline};
+use crate::{
+    scenario::{Expect, Scenario, TimeSpan, TimelineStep},
+    search::token::SCENARIOS,
+    world::faults,
+};
+use std::time::Duration;
+
+/// The name prefix of scenarios that were generated from a failing seed. They are excluded from the corpus.
+const GENERATED: &str = "regressions/";
+/// The maximum number of random steps that are added to a variation.
+const BORROWED_MAX: u64 = 3;
+
+/// Returns the variation that the seed selects.
+pub fn scenario(draws: &KeyedRng) -> Scenario {
+    let corpus = SCENARIOS.iter().filter(|(name, _)| !name.starts_with(GENERATED));
+    // The scenario with the highest score gets the seed, so adding a scenario changes only the seeds that it wins.
+    let most = corpus.max_by_key(|(name, _)| draws.draw(name, 0));
+    let (name, text) = most.expect("the corpus is not empty");
+    let base = Scenario::parse(text).expect("built-in scenarios are valid");
+    let steps = base.timeline.iter().enumerate();
+    let mut timeline: Vec<TimelineStep> =
+        steps.filter_map(|(nth, step)| vary(draws, nth as u64, step, &base)).collect();
+    if draws.chance("borrow", 0, 50) {
+        let random = self::timeline(draws, base.cluster.brokers, has_group(&base.workloads));
+        let first = draws.draw("borrow-first", 0) as usize % random.len().max(1);
+        let count = draws.between("borrow-count", 0, 1, BORROWED_MAX) as usize;
+        timeline.extend(random.into_iter().skip(first).take(count).filter(|step| step.at < Some(base.lasts)));
+    }
+    let mut workloads = base.workloads;
+    for (nth, workload) in workloads.iter_mut().enumerate() {
+        let rate = u64::from(workload.rate_per_s);
+        workload.rate_per_s = draws.log_between("varied-rate", nth as u64, rate.div_ceil(2), rate * 2) as u32;
+    }
+    Scenario {
+        title: format!("swarm variation of {name} with seed {:x}", draws.seed),
+        seeds: vec![draws.seed],
+        pins: Vec::new(),
+        timeline,
+        workloads,
+        // The original's expectations need not hold for a variation. All invariants still apply.
+        expect: Expect::default(),
+        ..base
+    }
+}
+
+/// Returns a randomly modified copy of `step`, or `None` to drop the step.
+fn vary(draws: &KeyedRng, nth: u64, step: &TimelineStep, base: &Scenario) -> Option<TimelineStep> {
+    if draws.chance("forgotten", nth, 8) {
+        return None;
+    }
+    let mut varied = step.clone();
+    // The maximum shift is fixed per seed: some seeds move all steps slightly, others by seconds.
+    let shift_ms = draws.log_between("shift-most", 0, 20, 3_000);
+    let later = Duration::from_millis(draws.between("shift", nth, 0, 2 * shift_ms));
+    let shifted = |at: TimeSpan| TimeSpan((at.0 + later).saturating_sub(Duration::from_millis(shift_ms)));
+    varied.at = step.at.map(shifted);
+    varied.after = step.after.map(shifted);
+    if let Some(lasts) = step.lasts.filter(|_| draws.chance("other-length", nth, 50)) {
+        let millis = lasts.0.as_millis() as u64;
+        varied.lasts = Some(TimeSpan::millis(draws.log_between("length", nth, (millis / 2).max(1), millis * 2)));
+    }
+    if step.fault.is_some() && draws.chance("other-node", nth, 8) {
+        varied.node = Some(draws.between("other-node-is", nth, 1, base.cluster.brokers as u64).to_string());
+    }
+    let strengths = step.fault.as_ref().and_then(|kind| faults::find(kind)).and_then(|kind| kind.strength);
+    if let Some((least, most)) = strengths.filter(|_| draws.chance("other-strength", nth, 30)) {
+        varied.strength = Some(draws.log_between("strength-is", nth, least, most));
+    }
+    Some(varied)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn variations_cover_exactly_all_handwritten_scenarios() {
+        let varied: BTreeSet<String> = (0..600).map(|seed| scenario(&KeyedRng { seed }).title).collect();
+        for (name, _) in SCENARIOS {
+            let is_varied = varied.iter().any(|title| title.contains(&format!(" {name} ")));
+            assert_eq!(is_varied, !name.starts_with(GENERATED), "{name}");
+        }
+    }
+
+    #[test]
+    fn variations_round_trip_through_toml_and_have_distinct_timelines() {
+        let mut files = BTreeSet::new();
+        for seed in 0..200 {
+            let varied = scenario(&KeyedRng { seed });
+            assert_eq!(Scenario::parse(&varied.to_toml()).expect("a generated variation parses"), varied);
+            files.insert(format!("{:?}", varied.timeline));
+        }
+        // Variations of a scenario with a single step may have identical, empty timelines.
+        assert!(files.len() > 190, "{} of 200", files.len());
+    }
+}
