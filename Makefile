@@ -1,35 +1,49 @@
-# `make help` lists the targets. CI runs `make test`.
+# `make help` lists the targets.
 
 SEEDS ?= 500
+FIRST_SEED ?=
 ONLY ?=
+PREFIX ?= $(HOME)/.local
 CARGO ?= cargo
 GREGOR = target/debug/gregor
+# `cluster` and `interop` run the development build, or with RELEASE=1 the optimised server.
+OPTIMISED = $(filter-out 0,$(RELEASE))
+SERVER = $(if $(OPTIMISED),target/release/gregor,$(GREGOR))
+# Every development target selects the same packages and features, so that all of them share one build.
+DEVELOPMENT = --workspace --features simulation
 STATIC = $(shell uname -m)-unknown-linux-gnu
 
 .DEFAULT_GOAL := help
-.PHONY: help build simulator simulator-pgo release static image cluster test check scenarios sweep selftest auto-mutants interop upgrade-test deb sim-bench fmt fix bless verify clean
+.PHONY: help build server simulator release install dist static image cluster test check check-format check-lints \
+	check-production check-docs deny scenarios sweep selftest auto-mutants interop upgrade-test deb sim-bench fmt fix \
+	bless verify clean
 
 help: ## List these targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
 
 build: ## Build gregor with the simulator, at target/debug/gregor
-	$(CARGO) build -p cli
+	$(CARGO) build $(DEVELOPMENT)
+
+server: $(if $(OPTIMISED),release,build)
 
 simulator: ## Build the optimised simulator, at target/gregor-sim
-	$(CARGO) build --profile simulator -p cli --features mimalloc
+	$(CARGO) build --profile simulator -p gregor --features simulation,mimalloc
 	packaging/strip target/simulator/gregor target/gregor-sim
 
-simulator-pgo: ## Build it with profile-guided optimisation, at target/gregor-pgo; needs llvm-profdata
-	CARGO="$(CARGO)" sim/build-pgo
-
-release: ## Build the server for deployment, without the simulator, at target/gregor
-	RUSTFLAGS= $(CARGO) build --release -p cli
+release: ## Build the optimised server, without the simulator, and strip it to target/gregor
+	$(CARGO) build --release
 	packaging/strip target/release/gregor target/gregor
-	@if nm -D --defined-only target/gregor | grep -qE ' (getentropy|clock_gettime)$$'; then echo "the simulator leaked into target/gregor"; exit 1; fi
+
+install: release simulator ## Install the optimised gregor and gregor-sim in PREFIX/bin; PREFIX=~/.local
+	install -d $(DESTDIR)$(PREFIX)/bin
+	install target/gregor target/gregor-sim $(DESTDIR)$(PREFIX)/bin
+
+dist: release simulator ## Build a release archive with both programs, in target/dist
+	packaging/archive
 
 # Without a dynamic linker getrandom cannot look up the C library's function, and would need /dev/urandom.
 static: ## Build a statically linked release, at target/gregor-static
-	RUSTFLAGS='-C target-feature=+crt-static --cfg getrandom_backend="linux_getrandom"' $(CARGO) build --release -p cli --target $(STATIC)
+	RUSTFLAGS='-C target-feature=+crt-static --cfg getrandom_backend="linux_getrandom"' $(CARGO) build --release -p gregor --target $(STATIC)
 	packaging/strip target/$(STATIC)/release/gregor target/gregor-static
 	@if target/gregor-static --version | grep -q simulator; then echo "the simulator leaked into target/gregor-static"; exit 1; fi
 	@if readelf -d target/gregor-static | grep -q NEEDED; then echo "target/gregor-static needs shared libraries"; exit 1; fi
@@ -38,37 +52,56 @@ image: ## Build the container image gregor
 	packaging/compose/check
 	docker build -f packaging/docker/Dockerfile -t gregor .
 
-cluster: release ## Start three local nodes with data under ./gregor-data; Ctrl-C stops them
-	target/gregor cluster start -n 3 --foreground
+cluster: server ## Start three local nodes with data under ./gregor-data; Ctrl-C stops them; RELEASE=1
+	$(SERVER) cluster start -n 3 --foreground
 
 # The tests run the first seed of every scenario: `make scenarios` runs all seeds, twice. Tests of real sockets and
 # processes mostly wait, so two tests share a core.
 test: export RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
-test: ## Run all tests that need only Rust: unit, property, golden, tidy, real cluster, scenarios, determinism
-	$(CARGO) test --profile ci --workspace --quiet
-	target/ci/gregor sim run --pins-only
-	target/ci/gregor sim sweep --seeds 10 --twice
+test: build ## Run all tests that need only Rust: unit, property, golden, tidy, real cluster, scenarios, determinism
+	$(CARGO) test $(DEVELOPMENT) --quiet
+	$(GREGOR) sim run --pins-only
+	$(GREGOR) sim sweep --seeds 10 --twice
 
-check: ## Check formatting, lints, docs, and the build without the simulator
+check: check-format check-production check-lints check-docs ## Check formatting, the production build, lints and docs
+
+check-format:
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
-	RUSTFLAGS= $(CARGO) check --release -p cli --quiet
-	RUSTDOCFLAGS="-D warnings --cfg madsim" $(CARGO) doc --workspace --no-deps --quiet
+
+check-production:
+	$(CARGO) clippy --quiet -- -D warnings
+
+check-lints:
+	$(CARGO) clippy --workspace --features auto-mutants --all-targets --quiet -- -D warnings
+
+check-docs:
+	RUSTDOCFLAGS="-D warnings --cfg madsim" $(CARGO) doc --workspace --features auto-mutants --no-deps --quiet
+
+deny: ## Check the dependencies' licences, sources and advisories; needs cargo-deny
+	$(CARGO) deny check
 
 scenarios: build ## Run every scenario twice with its seeds; ONLY=isr selects one folder
 	$(GREGOR) sim run $(ONLY) --twice
 
-sweep: build ## Run random scenarios twice and compare their trace hashes; SEEDS=500
-	$(GREGOR) sim sweep --seeds $(SEEDS) --twice
+sweep: build ## Run random scenarios twice and compare their trace hashes; SEEDS=500, FIRST_SEED=hex
+	$(GREGOR) sim sweep --seeds $(SEEDS) $(if $(FIRST_SEED),--from $(FIRST_SEED)) --twice
 
 selftest: build ## Run the mutation tests: which invariant catches each mutant, and after how many seeds
 	$(GREGOR) sim selftest
 
-auto-mutants: build ## Test 300 generated mutants against the unit tests and 200 seeds
-	$(GREGOR) sim selftest --auto 300
+auto-mutants: ## Test 300 generated mutants against the unit tests and 200 seeds; AUTO='1000 --seeds 0 FILE'
+	$(CARGO) test --workspace --features auto-mutants --quiet mutant
+	$(CARGO) test --workspace --features auto-mutants --quiet --test mutate
+	$(GREGOR) sim selftest --auto $(or $(AUTO),300)
 
-interop: release ## Run real clients and Kafka's tools against a three-node cluster
-	tests/interop/run
+INTEROP_VENV = $(or $(GREGOR_INTEROP),tests/interop/target)/python
+$(INTEROP_VENV)/installed: tests/interop/python/requirements.txt
+	python3 -m venv $(INTEROP_VENV)
+	$(INTEROP_VENV)/bin/pip install --quiet -r $<
+	touch $@
+
+interop: server $(INTEROP_VENV)/installed ## Run real clients and Kafka's tools against real clusters; ONLY='groups and java'
+	GREGOR=$(SERVER) $(INTEROP_VENV)/bin/pytest tests/interop -k '$(ONLY)'
 
 upgrade-test: release ## Upgrade a cluster from an earlier version under load, and roll it back; FROM=commit
 	tests/interop/upgrade
@@ -79,15 +112,15 @@ deb: release simulator ## Build a Debian package with gregor and gregor-sim, in 
 sim-bench: simulator ## Measure the simulator's speed and the cost of its checks
 	target/gregor-sim sim bench
 
-fmt: ## Format the code, including the API modules that cargo fmt misses
+fmt: ## Format the code
 	$(CARGO) fmt --all
 
 fix: ## Format the code and apply lint fixes
-	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged --quiet
+	$(CARGO) clippy $(DEVELOPMENT) --all-targets --fix --allow-dirty --allow-staged --quiet
 	$(MAKE) --no-print-directory fmt
 
 bless: build ## Accept changed snapshots; review them first
-	INSTA_UPDATE=always GREGOR_BLESS=1 $(CARGO) test --workspace --quiet
+	INSTA_UPDATE=always GREGOR_BLESS=1 $(CARGO) test $(DEVELOPMENT) --quiet
 
 verify: check test scenarios ## Run everything that should pass before a push
 	$(GREGOR) sim sweep --seeds 50 --twice

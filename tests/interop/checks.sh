@@ -1,4 +1,4 @@
-# Sourced by run. Functions that run checks, report their results and count them.
+# Functions that run checks, report their results and count them. scripts.py reads what they print.
 
 passed=0
 failed=0

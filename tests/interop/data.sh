@@ -1,20 +1,17 @@
-# Sourced by run. Checks that gregor and Apache Kafka use the same on-disk format: kafka-dump-log finds no errors in
+# Checks that gregor and Apache Kafka use the same on-disk format: kafka-dump-log finds no errors in
 # gregor's files, and each broker serves partitions that the other wrote, also after a crash.
 
 kafka_port=$((port + 50))
 codecs="none gzip snappy lz4 zstd"
 
 data_section() {
+  # These leave every client's batches, transaction markers and the coordinators' records in the logs.
+  write_with_every_client
+  with_clients transactions.py "$boot"
   written_by_gregor
   served_by_kafka
   written_by_kafka
   served_by_gregor
-}
-
-data_cleanup() {
-  "$here/kafka/server" "$work/kafka" "$kafka_port" kill 2>/dev/null
-  "$here/kafka/server" "$work/kafka-reads" "$kafka_port" kill 2>/dev/null
-  "$gregor" cluster --dir "$work/single" stop >/dev/null 2>&1
 }
 
 # contents BOOTSTRAP TOPIC: prints the number of lines and a digest of everything that a consumer reads from the topic.

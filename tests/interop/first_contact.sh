@@ -1,24 +1,7 @@
-# Sourced by run. Tests workloads that new users run first: producing to newly created topics, mirroring a Kafka
+# Tests workloads that new users run first: producing to newly created topics, mirroring a Kafka
 # cluster, describing all groups, and keeping producers running while the data of a development node is deleted.
 
-proxy_pid=
-mirror_pid=
-
-first_contact_section() {
-  run_checks "kafka-go" client kafka-go new-topics "$boot" 30
-  mirror_both_ways
-  separate_cluster_checks
-  producers_after_data_deletion
-  first_contact_cleanup
-}
-
-first_contact_cleanup() {
-  stop_mirror
-  "$gregor" cluster --dir "$work/separate" stop >/dev/null 2>&1
-  "$gregor" cluster --dir "$work/deleted" stop >/dev/null 2>&1
-  [ -z "$proxy_pid" ] || kill "$proxy_pid" 2>/dev/null
-  proxy_pid=
-}
+write_to_new_topics() { run_checks "kafka-go" client kafka-go new-topics "$boot" 30; }
 
 # within SECONDS COMMAND..: retries the command until it succeeds, and fails after SECONDS.
 within() {
@@ -33,7 +16,7 @@ within() {
 # change the advertised listeners.
 separate_cluster_checks() {
   local base=$((port + 70)) separate=("$gregor" cluster --dir "$work/separate") node listener routes=()
-  try "a second cluster starts" "${separate[@]}" start -n 3 --base-port "$base"
+  try "a cluster starts" "${separate[@]}" start -n 3 --base-port "$base"
   many_groups "localhost:$base" 12000
   "${separate[@]}" stop >/dev/null
 
@@ -45,8 +28,7 @@ separate_cluster_checks() {
     rm -r "$work/separate/node-$node/data"
   done
   "$python" "$here/python/delay_proxy.py" 4 "${routes[@]}" &
-  proxy_pid=$!
-  try "the second cluster restarts behind a proxy with a 4 ms delay" "${separate[@]}" start
+  try "the cluster restarts behind a proxy with a 4 ms delay" "${separate[@]}" start
   run_checks "java" java_class FirstContact new-topics "localhost:$((base + 5))" 100
   "${separate[@]}" stop >/dev/null
 }
@@ -71,7 +53,7 @@ describe_all_groups() {
 }
 
 mirror_both_ways() {
-  local kafka=localhost:$((port + 80))
+  local kafka=localhost:$((port + 80)) mirror_pid
   try "Apache Kafka starts" "$here/kafka/server" "$work/kafka-mirror" $((port + 80)) start
   try "both clusters have records and a group" "$python" "$here/python/mirror.py" fill "$boot" "$kafka"
   sed "s/@GREGOR@/$boot/; s/@KAFKA@/$kafka/" "$here/kafka/mirror-maker.properties" >"$work/mirror-maker.properties"
@@ -80,15 +62,9 @@ mirror_both_ways() {
     >"$work/mirror-maker.log" 2>&1 </dev/null &
   mirror_pid=$!
   run_checks "MirrorMaker 2" "$python" "$here/python/mirror.py" check "$boot" "$kafka"
-  stop_mirror
+  # A graceful shutdown is slow, and logs errors for the tasks that it interrupts.
+  end_processes KILL "$mirror_pid"
   expect_no_match "MirrorMaker 2 logs no error" '(^| )ERROR ' cat "$work/mirror-maker.log"
-}
-
-# stop_mirror: uses SIGKILL, because a graceful shutdown is slow and logs errors for the tasks that it interrupts.
-stop_mirror() {
-  [ -z "$mirror_pid" ] || { kill -KILL "$mirror_pid" && wait "$mirror_pid"; } 2>/dev/null
-  mirror_pid=
-  "$here/kafka/server" "$work/kafka-mirror" $((port + 80)) kill
 }
 
 # producers_after_data_deletion: each producer writes to an auto-created topic, prints `paused`, and waits for the file

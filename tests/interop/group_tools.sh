@@ -1,4 +1,4 @@
-# Sourced by run. Runs Kafka's group tools against classic and consumer groups, both with members and empty.
+# Runs Kafka's group tools against classic and consumer groups, both with members and empty.
 
 # columns COMMAND..: prints the output of the command with a single space between columns.
 columns() { "$@" 2>&1 | tr -s ' '; }

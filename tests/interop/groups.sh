@@ -1,4 +1,4 @@
-# Sourced by run. Tests rebalances and coordinator failover for each client, with each group protocol that it supports.
+# Tests rebalances and coordinator failover for each client, with each group protocol that it supports.
 
 group_records=${GROUP_RECORDS:-15000}
 
@@ -15,19 +15,11 @@ member_command() {
   esac
 }
 
-groups_section() {
-  local client protocol protocols
-  for client in $clients; do
-    case $client in
-    confluent | java) protocols="classic consumer" ;;
-    *) protocols="classic" ;;
-    esac
-    for protocol in $protocols; do
-      set -f
-      try "$client skips no records in a $protocol group" "$python" "$here/python/groupcheck.py" "$boot" \
-        "$gregor" "$work/cluster" "$protocol" "$group_records" $(member_command "$client")
-      set +f
-      sed 's/^/      /' "$work/out"
-    done
-  done
+# group_failover CLIENT PROTOCOL
+group_failover() {
+  local member
+  read -ra member <<<"$(member_command "$1")"
+  try "$1 skips no records in a $2 group" "$python" "$here/python/groupcheck.py" "$boot" \
+    "$gregor" "$work/cluster" "$2" "$group_records" "${member[@]}"
+  sed 's/^/      /' "$work/out"
 }

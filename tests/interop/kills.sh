@@ -1,16 +1,16 @@
-# Sourced by run. Checks that one client reads every record that another wrote, first on a healthy cluster and then
+# Checks that one client reads every record that another wrote, first on a healthy cluster and then
 # while partition leaders and the active controller are killed under load.
 
-kills_section() {
-  local pair name kill active node writer
-  for pair in "confluent kafka-python" "kafka-python confluent" "confluent confluent" "kafka-python kafka-python"; do
-    set -- $pair
-    name=roundtrip-$1-$2
-    "$gregor" topic -b "$boot" create "$name" -p 12 -r 3 >/dev/null
-    try "$1 writes $bulk_records records, $2 reads them" \
-      "$python" "$here/python/roundtrip.py" "$boot" "$name" "$1" "$2" "$bulk_records"
-    sed 's/^/      /' "$work/out"
-  done
+# round_trip WRITER READER
+round_trip() {
+  "$gregor" topic -b "$boot" create roundtrip -p 12 -r 3 >/dev/null
+  try "$1 writes $bulk_records records, $2 reads them" \
+    "$python" "$here/python/roundtrip.py" "$boot" roundtrip "$1" "$2" "$bulk_records"
+  sed 's/^/      /' "$work/out"
+}
+
+round_trip_with_kills() {
+  local kill active node writer
   "$gregor" topic -b "$boot" create kills -p 12 -r 3 >/dev/null
   "$python" "$here/python/roundtrip.py" "$boot" kills confluent kafka-python "$killed_records" 25000 \
     >"$work/kills" 2>&1 &

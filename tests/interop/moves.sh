@@ -1,4 +1,4 @@
-# Sourced by run. Tests partition reassignment with kafka-reassign-partitions: unthrottled, throttled and cancelled.
+# Tests partition reassignment with kafka-reassign-partitions: unthrottled, throttled and cancelled.
 
 # await_reassignment FILE: waits until --verify reports that the reassignment in $work/FILE is complete. --verify also
 # removes the throttles.

@@ -1,4 +1,4 @@
-# Sourced by run. Configures, starts and stops the nodes of the security sections.
+# Configures, starts and stops the nodes of the security sections.
 
 credentials=$work/credentials
 security=$GREGOR_INTEROP/go/security
@@ -12,8 +12,6 @@ secure_nodes=()
 secure_programs=()
 
 set_up_security() {
-  (cd "$here/go" && GOFLAGS=-mod=readonly go build -o "$security" ./security) || return 1
-  [ -e "$credentials/rs256.jwt" ] && return
   "$here/credentials" "$credentials" >"$work/out" 2>&1 || { cat "$work/out" && return 1; }
   "$security" tokens "$credentials"
 }

@@ -1,18 +1,11 @@
-# Sourced by run. Runs five clients on every security protocol and SASL mechanism of a three-node cluster.
+# Runs five clients on every security protocol and SASL mechanism of a three-node cluster.
 #
 # Each client program takes the directory of the credentials and a matrix (see login_row). For an accepted row, it
 # writes six records of up to 25 kB to the topic USER-CLIENT, reads them in a new group and commits. The ACLs allow a
 # user only the names with its prefix, so this also checks the principal. For a rejected row, the client must report an
 # authentication error or a TLS alert. The programs explain the exceptions for invalid tokens.
 
-secure_clients=(java confluent kafka-python franz-go kafkajs)
 session_lifetime_ms=5000
-
-security_section() {
-  set_up_security || return 1
-  security_checks "$work/security"
-  secure_cleanup
-}
 
 # secure_client NAME COMMAND ARGUMENT..
 secure_client() {
@@ -71,42 +64,48 @@ configure_secure_cluster() {
 
 is_listening() { (: <>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
-security_checks() {
-  local dir=$1 admin name
-  admin=$(address_of SASL_PLAINTEXT)
+# start_secure_cluster DIR TOPIC..: starts three nodes and a JWKS endpoint, and creates the topics for alice.
+start_secure_cluster() {
+  local dir=$1
+  set_up_security || return
   "$python" -m http.server -b 127.0.0.1 -d "$credentials/public" "$jwks_port" >/dev/null 2>&1 &
   secure_programs+=($!)
   within 30 is_listening "$jwks_port"
   configure_secure_cluster "$dir"
   require "three nodes start with JKS, PKCS#12 and PEM stores" start_secure_nodes "$dir" || return
-  require "a super user creates topics and ACLs for alice" "$security" grant "$admin" alice \
-    "${secure_clients[@]/#/alice-}" alice-java-sessions alice-confluent-sessions || return
-  try "a super user creates topics and ACLs for ANONYMOUS" "$security" grant "$admin" ANONYMOUS \
-    "${secure_clients[@]/#/ANONYMOUS-}"
+  require "a super user creates topics and ACLs for alice" \
+    "$security" grant "$(address_of SASL_PLAINTEXT)" alice "${@:2}"
+}
+
+# login_checks CLIENT
+login_checks() {
+  local dir=$work/security admin
+  admin=$(address_of SASL_PLAINTEXT)
+  start_secure_cluster "$dir" "alice-$1" || return
+  try "a super user creates topics and ACLs for ANONYMOUS" "$security" grant "$admin" ANONYMOUS "ANONYMOUS-$1"
   login_matrix >"$dir/matrix"
-  for name in "${secure_clients[@]}"; do
-    run_checks "$name" secure_client "$name" matrix "$credentials" "$dir/matrix"
-  done
-  try "all replicas are in sync over SASL_SSL" "$security" in-sync "$admin" alice-java
+  run_checks "$1" secure_client "$1" matrix "$credentials" "$dir/matrix"
+  try "all replicas are in sync over SASL_SSL" "$security" in-sync "$admin" "alice-$1"
   try "a failed login is logged with its user and mechanism" \
     grep -E 'mallory.*SCRAM-SHA-256|SCRAM-SHA-256.*mallory' "$dir/1.log"
   check_secure_logs "$dir"/*.log
-  reauthentication_checks "$dir" "$admin"
 }
 
-# reauthentication_checks DIR ADMIN: the limit also applies to the replica fetchers, which acks=all waits for.
+# reauthentication_checks: the limit also applies to the replica fetchers, which acks=all waits for.
 reauthentication_checks() {
-  local dir=$1 file name
+  local dir=$work/security admin file name
+  admin=$(address_of SASL_PLAINTEXT)
+  start_secure_cluster "$dir" alice-java-sessions alice-confluent-sessions || return
   end_processes KILL "${secure_nodes[@]}"
   secure_nodes=()
   for file in "$dir"/[0-9].properties; do echo "connections.max.reauth.ms=$session_lifetime_ms" >>"$file"; done
   require "the nodes restart with connections.max.reauth.ms" start_secure_nodes "$dir" || return
   sasl_logins SASL_SSL rs256 >"$dir/sessions"
   for name in java confluent; do
-    try "all replicas are in sync before $name starts" "$security" in-sync "$2" "alice-$name-sessions"
+    try "all replicas are in sync before $name starts" "$security" in-sync "$admin" "alice-$name-sessions"
     run_checks "$name" secure_client $name sessions "$credentials" "$dir/sessions" $((session_lifetime_ms * 3 / 1000))
   done
-  run_checks "sessions" "$security" sessions "$2" $session_lifetime_ms
-  try "all replicas are still in sync" "$security" in-sync "$2" alice-confluent-sessions
+  run_checks "sessions" "$security" sessions "$admin" $session_lifetime_ms
+  try "all replicas are still in sync" "$security" in-sync "$admin" alice-confluent-sessions
   check_secure_logs "$dir"/*.log
 }

@@ -1,4 +1,4 @@
-# Sourced by run. Sends the requests of go/security/requests.go, in every version that gregor advertises, to gregor and
+# Sends the requests of go/security/requests.go, in every version that gregor advertises, to gregor and
 # to Apache Kafka, and compares the results.
 #
 # A result is `closed`, or the error codes of the response from the outside in. It may be followed by the values of one
@@ -21,11 +21,7 @@ security_codes_section() {
   local dir=$work/security-codes
   set_up_security || return 1
   record_codes "$dir" && compare_codes "$dir/kafka.codes" "$dir/gregor.codes"
-  security_codes_cleanup
-  secure_cleanup
 }
-
-security_codes_cleanup() { "$here/kafka/server" "$work/security-codes/kafka" "$codes_kafka_port" kill 2>/dev/null; }
 
 # codes_properties PORT: prints the properties that both brokers have.
 codes_properties() {

@@ -1,4 +1,4 @@
-# Sourced by run. Runs `gregor server --container` with the environment of common compose files.
+# Runs `gregor server --container` with the environment of common compose files.
 #
 # Three network namespaces stand for the broker's container, an application's container and the host. The name `kafka`
 # resolves only in the containers, and `localhost` reaches the broker only on the host, through a published port.
@@ -7,10 +7,7 @@ namespaces=()
 
 security_containers_section() {
   local dir=$work/security-containers
-  if [ "$(id -u)" -ne 0 ] || ! command -v ip >/dev/null || ! unshare --net --mount true 2>/dev/null; then
-    echo "skip  security_containers: network and mount namespaces require root, unshare and ip"
-    return 0
-  fi
+  trap delete_namespaces EXIT
   set_up_security || return 1
   if require "three network namespaces are connected" create_namespaces "$dir"; then
     plaintext_container "$dir"
@@ -18,13 +15,11 @@ security_containers_section() {
     sasl_ssl_container "$dir"
   fi
   secure_cleanup
-  security_containers_cleanup
 }
 
-security_containers_cleanup() {
+delete_namespaces() {
   local name
   for name in "${namespaces[@]}"; do ip netns delete "$name"; done
-  namespaces=()
 }
 
 # create_namespaces DIR: also creates DIR/NAME, the /etc directory of each namespace.

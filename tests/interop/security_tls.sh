@@ -1,4 +1,4 @@
-# Sourced by run. Checks TLS versions and ciphers, attacks on the handshake, and changes of certificates, users and ACLs
+# Checks TLS versions and ciphers, attacks on the handshake, and changes of certificates, users and ACLs
 # under load.
 
 security_tls_section() {

@@ -1,4 +1,4 @@
-# Sourced by run. Runs Apache Kafka's tools for ACLs, users, quotas and delegation tokens against a node with SASL_SSL.
+# Runs Apache Kafka's tools for ACLs, users, quotas and delegation tokens against a node with SASL_SSL.
 
 security_tools_section() {
   local dir=$work/security-tools

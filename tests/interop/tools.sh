@@ -1,4 +1,4 @@
-# Sourced by run. Runs Apache Kafka's command-line tools against the cluster.
+# Runs Apache Kafka's command-line tools against the cluster.
 
 tools_section() {
   topic_tools
@@ -7,7 +7,6 @@ tools_section() {
   offset_tools
   cluster_tools
   reassignment_tools
-  group_tools
   expect "kafka-topics --describe of all topics" "PartitionCount: 6" \
     "$tool" TopicCommand --bootstrap-server "$boot" --describe
   try "kafka-topics --delete" "$tool" TopicCommand --bootstrap-server "$boot" --delete --topic tools

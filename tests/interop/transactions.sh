@@ -1,12 +1,10 @@
-# Sourced by run. Tests transactions with six clients, with Kafka Streams and Kafka Connect, and with Kafka's tools.
+# Tests transactions with six clients, with Kafka Streams and Kafka Connect, and with Kafka's tools.
 
 transactional_clients=${TRANSACTIONAL_CLIENTS:-java franz-go confluent kafka-python aiokafka sarama}
 pipeline_kills=${PIPELINE_KILLS:-12}
 streams_kills=${STREAMS_KILLS:-20}
 connect_kills=${CONNECT_KILLS:-4}
 control="$gregor cluster --dir $work/cluster"
-
-transactions_cleanup() { "$gregor" cluster --dir "$work/version-1" stop >/dev/null 2>&1; }
 
 # with_clients PROGRAM ARGUMENT..: runs the checks of a program in python/, and appends NAME=COMMAND for each client.
 with_clients() {
@@ -15,7 +13,8 @@ with_clients() {
   run_checks "$1" "$python" "$here/python/$1" "${@:2}" "${commands[@]}"
 }
 
-transactions_section() { with_clients transactions.py "$boot"; }
+# transaction_checks CLIENT
+transaction_checks() { transactional_clients=$1 with_clients transactions.py "$boot"; }
 
 transaction_kills_section() { with_clients pipeline.py "$boot" "$control" "$pipeline_kills" ""; }
 
@@ -27,7 +26,7 @@ transaction_version_section() {
     echo gregor.transaction.version.initial=1 >>"$work/version-1/node-$node/server.properties"
     rm -r "$work/version-1/node-$node/data"
   done
-  try "a second cluster starts" $separate start
+  try "a cluster starts" $separate start
   expect_transaction_version "$at" 1
   with_clients pipeline.py "$at" "$separate" 6 \
     "$tool FeatureCommand --bootstrap-server $at upgrade --feature transaction.version=2"
@@ -35,7 +34,6 @@ transaction_version_section() {
   try "kafka-features downgrade" \
     "$tool" FeatureCommand --bootstrap-server "$at" downgrade --feature transaction.version=1
   expect_transaction_version "$at" 1
-  transactions_cleanup
 }
 
 # expect_transaction_version BOOTSTRAP LEVEL
