@@ -19,25 +19,10 @@ use runtime::{
     time::{self, Instant},
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tempfile::TempDir;
 
-/// A temporary directory for one test, deleted on drop.
-struct TempDir(String);
-
-impl TempDir {
-    fn new() -> Self {
-        Self(format!("{}/{}", env!("CARGO_TARGET_TMPDIR"), runtime::rand::uuid()))
-    }
-
-    fn disk(&self, id: BrokerId) -> Disk {
-        Disk::real(format!("{}/{id}", self.0)).unwrap()
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let removed = Disk::real(&self.0).and_then(|disk| disk.remove_directory(""));
-        assert!(removed.is_ok(), "{removed:?}");
-    }
+fn disk_of(id: BrokerId, dir: &TempDir) -> Disk {
+    Disk::real(dir.path().join(id.to_string())).unwrap()
 }
 
 fn config(id: BrokerId, voters: &BTreeMap<BrokerId, String>) -> ControllerConfig {
@@ -54,7 +39,7 @@ async fn start(count: i32, dir: &TempDir) -> (BTreeMap<BrokerId, String>, BTreeM
         listeners.iter().map(|(id, listener)| (*id, listener.local_address().to_string())).collect();
     let mut controllers = BTreeMap::new();
     for (id, listener) in listeners {
-        let controller = Controller::start_on(listener, config(id, &voters), dir.disk(id)).await.unwrap();
+        let controller = Controller::start_on(listener, config(id, &voters), disk_of(id, dir)).await.unwrap();
         controllers.insert(id, controller);
     }
     (voters, controllers)
@@ -71,7 +56,7 @@ async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
 #[test]
 fn quorum_keeps_metadata_after_active_controller_stops() {
     task::block_on_real(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let (voters, mut controllers) = start(3, &dir).await;
         // The listener accepts connections, so probes do not get the broker fenced.
         let listener = Listener::bind("127.0.0.1:0").await.unwrap();
@@ -98,7 +83,7 @@ fn quorum_keeps_metadata_after_active_controller_stops() {
 
         // The stopped controller restarts at the same address and catches up.
         let restarted_config = ControllerConfig { bind: voters[&active].clone(), ..config(active, &voters) };
-        let restarted = Controller::start(restarted_config, dir.disk(active)).await.unwrap();
+        let restarted = Controller::start(restarted_config, disk_of(active, &dir)).await.unwrap();
         eventually("the restarted controller to catch up", async || restarted.image() == image).await;
         restarted.stop().await;
         for controller in controllers.into_values() {
@@ -110,7 +95,7 @@ fn quorum_keeps_metadata_after_active_controller_stops() {
 #[test]
 fn single_controller_recovers_metadata_after_restart() {
     task::block_on_real(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let (voters, mut controllers) = start(1, &dir).await;
         let mut broker = FakeBroker::new(101, &voters, "127.0.0.1", 9);
         broker.join(default_deadline()).await.unwrap();
@@ -120,7 +105,7 @@ fn single_controller_recovers_metadata_after_restart() {
         controller.stop().await;
 
         let again = ControllerConfig { bind: voters[&BrokerId(1)].clone(), ..config(BrokerId(1), &voters) };
-        let controller = Controller::start(again, dir.disk(BrokerId(1))).await.unwrap();
+        let controller = Controller::start(again, disk_of(BrokerId(1), &dir)).await.unwrap();
         assert_eq!(controller.image(), image, "committed records must be replayed before startup completes");
         controller.stop().await;
     });
@@ -129,7 +114,7 @@ fn single_controller_recovers_metadata_after_restart() {
 #[test]
 fn standby_controller_serves_metadata_fetch() {
     task::block_on_real(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let (voters, controllers) = start(3, &dir).await;
         let mut broker = FakeBroker::new(101, &voters, "127.0.0.1", 9);
         broker.register(default_deadline()).await.unwrap();
@@ -169,7 +154,7 @@ fn standby_controller_serves_metadata_fetch() {
 #[test]
 fn standby_controller_returns_not_controller_and_reports_leader() {
     task::block_on_real(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let (voters, controllers) = start(3, &dir).await;
         let mut active = None;
         eventually("a leader", async || {
@@ -212,7 +197,7 @@ fn standby_controller_returns_not_controller_and_reports_leader() {
 #[test]
 fn crashed_broker_is_fenced_before_session_expires() {
     task::block_on_real(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let (voters, mut controllers) = start(1, &dir).await;
         let listener = Listener::bind("127.0.0.1:0").await.unwrap();
         let mut broker = FakeBroker::new(101, &voters, "127.0.0.1", listener.local_address().port());
@@ -235,18 +220,18 @@ fn crashed_broker_is_fenced_before_session_expires() {
 #[test]
 fn start_fails_for_locked_directory_wrong_cluster_id_or_non_voter() {
     task::block_on_real(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let (voters, mut controllers) = start(1, &dir).await;
         let id = BrokerId(1);
-        let second = Controller::start(config(id, &voters), dir.disk(id)).await;
+        let second = Controller::start(config(id, &voters), disk_of(id, &dir)).await;
         assert!(matches!(second, Err(ControllerError::Locked { .. })), "{:?}", second.err());
         controllers.remove(&id).unwrap().stop().await;
 
         let other = ControllerConfig { cluster_id: "other".to_owned(), ..config(id, &voters) };
-        let other = Controller::start(other, dir.disk(id)).await;
+        let other = Controller::start(other, disk_of(id, &dir)).await;
         assert!(matches!(other, Err(ControllerError::Raft(RaftStartError::Log(_)))), "{:?}", other.err());
 
-        let non_voter = Controller::start(config(BrokerId(9), &voters), dir.disk(BrokerId(9))).await;
+        let non_voter = Controller::start(config(BrokerId(9), &voters), disk_of(BrokerId(9), &dir)).await;
         assert!(matches!(non_voter, Err(ControllerError::NotAVoter(BrokerId(9)))));
     });
 }

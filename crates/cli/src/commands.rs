@@ -220,38 +220,12 @@ impl BootstrapArgs {
     }
 }
 
-/// Parses a duration such as `300ms`, `10s`, `2m` or `1h`.
-pub fn duration(text: &str) -> Result<std::time::Duration, String> {
-    let digits = text.len() - text.trim_start_matches(|symbol: char| symbol.is_ascii_digit()).len();
-    let (number, unit) = text.split_at(digits);
-    let invalid = || format!("invalid duration '{text}': expected a value such as 300ms, 10s or 2m");
-    let number: u64 = number.parse().map_err(|_| invalid())?;
-    let unit_ms = match unit {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => return Err(invalid()),
-    };
-    number.checked_mul(unit_ms).map(std::time::Duration::from_millis).ok_or_else(invalid)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
 
     #[test]
     fn bootstrap_addresses_are_split_at_commas_and_trimmed() {
         assert_eq!(split_list(" a:1,, b:2 ").collect::<Vec<_>>(), ["a:1", "b:2"]);
-    }
-
-    #[test]
-    fn duration_parses_known_units_and_rejects_others() {
-        assert_eq!(duration("2m"), Ok(Duration::from_secs(120)));
-        assert_eq!(duration("300ms"), Ok(Duration::from_millis(300)));
-        assert_eq!(duration("1h"), Ok(Duration::from_secs(3600)));
-        assert!(duration("2 minutes").is_err());
-        assert!(duration("18446744073709551615h").is_err());
     }
 }

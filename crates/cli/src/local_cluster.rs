@@ -3,11 +3,12 @@
 use crate::{
     commands::server,
     local_security::{LocalSecurity, SecurityFlags},
-    node::{Node, random_cluster_id},
+    node_process,
     output::CliError,
-    procfs, properties,
+    processes, properties,
 };
 use client::{ClientError, cluster::ClusterOptions};
+use node::random_cluster_id;
 use protocol::messages::DescribeClusterRequest;
 use runtime::{
     disk::{Disk, OpenMode},
@@ -17,10 +18,12 @@ use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use serde::{Deserialize, Serialize};
 use std::{
     fmt,
+    os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Command, Stdio},
     time::Duration,
 };
+use sysinfo::{ProcessRefreshKind, UpdateKind};
 
 /// DescribeCluster's `EndpointType` for controllers (KIP-919).
 const CONTROLLER_ENDPOINTS: i8 = 2;
@@ -315,20 +318,15 @@ impl LocalCluster {
 
     /// Returns the process id of a node, or `None` if it is not running.
     pub fn pid(&self, id: i32) -> Option<Pid> {
-        let text = Disk::real(self.node_folder(id)).ok()?.read("pid").ok()?;
+        let text = Disk::real_unchecked(self.node_folder(id)).read("pid").ok()?;
         let pid = Pid::from_raw(String::from_utf8(text).ok()?.trim().parse().ok()?)?;
         test_kill_process(pid).ok()?;
         // The pid may have been reused by another process.
-        let command = procfs::command_line(pid.as_raw_nonzero().get());
-        let node_config = self.node_folder(id).join("server.properties");
-        let is_node = |command: String| {
-            // An older build passes the path as the user wrote it: relative, or with links or `..`.
-            let config = command.split('\0').skip_while(|argument| *argument != "--config").nth(1);
-            command.contains(&*node_config.to_string_lossy())
-                || config.is_some_and(|config| procfs::is_same_file(pid.as_raw_nonzero().get(), config, &node_config))
-        };
-        // Without procfs, trust the pid alone.
-        command.is_none_or(is_node).then_some(pid)
+        let config = self.node_folder(id).join("server.properties");
+        let details = ProcessRefreshKind::nothing().with_cmd(UpdateKind::Always);
+        let is_node = processes::inspect(pid, details, |process| process.cmd().contains(&config.into_os_string()));
+        // If the host does not show the process, trust the pid alone.
+        is_node.unwrap_or(true).then_some(pid)
     }
 
     /// Starts a node's process, detached from this one. Does nothing if the node is already running.
@@ -344,7 +342,7 @@ impl LocalCluster {
         let users = self.security().scram_users()?;
         if !users.is_empty() {
             // In this process, because every user of the host can read a command line.
-            Node::new(server::load(&config)?)?.format(&self.cluster_id, true, &users).await?;
+            node_process::configure(&server::load(&config)?)?.format(&self.cluster_id, true, &users).await?;
         }
         let program = std::env::current_exe()?;
         let formatted = Command::new(&program)
@@ -355,9 +353,11 @@ impl LocalCluster {
         if !formatted.success() {
             return Err(CliError::new(format!("the directories of node {id} could not be formatted")));
         }
-        // The shell opens the log for appending and exits, so the node is orphaned and outlives this process.
-        let script = "exec nohup setsid \"$0\" server --config \"$1\" >>\"$2\" 2>&1 </dev/null & echo $! >\"$3\"";
+        // The shell opens the log for appending and exits, so the node is orphaned and outlives this process. In its own
+        // process group, the node gets no signals from the terminal.
+        let script = "exec nohup \"$0\" server --config \"$1\" >>\"$2\" 2>&1 </dev/null & echo $! >\"$3\"";
         let started = Command::new("sh")
+            .process_group(0)
             .args(["-c", script])
             .args([program.as_path(), &config, &folder.join("server.log"), &folder.join("pid")])
             .stdin(Stdio::null())

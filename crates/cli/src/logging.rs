@@ -3,8 +3,8 @@
 //! Messages that bypass the filter (the node is ready, or why it failed) use the same format, so that a JSON log
 //! contains only JSON.
 //!
-//! The JSON formatter is not tracing-subscriber's, because that one writes a key twice when an event has a field named
-//! `target` or `message`, as some of gregor's events do, and a parser then loses one of the two values.
+//! In JSON, the fields of an event stay nested under `fields`. Events of gregor and of openraft have a field named
+//! `target`, so a flattened object would have that key twice, and a parser would lose one of the values.
 
 mod limit;
 
@@ -13,7 +13,7 @@ use runtime::{
     log_writer::LogWriter,
     time::{format_wall, wall_now},
 };
-use serde_json::{Map, Value};
+use serde_json::json;
 use std::{
     backtrace::{Backtrace, BacktraceStatus},
     fmt,
@@ -22,15 +22,14 @@ use std::{
     sync::{Arc, OnceLock},
     time::Duration,
 };
-use tracing::{
-    Event, Level, Subscriber,
-    field::{Field, Visit},
-};
+use tracing::Level;
 use tracing_subscriber::{
     EnvFilter,
-    fmt::{FmtContext, FormatEvent, FormatFields, FormattedFields, format::Writer, time::FormatTime},
+    fmt::{
+        format::{Format, Json, JsonFields, Writer},
+        time::FormatTime,
+    },
     layer::SubscriberExt,
-    registry::LookupSpan,
     util::SubscriberInitExt,
 };
 
@@ -86,7 +85,11 @@ impl LogOptions {
             LogFormat::Text => logs.with_timer(RuntimeClock).finish().with(RateLimit::default()).init(),
             LogFormat::Json => {
                 let _ = IS_JSON.set(());
-                logs.event_format(JsonLines).finish().with(RateLimit::default()).init();
+                logs.fmt_fields(JsonFields::new())
+                    .event_format(json_format())
+                    .finish()
+                    .with(RateLimit::default())
+                    .init();
                 log_panics();
             }
         }
@@ -159,9 +162,13 @@ pub fn announce(level: Level, message: &str) {
         write_line(format!("gregor: {message}\n").as_bytes());
         return;
     }
-    let mut line = base_fields(level, "gregor");
-    line.insert("message".into(), message.into());
-    write_line(format!("{}\n", Value::from(line)).as_bytes());
+    let line = json!({
+        "timestamp": format_wall(wall_now()),
+        "level": level.as_str(),
+        "fields": { "message": message },
+        "target": "gregor",
+    });
+    write_line(format!("{line}\n").as_bytes());
 }
 
 /// Timestamps log lines with the runtime's wall clock, which in a simulation is the simulated node's clock.
@@ -173,87 +180,15 @@ impl FormatTime for RuntimeClock {
     }
 }
 
-fn base_fields(level: Level, target: &str) -> Map<String, Value> {
-    let pairs = [("timestamp", format_wall(wall_now())), ("level", level.to_string()), ("target", target.to_owned())];
-    pairs.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect()
-}
-
-/// Formats an event as one line of JSON: `timestamp`, `level`, `target`, `message`, the event's fields, and its
-/// enclosing spans, the outermost first.
-struct JsonLines;
-
-impl<S, N> FormatEvent<S, N> for JsonLines
-where
-    S: Subscriber + for<'a> LookupSpan<'a>,
-    N: for<'a> FormatFields<'a> + 'static,
-{
-    fn format_event(&self, context: &FmtContext<'_, S, N>, mut writer: Writer<'_>, event: &Event<'_>) -> fmt::Result {
-        let metadata = event.metadata();
-        let mut line = base_fields(*metadata.level(), metadata.target());
-        event.record(&mut JsonFields(&mut line));
-        let spans = context.event_scope().into_iter().flat_map(|scope| scope.from_root());
-        let spans: Vec<Value> = spans
-            .map(|span| {
-                let extensions = span.extensions();
-                let fields = extensions.get::<FormattedFields<N>>().map(|fields| fields.fields.as_str());
-                let mut object = Map::from_iter([("name".to_owned(), span.name().into())]);
-                if let Some(fields) = fields.filter(|fields| !fields.is_empty()) {
-                    object.insert("fields".into(), fields.into());
-                }
-                Value::from(object)
-            })
-            .collect();
-        if !spans.is_empty() {
-            line.insert("spans".into(), spans.into());
-        }
-        writeln!(writer, "{}", Value::from(line))
-    }
-}
-
-/// Writes an event's fields into a JSON object. A field whose name is already taken gets the prefix `field.`.
-struct JsonFields<'a>(&'a mut Map<String, Value>);
-
-impl JsonFields<'_> {
-    fn put(&mut self, field: &Field, value: Value) {
-        let name =
-            if self.0.contains_key(field.name()) { format!("field.{}", field.name()) } else { field.name().to_owned() };
-        self.0.insert(name, value);
-    }
-}
-
-impl Visit for JsonFields<'_> {
-    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        self.put(field, format!("{value:?}").into());
-    }
-
-    fn record_str(&mut self, field: &Field, value: &str) {
-        self.put(field, value.into());
-    }
-
-    fn record_i64(&mut self, field: &Field, value: i64) {
-        self.put(field, value.into());
-    }
-
-    fn record_u64(&mut self, field: &Field, value: u64) {
-        self.put(field, value.into());
-    }
-
-    fn record_f64(&mut self, field: &Field, value: f64) {
-        self.put(field, value.into());
-    }
-
-    fn record_bool(&mut self, field: &Field, value: bool) {
-        self.put(field, value.into());
-    }
-
-    fn record_error(&mut self, field: &Field, value: &(dyn std::error::Error + 'static)) {
-        self.put(field, value.to_string().into());
-    }
+/// Returns the format with the keys `timestamp`, `level`, `fields`, `target` and `spans`, the outermost span first.
+fn json_format() -> Format<Json, RuntimeClock> {
+    Format::default().json().with_current_span(false).with_timer(RuntimeClock)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::Value;
     use std::sync::Mutex;
 
     #[derive(Clone, Default)]
@@ -271,25 +206,29 @@ mod tests {
     }
 
     #[test]
-    fn json_log_writes_one_object_per_line_and_prefixes_colliding_fields() {
+    fn json_log_writes_one_object_per_line_and_keeps_colliding_fields() {
         let buffer = SharedBuffer::default();
         let writer = buffer.clone();
-        let logs = tracing_subscriber::fmt().event_format(JsonLines).with_writer(move || writer.clone());
+        let logs = tracing_subscriber::fmt()
+            .fmt_fields(JsonFields::new())
+            .event_format(json_format())
+            .with_writer(move || writer.clone());
         tracing::subscriber::with_default(logs.finish(), || {
             let span = tracing::info_span!("request", api = "Produce");
             let _inside = span.enter();
             tracing::info!(count = 3, is_late = true, "two\nlines \"quoted\"");
-            tracing::warn!(level = "mine", topic = %"orders", "field name collides");
+            tracing::warn!(level = "mine", target = 2, topic = %"orders", "field name collides");
         });
         let bytes = buffer.0.lock().expect("the lock is not poisoned").clone();
         let text = String::from_utf8(bytes).expect("valid UTF-8");
         let lines: Vec<Value> =
             text.lines().map(|line| serde_json::from_str(line).expect("the line is JSON")).collect();
         assert_eq!(lines.len(), 2, "{text}");
-        assert_eq!(lines[0]["message"], "two\nlines \"quoted\"");
-        assert_eq!((&lines[0]["count"], &lines[0]["is_late"]), (&Value::from(3), &Value::from(true)));
-        assert_eq!((&lines[0]["level"], &lines[0]["spans"][0]["name"]), (&"INFO".into(), &"request".into()));
-        assert_eq!((&lines[1]["level"], &lines[1]["field.level"]), (&"WARN".into(), &"mine".into()));
-        assert_eq!(lines[1]["topic"], "orders");
+        assert_eq!(lines[0]["fields"], json!({"message": "two\nlines \"quoted\"", "count": 3, "is_late": true}));
+        assert_eq!(lines[0]["spans"], json!([{"name": "request", "api": "Produce"}]));
+        assert_eq!(lines[1]["level"], "WARN");
+        assert_eq!(lines[1]["target"], module_path!());
+        let fields = json!({"message": "field name collides", "level": "mine", "target": 2, "topic": "orders"});
+        assert_eq!(lines[1]["fields"], fields);
     }
 }

@@ -13,10 +13,10 @@ mod kafka_tools;
 mod local_cluster;
 mod local_security;
 mod logging;
-mod node;
+mod node_process;
 mod open_transactions;
 mod output;
-mod procfs;
+mod processes;
 mod properties;
 #[cfg(any(test, not(feature = "simulation")))]
 #[cfg_attr(feature = "simulation", expect(dead_code, reason = "a build with the simulator only tests this module"))]

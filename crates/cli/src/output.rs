@@ -1,8 +1,6 @@
 //! Command output: tables, JSON and one-line error messages.
-//!
-//! [`table`] uses no crate, because `tabwriter` splits a cell that contains a tab, and `comfy-table` and `tabled` add
-//! thousands of lines for borders and wrapping to the build to save about ten here.
 
+use comfy_table::{Table, presets};
 use serde::Serialize;
 use serde_json::Value;
 use std::fmt;
@@ -89,21 +87,12 @@ pub enum OutputFormat {
 
 /// Formats rows under headings, with each column as wide as its widest cell.
 pub fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
-    let mut widths: Vec<usize> = headings.iter().map(|heading| heading.chars().count()).collect();
-    for row in rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.chars().count());
-        }
+    let mut table = Table::new();
+    table.load_style(presets::NOTHING).set_header(headings).add_rows(rows);
+    for column in table.column_iter_mut() {
+        column.set_padding((0, 2));
     }
-    let line = |cells: &mut dyn Iterator<Item = &str>| {
-        let padded: Vec<String> = cells.zip(&widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
-        padded.join("  ").trim_end().to_string() + "\n"
-    };
-    let mut text = line(&mut headings.iter().copied());
-    for row in rows {
-        text += &line(&mut row.iter().map(String::as_str));
-    }
-    text
+    table.trim_fmt() + "\n"
 }
 
 /// Prints rows of strings or JSON values as a table, or as a JSON list of objects with the headings in lower case. A
@@ -151,6 +140,14 @@ fn cell(value: &Value) -> String {
         }
         Value::Bool(_) | Value::Number(_) => value.to_string(),
     }
+}
+
+/// Creates a progress line on standard error, with the label and the latest message. It is hidden if standard error is
+/// not a terminal, and cleared on drop.
+#[cfg(feature = "simulation")]
+pub fn progress_line(label: &str) -> indicatif::ProgressBar {
+    let style = indicatif::ProgressStyle::with_template("{prefix}  {wide_msg}").expect("the template is valid");
+    indicatif::ProgressBar::no_length().with_style(style).with_prefix(label.to_owned())
 }
 
 /// Prints a value as one JSON document.

@@ -67,7 +67,8 @@ mod tests {
 
     #[test]
     fn simulator_is_found_beside_program_then_on_path_and_never_as_itself() {
-        let base = std::env::temp_dir().canonicalize().unwrap().join(format!("gregor-find-{}", std::process::id()));
+        let temporary = tempfile::tempdir().unwrap();
+        let base = temporary.path().canonicalize().unwrap();
         let [own, other] = ["own", "other"].map(|name| base.join(name));
         [&own, &other].into_iter().for_each(|directory| fs::create_dir_all(directory).unwrap());
         let this = own.join("gregor");
@@ -81,6 +82,5 @@ mod tests {
         fs::remove_file(own.join(PROGRAM)).unwrap();
         fs::write(own.join(PROGRAM), "").unwrap();
         assert_eq!(find(&this, other.as_os_str()), Some(own.join(PROGRAM)));
-        fs::remove_dir_all(base).unwrap();
     }
 }

@@ -93,9 +93,8 @@ fn log_dump_matches_kafka_dump_log_output() {
     let mut batch = builder.finish(ProducerId(3), ProducerEpoch(1), Sequence(7)).to_vec();
     patch(&mut batch, Offset(5), LeaderEpoch(4));
     let parsed = BatchHeader::parse(&batch).expect("the batch is valid");
-    let folder = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("gregor-dump-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).expect("the directory is created");
-    let file = folder.join("00000000000000000005.log");
+    let folder = TestDir::new();
+    let file = folder.0.path().join("00000000000000000005.log");
     std::fs::write(&file, [&batch[..], b"end"].concat()).expect("the file is written");
     let path = file.to_string_lossy();
     let out = gregor(&["log", "dump", "--print-data-log", &path]);
@@ -114,18 +113,16 @@ fn log_dump_matches_kafka_dump_log_output() {
     assert_eq!(exit_code(&undecodable), Some(0));
     let errors = text(&gregor(&["log", "dump", "--print-data-log", &path]).stderr);
     assert!(errors.starts_with("Cannot decode the records in "), "{errors}");
-    let _ = std::fs::remove_dir_all(&folder);
     let expected = DUMPED.replace("FILE", &path).replace("SIZE", &parsed.size().to_string());
     assert_eq!(text(&out.stdout), expected.replace("CRC", &parsed.crc.to_string()));
 }
 
 /// Writes a node's properties file with these extra lines, and returns its path.
-fn properties_file(name: &str, extra: &str) -> String {
-    let path = std::path::Path::new(env!("CARGO_TARGET_TMPDIR"))
-        .join(format!("gregor-{}-{name}.properties", std::process::id()));
+fn properties_file(folder: &TestDir, extra: &str) -> String {
+    let path = folder.path("server.properties");
     let text = format!("node.id=1\nprocess.roles=broker,controller\nlog.retention.hours=2\n{extra}");
     std::fs::write(&path, text).expect("the file is written");
-    path.to_string_lossy().into_owned()
+    path
 }
 
 fn config_show(file: &str, arguments: &[&str], environment: &[(&str, &str)]) -> Output {
@@ -136,8 +133,9 @@ fn config_show(file: &str, arguments: &[&str], environment: &[(&str, &str)]) -> 
 
 #[test]
 fn config_show_prints_value_and_origin_of_each_key() {
+    let folder = TestDir::new();
     let file = properties_file(
-        "shown",
+        &folder,
         "num.partitions=3\nssl.key.password=secret\nlistener.name.a.ssl.keystore.key=secret\n",
     );
     let environment = [("KAFKA_NUM_PARTITIONS", "4"), ("KAFKA_MESSAGE_MAX_BYTES", "5000"), ("KAFKA_OPTS", "-Xmx1g")];
@@ -162,7 +160,8 @@ fn config_show_prints_value_and_origin_of_each_key() {
 
 #[test]
 fn config_show_suggests_key_for_typo_and_names_key_of_invalid_value() {
-    let typo = config_show(&properties_file("typo", "log.retenton.ms=1\n"), &[], &[]);
+    let folder = TestDir::new();
+    let typo = config_show(&properties_file(&folder, "log.retenton.ms=1\n"), &[], &[]);
     assert!(typo.status.success(), "{}", text(&typo.stderr));
     assert!(text(&typo.stderr).contains("log.retenton.ms: did you mean log.retention.ms?"), "{}", text(&typo.stderr));
     for (extra, environment, expected) in [
@@ -170,7 +169,7 @@ fn config_show_suggests_key_for_typo_and_names_key_of_invalid_value() {
         ("zookeeper.connect=host:2181\n", &[][..], "zookeeper.connect"),
         ("", &[("KAFKA_LOG_SEGMENT_BYTES", "few")][..], "log.segment.bytes"),
     ] {
-        let rejected = config_show(&properties_file("refused", extra), &[], environment);
+        let rejected = config_show(&properties_file(&folder, extra), &[], environment);
         let output = text(&rejected.stderr);
         assert!(!rejected.status.success() && output.contains(expected), "{output}");
         assert_eq!(output.trim_end().lines().count(), 1, "{output}");
@@ -179,11 +178,10 @@ fn config_show_suggests_key_for_typo_and_names_key_of_invalid_value() {
 
 #[test]
 fn server_logs_each_ignored_config_once() {
-    let directory =
-        std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("gregor-{}-ignored", std::process::id()));
-    let extra = format!("log.dirs={}\nnum.io.threads=16\nbackground.threads=4\nmy.plugin=on\n", directory.display());
+    let folder = TestDir::new();
+    let extra = format!("log.dirs={}\nnum.io.threads=16\nbackground.threads=4\nmy.plugin=on\n", folder.path("data"));
     let listeners = "listeners=PLAINTEXT://:0,CONTROLLER://:0\ncontroller.listener.names=CONTROLLER\n";
-    let file = properties_file("ignored", &format!("{extra}{listeners}"));
+    let file = properties_file(&folder, &format!("{extra}{listeners}"));
     let output = text(&gregor(&["server", "--log", "info", "--config", &file]).stderr);
     for (level, key) in [("INFO", "num.io.threads"), ("WARN", "background.threads"), ("WARN", "my.plugin")] {
         let lines: Vec<&str> = output.lines().filter(|line| line.contains(key)).collect();
@@ -195,8 +193,9 @@ fn server_logs_each_ignored_config_once() {
 
 #[test]
 fn warnings_name_variable_when_config_is_from_environment() {
+    let folder = TestDir::new();
     // Without a controller listener the server exits right after its warnings.
-    let file = properties_file("variables", "");
+    let file = properties_file(&folder, "");
     let environment = [
         ("KAFKA_KRAFT_MODE", "true"),
         ("KAFKA_NUM_PARTITON", "3"),
@@ -215,31 +214,22 @@ fn warnings_name_variable_when_config_is_from_environment() {
     }
 }
 
-/// A temporary directory that is deleted on drop.
-struct TempDir(std::path::PathBuf);
+/// A temporary directory whose paths are strings, for use as arguments.
+struct TestDir(tempfile::TempDir);
 
-impl TempDir {
-    fn new(name: &str) -> Self {
-        let folder =
-            std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("gregor-{}-{name}", std::process::id()));
-        std::fs::create_dir_all(&folder).expect("the directory is created");
-        Self(folder)
+impl TestDir {
+    fn new() -> Self {
+        Self(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("the directory is created"))
     }
 
     fn path(&self, name: &str) -> String {
-        self.0.join(name).to_string_lossy().into_owned()
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
+        self.0.path().join(name).to_string_lossy().into_owned()
     }
 }
 
 #[test]
 fn binary_runs_kafka_tool_when_invoked_by_script_name() {
-    let folder = TempDir::new("tools");
+    let folder = TestDir::new();
     let installed = gregor(&["install-tools", &folder.path("bin")]);
     assert!(installed.status.success(), "{}", text(&installed.stderr));
     // A second run replaces the links.
@@ -278,7 +268,7 @@ fn binary_runs_kafka_tool_when_invoked_by_script_name() {
 
 #[test]
 fn storage_format_writes_nothing_when_validation_fails() {
-    let folder = TempDir::new("format");
+    let folder = TestDir::new();
     let format = |node_id: i32, directories: &str, cluster_id: &str| {
         let listeners = "listeners=CONTROLLER://:0\ncontroller.listener.names=CONTROLLER";
         let properties = format!("process.roles=controller\nnode.id={node_id}\n{listeners}\nlog.dirs={directories}\n");
@@ -287,7 +277,7 @@ fn storage_format_writes_nothing_when_validation_fails() {
         command.args(["storage", "format", "-g", "-t", cluster_id, "-c", "server.properties"]).current_dir(&folder.0);
         command.output().expect("the binary runs").status.success()
     };
-    let is_formatted = |directory: &str| folder.0.join(directory).join("meta.properties").exists();
+    let is_formatted = |directory: &str| folder.0.path().join(directory).join("meta.properties").exists();
     let (own_id, other) = ("AAAAAAAAAAAAAAAAAAAAAQ", "BBBBBBBBBBBBBBBBBBBBBQ");
     assert!(!format(1, "old,", own_id) && !is_formatted("old") && !is_formatted("."));
     assert!(format(1, "old", own_id) && is_formatted("old"));
@@ -305,7 +295,7 @@ fn cluster_upgrade_fails_when_both_dir_and_bootstrap_are_given() {
 
 #[test]
 fn install_tools_does_not_overwrite_regular_file() {
-    let folder = TempDir::new("no-link");
+    let folder = TestDir::new();
     std::fs::write(folder.path("kafka-topics.sh"), "mine").expect("the file is written");
     let output = text(&gregor(&["install-tools", &folder.path("")]).stderr);
     assert!(output.contains("exists and is not a symlink"), "{output}");
@@ -356,7 +346,7 @@ fn packaged(name: &str) -> String {
 
 #[test]
 fn compose_files_set_only_effective_configs() {
-    let folder = TempDir::new("compose");
+    let folder = TestDir::new();
     let file = folder.path("empty.properties");
     std::fs::write(&file, "").expect("the file is written");
     for (compose, size) in [("compose/single.yml", 1), ("compose/three.yml", 3)] {
@@ -390,7 +380,7 @@ impl Drop for NodeProcess {
 #[test]
 fn container_mode_formats_and_starts_from_environment_with_json_logs() {
     use std::io::{BufRead, BufReader};
-    let folder = TempDir::new("container");
+    let folder = TestDir::new();
     let free = || std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let listeners = [free(), free(), free()];
     let ports: Vec<String> = listeners
@@ -419,7 +409,7 @@ fn container_mode_formats_and_starts_from_environment_with_json_logs() {
         let line = line.expect("text");
         let object: serde_json::Value = serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line}"));
         assert!(object["timestamp"].is_string() && object["level"].is_string(), "{line}");
-        seen.push(object["message"].as_str().unwrap_or_default().to_owned());
+        seen.push(object["fields"]["message"].as_str().unwrap_or_default().to_owned());
         if seen.last().is_some_and(|message| message.contains("is ready")) {
             break;
         }
@@ -458,8 +448,9 @@ mod simulated {
 
     #[test]
     fn sweep_finds_mutant_and_replay_reproduces_it_in_another_environment() {
-        let folder = concat!(env!("CARGO_TARGET_TMPDIR"), "/gregor-runs");
-        let found = gregor(&["sim", "sweep", "--seeds", "3", "--mutant", "S01", "--out", folder]);
+        let temporary = TestDir::new();
+        let folder: &str = &temporary.path("runs");
+        let found = gregor(&["sim", "sweep", "--seeds", "3", "--mutant", "ack-before-replication", "--out", folder]);
         let output = text(&found.stdout);
         assert_eq!(found.status.code(), Some(1), "{output}");
         let token = output
@@ -479,9 +470,26 @@ mod simulated {
     }
 
     #[test]
+    fn repin_keeps_pin_that_holds_and_names_pin_that_no_seed_catches() {
+        let temporary = TestDir::new();
+        let path: &str = &temporary.path("pinned.toml");
+        let pins = "pins = ['ack-before-append', 'ack-after-stepdown']";
+        let scenario = format!("title = 'No leader steps down'\n{pins}\nlasts = '1s'\n[[topic]]\nname = 'orders'\n");
+        std::fs::write(path, &scenario).unwrap();
+        let out = gregor(&["sim", "repin", path, "--from", "2", "--seeds", "2"]);
+        let output = text(&out.stdout);
+        assert_eq!(out.status.code(), Some(1), "{output}");
+        assert!(output.contains("1 ok, 0 repinned, 1 not repaired"), "{output}");
+        assert!(output.contains("none of 3 seeds catches ack-after-stepdown"), "{output}");
+        assert!(output.contains(&format!("gregor sim repin {path} --from 4")), "{output}");
+        assert_eq!(std::fs::read_to_string(path).unwrap(), scenario);
+    }
+
+    #[test]
     fn guided_search_is_independent_of_job_count() {
         let search = |jobs: &str| {
-            let folder: &str = &format!("{}/search-{jobs}", env!("CARGO_TARGET_TMPDIR"));
+            let temporary = TestDir::new();
+            let folder: &str = &temporary.path("search");
             // One round of seeds, followed by a round with two guided runs.
             let out = gregor(&[
                 "sim", "sweep", "--from", "59", "--seeds", "10", "--guided", "--round", "6", "--hashes", "--out",

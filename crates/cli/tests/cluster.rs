@@ -13,6 +13,7 @@ use std::{
     sync::Mutex,
     time::Duration,
 };
+use tempfile::TempDir;
 
 #[allow(dead_code, reason = "shared with the fuzzer in fuzz/")]
 #[path = "../../protocol/tests/fuzz/enemy.rs"]
@@ -54,17 +55,24 @@ const RESIDENT_MAX_KIB: u64 = 200 << 10;
 struct TestCluster {
     folder: PathBuf,
     base_port: u16,
+    /// The temporary directory, unless the test owns it.
+    _temporary: Option<TempDir>,
 }
 
 impl TestCluster {
+    /// Returns a guard for a cluster that the test starts itself, in a directory that outlives the guard.
+    fn at(folder: PathBuf, base_port: u16) -> Self {
+        Self { folder, base_port, _temporary: None }
+    }
+
     fn start(name: &str, nodes: u16) -> Self {
         Self::start_with(name, nodes, &[])
     }
 
     fn start_with(name: &str, nodes: u16, extra: &[&str]) -> Self {
-        let folder = std::env::temp_dir().join(format!("gregor-{name}-{}", std::process::id()));
-        let _ = std::fs::remove_dir_all(&folder);
-        let started = Self { folder, base_port: free_ports(nodes) };
+        let temporary = TempDir::with_prefix(format!("gregor-{name}-")).expect("the directory is created");
+        let folder = temporary.path().to_owned();
+        let started = Self { folder, base_port: free_ports(nodes), _temporary: Some(temporary) };
         let (nodes, port) = (nodes.to_string(), started.base_port.to_string());
         let out = started.cluster(&[&["start", "-n", &nodes, "--base-port", &port], extra].concat());
         assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
@@ -101,7 +109,6 @@ impl TestCluster {
 impl Drop for TestCluster {
     fn drop(&mut self) {
         self.cluster(&["stop"]);
-        let _ = std::fs::remove_dir_all(&self.folder);
     }
 }
 
@@ -161,7 +168,8 @@ topic = "orders"
 #[cfg(feature = "simulation")]
 #[test]
 fn cluster_run_executes_scenario_on_real_processes() {
-    let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("scenario.toml");
+    let temporary = TempDir::new().expect("the directory is created");
+    let file = temporary.path().join("scenario.toml");
     let run = |scenario: &str| {
         std::fs::write(&file, scenario).expect("the file is written");
         let port = free_ports(3).to_string();
@@ -182,6 +190,7 @@ fn cluster_run_executes_scenario_on_real_processes() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs procfs")]
 fn node_bounds_memory_and_serves_clients_under_malformed_requests() {
     let nodes = TestCluster::start("enemies", 1);
     let created = nodes.gregor(&["topic", "create", "orders"]).output().expect("the binary runs");

@@ -2,9 +2,9 @@
 //!
 //! While no mutant is enabled, the rewritten code evaluates the same operands once each, in the same order.
 
-use proc_macro2::{TokenStream, TokenTree};
+use proc_macro2::TokenStream;
 use quote::{ToTokens, quote};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, hash::Hasher};
 use syn::{
     BinOp, Block, Expr, ExprBinary, ExprIf, ExprMethodCall, Lit, Signature, Stmt, Token,
     parse::Parser,
@@ -18,10 +18,10 @@ pub fn function(owner: &str, signature: &Signature, body: &mut Block) {
     if signature.constness.is_some() || is_assertion(&signature.ident) {
         return;
     }
-    let scope = format!("{} {owner} {}", proc_macro::Span::call_site().file(), signature.ident);
-    let mut uses = BTreeMap::new();
-    count_uses(body.to_token_stream(), &mut uses);
-    let mut rewriter = Rewriter { scope, mutants: Vec::new(), occurrences: BTreeMap::new(), uses };
+    // The path starts at the crate, so that an id does not depend on where the workspace keeps that crate.
+    let file = proc_macro::Span::call_site().file();
+    let scope = format!("{} {owner} {}", file.trim_start_matches("crates/"), signature.ident);
+    let mut rewriter = Rewriter { scope, mutants: Vec::new(), occurrences: BTreeMap::new() };
     rewriter.visit_block_mut(body);
     let (mutants, count) = (&rewriter.mutants, rewriter.mutants.len());
     if count > 0 {
@@ -35,8 +35,6 @@ struct Rewriter {
     mutants: Vec<TokenStream>,
     /// How often each combination of change and code has occurred in the function.
     occurrences: BTreeMap<String, u32>,
-    /// The result of [`count_uses`] for the function.
-    uses: BTreeMap<String, u32>,
 }
 
 impl Rewriter {
@@ -47,8 +45,10 @@ impl Rewriter {
         let (line, code) = (code.span().unwrap().line() as u32, text(code));
         let key: String = format!("{}{change}{code}", self.scope).split_whitespace().collect();
         let occurrence = self.occurrences.entry(key.clone()).and_modify(|count| *count += 1).or_default();
-        let hash = (key.bytes().chain(occurrence.to_be_bytes()))
-            .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+        let mut hasher = fnv::FnvHasher::default();
+        hasher.write(key.as_bytes());
+        hasher.write(&occurrence.to_be_bytes());
+        let hash = hasher.finish();
         // FNV-1a leaves the high bits of similar keys similar, and a sample takes neighbouring ids.
         let id = format!("A{:08x}", (hash ^ hash >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32);
         let index = self.mutants.len();
@@ -152,18 +152,13 @@ impl VisitMut for Rewriter {
                 _ => return visit_mut::visit_expr_method_call_mut(self, call),
             },
             Expr::If(branch) => {
-                if !is_mutant_only(&branch.cond) {
-                    self.branch(branch);
-                    self.visit_block_mut(&mut branch.then_branch);
-                } else if let Some((_, otherwise)) = &mut branch.else_branch {
-                    self.visit_expr_mut(otherwise);
-                }
-                return;
+                self.branch(branch);
+                return self.visit_block_mut(&mut branch.then_branch);
             }
             Expr::Macro(call) => {
-                if let Some([id, mut correct, mutant]) = hand_written_mutant(&call.mac) {
+                if let Some([name, mut correct, mutant]) = hand_written_mutant(&call.mac) {
                     self.visit_expr_mut(&mut correct);
-                    call.mac.tokens = quote!(#id, #correct, #mutant);
+                    call.mac.tokens = quote!(#name, #correct, #mutant);
                 }
                 return;
             }
@@ -190,8 +185,6 @@ impl VisitMut for Rewriter {
     fn visit_stmt_mut(&mut self, stmt: &mut Stmt) {
         match stmt {
             Stmt::Expr(expr, Some(_)) if is_skippable(expr) => *stmt = statement(self.skip(expr)),
-            // Only a hand-written mutant uses this variable.
-            Stmt::Local(local) if self.uses.get(&local.pat.to_token_stream().to_string()) == Some(&1) => {}
             _ => visit_mut::visit_stmt_mut(self, stmt),
         }
     }
@@ -202,31 +195,12 @@ impl VisitMut for Rewriter {
     fn visit_type_mut(&mut self, _: &mut syn::Type) {}
 }
 
-/// Counts the occurrences of each identifier, except in the last argument of `mutated!`.
-fn count_uses(tokens: TokenStream, uses: &mut BTreeMap<String, u32>) {
-    let mut name = String::new();
-    for token in tokens {
-        match token {
-            TokenTree::Ident(identifier) => {
-                name = identifier.to_string();
-                *uses.entry(name.clone()).or_default() += 1;
-            }
-            TokenTree::Group(group) => {
-                let arguments = (name == "mutated").then(|| three_arguments(group.stream())).flatten();
-                count_uses(arguments.map_or(group.stream(), |[_, correct, _]| correct.into_token_stream()), uses);
-            }
-            TokenTree::Punct(_) | TokenTree::Literal(_) => {}
-        }
-    }
-}
-
-fn three_arguments(tokens: TokenStream) -> Option<[Expr; 3]> {
-    Vec::from_iter(Punctuated::<Expr, Token![,]>::parse_terminated.parse2(tokens).ok()?).try_into().ok()
-}
-
-/// Returns the id, the correct value and the mutant's value if this is a call of `mutated!`.
+/// Returns the name, the correct value and the mutant's value if this is a call of `mutated!`.
 fn hand_written_mutant(call: &syn::Macro) -> Option<[Expr; 3]> {
-    is_macro(call, "mutated").then(|| three_arguments(call.tokens.clone()))?
+    if !is_macro(call, "mutated") {
+        return None;
+    }
+    Vec::from_iter(Punctuated::<Expr, Token![,]>::parse_terminated.parse2(call.tokens.clone()).ok()?).try_into().ok()
 }
 
 /// Returns whether a function with this name only asserts. Skipping it cannot change a correct program.
@@ -276,24 +250,11 @@ fn is_macro(call: &syn::Macro, name: &str) -> bool {
     call.path.segments.last().is_some_and(|segment| segment.ident == name)
 }
 
-/// Returns whether the simulator chooses the value: `buggify!`, or `mutated!` of a literal.
+/// Returns whether the simulator chooses the value with `buggify!`.
 fn is_injected(condition: &Expr) -> bool {
     match condition {
         Expr::Unary(negation) => is_injected(&negation.expr),
-        Expr::Macro(call) => {
-            is_macro(&call.mac, "buggify") || matches!(hand_written_mutant(&call.mac), Some([_, Expr::Lit(_), _]))
-        }
-        _ => false,
-    }
-}
-
-/// Returns whether the condition is false unless a hand-written mutant is enabled.
-fn is_mutant_only(condition: &Expr) -> bool {
-    match condition {
-        Expr::Binary(binary) if conjunction(&binary.op) == Some(true) => {
-            is_mutant_only(&binary.left) || is_mutant_only(&binary.right)
-        }
-        Expr::Macro(call) => hand_written_mutant(&call.mac).is_some_and(|[_, correct, _]| text(&correct) == "false"),
+        Expr::Macro(call) => is_macro(&call.mac, "buggify"),
         _ => false,
     }
 }

@@ -6,6 +6,7 @@
 
 pub mod client_metrics;
 pub mod describe;
+pub mod duration;
 pub mod dynamic;
 pub mod effective;
 pub mod group;

@@ -20,6 +20,8 @@ use std::{fmt, io, os::fd::AsRawFd, sync::OnceLock, time::Duration};
 
 /// The reserve is an eighth of the limit, and at most this many descriptors.
 const RESERVED_MAX: u64 = 4_096;
+/// `OPEN_MAX` in the `sys/syslimits.h` of macOS.
+const MACOS_OPEN_MAX: u64 = 10_240;
 /// The backoff before retrying a system call that failed for lack of descriptors or memory.
 const SHORTAGE_PAUSE: Duration = Duration::from_millis(5);
 /// The number of backoffs between two calls of the shortage handler.
@@ -33,7 +35,9 @@ static SHORTAGE_HANDLER: OnceLock<fn(&io::Error)> = OnceLock::new();
 /// Fails if `setrlimit` fails; the limit is then unchanged.
 pub fn raise_limit() -> io::Result<()> {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    Ok(setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?)
+    // On macOS the hard limit is usually infinite, which setrlimit(2) does not accept as a soft limit.
+    let current = maximum.or(Some(limit().max(MACOS_OPEN_MAX)));
+    Ok(setrlimit(Resource::Nofile, Rlimit { current, maximum })?)
 }
 
 /// Sets the handler that is called every five seconds while a file operation waits for descriptors or memory. Only the

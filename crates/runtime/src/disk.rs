@@ -13,6 +13,7 @@
 //! blocks writes stalls the whole node.
 
 mod page_cache;
+mod private;
 mod real;
 
 pub use page_cache::{CacheMiss, cached_only, prefetch};
@@ -179,6 +180,14 @@ impl Disk {
             #[cfg(feature = "simulation")]
             Backend::Simulated(disk) => disk.root(),
         }
+    }
+
+    /// Creates the root directory, with its parents, if it is missing. A simulated disk always has one.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    pub fn create_root(&self) -> io::Result<()> {
+        either!(&self.0, Backend, real => fs::create_dir_all(&real.root), _ => Ok(()))
     }
 
     /// Opens a file for reading and writing.
@@ -570,26 +579,15 @@ mod tests {
     use super::*;
     use crate::task::block_on_real;
 
-    /// A temporary directory that is removed on drop.
-    struct TempDir(PathBuf);
-
-    impl TempDir {
-        fn new(name: &str) -> (Self, Disk) {
-            let path = std::env::temp_dir().join(format!("gregor-disk-{name}-{}", std::process::id()));
-            let disk = Disk::real(&path).expect("temporary directory is created");
-            (Self(path), disk)
-        }
-    }
-
-    impl Drop for TempDir {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
-        }
+    fn temporary_disk() -> (tempfile::TempDir, Disk) {
+        let directory = tempfile::tempdir().expect("the directory is created");
+        let disk = Disk::real(directory.path()).expect("the directory exists");
+        (directory, disk)
     }
 
     #[test]
     fn real_file_appends_reads_and_truncates() {
-        let (_temporary, disk) = TempDir::new("file");
+        let (_temporary, disk) = temporary_disk();
         assert_eq!(disk.open("f", OpenMode::Existing).expect_err("no such file").kind(), io::ErrorKind::NotFound);
         let file = disk.open("f", OpenMode::CreateNew).expect("created");
         assert_eq!(
@@ -612,7 +610,7 @@ mod tests {
 
     #[test]
     fn real_directory_lists_renames_and_removes() {
-        let (_temporary, disk) = TempDir::new("directory");
+        let (_temporary, disk) = temporary_disk();
         disk.create_directory("a/b").expect("created");
         disk.create_directory("a/b").expect("an existing directory is not an error");
         block_on_real(disk.write_atomically("a/f", b"x")).expect("written");
@@ -628,7 +626,8 @@ mod tests {
 
     #[test]
     fn disk_syncs_while_other_disk_and_own_reads_hang() {
-        let ((_one, hung), (_other, healthy)) = (TempDir::new("hung"), TempDir::new("healthy"));
+        let (_one, hung) = temporary_disk();
+        let (_other, healthy) = temporary_disk();
         let device = Arc::new(crate::sync::AsyncRwLock::new(()));
         block_on_real(async {
             let _hangs = device.write().await;
@@ -649,7 +648,7 @@ mod tests {
 
     #[test]
     fn real_lock_is_held_until_dropped() {
-        let (_temporary, disk) = TempDir::new("lock");
+        let (_temporary, disk) = temporary_disk();
         let space = disk.space().expect("disk space is reported");
         assert!(space.total_bytes > 0 && space.usable_bytes <= space.total_bytes);
         let lock = disk.lock(".lock").expect("the lock is free");

@@ -62,21 +62,10 @@ pub fn wall_now() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Formats milliseconds since the Unix epoch as `2026-11-21T11:23:05.123Z` (UTC), for logs and reports.
+/// Formats milliseconds since the Unix epoch as `2026-11-21T11:23:05.123Z` (UTC), for logs and reports. A time
+/// beyond the year 9999, which a client may put in a record, is formatted as the number.
 pub fn format_wall(millis: i64) -> String {
-    let (days, within) = (millis.div_euclid(86_400_000), millis.rem_euclid(86_400_000));
-    // Howard Hinnant's civil_from_days: eras of 400 years that begin on the first of March.
-    let shifted = days + 719_468;
-    let (era, day_of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
-    let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    let year = year_of_era + era * 400 + i64::from(month <= 2);
-    let (hour, minute) = (within / 3_600_000, within / 60_000 % 60);
-    let (second, milli) = (within / 1_000 % 60, within % 1_000);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z")
+    jiff::Timestamp::from_millisecond(millis).map_or_else(|_| millis.to_string(), |time| format!("{time:.3}"))
 }
 
 /// Waits for `duration` on the node's monotonic clock.
@@ -244,6 +233,7 @@ mod tests {
         assert_eq!(format_wall(951_827_696_789), "2000-02-29T12:34:56.789Z");
         assert_eq!(format_wall(1_795_260_185_123), "2026-11-21T11:23:05.123Z");
         assert_eq!(format_wall(-1), "1969-12-31T23:59:59.999Z");
+        assert_eq!(format_wall(i64::MAX), "9223372036854775807");
     }
 
     #[test]

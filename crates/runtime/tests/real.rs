@@ -13,28 +13,12 @@ use std::{
     any::Any,
     future::Future,
     io::{self, ErrorKind},
-    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
-
-/// A temporary directory for one test, removed on drop.
-struct Scratch(PathBuf);
-
-impl Scratch {
-    fn new() -> Self {
-        Self(std::env::temp_dir().join(format!("gregor-runtime-{}", gregor_runtime::rand::uuid())))
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
 
 /// Opens a loopback connection and returns the client and server streams.
 async fn pair() -> (Stream, Stream) {
@@ -56,16 +40,16 @@ async fn read_to_end(stream: &mut Stream) -> io::Result<BytesMut> {
 #[test]
 fn send_transfers_file_larger_than_socket_buffer_between_other_slices() {
     const SIZE: usize = 24 << 20;
-    let scratch = Scratch::new();
+    let scratch = tempfile::tempdir().unwrap();
     block_on_real(async {
-        let disk = Disk::real(&scratch.0).unwrap();
+        let disk = Disk::real(scratch.path()).unwrap();
         let file = disk.open("log", OpenMode::CreateNew).unwrap();
         let contents: Vec<u8> = (0..SIZE).map(|index| (index / 7 % 251) as u8).collect();
         file.append(&contents).unwrap();
         let (mut client, mut server) = pair().await;
         let slice = |position, length| BodySlice::File(FileSlice { file: file.clone(), position, length });
         let body = [slice(5, 0), slice(10, SIZE as u64 - 20), Bytes::from_static(b"between").into(), slice(0, 3)];
-        let sending = task::spawn(async move {
+        let sending = task::spawn("sender", async move {
             server.send(b"header", &body).await.unwrap();
             server.shutdown().await.unwrap();
             server
@@ -79,9 +63,9 @@ fn send_transfers_file_larger_than_socket_buffer_between_other_slices() {
 
 #[test]
 fn send_fails_when_file_is_shorter_than_slice() {
-    let scratch = Scratch::new();
+    let scratch = tempfile::tempdir().unwrap();
     block_on_real(async {
-        let disk = Disk::real(&scratch.0).unwrap();
+        let disk = Disk::real(scratch.path()).unwrap();
         let file = disk.open("log", OpenMode::CreateNew).unwrap();
         file.append(b"short").unwrap();
         let (_client, mut server) = pair().await;
@@ -95,7 +79,7 @@ fn send_delivers_many_slices_in_order() {
     block_on_real(async {
         let (mut client, mut server) = pair().await;
         let body: Vec<BodySlice> = (0..1_000u32).map(|number| Bytes::from(vec![number as u8; 3_000]).into()).collect();
-        let sending = task::spawn(async move { server.send(&[], &body).await });
+        let sending = task::spawn("sender", async move { server.send(&[], &body).await });
         let all = read_to_end(&mut client).await.unwrap();
         sending.await.unwrap().unwrap();
         assert_eq!(all.len(), 3_000_000);
@@ -158,7 +142,7 @@ fn timers_and_tasks_work_on_real_runtime() {
         sleep.await;
         assert!(time::wall_now() > 1_700_000_000_000);
         assert_eq!(task::blocking(|| 6 * 7).await.unwrap(), 42);
-        let endless = task::spawn(std::future::pending::<()>());
+        let endless = task::spawn("endless", std::future::pending::<()>());
         endless.abort();
         assert!(endless.await.unwrap_err().is_cancelled());
         task::yield_now().await;
@@ -170,7 +154,7 @@ fn shutdown_wakes_real_tasks() {
     block_on_real(async {
         let (trigger, shutdown) = shutdown();
         let ready = Arc::new(Notify::new());
-        let waiting = task::spawn({
+        let waiting = task::spawn("waiter", {
             let ready = ready.clone();
             async move {
                 ready.notify_one();
@@ -209,6 +193,7 @@ fn emit_builds_events_only_after_subscription() {
     assert_eq!(SUM.load(Ordering::Relaxed), 10);
 }
 
+#[cfg(feature = "raft")]
 #[test]
 fn raft_runtime_runs_blocking_work_for_openraft() {
     fn is_runtime<R: openraft_rt::AsyncRuntime>() -> impl Future<Output = io::Result<u32>> {
@@ -226,12 +211,12 @@ fn panic_is_fatal_only_under_lock_or_in_critical_task() {
         FATAL.fetch_add(1, SeqCst);
     });
     block_on_real(async {
-        assert!(spawn(async { panic!("in a task") }).await.is_err());
+        assert!(spawn("panicking", async { panic!("in a task") }).await.is_err());
         assert_eq!(FATAL.load(SeqCst), 0);
-        assert!(spawn_critical(async { panic!("in a critical task") }).await.is_err());
+        assert!(spawn_critical("panicking", async { panic!("in a critical task") }).await.is_err());
         assert_eq!(FATAL.load(SeqCst), 1);
         let lock = gregor_runtime::sync::Lock::new(1, 0);
-        assert!(spawn(async move { assert_eq!(*lock.lock(), 1, "under a lock") }).await.is_err());
+        assert!(spawn("panicking", async move { assert_eq!(*lock.lock(), 1, "under a lock") }).await.is_err());
         assert_eq!(FATAL.load(SeqCst), 2);
     });
 }
@@ -251,7 +236,7 @@ fn paced_limits_starts_and_proceeds_when_earlier_jobs_hang() {
             hanging.push(job);
         }
         assert!(started.load(Ordering::SeqCst) < count / 2);
-        hanging.into_iter().for_each(|job| drop(task::spawn(job)));
+        hanging.into_iter().for_each(|job| drop(task::spawn("hanging-job", job)));
         let last = time::timeout(Duration::from_secs(60), task::paced(std::future::ready(()))).await;
         last.expect("a hung job releases its permit");
     });

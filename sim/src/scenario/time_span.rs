@@ -23,17 +23,7 @@ impl TimeSpan {
     /// # Errors
     /// Returns a message that shows the valid forms.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let digits = text.len() - text.trim_start_matches(|symbol: char| symbol.is_ascii_digit()).len();
-        let (number, unit) = text.split_at(digits);
-        let unit_millis = match unit {
-            "ms" => 1,
-            "s" => 1000,
-            "m" => 60_000,
-            _ => return Err(format!("'{text}' is not a duration: write it as 300ms, 10s or 2m")),
-        };
-        let number: u64 =
-            number.parse().map_err(|_| format!("'{text}' is not a duration: write it as 300ms, 10s or 2m"))?;
-        Ok(Self::millis(number.saturating_mul(unit_millis)))
+        metadata::config::duration::parse(text).map(Self)
     }
 }
 

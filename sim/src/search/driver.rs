@@ -4,12 +4,11 @@
 //! directory, environment and time zone, which exposes host state that leaks into the simulation.
 
 use crate::{
-    run,
-    run::{RunOptions, RunOutcome},
+    run::{self, RunOptions, RunOutcome},
     scenario::Scenario,
     search::{
-        swarm, token,
-        token::{SWARM, SimJob},
+        swarm,
+        token::{self, SWARM, SimJob},
     },
 };
 use runtime::{disk::Disk, time};
@@ -43,16 +42,23 @@ pub fn scenario(job: &SimJob) -> Result<Scenario, String> {
 /// Same as [`scenario`].
 pub fn load_scenario(source: &str) -> Result<Scenario, String> {
     if source.ends_with(".toml") {
-        let path = PathBuf::from(source);
-        let (folder, name) = (path.parent().unwrap_or(&path), path.file_name().unwrap_or_default().to_string_lossy());
-        let folder = if folder.as_os_str().is_empty() { PathBuf::from(".") } else { folder.to_path_buf() };
-        let bytes =
-            Disk::real(folder).and_then(|disk| disk.read(&name)).map_err(|error| format!("{source}: {error}"))?;
-        let text = String::from_utf8(bytes).map_err(|_| format!("{source} is not UTF-8"))?;
+        let text = read_scenario_file(source)?;
         return Scenario::parse(&text).map_err(|error| format!("{source}: {error}"));
     }
     let (name, text) = token::builtin_scenario(source)?;
     Scenario::parse(text).map_err(|error| format!("{name}: {error}"))
+}
+
+/// Returns the text of the scenario file at `source`.
+///
+/// # Errors
+/// Returns a message if the file is unreadable or is not UTF-8.
+pub fn read_scenario_file(source: &str) -> Result<String, String> {
+    let path = Path::new(source);
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let bytes = Disk::real(folder).and_then(|disk| disk.read(&name)).map_err(|error| format!("{source}: {error}"))?;
+    String::from_utf8(bytes).map_err(|_| format!("{source} is not UTF-8"))
 }
 
 /// Runs one job in the current process.
@@ -135,14 +141,14 @@ struct RunningJob {
 
 /// The temporary directory in which child processes write their reports.
 struct ReportDir {
-    path: PathBuf,
+    directory: tempfile::TempDir,
     disk: Disk,
 }
 
 impl ReportDir {
     fn new() -> std::io::Result<Self> {
-        let path = std::env::temp_dir().join(format!("gregor-sim-{}", std::process::id()));
-        Ok(Self { disk: Disk::real(&path)?, path })
+        let directory = tempfile::TempDir::with_prefix("gregor-sim-")?;
+        Ok(Self { disk: Disk::real(directory.path())?, directory })
     }
 }
 
@@ -151,12 +157,31 @@ impl ReportDir {
 /// # Errors
 /// Fails if a process cannot be started.
 pub async fn execute(
-    mut plan: JobPlan,
+    plan: JobPlan,
     mut on_result: impl FnMut(&JobProgress, &JobResult),
 ) -> std::io::Result<Vec<JobResult>> {
+    let mut all = Vec::new();
+    for_each_result(plan, async |progress, done| {
+        on_result(&progress, &done);
+        all.push(done);
+        Ok(())
+    })
+    .await?;
+    Ok(all)
+}
+
+/// Like [`execute`], but keeps no results. A result may lead to further jobs: the plan ends only when it yields `None`
+/// while no job is running.
+///
+/// # Errors
+/// Fails if a process cannot be started, or with the first error of `on_result`.
+pub async fn for_each_result(
+    mut plan: JobPlan,
+    mut on_result: impl AsyncFnMut(JobProgress, JobResult) -> std::io::Result<()>,
+) -> std::io::Result<()> {
     let scratch = ReportDir::new()?;
     let mut progress = JobProgress { total: plan.jobs.size_hint().1, ..JobProgress::default() };
-    let (mut all, mut started) = (Vec::new(), Vec::<SimJob>::new());
+    let mut started = Vec::<SimJob>::new();
     let (mut waiting, mut running) = (VecDeque::<(usize, bool)>::new(), Vec::<RunningJob>::new());
     let mut unpaired: BTreeMap<usize, (bool, RunOutcome)> = BTreeMap::new();
     let mut stop = false;
@@ -194,12 +219,10 @@ pub async fn execute(
             let done = JobResult { job: started[ended.job].clone(), outcome, other_hash };
             progress.add(&done);
             stop |= plan.stop_at_failure && progress.failed > 0;
-            on_result(&progress, &done);
-            all.push(done);
+            on_result(progress, done).await?;
         }
     }
-    scratch.disk.remove_directory("").ok();
-    Ok(all)
+    Ok(())
 }
 
 impl JobProgress {
@@ -232,9 +255,7 @@ pub async fn rerun(job: &SimJob, options: ProcessOptions<'_>) -> std::io::Result
     while !running.has_exited() {
         time::sleep(Duration::from_millis(2)).await;
     }
-    let outcome = read_report(&scratch.disk, &running.report);
-    scratch.disk.remove_directory("").ok();
-    Ok(outcome)
+    Ok(read_report(&scratch.disk, &running.report))
 }
 
 /// The point at which the traces of two runs of one job diverge.
@@ -283,7 +304,7 @@ impl RunningJob {
 }
 
 fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &ReportDir) -> std::io::Result<RunningJob> {
-    let report = scratch.path.join(format!("{index}-{}.json", options.second));
+    let report = scratch.directory.path().join(format!("{index}-{}.json", options.second));
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["sim", "one", &job.source, "--seed", &format!("{:x}", job.seed)]);
     command.arg("--report").arg(&report);

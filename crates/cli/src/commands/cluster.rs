@@ -63,7 +63,7 @@ enum Command {
         #[arg(short, long, value_enum, default_value = "table")]
         output: OutputFormat,
         /// Print the status repeatedly at this interval, until interrupted
-        #[arg(short, long, value_parser = super::duration, value_name = "TIME", num_args = 0..=1, default_missing_value = "1s")]
+        #[arg(short, long, value_parser = metadata::config::duration::parse, value_name = "TIME", num_args = 0..=1, default_missing_value = "1s")]
         watch: Option<Duration>,
     },
     /// Kill a node's process with SIGKILL
@@ -288,7 +288,7 @@ async fn stop_concurrently(cluster: &LocalCluster, nodes: Vec<i32>) -> Result<()
         .into_iter()
         .map(|id| {
             let cluster = cluster.clone();
-            runtime::task::spawn(async move { (id, cluster.stop(id).await) })
+            runtime::task::spawn("node-stop", async move { (id, cluster.stop(id).await) })
         })
         .collect();
     for stopping in stops {

@@ -3,17 +3,18 @@
 use crate::{
     commands::{dev, server},
     local_security::{LocalSecurity, SecurityFlags},
-    node::{Node, random_cluster_id},
+    node_process,
     output::CliError,
 };
 use metadata::config::{Properties, PropertyOrigin};
+use node::random_cluster_id;
 use runtime::task::{self, block_on_real};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     io,
     net::TcpListener,
     os::unix::process::ExitStatusExt,
-    path::{Path, PathBuf},
+    path::Path,
     pin::pin,
     process::{Command, ExitCode, ExitStatus},
 };
@@ -45,34 +46,25 @@ pub struct TestArgs {
     command: Vec<String>,
 }
 
-/// The node's data directory, which is deleted on drop.
-struct TempDir(PathBuf);
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
-
 impl TestArgs {
     /// Starts the node, runs the command once the node is ready, and then stops the node.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let memory = Path::new(SHM_DIR);
         let parent = if memory.is_dir() { memory.to_path_buf() } else { std::env::temp_dir() };
-        let folder = TempDir(parent.join(format!("gregor-test-{:x}", runtime::rand::next())));
+        let folder = tempfile::TempDir::with_prefix_in("gregor-test-", parent)?;
         // Both listeners stay open until both ports are known, so that the ports differ.
         let listeners = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
         let [port, controller_port] = [listeners[0].local_addr()?.port(), listeners[1].local_addr()?.port()];
         drop(listeners);
         let mut properties = Properties::new();
         let bootstrap = format!("localhost:{port}");
-        let security = LocalSecurity::new(self.security, &std::path::absolute(&folder.0)?);
+        let security = LocalSecurity::new(self.security, folder.path());
         security.prepare(&bootstrap)?;
-        let data = folder.0.join("data");
+        let data = folder.path().join("data");
         dev::set_defaults(&mut properties, [port, controller_port], &data.to_string_lossy(), &security)?;
         properties.set("gregor.http.listener", "", PropertyOrigin::DevelopmentMode)?;
         server::apply_overrides(&mut properties, &self.overrides)?;
-        let node = Node::new(properties)?;
+        let node = node_process::configure(&properties)?;
         let (ready, serving) = runtime::sync::shutdown();
         let mut command = Command::new(&self.command[0]);
         command.args(&self.command[1..]).env("KAFKA_BOOTSTRAP_SERVERS", &bootstrap).env("GREGOR_BOOTSTRAP", &bootstrap);
@@ -89,9 +81,8 @@ impl TestArgs {
             let done = async {
                 serving.requested().await;
                 status = Some(run_command(command).await);
-                Ok(())
             };
-            node.serve_until(|_| ready.request(), done).await
+            node_process::serve_until(&node, || ready.request(), done).await
         })?;
         let status = status.ok_or_else(|| CliError::new("the node stopped before it became ready"))?;
         let status = status.map_err(|error| CliError::usage(format!("{}: {error}", self.command[0])))?;

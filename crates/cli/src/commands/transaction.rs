@@ -1,6 +1,6 @@
 //! `gregor transaction`: transaction administration, the equivalent of `kafka-transactions`.
 
-use super::{BootstrapArgs, admin_client, duration, group::report_all};
+use super::{BootstrapArgs, admin_client, group::report_all};
 use crate::{
     consumer_groups::by_topic,
     open_transactions::{self, Diagnosis},
@@ -11,6 +11,7 @@ use client::{
     ClientError, PartitionName,
     admin::{Admin, TransactionDescription, TransactionFilter},
 };
+use metadata::config::duration;
 use protocol::{
     error_code::ErrorCode,
     ids::{Offset, PartitionIndex, ProducerId},
@@ -49,7 +50,7 @@ enum Command {
         #[arg(long, value_name = "ID,..", value_delimiter = ',')]
         producer_id: Vec<i64>,
         /// List only the ids whose current or last transaction began longer ago than this
-        #[arg(long, value_name = "DURATION", value_parser = duration)]
+        #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
         running_for: Option<Duration>,
         /// List only the ids that match this regular expression in full
         #[arg(long, value_name = "REGEX")]

@@ -5,7 +5,7 @@
 mod fault_injection;
 mod transactions;
 
-use super::{BootstrapArgs, duration};
+use super::BootstrapArgs;
 use crate::{
     local_cluster::LocalCluster,
     output::{CliError, OutputFormat, print_json},
@@ -18,6 +18,7 @@ use client::{
     producer::{ProduceErrorKind, Producer, ProducerOptions, ProducerRecord},
 };
 use fault_injection::{FaultInjector, NodeFault};
+use metadata::config::duration;
 use protocol::ids::{Offset, PartitionIndex};
 use runtime::{
     sync::{Lock, Semaphore},
@@ -55,7 +56,7 @@ pub struct VerifyArgs {
     #[arg(long, short, default_value_t = -1)]
     replicas: i16,
     /// How long to produce
-    #[arg(long = "for", default_value = "30s", value_parser = duration, value_name = "TIME")]
+    #[arg(long = "for", default_value = "30s", value_parser = duration::parse, value_name = "TIME")]
     length: Duration,
     /// Records per second
     #[arg(long, default_value_t = 5_000)]
@@ -77,16 +78,16 @@ pub struct VerifyArgs {
 #[group(multiple = false)]
 struct FaultArgs {
     /// Kill a node with SIGKILL and restart it, at about this interval
-    #[arg(long, value_parser = duration, value_name = "TIME")]
+    #[arg(long, value_parser = duration::parse, value_name = "TIME")]
     kill_every: Option<Duration>,
     /// Pause a leader's process for five seconds, at about this interval
-    #[arg(long, value_parser = duration, value_name = "TIME")]
+    #[arg(long, value_parser = duration::parse, value_name = "TIME")]
     pause_every: Option<Duration>,
     /// Kill all nodes at once and restart them, at about this interval
-    #[arg(long, value_parser = duration, value_name = "TIME")]
+    #[arg(long, value_parser = duration::parse, value_name = "TIME")]
     blackout_every: Option<Duration>,
     /// Perform a graceful rolling restart, at about this interval
-    #[arg(long, value_parser = duration, value_name = "TIME")]
+    #[arg(long, value_parser = duration::parse, value_name = "TIME")]
     roll_every: Option<Duration>,
 }
 
@@ -263,7 +264,7 @@ impl VerifyArgs {
                 let record = ProducerRecord::value(number.to_be_bytes().to_vec());
                 let enqueued = producer.enqueue(topic, Some(partition), record).await;
                 let ledger = Arc::clone(ledger);
-                task::spawn(async move {
+                task::spawn("delivery", async move {
                     let result = match enqueued {
                         Ok(delivery) => delivery.await,
                         Err(error) => Err(error),

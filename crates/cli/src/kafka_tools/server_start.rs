@@ -7,6 +7,7 @@ use super::{
 use crate::{commands::server::ServerArgs, logging::LogOptions, output::CliError};
 use runtime::disk::Disk;
 use std::{
+    os::unix::process::CommandExt,
     path::PathBuf,
     process::{Command, ExitCode, Stdio},
 };
@@ -45,8 +46,10 @@ fn daemon(config: &str, overrides: &[String]) -> Result<ExitCode, CliError> {
     }
     let folder = std::env::var_os("LOG_DIR").map_or_else(|| PathBuf::from("logs"), PathBuf::from);
     Disk::real(&folder)?;
-    let script = "out=$1; config=$2; shift 2; exec nohup setsid \"$0\" server --config \"$config\" \"$@\" >\"$out\" 2>&1 </dev/null &";
+    let script =
+        "out=$1; config=$2; shift 2; exec nohup \"$0\" server --config \"$config\" \"$@\" >\"$out\" 2>&1 </dev/null &";
     let started = Command::new("sh")
+        .process_group(0)
         .args(["-c", script])
         .arg(std::env::current_exe()?)
         .arg(folder.join(OUTPUT_FILE))

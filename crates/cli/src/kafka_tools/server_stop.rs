@@ -5,13 +5,13 @@ use super::{
     options::{OptionSpec, ToolOptions},
 };
 use crate::{output::CliError, properties};
-use rustix::process::{Pid, Signal, getuid, kill_process};
+use rustix::process::getuid;
 use std::{
     collections::BTreeMap,
-    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     process::ExitCode,
 };
+use sysinfo::{Process, ProcessRefreshKind, RefreshKind, Signal, System, UpdateKind::Always};
 
 pub const TOOL: Tool = Tool {
     name: "kafka-server-stop",
@@ -33,16 +33,12 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
         .filter_map(|(option, key)| Some((key, options.get(option)?)))
         .collect();
     let current_exe = std::env::current_exe()?;
+    let details = ProcessRefreshKind::nothing().with_user(Always).with_exe(Always).with_cmd(Always).with_cwd(Always);
+    let system = System::new_with_specifics(RefreshKind::nothing().with_processes(details.without_tasks()));
     let mut stopped = 0;
-    for entry in std::fs::read_dir("/proc")
-        .map_err(|_| CliError::new("this tool requires /proc: send SIGTERM to the node instead"))?
-    {
-        let proc_dir = entry?.path();
-        let Some(pid) = proc_dir.file_name().and_then(|name| Pid::from_raw(name.to_str()?.parse().ok()?)) else {
-            continue;
-        };
-        let Some(config) = server_config(&proc_dir, &current_exe) else { continue };
-        if matches_filters(&config, &filters) && kill_process(pid, Signal::TERM).is_ok() {
+    for process in system.processes().values() {
+        let Some(config) = server_config(process, &current_exe) else { continue };
+        if matches_filters(&config, &filters) && process.kill_with(Signal::Term) == Some(true) {
             stopped += 1;
         }
     }
@@ -53,24 +49,13 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
     }
 }
 
-/// Returns the properties file of the process at `proc_dir` in procfs, if it is a gregor node of the current user.
-fn server_config(proc_dir: &Path, current_exe: &Path) -> Option<PathBuf> {
-    if std::fs::metadata(proc_dir).ok()?.uid() != getuid().as_raw() {
+/// Returns the properties file of a process, if it is a gregor node of the current user.
+fn server_config(process: &Process, current_exe: &Path) -> Option<PathBuf> {
+    if **process.effective_user_id()? != getuid().as_raw() || process.exe()?.file_name() != current_exe.file_name() {
         return None;
     }
-    let program = std::fs::read_link(proc_dir.join("exe")).ok()?;
-    // The kernel appends " (deleted)" if the binary was replaced after the process started.
-    let program = program.to_string_lossy().trim_end_matches(" (deleted)").to_owned();
-    if Path::new(&program).file_name() != current_exe.file_name() {
-        return None;
-    }
-    #[allow(clippy::disallowed_methods, reason = "procfs is not a disk")]
-    let line = std::fs::read(proc_dir.join("cmdline")).ok()?;
-    let arguments: Vec<String> =
-        line.split(|byte| *byte == 0).map(|argument| String::from_utf8_lossy(argument).into_owned()).collect();
-    let config = config_of(&arguments)?;
-    let cwd = std::fs::read_link(proc_dir.join("cwd")).ok()?;
-    Some(cwd.join(config))
+    let arguments: Vec<String> = process.cmd().iter().map(|argument| argument.to_string_lossy().into_owned()).collect();
+    Some(process.cwd()?.join(config_of(&arguments)?))
 }
 
 /// Returns the properties file of a command line that runs a node, or `None` for any other command.
@@ -78,8 +63,7 @@ fn config_of(arguments: &[String]) -> Option<PathBuf> {
     let (program, rest) = arguments.split_first()?;
     let program = Path::new(program).file_name()?.to_str()?;
     if program.strip_suffix(".sh").unwrap_or(program) == super::server_start::TOOL.name {
-        let options =
-            ToolOptions::parse(super::server_start::TOOL.options, rest.iter().filter(|text| !text.is_empty()).cloned());
+        let options = ToolOptions::parse(super::server_start::TOOL.options, rest.iter().cloned());
         return options.ok().filter(|options| !options.has("-daemon"))?.positional.first().map(PathBuf::from);
     }
     let server = rest.iter().position(|argument| argument == "server")?;

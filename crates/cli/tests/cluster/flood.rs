@@ -56,6 +56,7 @@ fn join(member_id: &str) -> JoinGroupRequest {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs procfs")]
 fn node_memory_stays_bounded_when_ten_thousand_members_join() {
     let nodes = TestCluster::start("flood", 1);
     let properties = nodes.folder.join("node-1/server.properties");

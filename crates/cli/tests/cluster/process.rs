@@ -299,6 +299,7 @@ fn produce_bytes(stream: &mut TcpStream, topic: &str, bytes: usize) -> i16 {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs procfs")]
 fn delayed_fetch_does_not_reread_backlog_on_each_append() {
     const BACKLOG_BYTES: usize = 500_000;
     let nodes = TestCluster::start("min-bytes", 1);
@@ -332,6 +333,7 @@ fn delayed_fetch_does_not_reread_backlog_on_each_append() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs procfs")]
 fn idle_node_uses_less_than_16_mib_of_anonymous_memory() {
     let nodes = TestCluster::start("idle-memory", 1);
     let resident_kib = restart_after(&nodes, "true").statistic("status", "RssAnon:");
@@ -339,6 +341,7 @@ fn idle_node_uses_less_than_16_mib_of_anonymous_memory() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs procfs")]
 fn connection_releases_read_buffer_when_idle() {
     const CONNECTIONS: u64 = 300;
     let nodes = TestCluster::start("idle-buffers", 1);
@@ -361,6 +364,7 @@ fn connection_releases_read_buffer_when_idle() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs procfs")]
 fn kafka_server_start_restarts_after_full_disk_when_binary_is_deleted() {
     let nodes = TestCluster::start("full-disk", 1);
     assert!(nodes.cluster(&["stop"]).status.success());
@@ -369,7 +373,9 @@ fn kafka_server_start_restarts_after_full_disk_when_binary_is_deleted() {
     std::fs::rename(&data, &saved).expect("the directory is renamed");
     // procfs has no free space.
     std::os::unix::fs::symlink("/proc", &data).expect("the link is created");
-    let program = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("gregor-{}", std::process::id()));
+    // A hard link must be on the file system of its target.
+    let links = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("the directory is created");
+    let program = links.path().join("gregor-deleted");
     std::fs::hard_link(env!("CARGO_BIN_EXE_gregor"), &program).expect("the link is created");
     // The node must not wait for space in a second directory that has failed.
     std::os::unix::fs::symlink("dead", folder.join("dead")).expect("the link is created");

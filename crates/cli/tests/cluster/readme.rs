@@ -22,11 +22,10 @@ fn readme_quickstart_commands_succeed() {
         commands.filter(|line| !line.starts_with("make ") && !line.starts_with("curl ")).collect();
     assert!(commands.len() > 12, "{commands:?}");
 
-    let base = std::env::temp_dir().join(format!("gregor-readme-{}", std::process::id()));
-    std::fs::create_dir_all(&base).expect("the directory is created");
+    let base = tempfile::tempdir().expect("the directory is created");
     let port = free_ports(3);
     // These are the README's cluster directories. The guards stop the nodes even if the test fails.
-    let nodes = ["gregor-data", "dedicated"].map(|name| TestCluster { folder: base.join(name), base_port: port });
+    let nodes = ["gregor-data", "dedicated"].map(|name| TestCluster::at(base.path().join(name), port));
     let program =
         std::path::Path::new(env!("CARGO_BIN_EXE_gregor")).parent().expect("the binary has a parent directory");
     let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap_or_default());
@@ -45,5 +44,5 @@ fn readme_quickstart_commands_succeed() {
         assert!(transcript.contains(output), "{output} is not in:\n{transcript}");
     }
     drop(nodes);
-    std::fs::remove_dir_all(&base).expect("the directory is no longer in use");
+    base.close().expect("the directory is no longer in use");
 }

@@ -64,12 +64,11 @@ fn consumer(nodes: &TestCluster, file: &str) -> (Process, impl Iterator<Item = S
 #[test]
 fn security_guide_commands_print_what_it_shows() {
     let guide = include_str!("../../../../docs/security.md");
-    let base = std::env::temp_dir().join(format!("gregor-guide-{}", std::process::id()));
-    fs::create_dir_all(&base).expect("the directory is created");
+    let base = tempfile::tempdir().expect("the directory is created");
     let port = free_ports(1);
     // The guards drop in reverse order: the node stops before its parent directory is removed.
-    let here = TestCluster { folder: base.clone(), base_port: port };
-    let _nodes = TestCluster { folder: base.join("gregor-data/cluster"), base_port: port };
+    let here = TestCluster::at(base.path().to_owned(), port);
+    let _nodes = TestCluster::at(base.path().join("gregor-data/cluster"), port);
     let blocks = guide.split("```console").skip(1).filter_map(|rest| Some(rest.split_once("\n```")?.0));
     let text = blocks.collect::<String>().replace("9092", &port.to_string());
     let text = text.replace("cluster start", &format!("cluster start --base-port {port}"));

@@ -2,7 +2,10 @@
 
 use crate::ids::TopicName;
 use protocol::ids::{MetadataOffset, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    hash::Hasher,
+};
 
 /// The metadata of a topic that an assignment depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,18 +61,14 @@ pub(super) fn metadata_hash(topics: &BTreeMap<TopicName, TopicSpec>) -> i64 {
     if topics.is_empty() {
         return 0;
     }
-    let mut hash = 0xcbf2_9ce4_8422_2325_u64;
-    let mut feed = |bytes: &[u8]| {
-        for byte in bytes {
-            hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
-        }
-    };
+    let mut hasher = fnv::FnvHasher::default();
     for (name, topic) in topics {
-        feed(&(name.len() as u64).to_be_bytes());
-        feed(name.as_bytes());
-        feed(topic.id.0.as_bytes());
-        feed(&(topic.partitions as u64).to_be_bytes());
+        hasher.write(&(name.len() as u64).to_be_bytes());
+        hasher.write(name.as_bytes());
+        hasher.write(topic.id.0.as_bytes());
+        hasher.write(&(topic.partitions as u64).to_be_bytes());
     }
+    let hash = hasher.finish();
     // Zero is reserved for the empty set of topics.
     if hash == 0 { 1 } else { i64::from_be_bytes(hash.to_be_bytes()) }
 }

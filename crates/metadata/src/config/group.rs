@@ -55,28 +55,9 @@ fn check_auto_offset_reset(value: &str) -> Result<(), ConfigError> {
     Err(ConfigError::Invalid { key: AUTO_OFFSET_RESET.to_owned(), value: value.to_owned(), reason })
 }
 
-/// Returns whether the text is an unsigned ISO 8601 duration of the form `PnDTnHnMn.nS` (`java.time.Duration.parse`).
+/// Returns whether the text is an ISO 8601 duration that is not negative.
 fn is_duration(text: &str) -> bool {
-    let text = text.to_ascii_uppercase();
-    let Some(rest) = text.strip_prefix('P').filter(|rest| !rest.is_empty() && !rest.ends_with('T')) else {
-        return false;
-    };
-    let (days, time) = rest.split_once('T').unwrap_or((rest, ""));
-    has_only_units(days, &['D']) && has_only_units(time, &['H', 'M', 'S'])
-}
-
-/// Returns whether the text consists of numbers with these units, in this order. Only seconds may have a fraction.
-fn has_only_units(mut text: &str, units: &[char]) -> bool {
-    let is_digits = |digits: &str| digits.bytes().all(|byte| byte.is_ascii_digit());
-    for &unit in units {
-        let Some((number, rest)) = text.split_once(unit) else { continue };
-        let (whole, fraction) = number.split_once('.').filter(|_| unit == 'S').unwrap_or((number, ""));
-        if whole.is_empty() || !is_digits(whole) || !is_digits(fraction) {
-            return false;
-        }
-        text = rest;
-    }
-    text.is_empty()
+    super::duration::parse_iso8601(text).is_some_and(|duration| !duration.is_negative())
 }
 
 #[cfg(test)]

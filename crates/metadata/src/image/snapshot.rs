@@ -6,10 +6,9 @@
 //!
 //! - Version 1: ongoing reassignments.
 //! - Version 2: the last unclean election of each partition.
-//! - Version 3: the controller terms (from `metadata.version` 28).
-//! - Version 4: whether an upgraded cluster keeps the legacy group hash.
-//! - Version 5: the same layout, but it may contain configs of groups and client metrics subscriptions (from
-//!   `metadata.version` 30).
+//! - Version 3: the controller terms.
+//! - Version 4: a flag that must be false; see [`SnapshotError::UnsupportedOrigin`].
+//! - Version 5: the same layout, but it may contain configs of groups and client metrics subscriptions.
 //! - Version 6: ACLs, SCRAM users, client quotas and the cluster secret (from `metadata.version` 31).
 //!
 //! The lowest sufficient version is written, so that older nodes can read the snapshot.
@@ -21,7 +20,7 @@ use crate::record::ConfigResource;
 use bytes::Bytes;
 use protocol::ids::{BrokerId, LeaderEpoch, MetadataOffset, PartitionIndex, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, hash::Hasher, sync::Arc};
 
 /// The latest snapshot version.
 const VERSION: u16 = 6;
@@ -41,6 +40,12 @@ pub enum SnapshotError {
         /// The version in the header.
         version: u16,
     },
+    /// The cluster's committed offsets are not in the partitions where this build would look for them.
+    #[error(
+        "the cluster was created at a metadata.version that this node does not support: run the build that wrote it, \
+         or create a new cluster"
+    )]
+    UnsupportedOrigin,
     /// The body cannot be deserialized.
     #[error("metadata snapshot version {version} cannot be read: {cause}")]
     Malformed {
@@ -111,7 +116,6 @@ impl Image {
         let version: u16 = match (reassignments.is_empty(), unclean.is_empty()) {
             _ if *self.security != SecurityImage::default() => 6,
             _ if needs_version_5 => 5,
-            _ if self.features.keeps_legacy_group_hash => 4,
             _ if !self.terms.is_empty() => 3,
             (true, true) => 0,
             (false, true) => 1,
@@ -128,7 +132,7 @@ impl Image {
             bytes = bytes.and_then(|bytes| postcard::to_extend(&*self.terms, bytes));
         }
         if version > 3 {
-            bytes = bytes.and_then(|bytes| postcard::to_extend(&self.features.keeps_legacy_group_hash, bytes));
+            bytes = bytes.and_then(|bytes| postcard::to_extend(&false, bytes));
         }
         if version > 5 {
             bytes = bytes.and_then(|bytes| postcard::to_extend(&self.security.to_section(), bytes));
@@ -139,7 +143,7 @@ impl Image {
     /// Decodes a snapshot that [`Image::encode`] wrote.
     ///
     /// # Errors
-    /// If the input is too short, has an unknown version, is malformed, or has trailing bytes.
+    /// If the input is too short, has an unsupported version or origin, is malformed, or has trailing bytes.
     pub fn decode(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let Some((version, body)) = bytes.split_first_chunk::<2>() else {
             return Err(SnapshotError::TooShort { length: bytes.len() });
@@ -153,13 +157,14 @@ impl Image {
         let reassignments: Vec<Reassignment<Vec<BrokerId>>> = take_section(&mut rest, version, 1)?;
         let unclean: Vec<(TopicPartition, LeaderEpoch)> = take_section(&mut rest, version, 2)?;
         let terms: ControllerTerms = take_section(&mut rest, version, 3)?;
-        let keeps_legacy_group_hash = take_section(&mut rest, version, 4)?;
+        if take_section::<bool>(&mut rest, version, 4)? {
+            return Err(SnapshotError::UnsupportedOrigin);
+        }
         let security = Arc::new(SecurityImage::from_section(take_section(&mut rest, version, 6)?));
         if !rest.is_empty() {
             return Err(SnapshotError::TrailingBytes { version, extra: rest.len() });
         }
         let mut image = Image { terms: Arc::new(terms), security, ..body.into_image() };
-        image.features.keeps_legacy_group_hash = keeps_legacy_group_hash;
         for (topic_id, partition, adding_replicas, removing_replicas) in reassignments {
             let state = image.partition_mut(TopicPartition { topic_id, partition }).map_err(malformed)?;
             state.adding_replicas = adding_replicas;
@@ -181,7 +186,10 @@ impl Image {
     /// Returns a digest of the whole image. Equal images have equal digests, and different images almost certainly do
     /// not.
     pub fn digest(&self) -> u64 {
-        fnv1a(&self.encode())
+        // FNV-1a is unseeded, and therefore the same on every host.
+        let mut hasher = fnv::FnvHasher::default();
+        hasher.write(&self.encode());
+        hasher.finish()
     }
 }
 
@@ -215,9 +223,4 @@ fn take_section<T: DeserializeOwned + Default>(rest: &mut &[u8], version: u16, s
         postcard::take_from_bytes(rest).map_err(|cause| SnapshotError::Malformed { version, cause })?;
     *rest = after;
     Ok(section)
-}
-
-/// Computes the 64-bit FNV-1a hash, which is unseeded and therefore the same on every host.
-fn fnv1a(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3))
 }

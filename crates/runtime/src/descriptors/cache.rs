@@ -89,6 +89,7 @@ impl CachedDescriptor {
     }
 
     /// Returns the [`tick`] at which the file was last closed with unsynced writes, or zero if it never was.
+    #[cfg(target_os = "linux")]
     pub fn closed_dirty_at(&self) -> u64 {
         self.closed_dirty_at.load(SeqCst)
     }
@@ -237,7 +238,8 @@ mod tests {
 
     #[test]
     fn closed_file_stays_readable_after_rename_and_removal() {
-        let root = std::env::temp_dir().join(format!("gregor-descriptors-{}", std::process::id()));
+        let temporary = tempfile::tempdir().unwrap();
+        let root = temporary.path().join("data");
         let files = ["t-1/a", "t-1/b", "t-10/c", "t-10/d"].map(|name| {
             let path = root.join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();

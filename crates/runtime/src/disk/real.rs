@@ -278,9 +278,8 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[test]
     fn file_sync_reports_file_system_error_only_after_dirty_close() {
-        let root = std::env::temp_dir().join(format!("gregor-dirty-close-{}", std::process::id()));
-        fs::create_dir_all(&root).unwrap();
-        let disk = Arc::new(RealDisk::new(root.clone()));
+        let root = tempfile::tempdir().unwrap();
+        let disk = Arc::new(RealDisk::new(root.path().to_owned()));
         let file = disk.open("f", OpenMode::Create, true).unwrap();
         // Simulates a `syncfs` that reported a writeback error.
         let fails = || Err(io::ErrorKind::StorageFull.into());
@@ -292,6 +291,5 @@ mod tests {
         file.write(b"unsynced", None).unwrap();
         assert!(file.descriptor.evict());
         assert_eq!(file.sync().unwrap_err().kind(), io::ErrorKind::StorageFull);
-        fs::remove_dir_all(&root).unwrap();
     }
 }

@@ -1,7 +1,7 @@
 //! Real TCP sockets, based on tokio.
 
 use super::BodySlice;
-use crate::disk::{DiskWork, FileSlice};
+use crate::disk::FileSlice;
 use bytes::{Buf, BufMut, BytesMut};
 use rustix::net::{SendAncillaryBuffer, SendFlags, Shutdown};
 use std::{
@@ -19,6 +19,7 @@ use tokio::{
 /// The maximum number of buffers in one vectored write.
 const IO_SLICES_MAX: usize = 64;
 /// The maximum size of one `sendfile` call, so that one connection does not occupy a worker thread for long.
+#[cfg(any(target_os = "linux", target_os = "android"))]
 const SENDFILE_BYTES: u64 = 1 << 20;
 /// The buffer space reserved for one read of a readable connection.
 pub(super) const READ_BYTES: usize = 64 << 10;
@@ -69,6 +70,7 @@ impl RealListener {
 
     pub(super) async fn accept(&self) -> io::Result<(RealReadHalf, RealWriteHalf, SocketAddr)> {
         loop {
+            crate::task::yield_if_time_slice_expired().await;
             let (stream, from) = match self.socket.accept().await {
                 Ok(accepted) => accepted,
                 // The peer aborted the connection while it was in the backlog, which is not a listener error.
@@ -94,12 +96,8 @@ impl RealReadHalf {
         is_low_priority: impl Fn() -> bool,
     ) -> io::Result<usize> {
         let bytes_max = wanted.map_or(READ_BYTES_MAX, |wanted| wanted.get().min(READ_BYTES_MAX));
-        // Without a yield, a socket that is always readable would occupy its worker thread until the whole request has
-        // arrived.
-        if buffer.len() >= READ_BYTES_MAX {
-            tokio::task::yield_now().await;
-        }
         loop {
+            crate::task::yield_if_time_slice_expired().await;
             // Allocates only once the socket is readable, so that an idle connection holds no buffer.
             self.0.readable().await?;
             if is_low_priority() {
@@ -157,7 +155,7 @@ impl RealWriteHalf {
     /// Sends all queued buffers. `more` sets `MSG_MORE`, which holds back a final short packet until the following file
     /// data fills it.
     async fn send_memory(&self, pieces: &mut VecDeque<&[u8]>, more: bool) -> io::Result<()> {
-        let flags = if more { SendFlags::NOSIGNAL | more_flag() } else { SendFlags::NOSIGNAL };
+        let flags = send_flags(more);
         loop {
             while pieces.front().is_some_and(|piece| piece.is_empty()) {
                 pieces.pop_front();
@@ -195,7 +193,7 @@ impl RealWriteHalf {
             let piece = FileSlice { file: slice.file.clone(), position, length: count as u64 };
             // On a page cache miss, `sendfile` would block the async thread.
             if !piece.seems_cached() {
-                piece.load(DiskWork::Read).await?;
+                piece.load(crate::disk::DiskWork::Read).await?;
             }
             let sent = self
                 .when_writable(|socket| {
@@ -235,6 +233,7 @@ impl RealWriteHalf {
     async fn when_writable(&self, mut attempt: impl FnMut(&TcpStream) -> io::Result<usize>) -> io::Result<usize> {
         let socket: &TcpStream = &self.0;
         loop {
+            crate::task::yield_if_time_slice_expired().await;
             socket.writable().await?;
             match socket.try_io(Interest::WRITABLE, || attempt(socket)) {
                 Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
@@ -263,11 +262,12 @@ impl Drop for RealWriteHalf {
 }
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
-fn more_flag() -> SendFlags {
-    SendFlags::MORE
+fn send_flags(more: bool) -> SendFlags {
+    if more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL }
 }
 
+/// macOS has neither flag. A Rust program ignores `SIGPIPE` unless it asks for the signal.
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
-fn more_flag() -> SendFlags {
+fn send_flags(_more: bool) -> SendFlags {
     SendFlags::empty()
 }

@@ -11,8 +11,10 @@ use crate::{
 };
 use std::{
     collections::hash_map::RandomState,
+    fs::File,
     future::{Future, ready},
     hash::BuildHasher,
+    io::Read,
     pin::Pin,
     sync::{
         Arc, Mutex,
@@ -42,17 +44,19 @@ pub const ALL: &[Canary] = &[
     Canary {
         name: "raw-clock",
         about: "the host clock, read by a raw system call",
-        contained: false,
+        // rustix bypasses the C library only on Linux.
+        contained: !cfg!(target_os = "linux"),
         leak: || value(|| rustix::time::clock_gettime(rustix::time::ClockId::Monotonic).tv_nsec as u64),
     },
     Canary {
         name: "raw-entropy",
-        about: "host entropy, read by a raw system call",
+        about: "host entropy, read from /dev/urandom",
         contained: false,
         leak: || {
             value(|| {
                 let mut bytes = [0u8; 8];
-                let _ = rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty());
+                let read = File::open("/dev/urandom").and_then(|mut device| device.read_exact(&mut bytes));
+                read.expect("every Unix host has /dev/urandom");
                 u64::from_le_bytes(bytes)
             })
         },
@@ -152,7 +156,7 @@ async fn watch_wake_order() -> u64 {
     let waiting: Vec<_> = (0..16u64)
         .map(|number| {
             let (mut receiver, order) = (sender.subscribe(), order.clone());
-            task::spawn(async move {
+            task::spawn("watcher", async move {
                 if receiver.changed().await.is_ok()
                     && let Ok(mut order) = order.lock()
                 {
@@ -194,7 +198,7 @@ pub fn find(name: &str) -> Option<&'static Canary> {
 
 /// Spawns a task that periodically samples the canary and adds the value to the trace.
 pub fn inject(canary: &'static Canary) {
-    drop(task::spawn(async move {
+    drop(task::spawn("canary", async move {
         for _ in 0..SAMPLES {
             sleep_until_ns(now_ns() + INTERVAL_NS).await;
             let value = (canary.leak)().await;

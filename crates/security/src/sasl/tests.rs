@@ -123,7 +123,7 @@ fn oauth_accepts_only_current_signed_token_of_expected_issuer_and_audience() {
     let [key, next] = [(); 2].map(|()| {
         EncodingKey::from_ec_der(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_der())
     });
-    let path = std::env::temp_dir().join(format!("gregor-jwks-{}", runtime::rand::next()));
+    let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     let publish = |key| {
         let usable = Jwk::from_encoding_key(key, Algorithm::ES256).unwrap();
         let keys = json!({"keys": [{"kty": "new"}, {"kty": "oct", "k": "c2VjcmV0"}, usable]});

@@ -1,5 +1,7 @@
 //! Pure. The swarm's source of random numbers.
 
+use std::hash::Hasher;
+
 /// A stateless random number generator. Each value is a function of the seed, a key and an ordinal, so adding a draw
 /// does not change any other.
 pub struct KeyedRng {
@@ -10,11 +12,10 @@ pub struct KeyedRng {
 impl KeyedRng {
     /// Returns a uniformly distributed `u64`.
     pub fn draw(&self, key: &str, ordinal: u64) -> u64 {
-        let name = crate::stable_keys::key(key)
-            .bytes()
-            .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
+        let mut name = fnv::FnvHasher::default();
+        name.write(key.as_bytes());
         mix(mix(self.seed ^ 0x9e37_79b9_7f4a_7c15)
-            ^ mix(name)
+            ^ mix(name.finish())
             ^ mix(ordinal.wrapping_add(0x5851_f42d_4c95_7f2d)).rotate_left(17))
     }
 

@@ -1,16 +1,17 @@
 //! A TCP proxy that injects network faults between real nodes. All connections to a node pass through a port of this
 //! process, which forwards, blocks or delays the bytes depending on the sender and the receiver.
 //!
-//! The sender is identified by the process that owns the other end of the connection, so the proxy requires procfs.
+//! The sender is identified by the process that owns the other end of the connection.
 
-use crate::{local_cluster::LocalCluster, procfs};
+use crate::local_cluster::LocalCluster;
 use bytes::BytesMut;
 use runtime::{
     net::{Listener, ReadHalf, Stream, WriteHalf},
     sync::Lock,
     task, time,
 };
-use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+use rustix::process::Pid;
+use std::{collections::BTreeMap, fs, io, process::Command, sync::Arc, time::Duration};
 
 /// The sender ID of connections that no node owns, which are those of the clients in this process.
 pub const CLIENTS: i32 = 0;
@@ -46,7 +47,7 @@ impl FaultProxy {
             for port in ports.into_iter().filter(|port| *port != 0) {
                 let listener = Listener::bind(&format!("127.0.0.1:{port}")).await?;
                 let target = format!("127.0.0.1:{}", port + node.behind);
-                task::spawn(proxy.clone().serve(listener, target, node.id));
+                task::spawn("proxy-acceptor", proxy.clone().serve(listener, target, node.id));
             }
         }
         Ok(proxy)
@@ -86,7 +87,9 @@ impl FaultProxy {
     async fn serve(self, listener: Listener, target: String, to: i32) {
         loop {
             match listener.accept().await {
-                Ok((stream, peer)) => drop(task::spawn(self.clone().connect(stream, peer.port(), target.clone(), to))),
+                Ok((stream, peer)) => {
+                    drop(task::spawn("proxy-connection", self.clone().connect(stream, peer.port(), target.clone(), to)))
+                }
                 Err(_) => time::sleep(TICK).await,
             }
         }
@@ -102,7 +105,7 @@ impl FaultProxy {
         let Ok(outbound) = Stream::connect(&target).await else { return };
         let ((inbound_read, inbound_write), (outbound_read, outbound_write)) =
             (inbound.into_split(), outbound.into_split());
-        let requests = task::spawn(self.clone().forward(inbound_read, outbound_write, (from, to)));
+        let requests = task::spawn("proxy-requests", self.clone().forward(inbound_read, outbound_write, (from, to)));
         self.forward(outbound_read, inbound_write, (to, from)).await;
         // The node's side has ended, so no further request would get a response.
         requests.abort();
@@ -129,11 +132,46 @@ impl FaultProxy {
 
     /// Returns the node whose process owns the socket with this local port, or [`CLIENTS`] if no node does.
     fn port_owner(&self, port: u16) -> i32 {
-        let Some(socket) = procfs::socket_with_port(port) else { return CLIENTS };
-        let owns_socket =
-            |id: &i32| self.cluster.pid(*id).is_some_and(|pid| procfs::has_open(pid.as_raw_nonzero().get(), &socket));
-        self.cluster.nodes.iter().map(|node| node.id).find(owns_socket).unwrap_or(CLIENTS)
+        let running = self.cluster.nodes.iter().filter_map(|node| Some((node.id, self.cluster.pid(node.id)?)));
+        socket_owner(port, running).unwrap_or(CLIENTS)
     }
+}
+
+/// Returns the first of these nodes whose process has a TCP connection from this loopback port. `sysinfo` does not list
+/// sockets, so this reads procfs on Linux, and runs the slower `lsof` elsewhere.
+fn socket_owner(port: u16, mut nodes: impl Iterator<Item = (i32, Pid)>) -> Option<i32> {
+    let owner = if cfg!(target_os = "linux") {
+        let socket = procfs_socket_name(port)?;
+        nodes.find(|(_, pid)| procfs_has_open(*pid, &socket))
+    } else {
+        nodes.find(|(_, pid)| lsof_has_connection(*pid, port))
+    };
+    owner.map(|(id, _)| id)
+}
+
+/// Returns the name (`socket:[inode]`) of the TCP socket whose local address is this loopback port.
+fn procfs_socket_name(port: u16) -> Option<String> {
+    let local_address = format!("0100007F:{port:04X}");
+    // In tcp6, an IPv4-mapped address ends with the IPv4 address.
+    ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().find_map(|table| {
+        let text = fs::read_to_string(table).ok()?;
+        text.lines().find_map(|line| {
+            let fields: Vec<&str> = line.split_whitespace().collect();
+            let inode = fields.get(1)?.ends_with(&local_address).then(|| fields.get(9)).flatten()?;
+            (*inode != "0").then(|| format!("socket:[{inode}]"))
+        })
+    })
+}
+
+fn procfs_has_open(pid: Pid, name: &str) -> bool {
+    let Ok(files) = fs::read_dir(format!("/proc/{}/fd", pid.as_raw_nonzero())) else { return false };
+    files.flatten().any(|file| fs::read_link(file.path()).is_ok_and(|link| link.to_string_lossy() == name))
+}
+
+fn lsof_has_connection(pid: Pid, port: u16) -> bool {
+    let listed =
+        Command::new("lsof").args(["-nP", "-Fn", "-a", "-iTCP", "-p", &pid.as_raw_nonzero().to_string()]).output();
+    listed.is_ok_and(|listed| String::from_utf8_lossy(&listed.stdout).contains(&format!("127.0.0.1:{port}->")))
 }
 
 #[cfg(test)]
@@ -146,16 +184,14 @@ mod tests {
 
     /// Starts a proxy in front of an echo server and connects through it. No node process runs, so every connection
     /// counts as a client's.
-    async fn connect_through_proxy(test: &str) -> (FaultProxy, Stream) {
-        let folder = std::env::temp_dir().join(format!("gregor-proxy-{test}-{}", std::process::id()));
+    async fn connect_through_proxy() -> (FaultProxy, Stream) {
+        let folder = tempfile::tempdir().expect("the directory is created");
         let size = ClusterSize { brokers: 1, controllers: None };
-        let created = LocalCluster::create_behind_proxy(&folder, size, 29_092, &BTreeMap::new()).await;
+        let created = LocalCluster::create_behind_proxy(folder.path(), size, 29_092, &BTreeMap::new()).await;
         let cluster = created.map_err(|failure| failure.to_string()).expect("the temporary directory is writable");
-        // No node is started, so the directory is not needed.
-        let _ = std::fs::remove_dir_all(&folder);
         let echo = Listener::bind("127.0.0.1:0").await.expect("a port is free");
         let target = echo.local_address().to_string();
-        task::spawn(async move {
+        task::spawn("echo", async move {
             while let Ok((mut stream, _)) = echo.accept().await {
                 let mut received = BytesMut::new();
                 while let Ok(1..) = stream.read(&mut received).await {
@@ -166,7 +202,7 @@ mod tests {
         let proxy = FaultProxy { cluster: Arc::new(cluster), links: Arc::new(Lock::new(RANK, LinkFaults::default())) };
         let listener = Listener::bind("127.0.0.1:0").await.expect("a port is free");
         let address = listener.local_address().to_string();
-        task::spawn(proxy.clone().serve(listener, target, NODE));
+        task::spawn("proxy-acceptor", proxy.clone().serve(listener, target, NODE));
         (proxy, Stream::connect(&address).await.expect("the proxy is listening"))
     }
 
@@ -179,7 +215,7 @@ mod tests {
     #[test]
     fn proxy_delivers_held_bytes_only_after_every_block_is_removed() {
         block_on_real(async {
-            let (proxy, mut stream) = connect_through_proxy("cuts").await;
+            let (proxy, mut stream) = connect_through_proxy().await;
             for link in [(CLIENTS, NODE), (NODE, CLIENTS)] {
                 stream.send(b"before", &[]).await.expect("the connection is open");
                 assert_eq!(receive(&mut stream, Duration::from_secs(10)).await.as_deref(), Some(&b"before"[..]));
@@ -201,10 +237,9 @@ mod tests {
     #[test]
     fn proxy_attributes_connection_to_clients_when_no_node_owns_socket() {
         block_on_real(async {
-            let (proxy, stream) = connect_through_proxy("holder").await;
+            let (proxy, stream) = connect_through_proxy().await;
             let port = stream.local_address().expect("the connection is open").port();
-            let socket = procfs::socket_with_port(port).expect("the connection is open");
-            assert!(procfs::has_open(std::process::id() as i32, &socket));
+            assert_eq!(socket_owner(port, [(NODE, rustix::process::getpid())].into_iter()), Some(NODE));
             assert_eq!(proxy.port_owner(port), CLIENTS);
         });
     }

@@ -19,6 +19,7 @@ use client::{
     cluster::{Cluster, ClusterOptions},
     consumer::{Consumer, ConsumerOptions},
 };
+use history::stats::HistoryStats;
 use protocol::ids::{BrokerId, PartitionIndex};
 use runtime::{observe, sync::Lock, task, time};
 use sim::{
@@ -28,11 +29,10 @@ use sim::{
     },
     invariants::{InvariantChecker, RunEnd, Violation},
     operations::AdminOperation,
-    recording::client_stats::HistoryStats,
-    scenario::{GROUP_PROPERTIES, RecordRemoval, Scenario, TimelineStep},
+    scenario::{RecordRemoval, Scenario, TimelineStep},
     search::driver,
-    workloads,
-    workloads::{ClientHosts, WorkloadClient},
+    workloads::{self, ClientHosts},
+    world::{WorkloadClient, spec::GROUP_PROPERTIES},
 };
 use std::{
     any::Any,
@@ -120,7 +120,8 @@ impl ClusterRunArgs {
     pub async fn run(self) -> Result<ExitCode, CliError> {
         let scenario = driver::load_scenario(&self.scenario).map_err(CliError::usage)?;
         check_faults_supported(&scenario)?;
-        let folder = std::env::temp_dir().join(format!("gregor-run-{}", std::process::id()));
+        // A failed run leaves its directory for inspection.
+        let folder = tempfile::TempDir::with_prefix("gregor-run-")?.keep();
         let controllers = (!scenario.cluster.combined).then_some(scenario.cluster.controllers);
         let size = ClusterSize { brokers: scenario.cluster.brokers, controllers };
         let group_properties = GROUP_PROPERTIES.map(|(name, value)| (name.to_owned(), value.to_owned()));

@@ -1,8 +1,9 @@
 //! `gregor produce --transactional-id`: writes the input in one transaction, or in one for every N records.
 
 use super::ProduceArgs;
-use crate::{commands::duration, deliveries::DeliveryReporter, output::CliError};
+use crate::{deliveries::DeliveryReporter, output::CliError};
 use client::{Producer, TransactionError};
+use metadata::config::duration;
 use protocol::ids::PartitionIndex;
 use runtime::{
     sync::mpsc,
@@ -38,7 +39,7 @@ pub struct TransactionalArgs {
     #[arg(long, value_name = "COUNT", requires = "transactional_id")]
     transaction_records: Option<NonZeroU64>,
     /// Fail if a transaction takes longer than this (transaction.timeout.ms)
-    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration, requires = "transactional_id")]
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration::parse, requires = "transactional_id")]
     pub transaction_timeout: Duration,
     /// Write the records, but abort each transaction instead of committing it
     #[arg(long, requires = "transactional_id")]

@@ -2,13 +2,9 @@
 //! checks.
 
 use super::cpu_seconds;
-use crate::{
-    output::{self, CliError, OutputFormat},
-    procfs,
-};
+use crate::output::{self, CliError, OutputFormat};
 use sim::{
-    run,
-    run::{RunOptions, RunOutcome},
+    run::{self, RunOptions, RunOutcome},
     scenario::Scenario,
     search::swarm,
 };
@@ -57,11 +53,18 @@ pub(super) fn run(format: OutputFormat) -> Result<ExitCode, CliError> {
     let headings =
         ["WORKLOAD", "VIRTUAL SECONDS", "CPU SECONDS", "SPEEDUP", "RUNS PER CPU MINUTE", "CHECK OVERHEAD", "EVENTS"];
     output::print_rows(format, &headings, &rows)?;
-    if format == OutputFormat::Table {
-        let peak_kib = procfs::own_status("VmHWM:").unwrap_or(0);
+    if format == OutputFormat::Table
+        && let Some(peak_kib) = peak_memory_kib()
+    {
         println!("peak memory: {} MiB", peak_kib / 1024);
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the peak resident memory of this process on Linux, and `None` elsewhere. `sysinfo` has only the current size.
+fn peak_memory_kib() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?.split_whitespace().next()?.parse().ok()
 }
 
 fn measure(name: &str, scenarios: &[Scenario]) -> Result<BenchTotals, CliError> {

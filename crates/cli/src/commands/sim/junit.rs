@@ -1,70 +1,36 @@
 //! Pure. Formats the results of simulation runs as JUnit XML for CI systems.
-//!
-//! This module writes the XML itself, because `quick-junit` would add five crates to the build to save about 25 lines,
-//! and `quick-xml` alone passes on the control characters that XML forbids.
 
-use super::sweep::has_failed;
+use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite};
 use sim::search::{driver::JobResult, token::ReplayToken};
-use std::fmt::Write;
+use std::time::Duration;
 
 /// Returns a test suite with one test case per run.
-pub fn xml(suite: &str, results: &[JobResult], seconds: f64) -> String {
-    let (tests, failures) = (results.len(), results.iter().filter(|done| has_failed(done)).count());
-    let mut text = format!(
-        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites>\n<testsuite name=\"gregor sim {}\" tests=\"{tests}\" failures=\"{failures}\" errors=\"0\" time=\"{seconds:.3}\">\n",
-        escaped(suite)
-    );
-    for done in results {
-        let (job, outcome) = (&done.job, &done.outcome);
-        let mutant = job.mutant.as_ref().map_or(String::new(), |mutant| format!(" with {mutant}"));
-        let _ = write!(
-            text,
-            "<testcase classname=\"{}\" name=\"seed {:x}{}\" time=\"{:.3}\">",
-            escaped(&job.source),
-            job.seed,
-            escaped(&mutant),
-            outcome.cpu_seconds
-        );
-        let replay = format!("replay: gregor sim replay {}", ReplayToken::of(job));
-        if let Some(failure) = &outcome.failure {
-            let (invariant, message) = (escaped(&failure.invariant), escaped(&failure.what));
-            let event_log = escaped(&outcome.event_log.join("\n"));
-            let _ = write!(
-                text,
-                "<failure type=\"{invariant}\" message=\"{message}\">{}\n{event_log}</failure>",
-                escaped(&replay)
-            );
-        } else if let Some(other) = &done.other_hash {
-            let message = format!("trace hashes of two runs differ: {} and {other}", outcome.hash);
-            let _ = write!(
-                text,
-                "<failure type=\"not deterministic\" message=\"{}\">{}</failure>",
-                escaped(&message),
-                escaped(&replay)
-            );
-        }
-        text.push_str("</testcase>\n");
-    }
-    text.push_str("</testsuite>\n</testsuites>\n");
-    text
+pub fn xml(label: &str, results: &[JobResult], seconds: f64) -> String {
+    let mut suite = TestSuite::new(format!("gregor sim {label}"));
+    suite.set_time(Duration::from_secs_f64(seconds)).add_test_cases(results.iter().map(test_case));
+    Report::unnamed().add_test_suite(suite).to_string().expect("writing to memory does not fail")
 }
 
-/// Escapes text for XML content and attribute values. Drops control characters other than newline, because XML cannot
-/// represent most of them.
-fn escaped(text: &str) -> String {
-    let mut output = String::with_capacity(text.len());
-    for symbol in text.chars() {
-        match symbol {
-            '&' => output.push_str("&amp;"),
-            '<' => output.push_str("&lt;"),
-            '>' => output.push_str("&gt;"),
-            '"' => output.push_str("&quot;"),
-            '\n' => output.push_str("&#10;"),
-            symbol if symbol.is_control() => {}
-            symbol => output.push(symbol),
-        }
+fn test_case(done: &JobResult) -> TestCase {
+    let mutant = done.job.mutant.as_ref().map_or(String::new(), |mutant| format!(" with {mutant}"));
+    let mut case = TestCase::new(format!("seed {:x}{mutant}", done.job.seed), status(done));
+    case.set_classname(&done.job.source).set_time(Duration::from_secs_f64(done.outcome.cpu_seconds));
+    case
+}
+
+fn status(JobResult { job, outcome, other_hash }: &JobResult) -> TestCaseStatus {
+    let replay = format!("replay: gregor sim replay {}", ReplayToken::of(job));
+    let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
+    if let Some(failure) = &outcome.failure {
+        let description = format!("{replay}\n{}", outcome.event_log.join("\n"));
+        status.set_type(&failure.invariant).set_message(&failure.what).set_description(description);
+    } else if let Some(other) = other_hash {
+        let message = format!("trace hashes of two runs differ: {} and {other}", outcome.hash);
+        status.set_type("not deterministic").set_message(message).set_description(replay);
+    } else {
+        return TestCaseStatus::success();
     }
-    output
+    status
 }
 
 #[cfg(test)]
@@ -90,7 +56,10 @@ mod tests {
             JobResult { job: job(3), outcome: RunOutcome::default(), other_hash: Some("ab".into()) },
         ];
         let xml = xml("run", &results, 1.5);
-        assert!(xml.contains("tests=\"3\" failures=\"2\"") && xml.matches("<testcase").count() == 3, "{xml}");
+        assert!(
+            xml.contains("tests=\"3\" skipped=\"0\" failures=\"2\"") && xml.matches("<testcase").count() == 3,
+            "{xml}"
+        );
         assert!(
             xml.contains("classname=\"isr/a&lt;b\"") && xml.contains("message=\"a &quot;b&quot; &amp; c\""),
             "{xml}"

@@ -1,24 +1,23 @@
 //! `gregor sim shrink` and `gregor sim pin`: minimize a failing run, and save it as a regression scenario.
 
 use super::{EXIT_VERSION_MISMATCH, folder, parallel};
-use crate::output::{CliError, table};
+use crate::output::{CliError, progress_line, table};
 use runtime::{disk::Disk, task::block_on_real, time};
 use sim::{
     run::RunOutcome,
     scenario::Scenario,
     search::{
-        driver,
-        driver::JobPlan,
+        driver::{self, JobPlan},
         shrink,
         token::{CODE_VERSION, ReplayToken, SimJob},
     },
 };
 use std::{
-    io::{IsTerminal, Write},
     path::{Path, PathBuf},
     process::ExitCode,
     time::Duration,
 };
+use tempfile::TempDir;
 
 /// The exit code when the run does not fail, or fails differently.
 const EXIT_NOT_REPRODUCED: u8 = 5;
@@ -30,7 +29,7 @@ const REGRESSIONS: &str = "scenarios/regressions";
 /// The arguments of `gregor sim shrink`.
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor sim shrink swarm:5bd1e9+Z04@3f2a9c1b\n  gregor sim pin shrunk.toml:5bd1e9+Z04@3f2a9c1b --name late-joiner"
+    after_help = "Examples:\n  gregor sim shrink swarm:5bd1e9+ack-after-stepdown@3f2a9c1b\n  gregor sim pin shrunk.toml:5bd1e9+ack-after-stepdown@3f2a9c1b --name late-joiner"
 )]
 pub struct ShrinkArgs {
     /// Replay token of the failed run
@@ -84,7 +83,7 @@ fn violated_invariant(outcome: &RunOutcome) -> Option<&str> {
 
 /// Writes candidate scenarios to temporary files, and runs them with the seed and mutant of the original job.
 struct CandidateRunner {
-    folder: PathBuf,
+    folder: TempDir,
     disk: Disk,
     job: SimJob,
     parallel: usize,
@@ -93,8 +92,8 @@ struct CandidateRunner {
 
 impl CandidateRunner {
     fn new(job: SimJob, parallel: usize) -> Result<Self, CliError> {
-        let folder = std::env::temp_dir().join(format!("gregor-shrink-{}", std::process::id()));
-        let disk = Disk::real(&folder)?;
+        let folder = TempDir::with_prefix("gregor-shrink-")?;
+        let disk = Disk::real(folder.path())?;
         Ok(Self { folder, disk, job, parallel, written: 0 })
     }
 
@@ -104,16 +103,12 @@ impl CandidateRunner {
             let name = format!("{}.toml", self.written);
             self.written += 1;
             self.disk.write_atomically(&name, scenario.to_toml().as_bytes()).await?;
-            jobs.push(SimJob { source: self.folder.join(name).to_string_lossy().into_owned(), ..self.job.clone() });
+            jobs.push(SimJob {
+                source: self.folder.path().join(name).to_string_lossy().into_owned(),
+                ..self.job.clone()
+            });
         }
         outcomes(jobs, self.parallel).await
-    }
-}
-
-impl Drop for CandidateRunner {
-    fn drop(&mut self) {
-        // Best effort: any leftovers stay in the system's temporary directory.
-        let _ = self.disk.remove_directory("");
     }
 }
 
@@ -137,6 +132,7 @@ impl ShrinkArgs {
         let mut runner = CandidateRunner::new(job.clone(), parallel(self.jobs))?;
         let mut shrinker = shrink::Shrinker::new(scenario.clone());
         let deadline = time::now() + Duration::from_secs(60 * self.minutes);
+        let line = progress_line("shrink");
         let complete = loop {
             let candidates = shrinker.candidates(runner.parallel);
             if candidates.is_empty() {
@@ -152,8 +148,9 @@ impl ShrinkArgs {
                 .map(|outcome| violated_invariant(outcome) == Some(&*violated))
                 .collect();
             shrinker.record_results(candidates, &fails);
-            show_progress(&shrinker);
+            line.set_message(progress_message(&shrinker));
         };
+        line.finish_and_clear();
         let best = replace_times_with_conditions(&mut runner, shrinker.best.clone(), &violated, deadline).await?;
         let minimized = Scenario {
             title: format!("Minimized from {}, which violates {violated}", self.token),
@@ -203,12 +200,9 @@ async fn replace_times_with_conditions(
     Ok(best)
 }
 
-fn show_progress(shrinker: &shrink::Shrinker) {
-    if std::io::stderr().is_terminal() {
-        let (steps, evaluated) = (shrinker.best.timeline.len(), shrinker.evaluated);
-        eprint!("\rshrink  {evaluated} candidates  {steps} steps left  duration {} ", shrinker.best.lasts);
-        std::io::stderr().flush().ok();
-    }
+fn progress_message(shrinker: &shrink::Shrinker) -> String {
+    let steps = shrinker.best.timeline.len();
+    format!("{} candidates  {steps} steps left  duration {}", shrinker.evaluated, shrinker.best.lasts)
 }
 
 /// Returns a table that compares the original scenario with the minimized one.

@@ -7,20 +7,13 @@ use runtime::{task::block_on_real, time};
 use sim::{
     scenario::TimeSpan,
     search::{
-        coverage,
-        coverage::Coverage,
-        driver,
-        driver::{JobPlan, JobProgress, JobResult, ProcessOptions},
+        coverage::{self, Coverage},
+        driver::{self, JobPlan, JobProgress, JobResult, ProcessOptions},
         token::{ReplayToken, SCENARIOS, SWARM, SimJob},
     },
     world::faults,
 };
-use std::{
-    collections::BTreeMap,
-    io::{IsTerminal, Write},
-    path::PathBuf,
-    process::ExitCode,
-};
+use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
 
 /// The exit code when fewer runs finished than were requested.
 const EXIT_TOO_FEW_RUNS: u8 = 7;
@@ -212,7 +205,7 @@ fn select_jobs(names: &[String], seeds: Option<u64>) -> Result<Vec<SimJob>, CliE
         } else {
             sim::search::token::builtin_scenario(&source).map_err(CliError::usage)?.0.to_string()
         };
-        let own = if scenario.seeds.is_empty() { vec![1] } else { scenario.seeds };
+        let own = scenario.seeds_or_default();
         let seeds = seeds.map_or(own, |count| (1..=count).collect());
         let job = |seed| SimJob { source: source.clone(), seed, mutant: None };
         jobs.extend(seeds.into_iter().map(job));
@@ -244,18 +237,14 @@ fn run_and_report(
     execute: impl FnOnce(&mut dyn FnMut(&JobProgress, &JobResult)) -> Result<Vec<JobResult>, CliError>,
 ) -> Result<ExitCode, CliError> {
     let started_at = time::now();
-    let is_terminal = std::io::stderr().is_terminal();
+    let line = output::progress_line(label);
     let mut all = execute(&mut |progress, done| {
-        if is_terminal {
-            show_progress(label, progress, started_at, deadline);
-        }
+        line.set_message(progress_message(progress, started_at, deadline));
         if args.output == OutputFormat::Table && has_failed(done) {
-            print_failure(done);
+            line.suspend(|| print_failure(done));
         }
     })?;
-    if is_terminal {
-        eprintln!();
-    }
+    line.finish_and_clear();
     all.sort_by(|a, b| a.job.cmp(&b.job));
     let folders = block_on_real(record_failures(&mut all, args))?;
     let seconds = started_at.elapsed().as_secs_f64();
@@ -364,7 +353,7 @@ fn check_pins(jobs: &[SimJob], args: &BatchArgs) -> Result<usize, CliError> {
         }
     }
     for (source, pin) in uncaught.keys() {
-        print_status(args, format!("STALE {source}: none of its seeds catches {pin}"));
+        print_status(args, format!("STALE {source}: none of its seeds catches {pin}; run `gregor sim repin`"));
     }
     Ok(uncaught.len())
 }
@@ -433,18 +422,17 @@ fn cpu_seconds(all: &[JobResult]) -> f64 {
     all.iter().map(|done| done.outcome.cpu_seconds).sum()
 }
 
-fn show_progress(label: &str, progress: &JobProgress, started_at: time::Instant, deadline: Option<time::Instant>) {
+fn progress_message(progress: &JobProgress, started_at: time::Instant, deadline: Option<time::Instant>) -> String {
     let JobProgress { done, total, failed, virtual_seconds, cpu_seconds } = progress;
     let (hours, rate) = (virtual_seconds / 3600.0, virtual_seconds / cpu_seconds.max(0.001));
     let by_count = total.map(|total| started_at.elapsed().as_secs_f64() / *done as f64 * (total - done) as f64);
     let by_time = deadline.map(|deadline| (deadline - time::now().min(deadline)).as_secs_f64());
     let left = by_count.into_iter().chain(by_time).fold(f64::INFINITY, f64::min);
     let total = total.filter(|total| *total < 1 << 40).map_or(String::new(), |total| format!("/{total}"));
-    eprint!(
-        "\r{label}  {done}{total}  {failed} failed  {hours:.2} virtual hours  {rate:.0} virtual seconds per CPU \
-         second  {left:.0} s left  "
-    );
-    std::io::stderr().flush().ok();
+    format!(
+        "{done}{total}  {failed} failed  {hours:.2} virtual hours  {rate:.0} virtual seconds per CPU \
+         second  {left:.0} s left"
+    )
 }
 
 fn print_failure(done: &JobResult) {

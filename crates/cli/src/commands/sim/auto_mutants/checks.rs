@@ -5,13 +5,13 @@
 
 #![allow(clippy::disallowed_methods, reason = "this code starts processes on the host, outside any simulation")]
 
-use crate::output::CliError;
+use crate::output::{CliError, progress_line};
+use indicatif::ProgressBar;
 use runtime::time;
 use sim::{mutants::auto, run::RunOutcome, search::token::SWARM};
 use std::{
     collections::BTreeSet,
-    fmt, fs,
-    io::{self, IsTerminal},
+    fmt, fs, io,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::{
@@ -21,6 +21,7 @@ use std::{
     thread,
     time::Duration,
 };
+use tempfile::TempDir;
 
 /// The time limit of a check without a mutant.
 const BASELINE_TIME_MAX: Duration = Duration::from_secs(600);
@@ -63,7 +64,7 @@ pub struct Baseline {
     pub reached: BTreeSet<String>,
 }
 
-/// Builds the unit tests with the profile of `make test`, and lists those of the named crates.
+/// Builds the unit tests as `make auto-mutants` does, and lists those of the crates in these directories.
 ///
 /// # Errors
 /// Fails if the working directory is not the source tree, or if the build fails.
@@ -73,7 +74,8 @@ pub fn unit_tests(crates: &BTreeSet<&str>) -> Result<Vec<Check>, CliError> {
     }
     // A selection of packages would change the features of the dependencies, and rebuild them.
     let build = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-        .args(["test", "--profile=ci", "--workspace", "--lib", "--no-run", "--message-format=json-render-diagnostics"])
+        .args(["test", "--workspace", "--features=auto-mutants", "--lib", "--no-run"])
+        .arg("--message-format=json-render-diagnostics")
         // The variable would replace the flags that enable the simulator.
         .env_remove("RUSTFLAGS")
         .stderr(Stdio::inherit())
@@ -82,15 +84,19 @@ pub fn unit_tests(crates: &BTreeSet<&str>) -> Result<Vec<Check>, CliError> {
     if !build.status.success() {
         return Err(CliError::new("the unit tests do not build"));
     }
+    let root = std::env::current_dir()?;
     let mut tests = Vec::new();
     for message in serde_json::Deserializer::from_slice(&build.stdout).into_iter::<serde_json::Value>() {
         let message = message?;
-        let (Some(binary), Some(name)) = (message["executable"].as_str(), message["target"]["name"].as_str()) else {
+        let (Some(binary), Some(manifest)) = (message["executable"].as_str(), message["manifest_path"].as_str()) else {
             continue;
         };
-        if crates.contains(name) {
+        if let Some(directory) =
+            crates.iter().find(|directory| root.join(directory).join("Cargo.toml") == Path::new(manifest))
+        {
             let list = Command::new(binary).args(["--list", "--format=terse"]).output()?.stdout;
-            let test = |test: &str| Check::Test { directory: name.into(), binary: binary.into(), name: test.into() };
+            let test =
+                |test: &str| Check::Test { directory: directory.into(), binary: binary.into(), name: test.into() };
             tests.extend(
                 String::from_utf8_lossy(&list).lines().filter_map(|line| line.strip_suffix(": test")).map(test),
             );
@@ -102,15 +108,14 @@ pub fn unit_tests(crates: &BTreeSet<&str>) -> Result<Vec<Check>, CliError> {
 /// Runs checks in parallel. It owns a temporary directory for their output.
 pub struct Runner {
     jobs: usize,
-    directory: PathBuf,
+    directory: TempDir,
     runs: AtomicUsize,
 }
 
 impl Runner {
     /// Creates a runner for `jobs` concurrent processes.
     pub fn new(jobs: usize) -> io::Result<Self> {
-        let directory = std::env::temp_dir().join(format!("gregor-mutants-{}", std::process::id()));
-        fs::create_dir_all(&directory)?;
+        let directory = TempDir::with_prefix("gregor-mutants-")?;
         Ok(Self { jobs: jobs.max(1), directory, runs: AtomicUsize::new(0) })
     }
 
@@ -148,6 +153,7 @@ impl Runner {
         work: impl Fn(T) -> Result<R, CliError> + Sync,
     ) -> Result<Vec<R>, CliError> {
         let total = items.len();
+        let line = progress_line(label);
         let (queue, results) = (Mutex::new(items.into_iter().enumerate()), Mutex::new(Vec::new()));
         let queue = || queue.lock().expect("no thread panics with the lock");
         let next = || queue().next();
@@ -158,7 +164,7 @@ impl Runner {
                         let result = work(item).inspect_err(|_| queue().by_ref().for_each(drop));
                         let mut results = results.lock().expect("no thread panics with the lock");
                         results.push((index, result));
-                        show_progress(label, results.len(), total);
+                        show_progress(&line, results.len(), total);
                     }
                 });
             }
@@ -170,7 +176,7 @@ impl Runner {
 
     /// Runs a check with [`auto::VARIABLE`] set to `selected`. Returns its failure, if any, and its standard error.
     fn run(&self, check: &Check, selected: &str, time_max: Duration) -> io::Result<(Option<String>, String)> {
-        let stderr_path = self.directory.join(self.runs.fetch_add(1, Ordering::Relaxed).to_string());
+        let stderr_path = self.directory.path().join(self.runs.fetch_add(1, Ordering::Relaxed).to_string());
         let report_path = stderr_path.with_extension("json");
         let mut command = command(check, &report_path)?;
         command.env(auto::VARIABLE, selected).stdin(Stdio::null()).stdout(Stdio::null());
@@ -197,12 +203,6 @@ impl Runner {
         let stderr = String::from_utf8_lossy(&fs::read(&stderr_path)?).into_owned();
         fs::remove_file(&stderr_path)?;
         Ok((failure, stderr))
-    }
-}
-
-impl Drop for Runner {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.directory).ok();
     }
 }
 
@@ -244,10 +244,9 @@ fn limit_resources(child: &Child, time_max: Duration) {
 fn limit_resources(_: &Child, _: Duration) {}
 
 /// Rewrites one line on a terminal. A log gets a line for each tenth of the work.
-fn show_progress(label: &str, done: usize, total: usize) {
-    if io::stderr().is_terminal() {
-        eprint!("\r{label}  {done}/{total}{}", if done == total { "\n" } else { "" });
-    } else if done * 10 / total > (done - 1) * 10 / total {
-        eprintln!("{label}  {done}/{total}");
+fn show_progress(line: &ProgressBar, done: usize, total: usize) {
+    line.set_message(format!("{done}/{total}"));
+    if line.is_hidden() && done * 10 / total > (done - 1) * 10 / total {
+        eprintln!("{}  {done}/{total}", line.prefix());
     }
 }
