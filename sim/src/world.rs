@@ -4,14 +4,16 @@
 //! Nodes are identified by their cluster ids: brokers from 1, dedicated controllers from 101, and clients from 1001.
 
 use crate::{
-    event::ClusterEvent,
+    event::{ClusterEvent, FIRST_CLIENT},
     ledger::Ledger,
-    recording::{FIRST_CLIENT, Recorder},
-    scenario::{ClusterSpec, GROUP_PROPERTIES, SECURED_LISTENER, Scenario, Workload, WorkloadKind},
+    recording::Recorder,
+    world::{
+        nodes::{CLIENT_PORT, NodeSetup, node_address},
+        spec::ClusterSpec,
+    },
 };
-use broker::{Broker, BrokerConfig, BrokerFailure, ListenerConfig};
-use controller::{Controller, ControllerConfig};
-use metadata::config::{Properties, PropertyOrigin};
+use metadata::config::Properties;
+use node::{Node, NodeError};
 use protocol::{
     api::ApiKey,
     ids::{BrokerId, ClusterUuid, PartitionIndex},
@@ -27,6 +29,7 @@ use std::{
     cell::{Ref, RefCell},
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
+    path::Path,
     rc::Rc,
     sync::{
         Arc,
@@ -35,6 +38,7 @@ use std::{
     time::Duration,
 };
 
+mod client_process;
 mod clients;
 mod clocks;
 mod corruption;
@@ -43,22 +47,15 @@ pub mod faults;
 mod links;
 mod maintenance;
 mod node_loss;
+pub mod nodes;
 mod quorum;
 mod shared;
+pub mod spec;
 
+pub use client_process::{ClientProgram, WorkloadClient};
 pub use disks::DiskSelector;
 pub use quorum::{QuorumBackup, VERSION_LIMIT};
 pub use shared::RunObservers;
-
-/// The name of the inter-broker listener.
-const INTER_BROKER: &str = "REPLICATION";
-const CLIENT_PORT: u16 = 9092;
-const INTER_BROKER_PORT: u16 = 9091;
-const CONTROLLER_PORT: u16 = 9093;
-/// The node id of the first dedicated controller.
-pub const FIRST_CONTROLLER: i32 = 101;
-/// The number of partitions of `__consumer_offsets`.
-pub const OFFSETS_PARTITIONS: &str = "2";
 
 /// The simulated host of a broker, a controller, or both.
 struct Host {
@@ -89,7 +86,7 @@ pub struct SimCluster {
     hosts: BTreeMap<i32, Host>,
     clients: BTreeMap<i32, NodeId>,
     /// The clients whose processes may be killed and restarted.
-    restartable: BTreeMap<i32, crate::workloads::WorkloadClient>,
+    restartable: BTreeMap<i32, WorkloadClient>,
     blocks: BTreeMap<(i32, i32), u32>,
     link_delays: BTreeMap<(i32, i32), Vec<u64>>,
     link_losses: BTreeMap<(i32, i32), Vec<u64>>,
@@ -101,7 +98,7 @@ pub struct SimCluster {
     paused_clients: BTreeSet<i32>,
     disks: disks::DiskFaultState,
     /// The server properties of each node.
-    properties: BTreeMap<i32, Arc<Properties>>,
+    properties: BTreeMap<i32, Properties>,
     shared: Rc<RefCell<RunObservers>>,
     violated: Arc<sync::Notify>,
     exited: Arc<sync::Notify>,
@@ -114,25 +111,21 @@ pub struct SimCluster {
 
 impl SimCluster {
     /// Creates the scenario's hosts without starting them. Events are passed to `recorder`, if there is one.
-    pub fn new(scenario: &Scenario, recorder: Option<Recorder>) -> Self {
-        let mut world = Self { cluster: scenario.cluster.clone(), ..Self::default() };
+    ///
+    /// Only the `untagged_topics` may hold records without a tag.
+    pub fn new(spec: &ClusterSpec, untagged_topics: BTreeSet<String>, recorder: Option<Recorder>) -> Self {
+        let mut world = Self { cluster: spec.clone(), ..Self::default() };
         world.shared.borrow_mut().recorder = recorder;
         {
             let ledger = &mut world.shared.borrow_mut().checker.ledger;
-            let writes = |load: &&Workload| matches!(load.kind, WorkloadKind::Raw | WorkloadKind::Recreate);
-            ledger.untagged_topics =
-                Some(scenario.workloads.iter().filter(writes).map(|load| load.topic.clone()).collect());
-            ledger.server_properties = scenario.cluster.property_names();
-            ledger.access.allows_unprotected = scenario.cluster.allows_unprotected();
+            ledger.untagged_topics = Some(untagged_topics);
+            ledger.server_properties = spec.property_names();
+            ledger.access.allows_unprotected = spec.allows_unprotected();
         }
-        for id in 1..=world.cluster.brokers {
-            let is_controller = world.cluster.combined && id <= world.cluster.controllers;
-            world.add_host(id, true, is_controller);
-        }
-        if !world.cluster.combined {
-            for id in FIRST_CONTROLLER..FIRST_CONTROLLER + world.cluster.controllers {
-                world.add_host(id, false, true);
-            }
+        let voters = world.cluster.initial_voters();
+        let brokers = 1..=world.cluster.brokers;
+        for id in brokers.clone().chain(voters.clone()).collect::<BTreeSet<_>>() {
+            world.add_host(id, brokers.contains(&id), voters.contains(&id));
         }
         world.subscribe();
         let (controllers, budget) = (world.cluster.controllers, world.cluster.budget);
@@ -143,7 +136,7 @@ impl SimCluster {
     }
 
     fn add_host(&mut self, id: i32, is_broker: bool, is_controller: bool) {
-        let ip = IpAddr::from([10, 0, (id / 100) as u8, (id % 100) as u8]);
+        let ip = node_address(id);
         let node = simulation::add_node(&format!("n{id}"), ip);
         let directories = 0..self.cluster.log_directories.max(1) as u64;
         let host = Host {
@@ -162,7 +155,7 @@ impl SimCluster {
             restarts: Arc::default(),
         };
         self.hosts.insert(id, host);
-        self.properties.insert(id, Arc::new(properties(&self.cluster, id)));
+        self.properties.insert(id, self.cluster.server_properties(id).expect("the scenario was validated"));
         self.register(node, id);
         self.set_links(id);
     }
@@ -222,31 +215,20 @@ impl SimCluster {
         if self.is_lost(id) || !self.replace_failed_directories(id) {
             return;
         }
-        let config = self.broker_config(id);
-        let controllers = self.controllers();
-        let properties = Arc::clone(&self.properties[&id]);
-        let has_work = self.has_role(id);
-        let Some(host) = self.hosts.get_mut(&id).filter(|one| !one.running && has_work) else { return };
+        if !self.has_role(id) || self.hosts[&id].running {
+            return;
+        }
+        let node = self.configure(id);
+        let host = self.hosts.get_mut(&id).expect("a node with a role has a host");
         let (trigger, shutdown) = sync::shutdown();
         (host.running, host.paused, host.stop) = (true, false, Some(trigger));
         observe::emit(|| ClusterEvent::Started { broker: id });
-        let metadata_disk = Disk::simulated(host.metadata_disk.clone());
-        let log_disks = host.log_disks.iter().cloned().map(Disk::simulated).collect();
-        let (is_broker, is_controller, ip) = (host.is_broker, controllers.contains_key(&BrokerId(id)), host.ip);
         host.restarts = Arc::default();
         let (exited, restarts) = (Arc::clone(&self.exited), Arc::clone(&host.restarts));
         simulation::start(host.node, async move {
-            let controller = is_controller.then(|| {
-                let bind = format!("{ip}:{CONTROLLER_PORT}");
-                let config = ControllerConfig {
-                    inter_broker_listener: INTER_BROKER.into(),
-                    ..ControllerConfig::new(BrokerId(id), cluster_id(), bind, controllers, properties)
-                };
-                (config, metadata_disk)
-            });
-            let broker = is_broker.then_some((config, log_disks));
-            if let Err(error) = serve(controller, broker, shutdown, &restarts).await {
-                tracing::error!(error, "node {id} exited with an error");
+            if let Err(error) = serve(node, shutdown).await {
+                restarts.store(error.needs_restart(), Ordering::Relaxed);
+                tracing::error!(%error, "node {id} exited with an error");
                 exited.notify_one();
             }
         });
@@ -440,79 +422,27 @@ impl SimCluster {
         self.hosts.iter().filter(|(_, host)| !host.running).map(|(id, _)| *id).collect()
     }
 
-    fn controllers(&self) -> BTreeMap<BrokerId, String> {
-        let votes = |(id, host): &(&i32, &Host)| host.is_controller && !self.removed_voters.contains(id);
-        let controllers = self.hosts.iter().filter(votes);
-        controllers.map(|(id, host)| (BrokerId(*id), format!("{}:{CONTROLLER_PORT}", host.ip))).collect()
-    }
-
-    fn broker_config(&self, id: i32) -> BrokerConfig {
-        let ip = self.hosts[&id].ip;
-        let listener = |name: &str, port: u16| ListenerConfig {
-            name: name.into(),
-            bind: format!("{ip}:{port}"),
-            advertised_host: ip.to_string(),
-            advertised_port: port,
+    /// Returns a node with the disks that its host has now.
+    fn configure(&self, id: i32) -> Node {
+        let host = &self.hosts[&id];
+        let setup = NodeSetup {
+            voters: self.voters(),
+            metadata_directory: host.metadata_disk.root(),
+            log_directories: host.log_disks.iter().map(disk::SimDisk::root).collect(),
         };
-        let for_clients = if self.cluster.secured { SECURED_LISTENER } else { "PLAINTEXT" };
-        BrokerConfig {
-            node_id: BrokerId(id),
-            cluster_id: cluster_id(),
-            rack: None,
-            listeners: vec![listener(for_clients, CLIENT_PORT), listener(INTER_BROKER, INTER_BROKER_PORT)],
-            inter_broker_listener: INTER_BROKER.to_owned(),
-            controllers: self.controllers(),
-            properties: Arc::clone(&self.properties[&id]),
-        }
+        let config = self.cluster.node_config(id, self.properties[&id].clone(), &setup);
+        Node::new(config.expect("the scenario was validated"), |directory| {
+            let mut disks = host.log_disks.iter().chain([&host.metadata_disk]);
+            let disk = disks.find(|disk| Path::new(&disk.root()) == directory);
+            Disk::simulated(disk.expect("each directory is the root of a disk").clone())
+        })
     }
 }
 
-/// The main function of a node. Like `gregor server`, it runs until shutdown is requested, or until the broker or
-/// controller has a fatal error.
-async fn serve(
-    controller: Option<(ControllerConfig, Disk)>,
-    broker: Option<(BrokerConfig, Vec<Disk>)>,
-    shutdown: sync::Shutdown,
-    restarts: &AtomicBool,
-) -> Result<(), String> {
-    let controller = match controller {
-        Some((config, disk)) => Some(Controller::start(config, disk).await.map_err(|error| error.to_string())?),
-        None => None,
-    };
-    let broker = match broker {
-        Some((config, disks)) => Some(Broker::start(config, disks).await.map_err(|error| error.to_string())?),
-        None => None,
-    };
-    let result = runtime::select! {
-        () = shutdown.requested() => Ok(()),
-        failure = broker_failed(broker.as_ref()) => match failure {
-            BrokerFailure::MetadataDiverged(_) => Err(failure.to_string()),
-            _ => return Err(failure.to_string()),
-        },
-        why = controller_failed(controller.as_ref()) => return Err(why),
-    };
-    if let Some(broker) = broker {
-        broker.stop().await;
-    }
-    if let Some(controller) = controller {
-        controller.stop().await;
-    }
-    restarts.store(result.is_err(), Ordering::Relaxed);
-    result
-}
-
-async fn broker_failed(broker: Option<&Broker>) -> BrokerFailure {
-    match broker {
-        Some(broker) => broker.failed().await,
-        None => std::future::pending().await,
-    }
-}
-
-async fn controller_failed(controller: Option<&Controller>) -> String {
-    match controller {
-        Some(controller) => controller.failed().await,
-        None => std::future::pending().await,
-    }
+/// The main function of a simulated process. Like `gregor server --container`, it formats new disks before it starts.
+async fn serve(node: Node, shutdown: sync::Shutdown) -> Result<(), NodeError> {
+    node.format(&cluster_id(), true, &[]).await?;
+    node.start().await?.run_until(shutdown.requested(), |_| ()).await
 }
 
 fn push_or_pop(stack: &mut Vec<u64>, value: Option<u64>) {
@@ -524,37 +454,4 @@ fn push_or_pop(stack: &mut Vec<u64>, value: Option<u64>) {
 
 fn cluster_id() -> String {
     ClusterUuid(uuid::Uuid::from_u128(0x6772_6567_6f72)).to_string()
-}
-
-/// Returns a node's server properties. The scenario's properties override the simulator's defaults, and per-node
-/// properties override both.
-fn properties(cluster: &ClusterSpec, id: i32) -> Properties {
-    let replicas = cluster.brokers.min(3).to_string();
-    let min_isr = if cluster.brokers < 3 { "1" } else { "2" };
-    let defaults = [
-        // Replicate the internal topics like the other topics.
-        ("offsets.topic.num.partitions", OFFSETS_PARTITIONS),
-        ("offsets.topic.replication.factor", replicas.as_str()),
-        ("transaction.state.log.num.partitions", "2"),
-        ("transaction.state.log.replication.factor", replicas.as_str()),
-        ("transaction.state.log.min.isr", min_isr),
-        // Use small segments, so that log compaction starts early in a run.
-        ("offsets.topic.segment.bytes", "4096"),
-        ("transaction.state.log.segment.bytes", "4096"),
-        ("log.cleaner.backoff.ms", "700"),
-        ("log.cleaner.min.cleanable.ratio", "0.1"),
-        ("broker.session.timeout.ms", "3000"),
-        ("broker.heartbeat.interval.ms", "500"),
-        ("replica.lag.time.max.ms", "2000"),
-        ("log.segment.bytes", "65536"),
-    ];
-    let mut properties = Properties::new();
-    let of_node = cluster.node_properties.get(&id.to_string()).into_iter().flatten();
-    let given = cluster.properties.iter().chain(of_node).map(|(name, value)| (name.as_str(), value.as_str()));
-    let security = cluster.security_properties();
-    let security = security.iter().map(|(name, value)| (*name, value.as_str()));
-    for (name, value) in defaults.into_iter().chain(GROUP_PROPERTIES).chain(security).chain(given) {
-        properties.set(name, value, PropertyOrigin::File).expect("the scenario was validated");
-    }
-    properties
 }

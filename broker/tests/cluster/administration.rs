@@ -189,7 +189,7 @@ fn reassignment_loses_no_acknowledged_record_under_load() {
             let from = replicas(&connection, "orders").await;
             let to: Vec<i32> = (1..=4).filter(|id| !from.contains(id)).collect();
             let (end, ended) = sync::oneshot::channel();
-            let writing = task::spawn(write(ended));
+            let writing = task::spawn("writer", write(ended));
             time::sleep(Duration::from_secs(1)).await;
             assert_eq!(reassign(&connection, "orders", Some(&to)).await, ErrorCode::None);
             eventually("the end of the reassignment", async || ongoing_reassignment(&connection).await.is_none()).await;

@@ -1,7 +1,8 @@
 //! Tests of framing, response order, connection limits and the conditions that close a connection.
 
 use crate::support::{
-    Cluster, RawConnection, batch, connect_to_leader, create_topic, leader, metadata, produce_request, run,
+    Cluster, RELAXED_LIMITS, RawConnection, batch, connect_to_leader, create_topic, leader, metadata, produce_request,
+    run,
 };
 use bytes::{Buf, BufMut, BytesMut};
 use protocol::{
@@ -184,7 +185,7 @@ fn broker_closes_connection_after_idle_timeout() {
 #[test]
 fn requests_complete_when_larger_than_queued_max_request_bytes() {
     run(8, || async {
-        let cluster = Cluster::start_with(1, &[("queued.max.request.bytes", "1000")]);
+        let cluster = Cluster::start_with(1, &[RELAXED_LIMITS, ("queued.max.request.bytes", "1000")]);
         cluster.await_brokers().await;
         let connection = Cluster::connect(1).await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
@@ -194,7 +195,7 @@ fn requests_complete_when_larger_than_queued_max_request_bytes() {
         for _ in 0..6 {
             let mut raw = RawConnection::connect(&Cluster::address(1)).await;
             let request = produce_request("orders", 0, batch(&[&large]), 1);
-            writers.push(runtime::task::spawn(async move {
+            writers.push(runtime::task::spawn("writer", async move {
                 raw.send_request(1, 9, &request).await;
                 let response = decode_response::<ProduceRequest>(9, raw.next().await.unwrap()).unwrap();
                 response.responses[0].partition_responses[0].base_offset

@@ -114,7 +114,7 @@ fn delayed_fetch_completes_on_append_or_after_max_wait() {
 
         let other = Cluster::connect(1).await;
         let request = fetch_request("orders", id, 0, 1, 20_000);
-        let waiting = task::spawn(async move { (other.call_at(13, &request).await.unwrap(), time::now()) });
+        let waiting = task::spawn("fetch", async move { (other.call_at(13, &request).await.unwrap(), time::now()) });
         time::sleep(Duration::from_millis(500)).await;
         let written = time::now();
         produce(&connection, "orders", 0, batch(&["at last"]), 1).await;

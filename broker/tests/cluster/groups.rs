@@ -1,6 +1,6 @@
 //! Protocol-level tests of consumer groups: rebalances, offset commits and coordinator failover.
 
-use crate::support::{Cluster, create_topic, eventually, metadata, run};
+use crate::support::{Cluster, RELAXED_LIMITS, create_topic, eventually, metadata, run};
 use bytes::Bytes;
 use client::Connection;
 use protocol::{
@@ -167,7 +167,7 @@ fn members_generation_and_offsets_survive_coordinator_failover() {
         let mut cluster = cluster(3).await;
         let (first, one) = coordinator(1, "g", None).await;
         let two = Cluster::connect(first).await;
-        let joining = task::spawn(async move { (join_as_new_member(&two, "g").await, two) });
+        let joining = task::spawn("join-group", async move { (join_as_new_member(&two, "g").await, two) });
         let leader = join_as_new_member(&one, "g").await;
         let (follower, two) = joining.await.unwrap();
         let (leader, follower, one, two) = match leader.members.is_empty() {
@@ -176,7 +176,7 @@ fn members_generation_and_offsets_survive_coordinator_failover() {
         };
         assert_eq!((leader.generation_id, follower.generation_id, leader.members.len()), (1, 1, 2));
         let (name, waiting) = (follower.member_id.to_string(), follower.clone());
-        let synced = task::spawn(async move { sync(&two, "g", &waiting, &[]).await });
+        let synced = task::spawn("sync-group", async move { sync(&two, "g", &waiting, &[]).await });
         let own = sync(&one, "g", &leader, &[&leader.member_id, &name]).await;
         assert_eq!(own.assignment, Bytes::from(format!("for {}", leader.member_id)));
         assert_eq!(synced.await.unwrap().assignment, Bytes::from(format!("for {name}")));
@@ -206,7 +206,7 @@ fn group_rebalances_without_member_whose_session_expired() {
         let me = joined.member_id.to_string();
         assert_eq!(sync(&connection, "g", &joined, &[&me]).await.error_code, 0);
         let silent = Cluster::connect(1).await;
-        let joining = task::spawn(async move { join_as_new_member(&silent, "g").await });
+        let joining = task::spawn("join-group", async move { join_as_new_member(&silent, "g").await });
         eventually("a rebalance", async || heartbeat(&connection, "g", &me, 1).await == ErrorCode::RebalanceInProgress)
             .await;
         let again = connection.call(&join("g", &me)).await.unwrap();
@@ -420,6 +420,7 @@ fn consumer_group_reconciles_assignment_and_survives_coordinator_failover() {
     run(37, || async {
         let configs = [
             ("offsets.topic.num.partitions", "1"),
+            RELAXED_LIMITS,
             ("group.consumer.session.timeout.ms", "6000"),
             ("group.consumer.heartbeat.interval.ms", "1000"),
         ];

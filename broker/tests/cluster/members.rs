@@ -1,7 +1,7 @@
 //! Tests of consumer groups with gregor's own client: partition assignment across member crashes, coordinator failover
 //! and online protocol migration.
 
-use crate::support::{Cluster, create_topic, eventually, run};
+use crate::support::{Cluster, RELAXED_LIMITS, create_topic, eventually, run};
 use client::{
     ClusterOptions, Consumer, ConsumerError, ConsumerOptions, ConsumerProtocol, GroupError, GroupOptions,
     GroupProtocol, Producer, ProducerOptions, ProducerRecord,
@@ -51,7 +51,7 @@ fn consumer(group: GroupOptions) -> Consumer {
 fn reading(name: &'static str, reads: &Reads, group: GroupOptions) -> (JoinHandle<()>, Arc<Consumer>) {
     let (consumer, reads) = (Arc::new(consumer(group)), reads.clone());
     let member = consumer.clone();
-    let reading = task::spawn(async move {
+    let reading = task::spawn("reader", async move {
         loop {
             let records = member.poll(SHORT).await.unwrap();
             let mut reads = reads.lock();
@@ -99,6 +99,7 @@ async fn cluster_with(migration_policy: &str) -> (Cluster, Producer) {
     let configs = [
         ("group.consumer.migration.policy", migration_policy),
         ("offsets.topic.num.partitions", "1"),
+        RELAXED_LIMITS,
         ("group.consumer.session.timeout.ms", "6000"),
         ("group.consumer.heartbeat.interval.ms", "1000"),
         ("group.initial.rebalance.delay.ms", "100"),

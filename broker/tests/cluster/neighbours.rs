@@ -3,8 +3,8 @@
 use crate::data::fetch_request;
 use crate::groups::{cluster, commit, coordinator, fetch};
 use crate::support::{
-    Cluster, RawConnection, batch, connect_to_leader, create_topic, eventually, list_offset, metadata, produce,
-    produce_request, run,
+    Cluster, RELAXED_LIMITS, RawConnection, batch, connect_to_leader, create_topic, eventually, list_offset, metadata,
+    produce, produce_request, run,
 };
 use bytes::Bytes;
 use client::Connection;
@@ -120,7 +120,7 @@ fn controller_rejects_create_partitions_for_offsets_topic() {
 #[test]
 fn unfinished_requests_do_not_delay_small_ones() {
     run(5, || async {
-        let (_cluster, connection) = single_node(&[("queued.max.request.bytes", "1000")]).await;
+        let (_cluster, connection) = single_node(&[RELAXED_LIMITS, ("queued.max.request.bytes", "1000")]).await;
         let mut stalled = RawConnection::connect(&Cluster::address(1)).await;
         stalled.send(&[&10_000_000i32.to_be_bytes()[..], &vec![0; 70_000]].concat()).await;
         time::sleep(Duration::from_millis(50)).await;
@@ -451,7 +451,7 @@ fn timestamp_lookups_do_not_stall_broker_on_page_cache_miss() {
 #[test]
 fn inter_broker_listener_reads_large_request_when_client_budget_is_exhausted() {
     run(19, || async {
-        let cluster = Cluster::start_with(3, &[("queued.max.request.bytes", "1000")]);
+        let cluster = Cluster::start_with(3, &[RELAXED_LIMITS, ("queued.max.request.bytes", "1000")]);
         cluster.await_brokers().await;
         let follower = Cluster::connect_as_broker(1).await;
         let mut clients = Vec::new();

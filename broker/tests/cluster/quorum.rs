@@ -2,10 +2,11 @@
 //! mixed versions.
 
 use crate::groups;
-use crate::support::{CLUSTER, Cluster, batch, connect_to_leader, create_topic, eventually, produce, run};
+use crate::support::{
+    CLUSTER, Cluster, batch, connect_to_leader, create_topic, eventually, produce, run, simulated_node, with_configs,
+};
 use client::Connection;
-use controller::{Controller, ControllerConfig};
-use gregor_broker::{Broker, BrokerConfig, ListenerConfig};
+use controller::Controller;
 use metadata::{config::Properties, image::Image};
 use protocol::{
     error_code::ErrorCode,
@@ -18,14 +19,13 @@ use protocol::{
     },
 };
 use runtime::{
-    disk::Disk,
     observe::NodeId,
     simulation::{self, CrashKind, disk, net},
     time,
 };
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, Weak},
     time::Duration,
 };
 
@@ -38,7 +38,7 @@ struct QuorumCluster {
     /// The voters configured for the processes that start next.
     voters: Vec<i32>,
     configs: Vec<(&'static str, &'static str)>,
-    controllers: Arc<Mutex<BTreeMap<i32, Arc<Controller>>>>,
+    controllers: Arc<Mutex<BTreeMap<i32, Weak<Controller>>>>,
     failures: Arc<Mutex<BTreeMap<i32, String>>>,
 }
 
@@ -79,53 +79,37 @@ impl QuorumCluster {
     fn restart(&mut self, ids: &[i32]) {
         self.kill(ids);
         for id in ids.iter().copied() {
-            if id > 100 { self.start_controller(id) } else { self.start_broker(id, self.broker_config(id)) }
+            self.boot(id, id);
         }
     }
 
-    fn broker_config(&self, id: i32) -> BrokerConfig {
-        let listener = |name: &str, port: u16| ListenerConfig {
-            name: name.to_owned(),
-            bind: format!("10.0.0.{id}:{port}"),
-            advertised_host: format!("10.0.0.{id}"),
-            advertised_port: port,
+    /// Starts a process with this `node.id` on the host of node `id`.
+    fn boot(&mut self, id: i32, node_id: i32) {
+        let (role, listeners) = if id > 100 {
+            ("controller", format!("CONTROLLER://{}", Cluster::controller_address(id)))
+        } else {
+            ("broker", format!("CLIENT://{},PLAINTEXT://{}", Cluster::address(id), Cluster::inter_broker_address(id)))
         };
-        let properties =
-            self.configs.iter().fold(Properties::new(), |all, (name, value)| all.with(name, value).unwrap());
-        BrokerConfig {
-            node_id: BrokerId(id),
-            cluster_id: CLUSTER.to_owned(),
-            rack: None,
-            listeners: vec![listener("CLIENT", 9092), listener("PLAINTEXT", 9091)],
-            inter_broker_listener: "PLAINTEXT".to_owned(),
-            controllers: self.voters.iter().map(|id| (BrokerId(*id), format!("10.0.0.{id}:9093"))).collect(),
-            properties: Arc::new(properties),
-        }
-    }
-
-    fn start_broker(&mut self, id: i32, config: BrokerConfig) {
-        let ((node, disk), failures) = (self.node(id).clone(), self.failures.clone());
-        simulation::start(node, async move {
-            let broker = Broker::start(config, vec![Disk::simulated(disk)]).await.unwrap();
-            let failure = broker.failed().await;
+        let own = [
+            ("process.roles", role),
+            ("node.id", &node_id.to_string()),
+            ("listeners", &listeners),
+            ("listener.security.protocol.map", "CLIENT:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT"),
+        ];
+        let (host, disk) = self.node(id).clone();
+        let properties = with_configs(with_configs(Properties::new(), &own), &self.configs);
+        let node = simulated_node(properties, self.voters.iter(), &[&disk]);
+        let controllers = self.controllers.clone();
+        let failures = self.failures.clone();
+        let process = async move {
+            node.format(CLUSTER, true, &[]).await?;
+            let running = node.start().await?;
+            controllers.lock().unwrap().extend(running.controller().map(|controller| (id, controller)));
+            running.run_until(std::future::pending(), |_| ()).await
+        };
+        simulation::start(host, async move {
+            let failure = process.await.unwrap_err();
             failures.lock().unwrap().insert(id, failure.to_string());
-        });
-    }
-
-    fn start_controller(&mut self, id: i32) {
-        let BrokerConfig { node_id, controllers: voters, properties, .. } = self.broker_config(id);
-        let config = ControllerConfig::new(node_id, CLUSTER, voters[&node_id].clone(), voters, properties);
-        let ((node, disk), running, failures) =
-            (self.node(id).clone(), self.controllers.clone(), self.failures.clone());
-        simulation::start(node, async move {
-            let failure = match Controller::start(config, Disk::simulated(disk)).await.map(Arc::new) {
-                Ok(controller) => {
-                    running.lock().unwrap().insert(id, controller.clone());
-                    controller.failed().await
-                }
-                Err(error) => error.to_string(),
-            };
-            failures.lock().unwrap().insert(id, failure);
         });
     }
 
@@ -138,7 +122,7 @@ impl QuorumCluster {
     /// Waits until the given controllers are voting, have a leader and have the same image. Returns that image.
     async fn await_convergence(&self, ids: &[i32]) -> Image {
         let image = |id: &i32| {
-            let controller = self.controllers.lock().unwrap().get(id)?.clone();
+            let controller = self.controllers.lock().unwrap().get(id)?.upgrade()?;
             (controller.is_voting() && controller.leader().is_some()).then(|| controller.image())
         };
         time::sleep(Duration::from_secs(3)).await;
@@ -263,7 +247,7 @@ fn broker_starts_on_slow_link() {
         let mut cluster = QuorumCluster::start(&[101], &[]).await;
         write_large_metadata(&Cluster::connect(1).await, 60).await;
         cluster.limit_link(101, 2, 400_000);
-        cluster.start_broker(2, cluster.broker_config(2));
+        cluster.boot(2, 1);
         Cluster::connect(2).await;
     });
 }
@@ -288,22 +272,23 @@ fn broker_gets_metadata_when_round_trip_is_long_but_within_session_timeout() {
 fn broker_that_refuses_controller_connections_is_fenced_only_when_killed() {
     run(5, || async {
         let mut cluster = QuorumCluster::start(&[101], &[("broker.heartbeat.interval.ms", "2000")]).await;
-        let mut config = cluster.broker_config(2);
-        config.listeners[1].advertised_port = 1;
-        cluster.start_broker(2, config);
+        cluster.configs.push(("advertised.listeners", "CLIENT://10.0.0.2:9092,PLAINTEXT://10.0.0.2:1"));
+        cluster.boot(2, 2);
+        cluster.configs.pop();
         for _ in 0..8 {
             let before = cluster.await_convergence(&[101]).await.offset();
             cluster.kill(&[101]);
             time::sleep(Duration::from_millis(runtime::rand::range(1..2_000))).await;
-            cluster.start_controller(101);
+            cluster.boot(101, 101);
             assert_eq!(
                 cluster.await_convergence(&[101]).await.offset(),
                 before.next(),
                 "only the new term is recorded"
             );
         }
-        let is_active =
-            |cluster: &QuorumCluster| cluster.controllers.lock().unwrap()[&101].image().is_active(BrokerId(2));
+        let is_active = |cluster: &QuorumCluster| {
+            cluster.controllers.lock().unwrap()[&101].upgrade().unwrap().image().is_active(BrokerId(2))
+        };
         assert!(is_active(&cluster));
         cluster.kill(&[2]);
         time::sleep(Duration::from_secs(1)).await;
@@ -316,7 +301,7 @@ fn broker_with_duplicate_id_exits_and_first_stays_registered() {
     run(6, || async {
         let mut cluster = QuorumCluster::start(&[101], &[]).await;
         let first = cluster.await_convergence(&[101]).await;
-        cluster.start_broker(2, BrokerConfig { node_id: BrokerId(1), ..cluster.broker_config(2) });
+        cluster.boot(2, 1);
         cluster.fails_with(2, "another running broker has this node.id").await;
         assert_eq!(cluster.await_convergence(&[101]).await, first);
     });
@@ -326,10 +311,10 @@ fn broker_with_duplicate_id_exits_and_first_stays_registered() {
 fn older_nodes_exit_with_error_when_metadata_version_is_too_new() {
     run(7, || async {
         let mut cluster = QuorumCluster::start(THREE, &[]).await;
-        cluster.configs.push(("gregor.metadata.version.max", "27"));
+        cluster.configs.push(("gregor.metadata.version.max", "30"));
         cluster.restart(&[1, 103]);
         for id in [1, 103] {
-            cluster.fails_with(id, "needs metadata.version 31, and this node supports 27-27").await;
+            cluster.fails_with(id, "needs metadata.version 31, and this node supports 30-30").await;
         }
     });
 }

@@ -2,9 +2,8 @@
 
 use bytes::{Bytes, BytesMut};
 use client::{BrokerIdentity, ClientError, Connection, ConnectionOptions};
-use controller::{Controller, ControllerConfig};
-use gregor_broker::{Broker, BrokerConfig, ListenerConfig};
 use metadata::{config::Properties, image::Image, record::Record};
+use node::{Node, NodeConfig, NodeRoles};
 use protocol::{
     compression::Compression,
     error_code::ErrorCode,
@@ -30,9 +29,11 @@ use runtime::{
     sync::{self, ShutdownTrigger},
     time::{self, Instant},
 };
-use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, future::Future, path::Path, time::Duration};
 
 pub const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
+/// Lets a node start with buffers and timeouts that are smaller than Kafka allows.
+pub const RELAXED_LIMITS: (&str, &str) = ("gregor.config.limits", "relaxed");
 const CLIENT_PORT: u16 = 9092;
 const INTER_BROKER_PORT: u16 = 9091;
 const CONTROLLER_PORT: u16 = 9093;
@@ -49,7 +50,7 @@ struct Host {
 /// A cluster of combined nodes with ids 1 to n. Node n has the address 10.0.0.n.
 pub struct Cluster {
     hosts: BTreeMap<i32, Host>,
-    properties: Arc<Properties>,
+    properties: Properties,
     /// Whether the configuration has a single listener for both clients and brokers.
     one_listener: bool,
 }
@@ -80,6 +81,31 @@ pub async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     }
 }
 
+/// Returns the properties with these configs set.
+pub fn with_configs(properties: Properties, configs: &[(&str, &str)]) -> Properties {
+    configs.iter().fold(properties, |all, (name, value)| all.with(name, value).unwrap())
+}
+
+/// Returns a node with one log directory on each disk, in a cluster whose controllers are `voters`.
+pub fn simulated_node<'a>(
+    properties: Properties,
+    voters: impl Iterator<Item = &'a i32>,
+    disks: &[&disk::SimDisk],
+) -> Node {
+    let voters: Vec<String> = voters.map(|id| format!("{id}@{}", Cluster::controller_address(*id))).collect();
+    let roots: Vec<String> = disks.iter().map(|disk| disk.root()).collect();
+    let configs = [
+        ("controller.listener.names", "CONTROLLER"),
+        ("controller.quorum.voters", &voters.join(",")),
+        ("log.dirs", &roots.join(",")),
+    ];
+    let config = NodeConfig::parse(with_configs(properties, &configs), "localhost").unwrap();
+    Node::new(config, |directory| {
+        let at = roots.iter().position(|root| Path::new(root) == directory).unwrap();
+        Disk::simulated(disks[at].clone())
+    })
+}
+
 impl Cluster {
     /// Starts a cluster of `nodes` nodes, each with one log directory.
     pub fn start(nodes: i32) -> Self {
@@ -93,10 +119,11 @@ impl Cluster {
 
     /// Like [`Cluster::start_with`], with `directories` log directories on each node.
     pub fn start_on(nodes: i32, directories: u64, configs: &[(&str, &str)]) -> Self {
-        let mut properties = Properties::new();
-        for (name, value) in [("replica.lag.time.max.ms", "2000")].iter().chain(configs) {
-            properties = properties.with(name, value).unwrap();
-        }
+        let defaults = [
+            ("replica.lag.time.max.ms", "2000"),
+            ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT"),
+        ];
+        let properties = with_configs(with_configs(Properties::new(), &defaults), configs);
         // The metadata log shares the first log directory with partitions, as it does by default.
         let host = |id: i32| Host {
             node: simulation::add_node(&format!("node-{id}"), [10, 0, 0, id as u8].into()),
@@ -105,7 +132,7 @@ impl Cluster {
             stop: None,
         };
         let hosts = (1..=nodes).map(|id| (id, host(id))).collect();
-        let mut cluster = Self { hosts, properties: Arc::new(properties), one_listener: nodes == 1 };
+        let mut cluster = Self { hosts, properties, one_listener: nodes == 1 };
         (1..=nodes).for_each(|id| cluster.boot(id));
         cluster
     }
@@ -127,23 +154,15 @@ impl Cluster {
 
     /// Like [`Cluster::boot`], with additional configs for the node's broker and for its controller.
     pub fn boot_with(&mut self, id: i32, broker: &[(&str, &str)], controller: &[(&str, &str)]) {
-        let with = |configs: &[(&str, &str)]| {
-            let common = Properties::clone(&self.properties);
-            Arc::new(configs.iter().fold(common, |all, (name, value)| all.with(name, value).unwrap()))
-        };
-        let broker = BrokerConfig { properties: with(broker), ..self.broker_config(id) };
-        let controller = ControllerConfig { properties: with(controller), ..self.controller_config(id) };
+        let for_broker = self.node(id, broker);
+        let for_controller = self.node(id, controller);
         let host = self.hosts.get_mut(&id).unwrap();
         let (trigger, stop) = sync::shutdown();
         host.stop = Some(trigger);
-        let metadata = Disk::simulated(host.disk.clone());
-        let logs = [&host.disk].into_iter().chain(&host.other_disks).cloned().map(Disk::simulated).collect();
         simulation::start(host.node, async move {
-            let controller = Controller::start(controller, metadata).await.unwrap();
-            let broker = Broker::start(broker, logs).await.unwrap();
-            stop.requested().await;
-            broker.stop().await;
-            controller.stop().await;
+            for_broker.format(CLUSTER, true, &[]).await.unwrap();
+            let roles = NodeRoles { broker: for_broker.roles().unwrap().broker, ..for_controller.roles().unwrap() };
+            roles.start().await.unwrap().run_until(stop.requested(), |_| ()).await.unwrap();
         });
     }
 
@@ -210,36 +229,22 @@ impl Cluster {
         format!("10.0.0.{id}:{CONTROLLER_PORT}")
     }
 
-    fn controllers(&self) -> BTreeMap<BrokerId, String> {
-        self.hosts.keys().map(|id| (BrokerId(*id), Self::controller_address(*id))).collect()
-    }
-
-    fn controller_config(&self, id: i32) -> ControllerConfig {
-        let bind = Self::controller_address(id);
-        ControllerConfig {
-            inter_broker_listener: self.broker_config(id).inter_broker_listener,
-            ..ControllerConfig::new(BrokerId(id), CLUSTER, bind, self.controllers(), self.properties.clone())
+    fn node(&self, id: i32, configs: &[(&str, &str)]) -> Node {
+        let mut listeners = format!("PLAINTEXT://{},CONTROLLER://{}", Self::address(id), Self::controller_address(id));
+        if !self.one_listener {
+            listeners += &format!(",INTERNAL://{}", Self::inter_broker_address(id));
         }
-    }
-
-    fn broker_config(&self, id: i32) -> BrokerConfig {
-        let listener = |name: &str, port: u16| ListenerConfig {
-            name: name.to_owned(),
-            bind: format!("10.0.0.{id}:{port}"),
-            advertised_host: format!("10.0.0.{id}"),
-            advertised_port: port,
-        };
-        let mut listeners = vec![listener("PLAINTEXT", CLIENT_PORT)];
-        listeners.extend((!self.one_listener).then(|| listener("INTERNAL", INTER_BROKER_PORT)));
-        BrokerConfig {
-            node_id: BrokerId(id),
-            cluster_id: CLUSTER.to_owned(),
-            rack: Some(format!("rack-{id}")),
-            inter_broker_listener: listeners[listeners.len() - 1].name.clone(),
-            listeners,
-            controllers: self.controllers(),
-            properties: self.properties.clone(),
-        }
+        let own = [
+            ("process.roles", "broker,controller"),
+            ("node.id", &id.to_string()),
+            ("broker.rack", &format!("rack-{id}")),
+            ("listeners", &listeners),
+            ("inter.broker.listener.name", if self.one_listener { "PLAINTEXT" } else { "INTERNAL" }),
+        ];
+        let host = &self.hosts[&id];
+        let disks: Vec<_> = [&host.disk].into_iter().chain(&host.other_disks).collect();
+        let properties = with_configs(with_configs(self.properties.clone(), &own), configs);
+        simulated_node(properties, self.hosts.keys(), &disks)
     }
 
     /// Connects to a node's client listener, and retries until it serves requests.

@@ -1,30 +1,21 @@
 //! The users that a new cluster starts with: `storage format --add-scram`, and the file that holds them until the first
 //! controller becomes active (KIP-900).
 
-#![allow(clippy::disallowed_methods, reason = "the file must be private to its owner, and is never simulated")]
-
-use crate::output::CliError;
+use crate::NodeError;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use metadata::record::Record;
 use protocol::security::{SCRAM_ITERATIONS, ScramMechanism};
+use runtime::disk::Disk;
 use security::sasl::scram;
-use std::{
-    collections::BTreeMap,
-    fs,
-    io::{self, Write},
-    os::unix::fs::{OpenOptionsExt, PermissionsExt},
-    path::Path,
-};
+use std::{collections::BTreeMap, io, path::Path};
 
 /// The file in the metadata directory. Each line is one metadata record in Base64.
 const FILE: &str = "bootstrap.users";
 
 /// Parses `SCRAM-SHA-256=[name=alice,password=secret]`, or the form with `salt`, `saltedpassword` and `iterations`
 /// (`ScramParser`). An error never quotes the text.
-pub(super) fn parse_user(text: &str) -> Result<Record, CliError> {
-    let invalid = |what: &str| {
-        CliError::usage(format!("--add-scram {what}: write 'SCRAM-SHA-256=[name=NAME,password=PASSWORD]'"))
-    };
+pub(super) fn parse_user(text: &str) -> Result<Record, NodeError> {
+    let invalid = NodeError::InvalidUser;
     let (mechanism, list) = text.split_once('=').ok_or_else(|| invalid("has no mechanism"))?;
     let mechanism = ScramMechanism::from_name(mechanism.trim()).ok_or_else(|| invalid("has an unknown mechanism"))?;
     let list = list
@@ -61,31 +52,30 @@ pub(super) fn parse_user(text: &str) -> Result<Record, CliError> {
 }
 
 /// Writes the users. The caller then writes `meta.properties`, which syncs the directory.
-pub(super) fn write(directory: &Path, users: &[Record]) -> io::Result<()> {
-    let mut file =
-        fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(directory.join(FILE))?;
-    users.iter().try_for_each(|user| writeln!(file, "{}", BASE64_STANDARD.encode(user.encode())))?;
-    file.sync_all()
+pub(super) async fn write(disk: &Disk, users: &[Record]) -> Result<(), NodeError> {
+    let text: String = users.iter().map(|user| BASE64_STANDARD.encode(user.encode()) + "\n").collect();
+    let written = disk.write_private(FILE, text.as_bytes()).await;
+    written.map_err(|source| NodeError::Io { path: Path::new(&disk.root()).join(FILE), source })
 }
 
 /// Makes the metadata log private to its owner, because it holds SCRAM credentials and the cluster secret.
-pub(super) fn protect_log(directory: &Path) {
-    let path = directory.join("__cluster_metadata-0");
-    if let Err(error) = fs::set_permissions(&path, fs::Permissions::from_mode(0o700)) {
-        tracing::warn!(path = %path.display(), %error, "cannot restrict the permissions of the metadata log");
+pub(super) fn protect_log(disk: &Disk) {
+    if let Err(error) = disk.make_directory_private("__cluster_metadata-0") {
+        tracing::warn!(directory = disk.root(), %error, "cannot restrict the permissions of the metadata log");
     }
 }
 
 /// Returns the users that [`write()`] stored, if any.
-pub(super) fn read(directory: &Path) -> Result<Vec<Record>, CliError> {
-    let path = directory.join(FILE);
-    let text = match fs::read_to_string(&path) {
+pub(super) fn read(disk: &Disk) -> Result<Vec<Record>, NodeError> {
+    let path = Path::new(&disk.root()).join(FILE);
+    let text = match disk.read(FILE) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        text => text.map_err(|error| CliError::new(format!("{}: {error}", path.display())))?,
+        Err(source) => return Err(NodeError::Io { path, source }),
+        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
     };
     let record = |line| Record::decode(&BASE64_STANDARD.decode(line).ok()?).ok();
     let users = text.lines().map(|line| record(line).filter(|it| matches!(it, Record::UserScramCredential { .. })));
-    users.collect::<Option<_>>().ok_or_else(|| CliError::new(format!("{} is corrupt: delete it", path.display())))
+    users.collect::<Option<_>>().ok_or(NodeError::CorruptUsers(path))
 }
 
 #[cfg(test)]
@@ -107,7 +97,7 @@ mod tests {
         for list in
             ["password=hunter2", "name=a", "name=a,password=hunter2,iterations=1", "name=a,password=b,hunter2=c"]
         {
-            let message = parse_user(&format!("SCRAM-SHA-512=[{list}]")).unwrap_err().message;
+            let message = parse_user(&format!("SCRAM-SHA-512=[{list}]")).unwrap_err().to_string();
             assert!(message.starts_with("--add-scram") && !message.contains("hunter2"), "{message}");
         }
     }

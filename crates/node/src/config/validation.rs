@@ -1,7 +1,7 @@
 //! Pure. Validates a node's listeners, roles and voters by Kafka's rules (`KafkaConfig.validateValues`).
 
-use super::{Endpoint, invalid};
-use crate::output::CliError;
+use super::{Endpoint, invalid, is_wildcard};
+use crate::NodeError;
 use metadata::config::Properties;
 use protocol::ids::BrokerId;
 use std::{
@@ -10,6 +10,7 @@ use std::{
 };
 
 const ADVERTISED: &str = "advertised.listeners";
+const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
 const CONTROLLER_NAMES: &str = "controller.listener.names";
 const INTER_BROKER: &str = "inter.broker.listener.name";
 const INTER_BROKER_PROTOCOL: &str = "security.inter.broker.protocol";
@@ -19,8 +20,9 @@ const VOTERS: &str = "controller.quorum.voters";
 const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
 /// The parsed configs that must be consistent with each other.
-pub(super) struct NodeConfig<'a> {
+pub(super) struct ParsedConfig<'a> {
     pub(super) properties: &'a Properties,
+    pub(super) host_name: &'a str,
     pub(super) id: BrokerId,
     pub(super) roles: &'a BTreeSet<&'a str>,
     pub(super) listeners: &'a [Endpoint],
@@ -30,15 +32,16 @@ pub(super) struct NodeConfig<'a> {
     pub(super) voters: &'a BTreeMap<BrokerId, String>,
 }
 
-impl NodeConfig<'_> {
+impl ParsedConfig<'_> {
     /// Returns an error for the first violated rule, with the correction in its message.
-    pub(super) fn validate(&self) -> Result<(), CliError> {
+    pub(super) fn validate(&self) -> Result<(), NodeError> {
         self.check_id()?;
         check_unique_names("listeners", self.listeners)?;
         check_unique_names(ADVERTISED, self.advertised)?;
         check_unique_ports(self.listeners)?;
         self.check_roles()?;
         self.check_voters()?;
+        self.check_bootstrap_servers()?;
         self.check_advertised()?;
         self.check_inter_broker()?;
         self.check_protocol_map()
@@ -56,7 +59,7 @@ impl NodeConfig<'_> {
         self.listeners.iter().any(|listener| listener.name == name)
     }
 
-    fn check_id(&self) -> Result<(), CliError> {
+    fn check_id(&self) -> Result<(), NodeError> {
         match self.explicit("broker.id") {
             Some(other) if other.parse::<i32>().ok() != Some(self.id.0) => {
                 Err(invalid("broker.id", &format!("is {other}, and node.id is {}: delete one of them", self.id)))
@@ -65,7 +68,7 @@ impl NodeConfig<'_> {
         }
     }
 
-    fn check_roles(&self) -> Result<(), CliError> {
+    fn check_roles(&self) -> Result<(), NodeError> {
         if self.controller_names.is_empty() {
             return Err(invalid(CONTROLLER_NAMES, "is missing: write controller.listener.names=CONTROLLER"));
         }
@@ -87,7 +90,7 @@ impl NodeConfig<'_> {
     }
 
     /// Checks the format of `QuorumConfig.parseVoterConnections`. The controller itself checks that it is a voter.
-    fn check_voters(&self) -> Result<(), CliError> {
+    fn check_voters(&self) -> Result<(), NodeError> {
         if !self.roles.contains("controller") && self.voters.contains_key(&self.id) {
             let reason =
                 format!("is {}, which is in {VOTERS}: use another id, or add controller to process.roles", self.id);
@@ -104,7 +107,37 @@ impl NodeConfig<'_> {
         Ok(())
     }
 
-    fn check_advertised(&self) -> Result<(), CliError> {
+    /// A controller without a voter list elects itself. If its bootstrap servers (KIP-853) name another controller, it
+    /// would start a second cluster with the same id.
+    fn check_bootstrap_servers(&self) -> Result<(), NodeError> {
+        if self.explicit(VOTERS).is_some_and(|voters| !voters.is_empty()) {
+            return Ok(());
+        }
+        let servers = self.properties.list(BOOTSTRAP_SERVERS);
+        let Some(other) = servers.iter().find(|server| !self.is_own_controller(server)) else { return Ok(()) };
+        let reason = format!(
+            "is missing, and {other} in {BOOTSTRAP_SERVERS} is not a listener of this controller: write \
+             {VOTERS}=ID@HOST:PORT,.. with every controller"
+        );
+        Err(invalid(VOTERS, &reason))
+    }
+
+    /// Returns whether `host:port` is one of this node's controller listeners, as far as that is certain without DNS.
+    fn is_own_controller(&self, address: &str) -> bool {
+        let Some((host, port)) = address.rsplit_once(':') else { return false };
+        let host = host.trim_matches(['[', ']']);
+        let is_localhost = |host: &str| host.eq_ignore_ascii_case("localhost") || host == "127.0.0.1";
+        let is_this_host = is_localhost(host) || host.eq_ignore_ascii_case(self.host_name);
+        let has_host = |own: &Endpoint| {
+            own.host.eq_ignore_ascii_case(host)
+                || (is_wildcard(&own.host) && is_this_host)
+                || (is_localhost(&own.host) && is_localhost(host))
+        };
+        let mut endpoints = self.listeners.iter().chain(self.advertised);
+        endpoints.any(|own| self.is_controller_listener(own) && port.parse() == Ok(own.port) && has_host(own))
+    }
+
+    fn check_advertised(&self) -> Result<(), NodeError> {
         for endpoint in self.advertised {
             let Endpoint { name, host, port } = endpoint;
             // Kafka rejects only 0.0.0.0, but the IPv6 wildcard address is just as unreachable.
@@ -134,7 +167,7 @@ impl NodeConfig<'_> {
         Ok(())
     }
 
-    fn check_inter_broker(&self) -> Result<(), CliError> {
+    fn check_inter_broker(&self) -> Result<(), NodeError> {
         let named = self.explicit(INTER_BROKER).filter(|name| !name.is_empty());
         let protocol = self.explicit(INTER_BROKER_PROTOCOL);
         if named.is_some() && protocol.is_some() {
@@ -166,7 +199,7 @@ impl NodeConfig<'_> {
 
     /// Checks that each listener has a security protocol. Controller listeners need no entry if the map is not set and
     /// no listener has TLS or SASL (`KafkaConfig.effectiveListenerSecurityProtocolMap`).
-    fn check_protocol_map(&self) -> Result<(), CliError> {
+    fn check_protocol_map(&self) -> Result<(), NodeError> {
         let mut mapped = BTreeSet::new();
         for entry in self.properties.list(PROTOCOL_MAP) {
             let upper = entry.to_uppercase();
@@ -188,7 +221,7 @@ impl NodeConfig<'_> {
     }
 }
 
-fn check_unique_names(key: &str, endpoints: &[Endpoint]) -> Result<(), CliError> {
+fn check_unique_names(key: &str, endpoints: &[Endpoint]) -> Result<(), NodeError> {
     for endpoint in endpoints {
         if endpoints.iter().any(|other| other.name == endpoint.name && other != endpoint) {
             return Err(invalid(key, &format!("has {} twice: give each listener its own name", endpoint.name)));
@@ -199,7 +232,7 @@ fn check_unique_names(key: &str, endpoints: &[Endpoint]) -> Result<(), CliError>
 
 /// Rejects duplicate ports. Port 0 may repeat, and an IPv4 and an IPv6 address may share a port
 /// (`AbstractKafkaConfig.listenerListToEndPoints`).
-fn check_unique_ports(listeners: &[Endpoint]) -> Result<(), CliError> {
+fn check_unique_ports(listeners: &[Endpoint]) -> Result<(), NodeError> {
     let is_ipv4 = |listener: &Endpoint| listener.host.parse::<IpAddr>().ok().map(|address| address.is_ipv4());
     for (at, first) in listeners.iter().enumerate() {
         for second in &listeners[at + 1..] {

@@ -2,9 +2,12 @@
 //! events of brokers, controllers or clients, not only in the event that announces the fault.
 
 use gregor_sim::{
-    faults::{self, FaultKind, hold},
     run::{RunOptions, RunOutcome, run},
     scenario::{Scenario, TimeSpan, TimelineStep},
+    world::{
+        faults,
+        faults::{FaultKind, hold},
+    },
 };
 
 /// A producer and a consumer on a topic with small segments and time-based retention, so that clocks and closed

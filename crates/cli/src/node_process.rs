@@ -1,0 +1,185 @@
+//! Runs a node as this process: real directories, signals, the HTTP endpoints, systemd notifications and restarts.
+
+use crate::{
+    http::{self, NodeHealth},
+    logging::{self, announce},
+    output::CliError,
+};
+use metadata::config::Properties;
+use node::{Node, NodeConfig, NodeError};
+use runtime::{
+    disk::Disk,
+    sync::shutdown,
+    task::{self, JoinHandle, TerminationSignals},
+};
+use sd_notify::NotifyState;
+use std::{
+    future, io,
+    os::unix::process::CommandExt,
+    path::PathBuf,
+    pin::pin,
+    process::Command,
+    sync::{Arc, OnceLock},
+};
+use tracing::Level;
+
+/// Returns the node that these properties describe, on this host's file system.
+///
+/// # Errors
+/// A key is missing or invalid. The message names the key, the correction, and any variable that set the key.
+pub fn configure(properties: &Properties) -> Result<Node, CliError> {
+    let host_name = sysinfo::System::host_name().unwrap_or_else(|| "localhost".into());
+    let config =
+        NodeConfig::parse(properties.clone(), &host_name).map_err(|error| name_variables(properties, error.into()))?;
+    Ok(Node::new(config, |directory| Disk::real_unchecked(directory)))
+}
+
+/// Converts an error of [`Node::format`]. An invalid argument is a usage error.
+pub fn format_error(error: NodeError) -> CliError {
+    match error {
+        NodeError::InvalidUser(_) | NodeError::EmptyClusterId => CliError::usage(error.to_string()),
+        _ => error.into(),
+    }
+}
+
+/// Runs the node until SIGINT or SIGTERM arrives. Calls `on_ready` once the node is serving.
+///
+/// # Errors
+/// The node fails to start, or its broker or controller fails.
+pub async fn serve(node: &Node, signals: NodeSignals, on_ready: impl FnOnce()) -> Result<(), CliError> {
+    let stop = async {
+        signals.running.received().await;
+    };
+    let result = run(node, Some(signals.starting), on_ready, stop).await;
+    result.map_err(|failure| name_variables(node.config().properties(), failure))
+}
+
+/// Like [`serve`], but runs until `stop` completes.
+///
+/// # Errors
+/// The node fails to start, or its broker or controller fails.
+pub async fn serve_until(node: &Node, on_ready: impl FnOnce(), stop: impl Future<Output = ()>) -> Result<(), CliError> {
+    run(node, None, on_ready, stop).await
+}
+
+async fn run(
+    node: &Node,
+    starting: Option<ExitOnSignal>,
+    on_ready: impl FnOnce(),
+    stop: impl Future<Output = ()>,
+) -> Result<(), CliError> {
+    prepare()?;
+    let roles = node.roles()?;
+    let (stop_http, stopping) = shutdown();
+    let health = Arc::new(OnceLock::new());
+    let http = http::bind(node.config().properties()).await?;
+    let _http = http.map(|listener| task::spawn("http-listener", http::serve(listener, health.clone(), stopping)));
+    let running = roles.start().await?;
+    health.get_or_init(|| NodeHealth { broker: running.broker(), controller: running.controller() });
+    drop(starting);
+
+    let ready = running.ready();
+    let mut stop = pin!(stop);
+    let serving = async {
+        runtime::select! {
+            () = ready => on_ready(),
+            () = &mut stop => return,
+        }
+        // Best effort: the process may not run under systemd.
+        let _ = sd_notify::notify(&[NotifyState::Ready, NotifyState::Status("serving clients")]);
+        stop.as_mut().await;
+    };
+    let on_shutdown = |failure: Option<&NodeError>| {
+        match failure.filter(|failure| failure.needs_restart()) {
+            Some(failure) => announce(Level::ERROR, &format!("{failure}: restarting the node")),
+            None => drop(sd_notify::notify(&[NotifyState::Stopping])),
+        }
+        stop_http.request();
+    };
+    match running.run_until(serving, on_shutdown).await {
+        Err(failure) if failure.needs_restart() => runtime::select! {
+            // Check for a pending stop request first: the restart would lose it.
+            () = stop => Ok(()),
+            () = future::ready(()) => Err(restart_process()),
+        },
+        result => Ok(result?),
+    }
+}
+
+/// Replaces this process with a new one that has the same name and arguments. Returns only if the exec fails.
+pub fn restart_process() -> CliError {
+    // Linux reports a path that does not exist after the binary was replaced or deleted, but its link still works.
+    let running = PathBuf::from("/proc/self/exe");
+    let program = std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or(running);
+    logging::flush();
+    let mut arguments = std::env::args_os();
+    Command::new(program).arg0(arguments.next().unwrap_or_default()).args(arguments).exec().into()
+}
+
+fn name_variables(properties: &Properties, failure: CliError) -> CliError {
+    CliError { message: properties.name_variables(&failure.message), code: failure.code }
+}
+
+/// Starts background logging, raises the open file limit, and installs the handlers for resource shortages and fatal
+/// panics.
+fn prepare() -> io::Result<()> {
+    logging::write_in_background()?;
+    if let Err(error) = runtime::descriptors::raise_limit() {
+        tracing::warn!(%error, "failed to raise the open file limit");
+    }
+    runtime::descriptors::set_shortage_handler(|error| {
+        tracing::warn!(%error, "file operation blocked: out of file descriptors or memory");
+    });
+    runtime::fatal::set_handler(|| exit(Level::ERROR, "node exiting: a panic left its state inconsistent", 1));
+    Ok(())
+}
+
+/// Exits the process on SIGINT or SIGTERM until this guard is dropped. PID 1 of a container ignores signals that it
+/// does not handle, and log recovery can take minutes and is safe to interrupt.
+struct ExitOnSignal(JoinHandle<()>);
+
+/// The SIGINT and SIGTERM handlers of a node: immediate exit during startup, graceful shutdown afterwards.
+pub struct NodeSignals {
+    starting: ExitOnSignal,
+    running: TerminationSignals,
+}
+
+impl NodeSignals {
+    /// Installs the signal handlers.
+    ///
+    /// # Errors
+    /// The operating system rejects a handler.
+    pub fn install() -> io::Result<Self> {
+        let signals = TerminationSignals::install()?;
+        let starting = ExitOnSignal(task::spawn("startup-signals", async {
+            signals.received().await;
+            exit(Level::INFO, "node exiting: received a termination signal during startup", 0);
+        }));
+        Ok(Self { starting, running: TerminationSignals::install()? })
+    }
+}
+
+impl Drop for ExitOnSignal {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+fn exit(level: Level, message: &str, code: i32) {
+    announce(level, message);
+    logging::flush();
+    std::process::exit(code);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn config_error_names_variable_when_value_is_from_environment() {
+        let mut properties = Properties::new();
+        properties.set_from_variable("log.retention.ms", "0", "KAFKA_LOG_RETENTION_MS").expect("the value is a number");
+        let failure = configure(&properties).err().expect("a retention of 0 is invalid").message;
+        assert!(failure.starts_with("KAFKA_LOG_RETENTION_MS in the environment: Invalid value 0"), "{failure}");
+    }
+}

@@ -1,0 +1,4 @@
+//! Tests that need whole simulated runs, and therefore link the optimised crate.
+
+mod fault_effects;
+mod racks;

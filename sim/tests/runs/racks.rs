@@ -1,0 +1,46 @@
+//! Tests that simulated nodes honour `broker.rack`.
+
+use client::{
+    admin::Admin,
+    cluster::{Cluster, ClusterOptions},
+};
+use gregor_sim::service;
+use std::time::Duration;
+
+/// Four brokers, and a topic with two replicas.
+const SCENARIO: &str = r#"
+title = "Replica placement"
+lasts = "2s"
+topic = [{ name = "orders", partitions = 12, replicas = 2 }]
+[cluster]
+brokers = 4
+"#;
+
+const RACKS: &str = r#"
+[cluster.node_properties]
+1."broker.rack" = "east"
+2."broker.rack" = "east"
+3."broker.rack" = "west"
+4."broker.rack" = "west"
+"#;
+
+async fn check_placement(bootstrap: Vec<String>) -> Result<(), String> {
+    let admin = Admin::new(Cluster::new(ClusterOptions::new(bootstrap)), Duration::from_secs(10));
+    let topics = admin.describe_topics(&["orders".into()]).await.expect("the cluster responds");
+    let (_, topic) = topics.into_iter().next().expect("each topic has a result");
+    let partitions = topic.expect("the topic exists").partitions;
+    assert_eq!(partitions.len(), 12);
+    match partitions.iter().find(|partition| partition.replicas.iter().filter(|id| id.0 <= 2).count() != 1) {
+        Some(partition) => Err(format!("{:?} are on one side", partition.replicas)),
+        None => Ok(()),
+    }
+}
+
+#[test]
+fn replicas_span_both_sides_only_when_brokers_have_racks() {
+    service::check(&format!("{SCENARIO}{RACKS}"), 1..=3, check_placement);
+
+    let without_racks = service::run(SCENARIO, 1, check_placement).expect("the scenario is valid");
+    let failure = without_racks.failure.expect("some partition has both replicas on one side");
+    assert!(failure.what.contains("are on one side"), "{}", failure.what);
+}
