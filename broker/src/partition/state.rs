@@ -5,6 +5,7 @@
 
 mod deletion;
 mod flushed;
+mod invariants;
 
 use super::isr::{
     BrokerLookup, FollowerFetch, FollowerProgress, IsrErrorAction, IsrProposal, IsrResponse, ProposalId, error_action,
@@ -127,7 +128,7 @@ impl PartitionState {
     /// Creates the state for a log that was just loaded or created, before any metadata is applied.
     pub fn new(local: BrokerId, lag_max: Duration, log: (Offset, Offset), high_watermark: Offset) -> Self {
         let (log_start_offset, log_end_offset) = log;
-        Self {
+        let state = Self {
             local,
             lag_max,
             role: ReplicaRole::Follower,
@@ -140,7 +141,9 @@ impl PartitionState {
             log_end_offset,
             high_watermark,
             unflushed_from: None,
-        }
+        };
+        state.assert_invariants();
+        state
     }
 
     /// Returns the replica's current role.
@@ -220,6 +223,7 @@ impl PartitionState {
         self.replicas = update.replicas.to_vec();
         if update.leader != Some(self.local) {
             self.role = ReplicaRole::Follower;
+            self.assert_invariants();
             return RoleTransition::Follows { new_epoch, leader: update.leader };
         }
         if new_epoch {
@@ -227,6 +231,7 @@ impl PartitionState {
             let mut progress = FollowerProgress::new(self.local, self.lag_max, start);
             progress.assign(update.replicas, update.isr, now);
             self.role = ReplicaRole::BecomingLeader(progress);
+            self.assert_invariants();
             return RoleTransition::Elected { leader_epoch: update.leader_epoch, start };
         }
         let progress = match &mut self.role {
@@ -239,6 +244,7 @@ impl PartitionState {
             progress.clear_in_flight();
         }
         progress.assign(update.replicas, update.isr, now);
+        self.assert_invariants();
         RoleTransition::StillLeader
     }
 
@@ -257,6 +263,7 @@ impl PartitionState {
             return None;
         };
         self.role = ReplicaRole::Leader(progress);
+        self.assert_invariants();
         Some(self.reevaluate(now, brokers))
     }
 
@@ -299,6 +306,7 @@ impl PartitionState {
         assert!(self.is_leader(), "leader append in role {:?}", self.role);
         assert!(log_end_offset >= self.log_end_offset, "{log_end_offset} >= {}", self.log_end_offset);
         self.log_end_offset = log_end_offset;
+        self.assert_invariants();
         self.advance_high_watermark(now, brokers)
     }
 
@@ -324,18 +332,17 @@ impl PartitionState {
         let (log_start_offset, log_end_offset) = (self.log_start_offset, self.log_end_offset);
         let out_of_range = FetchRejection::OffsetOutOfRange { offset, log_start_offset, log_end_offset };
         let not_available = FetchRejection::OffsetNotAvailable { offset, high_watermark: self.high_watermark };
-        if offset < log_start_offset {
+        if runtime::mutated!(
+            "out-of-range-past-hw",
+            offset < log_start_offset,
+            offset < log_start_offset
+                || self.is_leader() && offset > self.high_watermark && matches!(reader, FetchOrigin::Consumer { .. })
+        ) {
             return Err(out_of_range);
         }
         let is_leader = self.is_leader();
         if !is_leader && offset > self.high_watermark {
             return Err(not_available);
-        }
-        // Mutant S06: a leader with a stale high watermark returns `OFFSET_OUT_OF_RANGE` to a consumer that is ahead of
-        // it.
-        let is_consumer = matches!(reader, FetchOrigin::Consumer { .. });
-        if runtime::mutated!("S06", false, is_consumer && offset > self.high_watermark) {
-            return Err(out_of_range);
         }
         if let Some(last_fetched_epoch) = position.last_fetched_epoch {
             let end = epoch_end(last_fetched_epoch).ok_or(if is_leader { out_of_range } else { not_available })?;
@@ -358,8 +365,7 @@ impl PartitionState {
                 last_stable_offset.min(self.high_watermark)
             }
         };
-        // Mutant S04: a consumer reads uncommitted records, which may be truncated.
-        runtime::mutated!("S04", bound, self.log_end_offset)
+        runtime::mutated!("reads-past-hw", bound, self.log_end_offset)
     }
 
     fn check_reader(
@@ -388,11 +394,14 @@ impl PartitionState {
     /// As for [`Self::check_epoch`].
     pub fn check_position(&self, position: &FetchPosition, reader: &FetchOrigin) -> Result<(), FetchRejection> {
         let leader_only = !matches!(reader, FetchOrigin::Consumer { leader_only: false, .. });
-        let requested = position.current_leader_epoch;
-        // Mutant Z03: as before KIP-320, the leader accepts a follower's fetch in any leader epoch.
-        let is_checked =
-            |epoch: &LeaderEpoch| *epoch == self.leader_epoch || !matches!(reader, FetchOrigin::Follower(_));
-        self.check_epoch(runtime::mutated!("Z03", requested, requested.filter(is_checked)), leader_only)
+        let requested = runtime::mutated!(
+            "unfenced-fetch",
+            position.current_leader_epoch,
+            position
+                .current_leader_epoch
+                .filter(|epoch| *epoch == self.leader_epoch || !matches!(reader, FetchOrigin::Follower(_)))
+        );
+        self.check_epoch(requested, leader_only)
     }
 
     /// Checks the sender's leader epoch and, if `leader_only`, that this replica is the leader
@@ -445,6 +454,7 @@ impl PartitionState {
         assert!(matches!(self.role, ReplicaRole::Follower), "follower append in role {:?}", self.role);
         assert!(log_end_offset >= self.log_end_offset, "{log_end_offset} >= {}", self.log_end_offset);
         self.log_end_offset = log_end_offset;
+        self.assert_invariants();
         self.raise_high_watermark(high_watermark.min(log_end_offset))
     }
 
@@ -455,7 +465,8 @@ impl PartitionState {
         assert!(log_start_offset <= log_end_offset, "{log_start_offset} <= {log_end_offset}");
         self.log_start_offset = log_start_offset;
         self.log_end_offset = log_end_offset;
-        self.high_watermark = self.high_watermark.min(log_end_offset);
+        self.high_watermark = self.high_watermark.clamp(log_start_offset, log_end_offset);
+        self.assert_invariants();
     }
 
     /// Records a full truncation, after which the empty log starts at `offset`.
@@ -464,6 +475,7 @@ impl PartitionState {
         self.log_start_offset = offset;
         self.log_end_offset = offset;
         self.high_watermark = offset;
+        self.assert_invariants();
     }
 
     /// Records an increase of the log start offset.
@@ -472,6 +484,7 @@ impl PartitionState {
         assert!(log_start_offset <= self.log_end_offset, "{log_start_offset} <= {}", self.log_end_offset);
         self.log_start_offset = log_start_offset;
         self.high_watermark = self.high_watermark.max(log_start_offset);
+        self.assert_invariants();
     }
 
     /// Proposes to remove lagging followers from the ISR. The caller must then call [`Self::reevaluate`], because a
@@ -506,8 +519,7 @@ impl PartitionState {
                     return AlterPartitionResult::AwaitsMetadata;
                 }
                 let shrinks = isr.len() < progress.isr().len();
-                // Mutant S11: the leader applies a shrink directly from the response, as Kafka does.
-                if runtime::mutated!("S11", shrinks, false) {
+                if runtime::mutated!("isr-shrink-before-metadata", shrinks, false) {
                     return AlterPartitionResult::AwaitsMetadata;
                 }
                 progress.commit(isr.clone());
@@ -528,12 +540,12 @@ impl PartitionState {
     /// Re-evaluates the high watermark and then ISR expansion. In this order, a follower that was just removed must
     /// first reach the new high watermark. The call is cheap if nothing changed.
     pub fn reevaluate(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> ReplicaEffects {
-        let high_watermark = self.advance_high_watermark(now, brokers);
+        let high_watermark = runtime::mutated!("hw-advance-unnoticed", self.advance_high_watermark(now, brokers), None);
         ReplicaEffects { high_watermark, propose: self.propose_expansion(now, brokers) }
     }
 
     /// Re-evaluates only ISR expansion.
-    pub fn propose_expansion(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Option<IsrProposal> {
+    fn propose_expansion(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Option<IsrProposal> {
         let ReplicaRole::Leader(progress) = &mut self.role else { return None };
         progress.propose_expansion(self.leader_epoch, self.partition_epoch, self.high_watermark, now, brokers)
     }
@@ -546,8 +558,7 @@ impl PartitionState {
             return None;
         }
         let enough = progress.isr().len() >= self.effective_min_isr();
-        // Mutant Z06: the behaviour before KAFKA-15583.
-        if !runtime::mutated!("Z06", enough, true) {
+        if !runtime::mutated!("hw-below-minisr", enough, true) {
             return None;
         }
         let replicated_to = progress.replicated_to(self.log_end_offset, now, brokers);
@@ -559,6 +570,7 @@ impl PartitionState {
     fn raise_high_watermark(&mut self, to: Offset) -> Option<Offset> {
         (to > self.high_watermark).then(|| {
             self.high_watermark = to;
+            self.assert_invariants();
             to
         })
     }

@@ -199,7 +199,7 @@ impl ServerConnection {
             if let Err(closed) = self.send_responses(stopped.as_mut()).await {
                 return closed;
             }
-            // Sending may have freed capacity for requests that are already buffered.
+            // Requests may still be buffered: the time slice has expired, or sending has freed capacity for them.
             if self.accepts_requests() && matches!(self.frames.bytes_needed(&self.received), Ok(0) | Err(_)) {
                 task::yield_now().await;
                 task::yield_to_cheap_work().await;
@@ -239,7 +239,7 @@ impl ServerConnection {
             && (self.responses.is_empty() || peek_api_key(&self.received).is_none_or(is_pipelined))
     }
 
-    /// Handles buffered requests for as long as new requests may start.
+    /// Handles buffered requests for as long as new requests may start and the time slice lasts.
     fn handle_requests(&mut self) {
         loop {
             self.is_muted = self.info.muted_until().is_some();
@@ -247,6 +247,7 @@ impl ServerConnection {
                 break;
             }
             match self.handle_next() {
+                Ok(true) if task::is_time_slice_expired() => break,
                 Ok(true) => {}
                 Ok(false) => break,
                 Err(error) => {
@@ -289,7 +290,7 @@ impl ServerConnection {
             (self.client_id, self.quotas) = (head.client_id.as_deref().map(Arc::from), None);
         }
         let security = runtime::mutated!(
-            "P19",
+            "connection-caches-acls",
             security,
             self.quotas.as_ref().map_or_else(|| self.services.metadata.security(), |(known, _)| known.clone())
         );
@@ -373,7 +374,7 @@ impl ServerConnection {
                 let mut share = self.budget.share();
                 share.set(frame_bytes);
                 let overdue_at = if overdraft.is_some() { time::now() + OVERDRAFT_MAX } else { deadline + GRACE };
-                let task = task::spawn(async move {
+                let task = task::spawn("request-handler", async move {
                     let _held = (share, overdraft);
                     work.await
                 });

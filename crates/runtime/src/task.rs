@@ -8,6 +8,11 @@
 //!   CRC checks beyond 128 KiB, and reads of large requests while a listener holds 4 MiB of unfinished ones.
 //! - [`before_long_step`] wakes another thread to poll the sockets. The broker calls it before it handles a request of
 //!   more than 64 KiB, other than Produce.
+//!
+//! In addition, a task that has run for a millisecond yields at its next socket operation. A loop that handles buffered
+//! requests without such an operation checks [`is_time_slice_expired`].
+
+mod time_slice;
 
 use crate::sync::Semaphore;
 use std::{
@@ -20,8 +25,8 @@ use std::{
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Exempts a future from the budget after which tokio makes a task yield. A simulated task has no budget.
-pub use tokio::task::coop::unconstrained;
+pub(crate) use time_slice::yield_if_time_slice_expired;
+pub use time_slice::{is_time_slice_expired, unconstrained};
 
 /// The size limit of the blocking thread pool. Each disk limits its own threads, so this is reached only if about 16
 /// disks hang at once.
@@ -49,24 +54,27 @@ enum Cause {
 }
 
 /// Spawns a task on the caller's node. Must be called from a task or inside [`block_on_real`].
+///
+/// `name` says what the task does, such as `replica-fetcher`, and need not be unique. In a simulation it keys the
+/// task's scheduling and random numbers, so changing it changes what a seed does.
 #[track_caller]
-pub fn spawn<F>(future: F) -> JoinHandle<F::Output>
+pub fn spawn<F>(name: &'static str, future: F) -> JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    spawn_boxed(std::any::type_name::<F>(), Box::pin(future))
+    spawn_boxed(name, Box::pin(future))
 }
 
 /// Like [`spawn`], for a task that the node cannot function without: a panic in it is [`crate::fatal`].
 #[track_caller]
-pub fn spawn_critical<F: Future<Output = ()> + Send + 'static>(future: F) -> JoinHandle<()> {
+pub fn spawn_critical<F: Future<Output = ()> + Send + 'static>(name: &'static str, future: F) -> JoinHandle<()> {
     let mut future = Box::pin(future);
     let guarded = poll_fn(move |context| {
         let _fatal = crate::fatal::PanicGuard::new();
         future.as_mut().poll(context)
     });
-    spawn_boxed(std::any::type_name::<F>(), Box::pin(guarded))
+    spawn_boxed(name, Box::pin(guarded))
 }
 
 /// Takes a boxed future, so that the task code is compiled once per output type rather than for each of hundreds of
@@ -81,7 +89,7 @@ fn spawn_boxed<T: Send + 'static>(
     if let Some(process) = crate::simulation::current_process() {
         return JoinHandle(Joining::Simulated(crate::simulation::spawn(process, name, future)));
     }
-    JoinHandle(Joining::Real(tokio::spawn(future)))
+    JoinHandle(Joining::Real(tokio::spawn(time_slice::time_sliced(future))))
 }
 
 /// In a simulation, one in this many blocking calls is delayed.
@@ -204,7 +212,7 @@ fn block_on_boxed<T>(future: Pin<Box<dyn Future<Output = T> + '_>>) -> T {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().max_blocking_threads(BLOCKING_THREADS_MAX).enable_all().build();
     let runtime = runtime.expect("the tokio runtime starts");
-    let output = runtime.block_on(future);
+    let output = runtime.block_on(time_slice::time_sliced(future));
     // Abandoned I/O on a hung disk must not prevent the process from exiting.
     runtime.shutdown_timeout(std::time::Duration::from_secs(2));
     output

@@ -4,6 +4,8 @@
 //! records a clean shutdown. A partition's directory is named `<topic>-<partition>`, and gets a suffix when it is
 //! deleted or stray.
 
+mod kafka;
+
 use crate::error::LogError;
 use crate::recovery::{read_if_present, remove_if_present};
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, PartitionIndex, TopicId, WallMillis};
@@ -81,11 +83,16 @@ impl MetaProperties {
     /// Reads `meta.properties`. Returns `None` if the directory was never formatted.
     ///
     /// # Errors
-    /// If the file is unreadable or malformed.
+    /// `KafkaDirectory` if the directory belongs to Apache Kafka, in which case the caller must not change it. Also if
+    /// the file is unreadable or malformed.
     pub fn read(disk: &Disk) -> Result<Option<Self>, LogError> {
-        let Some(bytes) = read_if_present(disk, META_PROPERTIES)? else { return Ok(None) };
-        let parsed = Self::parse(&String::from_utf8_lossy(&bytes));
-        parsed.map(Some).map_err(|reason| LogError::Malformed { path: META_PROPERTIES.to_owned(), reason })
+        let bytes = read_if_present(disk, META_PROPERTIES)?;
+        let text = bytes.as_deref().map(String::from_utf8_lossy);
+        if let Some(file) = kafka::find_file(disk, text.as_deref()) {
+            return Err(LogError::KafkaDirectory { file });
+        }
+        let parsed = text.as_deref().map(Self::parse).transpose();
+        parsed.map_err(|reason| LogError::Malformed { path: META_PROPERTIES.to_owned(), reason })
     }
 
     /// Writes `meta.properties` durably.
@@ -119,29 +126,12 @@ pub struct CleanShutdown {
 /// # Errors
 /// On an I/O error, after which the directory must not be used.
 pub async fn take_clean_shutdown(disk: &Disk) -> Result<Option<CleanShutdown>, LogError> {
-    let found = read_clean_shutdown(disk)?;
-    if found.is_some() {
-        remove_clean_shutdown(disk).await?;
-    }
-    Ok(found)
-}
-
-/// Reads the clean shutdown file without deleting it.
-///
-/// # Errors
-/// On an I/O error.
-pub fn read_clean_shutdown(disk: &Disk) -> Result<Option<CleanShutdown>, LogError> {
     let bytes = read_if_present(disk, CLEAN_SHUTDOWN)?;
+    if runtime::mutated!("crash-in-recovery-is-clean", bytes.is_some(), false) {
+        remove_if_present(disk, CLEAN_SHUTDOWN)?;
+        disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))?;
+    }
     Ok(bytes.map(|bytes| CleanShutdown { broker_epoch: broker_epoch(&String::from_utf8_lossy(&bytes)) }))
-}
-
-/// Durably deletes the clean shutdown file.
-///
-/// # Errors
-/// On an I/O error.
-pub async fn remove_clean_shutdown(disk: &Disk) -> Result<(), LogError> {
-    remove_if_present(disk, CLEAN_SHUTDOWN)?;
-    disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))
 }
 
 /// Writes the clean shutdown file. Call it last, after all logs are closed and all checkpoints are written.

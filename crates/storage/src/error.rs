@@ -66,6 +66,15 @@ pub enum LogError {
         /// The corrupt file.
         path: String,
     },
+    /// The log directory belongs to a node of Apache Kafka.
+    #[error(
+        "Apache Kafka wrote {file}, and gregor cannot take over its directories: use empty ones, and copy the topics \
+         with MirrorMaker 2"
+    )]
+    KafkaDirectory {
+        /// A file in the log directory that shows this.
+        file: &'static str,
+    },
     /// The directory for a new log already holds one.
     #[error("{directory} already holds a log")]
     AlreadyExists {

@@ -15,6 +15,7 @@ mod compaction;
 mod deletion;
 mod flushing;
 mod gaps;
+mod invariants;
 mod reading;
 mod timestamps;
 mod transactions;
@@ -315,6 +316,7 @@ impl Log {
         let segment = Segment::open(&disk, &self.directory, base_offset, OpenMode::CreateNew, now)?;
         self.segments.push(segment);
         self.durability.dir_changed();
+        self.assert_invariants();
         Ok(())
     }
 
@@ -349,9 +351,7 @@ impl Log {
             self.durability.set_epochs(&self.epochs);
             self.emit_epochs();
         }
-        if runtime::mutated!("Z13", false, true) {
-            self.forget_replayed_producers();
-        }
+        self.assert_invariants();
         self.durability.task(SyncPlan { epochs: true, ..SyncPlan::default() })
     }
 

@@ -284,8 +284,7 @@ impl PendingState {
     ) -> Result<(), ProducerError> {
         let (producer_id, producer_epoch, current) = (header.producer_id, header.producer_epoch, self.producer_epoch);
         let is_late = version.bumps_epoch() && self.in_transaction && producer_epoch == current && current.0 < i16::MAX;
-        // Mutant T04: the late marker ends the producer's next transaction (KAFKA-19446).
-        if producer_epoch < current || runtime::mutated!("T04", is_late, false) {
+        if producer_epoch < current || runtime::mutated!("late-marker-of-same-epoch", is_late, false) {
             return Err(ProducerError::InvalidProducerEpoch { producer_id, producer_epoch, current });
         }
         let (coordinator_epoch, current) = (marker.coordinator_epoch, self.coordinator_epoch);
@@ -409,9 +408,11 @@ impl ProducerState {
         if pending.producer_epoch == ProducerEpoch::NONE {
             // A non-zero sequence means that an earlier batch is missing, unless the producer's state has expired. That
             // cannot be in a partition that never held a record (KAFKA-15591), nor under TV2, where each transaction
-            // starts at sequence 0 and keeps the state while it is open (KAFKA-18202, mutant T06).
+            // starts at sequence 0 and keeps the state while it is open (KAFKA-18202).
             let starts_transaction = version.bumps_epoch() && header.is_transactional();
-            got == Sequence(0) || self.end_offset > Offset::ZERO && runtime::mutated!("T06", !starts_transaction, true)
+            got == Sequence(0)
+                || self.end_offset > Offset::ZERO
+                    && runtime::mutated!("first-sequence-unchecked", !starts_transaction, true)
         } else if header.producer_epoch == pending.producer_epoch {
             pending.unknown || got == pending.last_sequence.plus(1)
         } else {
@@ -427,11 +428,14 @@ impl ProducerState {
         if !header.has_producer_id() {
             return None;
         }
-        if header.is_control() {
-            return self.apply_marker(header, marker?);
-        }
-        self.apply_data(header);
-        None
+        let aborted = if header.is_control() {
+            self.apply_marker(header, marker?)
+        } else {
+            self.apply_data(header);
+            None
+        };
+        self.assert_invariants();
+        aborted
     }
 
     fn apply_data(&mut self, header: &BatchHeader) {
@@ -484,6 +488,7 @@ impl ProducerState {
             let entry = ProducerEntry { last_timestamp, transaction_first_offset, batches, ..*entry };
             state.producers.insert(*producer_id, entry);
         }
+        state.assert_invariants();
         state
     }
 
@@ -513,6 +518,21 @@ impl ProducerState {
     /// Removes the producers that have been idle for `expiration_ms` and have no open transaction.
     pub fn expire(&mut self, now: WallMillis, expiration_ms: i64) {
         self.producers.retain(|_, entry| !is_expired(entry, now, expiration_ms));
+        self.assert_invariants();
+    }
+
+    /// Checks that the earliest open transaction, which holds back the last stable offset, has a producer whose marker
+    /// would end it. Each other one is checked when it becomes the earliest.
+    ///
+    /// The order of offsets, epochs and sequence numbers is not asserted: they come from the disk or from the leader.
+    fn assert_invariants(&self) {
+        let open = self.ongoing.len();
+        let producers = self.producers.len();
+        assert!(open <= producers, "{open} open transactions for {producers} producers");
+        if let Some((&first_offset, &producer_id)) = self.ongoing.first_key_value() {
+            let known = self.get(producer_id).and_then(|entry| entry.transaction_first_offset);
+            assert_eq!(known, Some(first_offset), "producer {producer_id} owns the earliest open transaction");
+        }
     }
 }
 

@@ -245,6 +245,7 @@ impl TransactionShard {
         self.counts[entry.metadata.state as usize] += 1;
         self.deadlines.extend(entry.deadline.map(|deadline| (deadline, id.clone())));
         self.ids.insert(id, entry);
+        self.assert_invariants();
     }
 
     fn remove(&mut self, id: &str) -> Option<Entry> {
@@ -253,6 +254,15 @@ impl TransactionShard {
         if let Some(deadline) = entry.deadline {
             self.deadlines.remove(&(deadline, id));
         }
+        self.assert_invariants();
         Some(entry)
+    }
+
+    /// Checks the counts and deadlines against the ids. The metadata itself comes from the log, and may be anything.
+    fn assert_invariants(&self) {
+        let counts = self.counts;
+        assert_eq!(counts.iter().sum::<usize>(), self.ids.len(), "each id is counted in one state: {counts:?}");
+        let decided = self.count(TransactionState::PrepareCommit) + self.count(TransactionState::PrepareAbort);
+        assert_eq!(self.deadlines.len() + decided, self.ids.len(), "each id has a deadline or is decided: {counts:?}");
     }
 }

@@ -6,10 +6,11 @@ use super::{
 };
 use crate::{
     commands::{server, storage::read_directories},
-    node::{Node, random_cluster_id},
+    node_process::{self, format_error},
     output::CliError,
 };
 use metadata::config::Properties;
+use node::random_cluster_id;
 use runtime::{disk::Disk, task::block_on_real};
 use std::{path::Path, process::ExitCode};
 use storage::directory::MetaProperties;
@@ -84,11 +85,12 @@ fn format(options: &ToolOptions) -> Result<(), CliError> {
         let message = "You cannot specify controller.quorum.voters and format the node with --standalone.";
         return Err(CliError::new(properties.name_variables(message)));
     }
-    let node = Node::new(properties)?;
+    let node = node_process::configure(&properties)?;
     let ignore_formatted = options.has("--ignore-formatted");
-    for directory in node.directories() {
+    for directory in node.config().directories() {
         let path = directory.display();
-        let existing = MetaProperties::read(&Disk::real(&directory)?)?;
+        let existing = MetaProperties::read(&Disk::real_unchecked(&directory));
+        let existing = existing.map_err(|error| CliError::new(format!("{path}: {error}")))?;
         if existing.is_some_and(|meta| meta.cluster_id == cluster_id) && !ignore_formatted {
             return Err(CliError::new(format!(
                 "Log directory {path} is already formatted. Use --ignore-formatted to ignore this directory and format the others."
@@ -96,12 +98,12 @@ fn format(options: &ToolOptions) -> Result<(), CliError> {
         }
     }
     let users: Vec<String> = options.all("--add-scram").map(String::from).collect();
-    let formatted = block_on_real(node.format(cluster_id, true, &users))?;
+    let formatted = block_on_real(node.format(cluster_id, true, &users)).map_err(format_error)?;
     if formatted.is_empty() {
         println!("All of the log directories are already formatted.");
     }
     for directory in formatted {
-        let kind = if directory == node.metadata_directory { "metadata" } else { "data" };
+        let kind = if directory == node.config().metadata_directory { "metadata" } else { "data" };
         let path = directory.display();
         println!("Formatting {kind} directory {path} with metadata.version {METADATA_VERSION_NAME}.");
     }
@@ -110,7 +112,7 @@ fn format(options: &ToolOptions) -> Result<(), CliError> {
 
 /// Prints the log directories, their metadata and any problems, as `StorageTool.infoCommand` does.
 fn info(options: &ToolOptions) -> Result<ExitCode, CliError> {
-    let node = Node::new(properties(options)?)?;
+    let node = node_process::configure(&properties(options)?)?;
     let (mut paths, mut problems, mut metadata) = (Vec::new(), Vec::new(), None);
     for (directory, meta) in read_directories(&node)? {
         match meta {

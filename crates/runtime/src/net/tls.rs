@@ -81,10 +81,7 @@ impl TlsReadHalf {
         if let Some(error) = self.1.take() {
             return Err(error);
         }
-        // Without a yield, a socket that is always readable would occupy its worker thread.
-        if buffer.len() >= READ_BYTES_MAX {
-            tokio::task::yield_now().await;
-        }
+        crate::task::yield_if_time_slice_expired().await;
         if is_low_priority() {
             crate::task::yield_to_cheap_work().await;
         }
@@ -181,6 +178,7 @@ impl TlsWriteHalf {
 
     async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
+            crate::task::yield_if_time_slice_expired().await;
             match poll_fn(|context| Pin::new(&mut *crate::lock(&self.0.stream)).poll_write(context, bytes)).await? {
                 0 => return Err(io::ErrorKind::WriteZero.into()),
                 written => bytes = &bytes[written..],

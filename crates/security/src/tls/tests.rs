@@ -255,3 +255,41 @@ fn listener_and_login_never_replace_valid_certificate_by_expired_one() {
         assert_eq!(changed, [is_loaded; 2], "{old:?} to {new:?}");
     }
 }
+
+#[test]
+fn ready_tls_stream_yields_after_time_slice() {
+    use runtime::{
+        net::{Listener, Stream},
+        task,
+    };
+    use std::task::{Context, Waker};
+
+    fn yields_after_work(operation: impl Future) -> bool {
+        while !task::is_time_slice_expired() {
+            std::hint::spin_loop();
+        }
+        std::pin::pin!(operation).poll(&mut Context::from_waker(Waker::noop())).is_pending()
+    }
+
+    let stores = settings(&[
+        (KEYSTORE, data("keystore.jks").as_str()),
+        ("ssl.keystore.password", "store-secret"),
+        ("ssl.key.password", "key-secret"),
+        (TRUSTSTORE, data("truststore.p12").as_str()),
+        ("ssl.truststore.password", "store-secret"),
+    ]);
+    let config = server_config(&stores, ClientAuth::None).unwrap().config;
+    task::block_on_real(async {
+        let listener = Listener::bind("127.0.0.1:0").await.unwrap();
+        let client = Stream::connect(&listener.local_address().to_string()).await.unwrap();
+        let accepting = task::spawn("tls-accept", listener.accept().await.unwrap().0.accept_tls(config));
+        let mut client = client.connect_tls(client_config(&stores).unwrap(), "localhost").await.unwrap();
+        client.send(b"ab", &[]).await.unwrap();
+        let (mut read, _write) = accepting.await.unwrap().unwrap().0.into_split();
+        // The second byte stays in the session, so the next read has no need to wait.
+        let mut buffer = Default::default();
+        read.read_wanted(&mut buffer, std::num::NonZero::new(1), || false).await.unwrap();
+        assert!(yields_after_work(read.read(&mut buffer)));
+        assert!(yields_after_work(client.send(b"c", &[])));
+    });
+}

@@ -94,6 +94,7 @@ impl Log {
         if adopted {
             self.emit_epochs();
         }
+        self.assert_invariants();
         Ok(LogAppendInfo {
             base_offset,
             last_offset,
@@ -151,6 +152,7 @@ impl Log {
         if adopted {
             self.emit_epochs();
         }
+        self.assert_invariants();
         Ok(LogAppendInfo {
             base_offset,
             last_offset: self.log_end_offset().plus(-1),
@@ -222,7 +224,7 @@ impl Log {
         now: WallMillis,
     ) -> Result<(), LogError> {
         let full = self.active().should_roll(&self.config, size as u64, last_offset, largest, now);
-        if (full || runtime::buggify!("roll before an append"))
+        if (full || runtime::buggify!("early-segment-roll"))
             && !self.roll(now)?
             && self.active().exceeds_hard_limit(&self.config, size as u64, last_offset)
         {

@@ -21,7 +21,7 @@ use crate::{
 };
 use protocol::{
     ids::{Offset, WallMillis},
-    record_batch::{BatchError, BatchHeader, validate_replicated},
+    record_batch::{BatchHeader, validate_replicated},
 };
 use std::{
     io,
@@ -69,10 +69,6 @@ impl Log {
         let headers = validate_replicated(batches, expected)?;
         for header in &headers {
             if header.base_offset > expected && !self.gaps {
-                // Mutant S40: relies on the topic's current `cleanup.policy`, which may have changed.
-                if runtime::mutated!("S40", false, !self.config.compacts) {
-                    return Err(BatchError::OutOfOrderOffset { expected, got: header.base_offset }.into());
-                }
                 self.allow_gaps()?;
             }
             expected = header.next_offset();
@@ -106,11 +102,7 @@ impl Log {
     /// Returns the last stable offset, which limits compaction because uncommitted records may still be truncated.
     fn cleanable_below(&self, high_watermark: Offset) -> Offset {
         let stable = self.last_stable_offset(high_watermark).min(self.log_end_offset());
-        runtime::mutated!("S27", stable, self.log_end_offset())
-    }
-
-    fn delete_retention_ms(&self) -> i64 {
-        runtime::mutated!("S28", self.config.delete_retention_ms, 0)
+        runtime::mutated!("compacts-above-hw", stable, self.log_end_offset())
     }
 
     fn segment_infos(&self) -> Vec<CleanerSegmentInfo> {
@@ -146,7 +138,7 @@ impl Log {
         };
         let filter = RecordFilter {
             now,
-            delete_retention_ms: self.delete_retention_ms(),
+            delete_retention_ms: runtime::mutated!("tombstone-removed-early", self.config.delete_retention_ms, 0),
             first_uncleanable: cleanable.first_uncleanable,
             producers: LastRecords::of(&self.producers),
             budget: DECOMPRESSED_BYTES_MAX,
@@ -223,6 +215,7 @@ impl Log {
         segment.update_index_paths();
         self.segments.splice(range, [segment]);
         self.durability.dir_changed();
+        self.assert_invariants();
         Ok(deleted)
     }
 

@@ -55,8 +55,7 @@ impl Log {
             largest_timestamp: segment.largest_timestamp(),
         };
         let infos: Vec<RetentionCandidate> = self.segments.iter().map(info).collect();
-        let count = retention::deletable_count(&infos, &self.config, high_watermark, now);
-        let mut count = runtime::mutated!("Z18", count, retention::beyond_retention(&infos, &self.config, now));
+        let mut count = retention::deletable_count(&infos, &self.config, high_watermark, now);
         if count == self.segments.len() && !self.roll(now)? {
             count -= 1;
         }
@@ -84,6 +83,7 @@ impl Log {
             self.offline_on_error(renamed)?;
         }
         runtime::sometimes!(!removed.is_empty(), "segments below the log start offset were deleted");
+        self.assert_invariants();
         Ok(deleted)
     }
 

@@ -46,7 +46,7 @@ impl Log {
         let truncation = self.truncate_segments(offset);
         let (truncation, removed) = self.offline_on_error(truncation)?;
         let to = self.log_end_offset();
-        if self.truncate_epochs(to) {
+        if self.epochs.truncate_from_end(runtime::mutated!("epochs-kept-on-truncation", to, Offset(i64::MAX))) {
             self.durability.set_epochs(&self.epochs);
         }
         self.log_start_offset = self.log_start_offset.min(to);
@@ -70,13 +70,8 @@ impl Log {
         runtime::observe::emit(|| LogEvent::Truncated { partition, to, from });
         self.emit_epochs();
         runtime::sometimes!(removed, "log truncation deleted a file");
+        self.assert_invariants();
         Ok(self.durability.task(SyncPlan { dir: removed, ..SyncPlan::default() }))
-    }
-
-    /// Removes the leader epochs that start at or after the new log end offset. Mutant S03 keeps them, so that the log
-    /// reports epochs in which it has no batch.
-    fn truncate_epochs(&mut self, to: Offset) -> bool {
-        runtime::mutated!("S03", true, false) && self.epochs.truncate_from_end(to)
     }
 
     /// Deletes the segments after the one that contains `offset`, and truncates that segment in memory. Returns its
@@ -153,6 +148,7 @@ impl Log {
         if has_producers {
             self.replace_producers(producers)?;
         }
+        self.assert_invariants();
         Ok(self.durability.task(SyncPlan { dir: true, epochs: true, aux_files: has_producers, ..SyncPlan::default() }))
     }
 
@@ -197,6 +193,7 @@ impl Log {
             return Ok(SyncTask::done());
         }
         self.replace_producers(producers)?;
+        self.assert_invariants();
         Ok(self.durability.task(SyncPlan { aux_files: true, dir: true, ..SyncPlan::default() }))
     }
 
@@ -247,6 +244,7 @@ impl Log {
             kept_bytes: self.size_from(offset),
         });
         self.emit_epochs();
+        self.assert_invariants();
         Ok(())
     }
 
@@ -298,13 +296,5 @@ impl Log {
         }
         self.producers = recovery::load_producers(self, now)?;
         Ok(removed)
-    }
-
-    /// Mutant Z13: a new leader keeps only the producer state of the last snapshot.
-    pub(crate) fn forget_replayed_producers(&mut self) {
-        let snapshot =
-            recovery::latest_snapshot(self, Offset::ZERO..=self.log_end_offset(), WallMillis(0)).ok().flatten();
-        self.producers = snapshot.unwrap_or_else(|| ProducerState::new(self.log_start_offset));
-        self.producers.advance_to(self.log_end_offset());
     }
 }

@@ -134,15 +134,12 @@ impl ProducerState {
                 state.unreplicated.insert(Offset(first_offset), Offset(last_offset));
             }
         }
-        for (producer_id, entry) in entries {
-            if is_expired(&entry, now, expiration_ms) {
-                continue;
-            }
-            if let Some(first_offset) = entry.transaction_first_offset {
-                state.ongoing.insert(first_offset, producer_id);
-            }
-            state.producers.insert(producer_id, entry);
+        state.producers.extend(entries.into_iter().filter(|(_, entry)| !is_expired(entry, now, expiration_ms)));
+        // Only the entries that were kept count, because a file may repeat a producer id.
+        for (producer_id, entry) in &state.producers {
+            state.ongoing.extend(entry.transaction_first_offset.map(|first_offset| (first_offset, *producer_id)));
         }
+        state.assert_invariants();
         Ok(state)
     }
 }

@@ -339,3 +339,33 @@ fn snapshot_keeps_transaction_whose_marker_is_not_replicated() {
     let decoded = ProducerState::decode_snapshot(&state.encode_snapshot(), Offset(4), WallMillis(0), DAY_MS).unwrap();
     assert_eq!((decoded.last_stable_offset(Offset(3)), decoded.last_stable_offset(Offset(4))), (Offset(1), Offset(4)));
 }
+
+#[test]
+#[should_panic(expected = "producer 1 owns the earliest open transaction")]
+fn apply_panics_when_no_marker_can_end_open_transaction() {
+    let mut state = state_after(1);
+    state.ongoing.insert(Offset(0), ProducerId(1));
+    state.apply(&marker((1, 0), 2), COMMITTED);
+}
+
+#[test]
+#[should_panic(expected = "1 open transactions for 0 producers")]
+fn expire_panics_when_open_transaction_outlives_producer() {
+    let mut state = state_after(1);
+    state.ongoing.insert(Offset(0), ProducerId(1));
+    state.expire(WallMillis(2 * DAY_MS), DAY_MS);
+}
+
+#[test]
+fn snapshot_keeps_last_entry_when_producer_id_is_repeated() {
+    let mut state = ProducerState::new(Offset(0));
+    state.apply(&transactional(batch((1, 0), 0, 1, 0)), None);
+    state.apply(&batch((2, 0), 0, 1, 1), None);
+    let mut file = state.encode_snapshot();
+    // The first entry, which has the open transaction, gets the producer id of the second.
+    file[10..18].copy_from_slice(&2_i64.to_be_bytes());
+    let crc = protocol::record_batch::crc32c(&file[6..]);
+    file[2..6].copy_from_slice(&crc.to_be_bytes());
+    let decoded = ProducerState::decode_snapshot(&file, Offset(2), WallMillis(1000), DAY_MS).unwrap();
+    assert_eq!(decoded.last_stable_offset(Offset(2)), Offset(2));
+}

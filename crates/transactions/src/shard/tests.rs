@@ -454,3 +454,19 @@ fn expire_returns_one_batch_at_a_time() {
     fixture.advance(0);
     assert_eq!(fixture.shard.count(Empty), 1);
 }
+
+#[test]
+#[should_panic(expected = "each id is counted in one state")]
+fn apply_panics_when_id_is_counted_twice() {
+    let mut fixture = Fixture::ongoing(5);
+    fixture.shard.counts[Empty as usize] += 1;
+    fixture.init_with("other", TIMEOUT_MS, None).unwrap();
+}
+
+#[test]
+#[should_panic(expected = "each id has a deadline or is decided")]
+fn apply_panics_when_open_transaction_has_no_deadline() {
+    let mut fixture = Fixture::ongoing(5);
+    fixture.shard.deadlines.clear();
+    fixture.init_with("other", TIMEOUT_MS, None).unwrap();
+}

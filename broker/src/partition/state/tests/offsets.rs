@@ -53,3 +53,11 @@ fn high_watermark_stops_at_lowest_offset_when_several_await_flush() {
     }
     assert_eq!(fixture.fetched(2, 10).state.high_watermark(), Offset(4));
 }
+
+#[test]
+#[should_panic(expected = "high watermark 12 is outside the log 0..=11")]
+fn append_panics_when_high_watermark_is_above_log_end() {
+    let mut state = replica(&[1, 2], 10, 8).state;
+    state.high_watermark = Offset(12);
+    state.on_follower_append(Offset(11), Offset(8));
+}

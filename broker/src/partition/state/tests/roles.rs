@@ -22,3 +22,11 @@ fn replica_leads_only_when_its_current_leader_epoch_is_durable() {
     assert!(!reelected.clone().durable(3).state.is_leader());
     assert!(reelected.durable(4).durable(4).state.is_leader(), "a repeated report changes nothing");
 }
+
+#[test]
+#[should_panic(expected = "broker 1 leads, but the leader is None")]
+fn append_panics_when_role_contradicts_metadata() {
+    let mut fixture = leader_of(&[1, 2]);
+    fixture.state.leader = None;
+    fixture.appended(5);
+}

@@ -1,0 +1,20 @@
+//! Pure. The assertions that follow each change of a replica's role or offsets.
+//!
+//! They say nothing about the ISR or the assignment, which come from the controller.
+
+use super::{PartitionState, ReplicaRole};
+
+#[instrumentation::mutate]
+impl PartitionState {
+    pub(super) fn assert_invariants(&self) {
+        let Self { local, leader, log_start_offset, high_watermark, log_end_offset, .. } = *self;
+        let is_within_log = (log_start_offset..=log_end_offset).contains(&high_watermark);
+        // The simulator must detect the unclamped checkpoint by its consequences, without this assertion.
+        assert!(
+            runtime::mutated!("checkpoint-without-clamp", is_within_log, true),
+            "high watermark {high_watermark} is outside the log {log_start_offset}..={log_end_offset}"
+        );
+        let leads = matches!(self.role, ReplicaRole::BecomingLeader(_) | ReplicaRole::Leader(_));
+        assert!(!leads || leader == Some(local), "broker {local} leads, but the leader is {leader:?}");
+    }
+}
