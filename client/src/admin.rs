@@ -1,10 +1,31 @@
 //! The admin client: manages topics, configuration, groups, transactions and security, and describes the cluster.
 //!
+//! ```no_run
+//! use gregor_client::{Admin, Cluster, ClusterOptions, NewTopic};
+//! use std::time::Duration;
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let cluster = Cluster::new(ClusterOptions::new(["localhost:9092"]));
+//!     let admin = Admin::new(cluster, Duration::from_secs(30));
+//!     let topics = [NewTopic::new("orders", 6, 3), NewTopic::new("transfers", 1, 3)];
+//!     let validate_only = false;
+//!     for (name, result) in admin.create_topics(&topics, validate_only).await? {
+//!         match result {
+//!             Ok(_) => println!("created {name}"),
+//!             Err(error) => eprintln!("cannot create {name}: {error}"),
+//!         }
+//!     }
+//!     Ok(())
+//! }
+//! ```
+//!
 //! A request goes to any broker, which forwards it to the controller if necessary, or to the specific broker that it
 //! concerns. Retriable failures are retried, possibly on another broker, until the timeout. The admin client keeps no
 //! state.
 
 mod acls;
+mod call;
 mod config_resources;
 mod coordinators;
 mod deletion;
@@ -32,11 +53,11 @@ pub use reassignment::ElectionType;
 pub use scram::{ScramCredentialChange, ScramCredentialInfo};
 pub use transactions::{ProducerDescription, TransactionDescription, TransactionFilter, TransactionListing};
 
-use crate::cluster::{Cluster, ConnectionPurpose};
-use crate::connection::Connection;
+use crate::cluster::Cluster;
 use crate::error::ClientError;
 use crate::retry::Backoff;
 use crate::wire::millis_on_wire;
+use call::Destination;
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -45,11 +66,10 @@ use protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeClusterRequest, DescribeConfigsRequest,
-    DescribeTopicPartitionsRequest, IncrementalAlterConfigsRequest, MetadataRequest, Request, topic_name,
+    DescribeTopicPartitionsRequest, IncrementalAlterConfigsRequest, MetadataRequest, topic_name,
 };
 use runtime::{rand, time};
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
 use std::time::Duration;
 
 /// The backoff between retries of a request.
@@ -166,8 +186,7 @@ impl Admin {
                 }
                 request.with_topics(names.map(|name| DeleteTopicState::default().with_name(Some(name))).collect())
             };
-            let connect = |remaining| self.cluster.any_connection(remaining);
-            let response = self.call_with(request, deadline, connect).await?;
+            let response = self.call_with(Destination::AnyBroker, request, deadline).await?;
             for topic in &response.responses {
                 let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
                 results.insert(name, ClientError::check(topic.error_code, topic.error_message.as_deref()));
@@ -308,77 +327,6 @@ impl Admin {
             }
         }
         Ok(results)
-    }
-
-    /// Sends a request to any broker. Retries retriable failures, possibly on another broker, until the deadline.
-    async fn call<R: Request + Clone>(&self, request: &R, deadline: time::Instant) -> Result<R::Response, ClientError> {
-        self.call_with(|_| request.clone(), deadline, |remaining| self.cluster.any_connection(remaining)).await
-    }
-
-    /// Sends a request to `broker`. Retries retriable failures until the deadline.
-    async fn call_broker<R: Request + Clone>(
-        &self,
-        broker: BrokerId,
-        request: &R,
-        deadline: time::Instant,
-    ) -> Result<R::Response, ClientError> {
-        self.call_with(|_| request.clone(), deadline, |remaining| self.connection_to(broker, remaining)).await
-    }
-
-    async fn connection_to(&self, broker: BrokerId, remaining: Duration) -> Result<Connection, ClientError> {
-        // The broker's address comes from the metadata, which may be missing or stale.
-        match self.cluster.connection(broker, ConnectionPurpose::General, remaining).await {
-            Err(error @ ClientError::NoBroker { .. }) => {
-                self.cluster.refresh().await?;
-                Err(error)
-            }
-            connected => connected,
-        }
-    }
-
-    /// Sends the request that `make` builds for the negotiated version on the connection that `connect` returns, with
-    /// retries.
-    async fn call_with<R: Request, F>(
-        &self,
-        make: impl Fn(i16) -> R,
-        deadline: time::Instant,
-        connect: impl Fn(Duration) -> F,
-    ) -> Result<R::Response, ClientError>
-    where
-        F: Future<Output = Result<Connection, ClientError>>,
-    {
-        let mut failures = 0u32;
-        loop {
-            let result = self.call_once(&make, deadline, &connect).await;
-            match result {
-                Err(error) if error.is_retriable() => {
-                    tracing::debug!(%error, failures, "retrying admin request");
-                    if !back_off(deadline, &mut failures).await {
-                        return Err(error);
-                    }
-                }
-                other => return other,
-            }
-        }
-    }
-
-    /// Makes a single attempt, without retries.
-    async fn call_once<R: Request, F>(
-        &self,
-        make: &impl Fn(i16) -> R,
-        deadline: time::Instant,
-        connect: &impl Fn(Duration) -> F,
-    ) -> Result<R::Response, ClientError>
-    where
-        F: Future<Output = Result<Connection, ClientError>>,
-    {
-        let connection = match time::timeout_at(deadline, connect(deadline - time::now())).await {
-            Ok(connected) => connected?,
-            Err(_) => return Err(ClientError::NoBroker { last: "timed out waiting for a connection".to_owned() }),
-        };
-        let version = connection.version_of::<R>()?;
-        let timeout = (deadline - time::now()).min(ATTEMPT_TIMEOUT);
-        connection.call_at_or_close(version, &make(version), timeout).await
     }
 
     fn attempt_timeout_ms(&self) -> i32 {

@@ -8,16 +8,19 @@ mod handshake;
 mod injected;
 mod options;
 mod outgoing;
+mod pending;
 mod sasl;
 
 pub use options::{BrokerIdentity, ConnectionOptions};
+pub use pending::{PendingResponse, PendingWrite};
 
 use crate::error::{ClientError, CloseCause};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use handshake::{PeerVersions, RawConnection};
 use outgoing::{RequestFrame, SendQueue, WriteStep};
+use pending::InFlightCall;
 use protocol::api::{self, ApiKey};
-use protocol::frame::{FrameReader, decode_response, encode_request, response_correlation_id};
+use protocol::frame::{FrameReader, encode_request, response_correlation_id};
 use protocol::messages::{Request, VersionRange};
 use runtime::hold::{HoldPoint, injected_delay};
 use runtime::net::{BodySlice, ReadHalf, WriteHalf};
@@ -25,7 +28,6 @@ use runtime::sync::{Lock, Notify, oneshot};
 use runtime::{task, time};
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::marker::PhantomData;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -104,10 +106,13 @@ impl Connection {
             closing: Notify::new(),
             received_bytes: AtomicUsize::new(0),
         });
-        task::spawn(read_responses(shared.clone(), read, buffer, frames));
+        task::spawn("response-reader", read_responses(shared.clone(), read, buffer, frames));
         let connection = Self { handle: Arc::new(Handle { shared }) };
         if let Some(lifetime) = session_lifetime {
-            task::spawn(sasl::renew_sessions(Arc::downgrade(&connection.handle), connection.closed(), lifetime));
+            task::spawn(
+                "reauthentication",
+                sasl::renew_sessions(Arc::downgrade(&connection.handle), connection.closed(), lifetime),
+            );
         }
         Ok(connection)
     }
@@ -127,15 +132,17 @@ impl Connection {
     /// # Errors
     /// [`ClientError::UnsupportedVersion`] if there is no common version.
     pub fn version_of<R: Request>(&self) -> Result<i16, ClientError> {
-        let mut ours = R::VERSIONS;
-        if let Some(api) = api::find(ApiKey(R::KEY)) {
+        self.common_version(ApiKey(R::KEY), R::VERSIONS)
+    }
+
+    fn common_version(&self, key: ApiKey, mut ours: VersionRange) -> Result<i16, ClientError> {
+        if let Some(api) = api::find(key) {
             ours = ours.intersect(&VersionRange { min: api.min, max: api.max });
         }
-        let common =
-            self.versions(ApiKey(R::KEY)).map(|peers| ours.intersect(&peers)).filter(|common| !common.is_empty());
+        let common = self.versions(key).map(|peers| ours.intersect(&peers)).filter(|common| !common.is_empty());
         common.map(|common| common.max).ok_or_else(|| ClientError::UnsupportedVersion {
             address: self.address().to_owned(),
-            api: api_name::<R>(),
+            api: api_name(key),
             min: ours.min,
             max: ours.max,
         })
@@ -168,9 +175,8 @@ impl Connection {
     /// See [`Connection::submit`] and [`PendingResponse::wait`].
     pub async fn call_while_receiving<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
         let Shared { options, received_bytes, .. } = &*self.handle.shared;
-        let mut received = received_bytes.load(Ordering::Relaxed);
-        let has_grown = || std::mem::replace(&mut received, received_bytes.load(Ordering::Relaxed)) != received;
-        self.submit(self.version_of::<R>()?, request, options.request_timeout)?.wait_extending(has_grown).await
+        let received = received_bytes.load(Ordering::Relaxed);
+        self.submit(self.version_of::<R>()?, request, options.request_timeout)?.wait_extending(Some(received)).await
     }
 
     /// Like [`Connection::call`], at `version`, which is not checked against the peer's supported versions.
@@ -216,12 +222,11 @@ impl Connection {
         timeout: Duration,
         is_one_way: bool,
     ) -> Result<PendingResponse<R>, ClientError> {
-        let (sender, receiver) = oneshot::channel();
-        let correlation_id = self.handle.shared.queue(version, request, sender, is_one_way)?;
-        flush(&self.handle.shared);
-        let connection = self.clone();
-        let deadline = time::now() + timeout;
-        Ok(PendingResponse { connection, correlation_id, version, deadline, timeout, receiver, response: PhantomData })
+        let key = ApiKey(R::KEY);
+        // Encode outside the lock with a placeholder correlation id, which `queue` replaces.
+        let frame = encode_request(0, Some(&self.handle.shared.options.client_id), version, request)
+            .map_err(|cause| ClientError::Encode { api: api_name(key), version, cause: cause.to_string() })?;
+        InFlightCall::start(self, key, frame, timeout, is_one_way).map(|call| PendingResponse::new(call, version))
     }
 
     /// Records the `throttle_time_ms` of a response (KIP-219). The broker handles no request for that long, so the
@@ -280,103 +285,15 @@ impl Drop for Handle {
     }
 }
 
-/// The future response to a submitted request.
-pub struct PendingResponse<R: Request> {
-    connection: Connection,
-    correlation_id: i32,
-    version: i16,
-    deadline: time::Instant,
-    timeout: Duration,
-    receiver: oneshot::Receiver<Result<Bytes, ClientError>>,
-    response: PhantomData<fn() -> R::Response>,
-}
-
-impl<R: Request> PendingResponse<R> {
-    /// Returns the API version of the request and its response.
-    pub fn version(&self) -> i16 {
-        self.version
-    }
-
-    /// Waits for the response and decodes it.
-    ///
-    /// # Errors
-    /// [`ClientError::Timeout`] after the deadline, [`ClientError::Closed`] if the connection closes first (`sent` is
-    /// true if the peer may have received the request), and [`ClientError::Protocol`] if the response cannot be
-    /// decoded, which closes the connection.
-    pub async fn wait(self) -> Result<R::Response, ClientError> {
-        self.wait_extending(|| false).await
-    }
-
-    async fn wait_extending(mut self, extends: impl FnMut() -> bool) -> Result<R::Response, ClientError> {
-        let frame = self.receive(extends).await?;
-        let shared = &self.connection.handle.shared;
-        decode_response::<R>(self.version, frame).map_err(|cause| {
-            let cause = format!("{} version {}: {cause}", api_name::<R>(), self.version);
-            shared.close(CloseCause::Protocol(cause.clone()));
-            ClientError::Protocol { address: shared.address.clone(), cause }
-        })
-    }
-
-    async fn receive(&mut self, mut extends: impl FnMut() -> bool) -> Result<Bytes, ClientError> {
-        let mut waited = time::timeout_at(self.deadline, &mut self.receiver).await;
-        while waited.is_err() {
-            let throttled_until = self.connection.handle.shared.state.lock().throttled_until;
-            let restarted_at = throttled_until.max(extends().then(time::now));
-            let Some(deadline) = restarted_at.map(|at| at + self.timeout).filter(|at| *at > time::now()) else { break };
-            self.deadline = deadline;
-            waited = time::timeout_at(self.deadline, &mut self.receiver).await;
-        }
-        let shared = &self.connection.handle.shared;
-        match waited {
-            Ok(Ok(frame)) => frame,
-            // The sender is dropped without a result only when the connection closes.
-            Ok(Err(_)) => Err(shared.closed_error(true)),
-            Err(_) => {
-                let sent = !self.cancel();
-                let address = shared.address.clone();
-                Err(ClientError::Timeout { address, api: api_name::<R>(), after: self.timeout, sent })
-            }
-        }
-    }
-
-    fn cancel(&self) -> bool {
-        let shared = &self.connection.handle.shared;
-        let grace = shared.options.request_timeout.saturating_sub(self.timeout);
-        shared.cancel(self.correlation_id, self.deadline + grace)
-    }
-}
-
-impl<R: Request> Drop for PendingResponse<R> {
-    fn drop(&mut self) {
-        self.cancel();
-    }
-}
-
-/// A submitted request that has no response.
-pub struct PendingWrite<R: Request>(PendingResponse<R>);
-
-impl<R: Request> PendingWrite<R> {
-    /// Waits until the whole request is written to the socket (`NetworkClient.handleCompletedSends`).
-    ///
-    /// # Errors
-    /// [`ClientError::Timeout`] and [`ClientError::Closed`], as for [`PendingResponse::wait`].
-    pub async fn wait(mut self) -> Result<(), ClientError> {
-        self.0.receive(|| false).await.map(drop)
-    }
-}
-
 impl Shared {
     /// Appends a request to the send queue, and assigns it the next correlation id.
-    fn queue<R: Request>(
+    fn queue(
         self: &Arc<Self>,
-        version: i16,
-        request: &R,
+        ApiKey(key): ApiKey,
+        mut bytes: BytesMut,
         sender: oneshot::Sender<Result<Bytes, ClientError>>,
         is_one_way: bool,
     ) -> Result<i32, ClientError> {
-        // Encode outside the lock with a placeholder correlation id, which is patched below.
-        let mut bytes = encode_request(0, Some(&self.options.client_id), version, request)
-            .map_err(|cause| ClientError::Encode { api: api_name::<R>(), version, cause: cause.to_string() })?;
         self.close_if_unresponsive();
         let mut state = self.state.lock();
         if let Some(cause) = &state.closed {
@@ -385,19 +302,19 @@ impl Shared {
         let correlation_id = state.correlation_next;
         state.correlation_next = correlation_id.checked_add(1).unwrap_or(0);
         bytes[CORRELATION_AT..CORRELATION_AT + 4].copy_from_slice(&correlation_id.to_be_bytes());
-        state.waiting.insert(correlation_id, (R::KEY, sender));
+        state.waiting.insert(correlation_id, (key, sender));
         let frame = RequestFrame { correlation_id, bytes: bytes.freeze(), is_one_way };
-        if self.sends_late(R::KEY, &frame.bytes) {
+        if self.sends_late(key, &frame.bytes) {
             drop(state);
             self.close(CloseCause::Unresponsive);
             return Ok(correlation_id);
         }
-        match injected_delay(HoldPoint::Outbound, || Some(R::KEY)) {
-            None if [api::SASL_HANDSHAKE.0, api::SASL_AUTHENTICATE.0].contains(&R::KEY) => {
+        match injected_delay(HoldPoint::Outbound, || Some(key)) {
+            None if [api::SASL_HANDSHAKE.0, api::SASL_AUTHENTICATE.0].contains(&key) => {
                 state.outgoing.push_past_held(frame);
             }
             None => state.outgoing.push(frame),
-            Some(delay) => drop(task::spawn(self.clone().queue_later(frame, delay))),
+            Some(delay) => drop(task::spawn("delayed-request", self.clone().queue_later(frame, delay))),
         }
         Ok(correlation_id)
     }
@@ -513,8 +430,8 @@ impl Shared {
 /// The byte position of the correlation id in an encoded request: after the length, API key and version.
 const CORRELATION_AT: usize = 8;
 
-fn api_name<R: Request>() -> &'static str {
-    api::find(ApiKey(R::KEY)).map_or("unknown API", |api| api.name)
+fn api_name(key: ApiKey) -> &'static str {
+    api::find(key).map_or("unknown API", |api| api.name)
 }
 
 /// Writes the queued frames unless a writer is active: inline until the socket blocks, then in a spawned task.
@@ -525,7 +442,7 @@ fn flush(shared: &Arc<Shared>) {
     let mut context = Context::from_waker(Waker::noop());
     // Otherwise `select!` would yield without writing once the caller's task has used up its cooperative budget.
     if Pin::new(&mut task::unconstrained(&mut writing)).poll(&mut context).is_pending() {
-        task::spawn(writing);
+        task::spawn("request-writer", writing);
     }
 }
 
@@ -555,7 +472,7 @@ async fn write_queued(shared: Arc<Shared>, mut writer: WriteHalf) {
     }
 }
 
-async fn read_responses(shared: Arc<Shared>, mut read: ReadHalf, mut buffer: bytes::BytesMut, frames: FrameReader) {
+async fn read_responses(shared: Arc<Shared>, mut read: ReadHalf, mut buffer: BytesMut, frames: FrameReader) {
     let closing = shared.clone();
     let mut closing = pin!(closing.closing.notified());
     closing.as_mut().enable();
@@ -564,7 +481,7 @@ async fn read_responses(shared: Arc<Shared>, mut read: ReadHalf, mut buffer: byt
             match frames.next(&mut buffer) {
                 Ok(Some(frame)) => {
                     if let Some(delay) = shared.response_delay(&frame) {
-                        drop(task::spawn(shared.clone().complete_later(frame, delay)));
+                        drop(task::spawn("delayed-response", shared.clone().complete_later(frame, delay)));
                     } else if let Err(cause) = shared.complete(frame) {
                         return shared.close(CloseCause::Protocol(cause));
                     }

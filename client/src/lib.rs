@@ -1,5 +1,24 @@
-//! A Kafka client: a producer, a consumer and an admin client, built on the connection that brokers and controllers
-//! also use.
+//! A Kafka client for tokio: a [`producer`] with [transactions](producer::transactions), a [`consumer`] and an [`admin`]
+//! client.
+//!
+//! ```no_run
+//! use gregor_client::{Cluster, ClusterOptions, Producer, ProducerOptions, ProducerRecord};
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let cluster = Cluster::new(ClusterOptions::new(["localhost:9092"]));
+//!     let producer = Producer::new(cluster, ProducerOptions::default());
+//!     let written = producer.send("orders", None, ProducerRecord::value("hello")).await?;
+//!     println!("written to partition {}", written.partition);
+//!     Ok(())
+//! }
+//! ```
+//!
+//! A [`Cluster`] holds the metadata and the connections. Create it and its clients inside a tokio runtime, with one
+//! thread or many, because they spawn tasks. For TLS and SASL, set [`ConnectionOptions::security`] to the result of
+//! [`ClientSecurity::for_client`].
+//!
+//! # Design
 //!
 //! The client persists nothing and does not depend on broker internals. Kafka's client logic (sequence numbers,
 //! transactions, fetch positions, group membership, metadata staleness) is in pure state machines:
@@ -19,13 +38,13 @@ pub mod producer;
 pub mod retry;
 mod wire;
 
-pub use admin::Admin;
+pub use admin::{Admin, NewTopic};
 pub use cluster::{Cluster, ClusterOptions};
 pub use connection::{BrokerIdentity, Connection, ConnectionOptions, PendingResponse, PendingWrite};
 pub use consumer::{
     Assignor, ClassicProtocol, CommitError, Consumer, ConsumerError, ConsumerGroupMetadata, ConsumerOptions,
     ConsumerProtocol, ConsumerRecord, GroupError, GroupOptions, GroupProtocol, InstanceId, InstanceIdError,
-    OffsetAndMetadata, RebalanceListener,
+    IsolationLevel, OffsetAndMetadata, OffsetResetStrategy, RebalanceListener,
 };
 pub use error::{ClientError, CloseCause};
 pub use producer::{
@@ -34,7 +53,19 @@ pub use producer::{
 };
 pub use retry::Backoff;
 
-use protocol::ids::{MonotonicMillis, PartitionIndex};
+// The types of other crates that this API uses, so that an application needs no second dependency.
+pub use bytes::Bytes;
+/// Kafka's wire protocol: the remaining ids, ACLs, quotas, and the requests that a [`Connection`] sends.
+pub use protocol;
+pub use protocol::compression::Compression;
+pub use protocol::error_code::ErrorCode;
+pub use protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis};
+pub use protocol::record_batch::{RecordHeader, TimestampType};
+pub use runtime::{sync::watch, time::Instant};
+pub use security::{ClientSecurity, SecurityConfigError, SecuritySettings};
+pub use uuid::Uuid;
+
+use protocol::ids::MonotonicMillis;
 use std::fmt;
 use std::sync::Arc;
 

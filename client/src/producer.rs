@@ -1,6 +1,30 @@
 //! The producer: sends records to partitions in order, and reports each record's offset or whether it may have been
 //! appended.
 //!
+//! ```no_run
+//! use gregor_client::{Cluster, ClusterOptions, Compression, Producer, ProducerOptions, ProducerRecord};
+//! use std::time::Duration;
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let cluster = Cluster::new(ClusterOptions::new(["localhost:9092"]));
+//!     let options = ProducerOptions { compression: Compression::Zstd, ..ProducerOptions::default() };
+//!     let producer = Producer::new(cluster, options);
+//!
+//!     // Unlike `send`, `enqueue` does not wait for the acknowledgement, so the records can share a batch.
+//!     let mut acknowledgements = Vec::new();
+//!     for state in ["placed", "paid", "shipped"] {
+//!         let record = ProducerRecord::value(state).with_key("order-17");
+//!         acknowledgements.push(producer.enqueue("orders", None, record).await?);
+//!     }
+//!     for acknowledgement in acknowledgements {
+//!         println!("written at {:?}", acknowledgement.await?.offset);
+//!     }
+//!     producer.close(Duration::from_secs(30)).await;
+//!     Ok(())
+//! }
+//! ```
+//!
 //! One task sends the requests that the state machine in [`accumulator`] plans, and one task per request waits for its
 //! response. The state machines make all decisions on retries and sequence numbers. A producer with a transactional id
 //! sends records only within [`transactions`].
@@ -263,9 +287,9 @@ impl Producer {
             progress: Notify::new(),
             closing: Notify::new(),
         });
-        task::spawn(sender::run(shared.clone()));
+        task::spawn("producer-sender", sender::run(shared.clone()));
         if shared.options.transactional_id.is_some() {
-            task::spawn(transactions::run(shared.clone()));
+            task::spawn("transaction-manager", transactions::run(shared.clone()));
         }
         Self { handle: Arc::new(Handle { shared }) }
     }

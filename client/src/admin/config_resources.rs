@@ -1,6 +1,7 @@
 //! Lists configuration resources that exist only as dynamic configuration (KIP-1142).
 
 use super::Admin;
+use super::call::Destination;
 use super::description::{CLIENT_METRICS, ConfigResource, GROUP};
 use crate::error::ClientError;
 use protocol::messages::ListConfigResourcesRequest;
@@ -18,7 +19,7 @@ impl Admin {
             ListConfigResourcesRequest::default().with_resource_types(types)
         };
         let deadline = time::now() + self.timeout;
-        let response = self.call_with(request, deadline, |remaining| self.cluster.any_connection(remaining)).await?;
+        let response = self.call_with(Destination::AnyBroker, request, deadline).await?;
         ClientError::check(response.error_code, None)?;
         let listed = response.config_resources.iter();
         Ok(listed.filter_map(|one| ConfigResource::from_wire(one.resource_type, one.resource_name.as_str())).collect())

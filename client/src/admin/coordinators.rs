@@ -4,6 +4,7 @@
 //! A [`AdminApiHandler`] builds the request for a version and parses the response; this module is independent of the
 //! API. For the transaction APIs, a transactional id takes the place of the group.
 
+use super::call::Destination;
 use super::{ATTEMPT_TIMEOUT, Admin, AdminResults, back_off};
 use crate::cluster::ConnectionPurpose;
 use crate::cluster::coordinator::{CoordinatorType, coordinators};
@@ -87,7 +88,7 @@ impl Admin {
         let mut remaining = groups.clone();
         while let Some(first) = remaining.first().cloned() {
             let request = |version| coordinator_type.request(version, remaining.iter().map(String::as_str));
-            let result = self.call_with(request, deadline, |remaining| self.cluster.any_connection(remaining)).await;
+            let result = self.call_with(Destination::AnyBroker, request, deadline).await;
             let response = match result {
                 Ok(response) => response,
                 Err(error) => {

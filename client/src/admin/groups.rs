@@ -10,7 +10,8 @@ pub use description::{
 };
 pub use offsets::PartitionResults;
 
-use super::coordinators::{AdminApiHandler, CONNECT_TIMEOUT, is_coordinator_error};
+use super::call::Destination;
+use super::coordinators::{AdminApiHandler, is_coordinator_error};
 use super::{Admin, AdminResults, back_off};
 use crate::error::ClientError;
 use crate::wire::text;
@@ -22,7 +23,6 @@ use protocol::messages::{
 };
 use runtime::time::{self, Instant};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 impl Admin {
     /// Lists the groups of the cluster, sorted by group id (ListGroups). A non-empty `states` (KIP-518) or `types`
@@ -66,8 +66,8 @@ impl Admin {
     ) -> Result<BTreeMap<String, GroupListing>, ClientError> {
         let mut listed = BTreeMap::new();
         for broker in self.describe_cluster().await?.brokers {
-            let connect = |remaining: Duration| self.connection_to(broker.broker_id, remaining.min(CONNECT_TIMEOUT));
-            let response = self.call_once(&|_| request.clone(), deadline, &connect).await?;
+            let destination = Destination::Coordinator(broker.broker_id);
+            let response = self.call_once(destination, &|_| request.clone(), deadline).await?;
             ClientError::check(response.error_code, None)?;
             let groups = response.groups.iter().map(GroupListing::from_wire);
             listed.extend(groups.map(|group| (group.group_id.clone(), group)));

@@ -3,7 +3,8 @@
 //! ListTransactions goes to every broker. A request for a transactional id goes to its coordinator, and a request for a
 //! partition to its leader.
 
-use super::coordinators::{AdminApiHandler, CONNECT_TIMEOUT};
+use super::call::Destination;
+use super::coordinators::AdminApiHandler;
 use super::{Admin, AdminResults, LeaderResults, TopicDescription, back_off, metadata_request};
 use crate::PartitionName;
 use crate::cluster::coordinator::CoordinatorType;
@@ -114,8 +115,8 @@ impl Admin {
         let mut listed = BTreeMap::new();
         for broker in self.describe_cluster().await?.brokers {
             let coordinator = broker.broker_id;
-            let connect = |remaining: Duration| self.connection_to(coordinator, remaining.min(CONNECT_TIMEOUT));
-            let response = self.call_once(&|_| request.clone(), deadline, &connect).await?;
+            let destination = Destination::Coordinator(coordinator);
+            let response = self.call_once(destination, &|_| request.clone(), deadline).await?;
             ClientError::check(response.error_code, None)?;
             for one in response.transaction_states {
                 let (producer_id, state) = (one.producer_id.into(), one.transaction_state.to_string());
@@ -134,8 +135,8 @@ impl Admin {
         let (request, deadline) = (metadata_request([TRANSACTION_STATE_TOPIC].into_iter()), time::now() + self.timeout);
         let mut views = BTreeSet::new();
         for broker in self.describe_cluster().await?.brokers {
-            let connect = |remaining: Duration| self.connection_to(broker.broker_id, remaining.min(CONNECT_TIMEOUT));
-            let response = self.call_once(&|_| request.clone(), deadline, &connect).await?;
+            let destination = Destination::Coordinator(broker.broker_id);
+            let response = self.call_once(destination, &|_| request.clone(), deadline).await?;
             let partitions = match response.topics.first().and_then(TopicDescription::from_metadata) {
                 Some((_, Ok(topic))) => topic.partitions,
                 Some((_, Err(error))) if error.code() != Some(ErrorCode::UnknownTopicOrPartition) => return Err(error),

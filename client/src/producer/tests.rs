@@ -49,6 +49,13 @@ fn assert_all_acknowledged(cluster: &FakeCluster, results: &[Result<RecordMetada
     assert_eq!(numbers(cluster, 0), (0..results.len() as u32).collect::<Vec<_>>());
 }
 
+#[tokio::test(flavor = "current_thread")]
+async fn producer_appends_records_on_single_threaded_runtime_of_application() {
+    let cluster = FakeCluster::start(3, 1).await;
+    let producer = Producer::new(cluster.client(), options());
+    assert_all_acknowledged(&cluster, &produce(&producer, 50).await);
+}
+
 #[test]
 fn producer_appends_records_in_order() {
     run_real_and_simulated(|| async {
@@ -106,7 +113,7 @@ fn producer_delivers_all_records_across_leader_failovers() {
     run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(3, 1).await;
         let producer = Producer::new(cluster.client(), options());
-        let producing = task::spawn({
+        let producing = task::spawn("producer", {
             let producer = producer.clone();
             async move { produce(&producer, 3000).await }
         });

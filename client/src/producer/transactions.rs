@@ -1,5 +1,29 @@
 //! Transactions: the records and consumer offsets between a begin and a commit become visible together, or not at all.
 //!
+//! ```no_run
+//! use gregor_client::{Cluster, ClusterOptions, Producer, ProducerOptions, ProducerRecord};
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let cluster = Cluster::new(ClusterOptions::new(["localhost:9092"]));
+//!     let transactional_id = Some("transfers-1".to_owned());
+//!     let producer = Producer::new(cluster, ProducerOptions { transactional_id, ..ProducerOptions::default() });
+//!     // Fences earlier producers with this id, and aborts the transaction that they left open.
+//!     producer.init_transactions().await?;
+//!
+//!     producer.begin_transaction()?;
+//!     for (account, amount) in [("alice", "-10"), ("bob", "+10")] {
+//!         let record = ProducerRecord::value(amount).with_key(account);
+//!         if let Err(error) = producer.send("transfers", None, record).await {
+//!             producer.abort_transaction().await?;
+//!             return Err(error.into());
+//!         }
+//!     }
+//!     producer.commit_transaction().await?;
+//!     Ok(())
+//! }
+//! ```
+//!
 //! The methods start operations in the state machine of `manager`, and wait for their results. One task sends the
 //! requests that it plans. Every method is therefore cancel-safe: its operation continues, and another call of the same
 //! method returns the result. Closing or dropping the producer leaves an open transaction to its timeout, or to the
@@ -53,7 +77,7 @@ impl Producer {
         let shared = &self.handle.shared;
         let are_features_due = shared.state.lock().manager()?.begin(now())?;
         if are_features_due {
-            task::spawn(refresh_features(shared.clone()));
+            task::spawn("feature-refresh", refresh_features(shared.clone()));
         }
         Ok(())
     }

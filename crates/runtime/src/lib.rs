@@ -36,6 +36,7 @@ pub mod hold;
 pub mod log_writer;
 pub mod net;
 pub mod observe;
+#[cfg(feature = "raft")]
 pub mod raft;
 pub mod rand;
 pub mod sync;

@@ -10,6 +10,7 @@ use protocol::compression::Compression;
 use protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, WallMillis};
 use protocol::record_batch::BatchBuilder;
 use runtime::task;
+use std::time::Duration;
 
 const LONG: Duration = Duration::from_secs(20);
 
@@ -137,7 +138,7 @@ fn admin_finds_new_coordinator_after_failover() {
         admin.alter_group_offsets(GROUP, &offsets).await.expect("the broker responds");
         cluster.stop_broker(BrokerId(2));
         let moving = cluster.clone();
-        task::spawn(async move {
+        task::spawn("coordinator-failover", async move {
             time::sleep(Duration::from_millis(300)).await;
             moving.group(|group| group.coordinator = BrokerId(1));
         });
