@@ -1,0 +1,55 @@
+name: Nightly search
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  sweep:
+    runs-on: ubuntu-latest
+    timeout-minutes: 300
+    steps:
+      - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v2
+      - name: Search seeds that no earlier night has run
+        run: make sweep SEEDS=4000 FIRST_SEED="$(printf %x "$GITHUB_RUN_NUMBER")00000"
+      - name: Upload the failed runs
+        if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: gregor-runs-sweep
+          path: gregor-runs
+          if-no-files-found: ignore
+
+  simulator:
+    runs-on: ubuntu-latest
+    timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [scenarios, selftest]
+    steps:
+      - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v2
+      - run: make ${{ matrix.target }}
+      - name: Upload the failed runs
+        if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: gregor-runs-${{ matrix.target }}
+          path: gregor-runs
+          if-no-files-found: ignore
+
+  interop:
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v2
+      # The runner has Python, Java, Maven, Go, Node.js and OpenSSL.
+      - run: sudo apt-get update && sudo apt-get install -y kcat
+      - run: make interop
