@@ -164,36 +164,22 @@ impl GroupCoordinator {
     /// lead the group's partition.
     pub fn shard_for(&self, image: &Image, group: &str) -> Result<Arc<Shard<GroupShard>>, ErrorCode> {
         let topic = image.topic_by_name(OFFSETS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        let partition = partition_for(image, group, topic.partition_count());
+        let partition = partition_for(group, topic.partition_count());
         self.shards.shard(partition).ok_or(ErrorCode::NotCoordinator)
     }
 }
 
 /// Returns the `__consumer_offsets` partition of a group: the non-negative Java hash of the group id, modulo the
 /// partition count (`GroupCoordinatorService.partitionFor`, `Utils.abs`).
-pub fn partition_for(image: &Image, group: &str, partitions: usize) -> PartitionIndex {
+pub fn partition_for(group: &str, partitions: usize) -> PartitionIndex {
     let hash = java_hash(group);
     let count = i32::try_from(partitions).expect("the partition count fits an i32").max(1);
-    let unsigned =
-        if image.features.has_legacy_group_hash() { hash & i32::MAX } else { hash.checked_abs().unwrap_or(0) };
-    PartitionIndex(unsigned % count)
+    PartitionIndex(hash.checked_abs().unwrap_or(0) % count)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use metadata::{delta::Delta, image::METADATA_VERSION, record::Record};
-
-    /// Returns the image of a cluster that finalized these `metadata.version` levels in order, reloaded from its
-    /// snapshot.
-    fn finalized(levels: &[i16]) -> Image {
-        let empty = Image::default();
-        let mut delta = Delta::new(&empty);
-        levels
-            .iter()
-            .for_each(|level| delta.apply(&Record::FeatureLevel { name: METADATA_VERSION.into(), level: *level }));
-        Image::decode(&delta.finish().0.encode()).unwrap()
-    }
 
     #[test]
     fn partition_for_matches_kafka_group_hash() {
@@ -206,14 +192,7 @@ mod tests {
             ("gr\u{fc}\u{df}e", 23),
             ("\u{1f600}", 49),
         ] {
-            assert_eq!(partition_for(&finalized(&[29]), group, 50), PartitionIndex(partition), "{group}");
-        }
-    }
-
-    #[test]
-    fn partition_for_keeps_legacy_hash_when_older_cluster_is_upgraded() {
-        for levels in [&[27][..], &[28], &[27, 29], &[28, 29, 29]] {
-            assert_eq!(partition_for(&finalized(levels), "my-group", 50), PartitionIndex(36), "{levels:?}");
+            assert_eq!(partition_for(group, 50), PartitionIndex(partition), "{group}");
         }
     }
 }

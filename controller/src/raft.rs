@@ -159,15 +159,6 @@ pub enum RaftStartError {
         /// The voter set stored on disk.
         stored: VoterSet,
     },
-    /// The voters changed at a `metadata.version` that allows older builds to join. Those would still use the old voter
-    /// set.
-    #[error(
-        "controller.quorum.voters cannot change at this metadata.version: start with the ids {stored}, and run `gregor cluster upgrade` first"
-    )]
-    VotersChangedBeforeUpgrade {
-        /// The voter set stored on disk.
-        stored: VoterSet,
-    },
     /// The quorum options are inconsistent.
     #[error("invalid quorum options: {0}")]
     Options(String),
@@ -508,7 +499,7 @@ const FREQUENT_RETAINED_ENTRIES: u64 = 4;
 
 fn config(quorum: &QuorumConfig, options: &QuorumOptions) -> Config {
     // Snapshots are rare in production, so some simulated runs take one every few seconds.
-    let frequent = runtime::buggify!("controller: snapshots of the metadata are taken often");
+    let frequent = runtime::buggify!("frequent-metadata-snapshots");
     let (snapshot_entries, retained_entries) = if frequent {
         (FREQUENT_SNAPSHOT_ENTRIES, FREQUENT_RETAINED_ENTRIES)
     } else {

@@ -1,6 +1,6 @@
 //! Admin operations on a running cluster, in scenario syntax: `elect orders-0`, `elect orders-0 uncleanly`, `reassign
 //! orders-0 to 1,2,4`, `cancel orders-0`, `grow orders to 5`, `throttle orders to 2000`, `unthrottle orders`, `set
-//! orders min.insync.replicas=2`, `delete orders-0 to 40`, `delete orders-0`, `unregister 3`, `finalize 28`,
+//! orders min.insync.replicas=2`, `delete orders-0 to 40`, `delete orders-0`, `unregister 3`, `finalize 31`,
 //! `finalize transaction.version=2`.
 //!
 //! Each operation is one call of gregor's admin client. This module does not check the result; the invariants check its
@@ -56,7 +56,7 @@ impl AdminOperation {
                 "'{text}' is not an operation: write it as 'elect orders-0', 'elect orders-0 uncleanly', 'reassign orders-0 to 1,2,4', 'cancel orders-0', \
                  'grow orders to 5', 'throttle orders to 2000', 'unthrottle orders', \
                  'set orders min.insync.replicas=2', 'delete orders-0 to 40', 'delete orders-0', 'unregister 3', \
-                 'finalize 28' or 'finalize transaction.version=2'"
+                 'finalize 31' or 'finalize transaction.version=2'"
             )
         };
         let words: Vec<&str> = text.split_whitespace().collect();
@@ -199,7 +199,7 @@ mod tests {
             "delete orders-0 to 40",
             "delete orders-0",
             "unregister 3",
-            "finalize 28",
+            "finalize 31",
             "finalize transaction.version=2",
         ] {
             assert_eq!(AdminOperation::parse(words).expect("the operation parses").to_string(), words);

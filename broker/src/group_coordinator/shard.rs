@@ -2,7 +2,7 @@
 //! records are atomic, and how metadata changes reach them.
 
 use super::{CoordinatorConfig, OFFSETS_TOPIC, partition_for, topics::ClusterTopics};
-use crate::coordinator::{CoordinatorShard, Shard, ShardContext, ShardEffects, ShardLoadError};
+use crate::coordinator::{CoordinatorShard, Shard, ShardContext, ShardEffects};
 use crate::event::ReplicaEvent;
 use bytes::Bytes;
 use groups::{
@@ -69,12 +69,9 @@ impl CoordinatorShard for GroupShard {
         context: &ShardContext<Self>,
         end: Offset,
         clock: CoordinatorTime,
-    ) -> Result<(Self, Vec<Record>), ShardLoadError> {
+    ) -> (Self, Vec<Record>) {
         let GroupLoader { mut groups, records, orphan_tombstones } = loader;
         let ShardContext { tp, leader_epoch, .. } = *context;
-        if runtime::mutated!("S30", false, orphan_tombstones > 0) {
-            return Err(ShardLoadError::Unreadable);
-        }
         sometimes!(records > 0, "group coordinator loads records");
         sometimes!(!groups.pending_offsets().is_empty(), "group coordinator loads pending offsets");
         sometimes!(orphan_tombstones > 0, "group coordinator loads a tombstone whose record was compacted away");
@@ -91,7 +88,7 @@ impl CoordinatorShard for GroupShard {
         if !tombstones.is_empty() {
             tracing::warn!(partition = %tp, offsets = tombstones.len(), "group coordinator deletes offsets of deleted topics");
         }
-        Ok((groups, tombstones))
+        (groups, tombstones)
     }
 
     fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
@@ -163,7 +160,7 @@ fn configure_groups(groups: &mut GroupShard, context: &ShardContext<GroupShard>)
     let partitions = image.topic(context.tp.topic_id).map_or(0, |topic| topic.partition_count());
     for (resource, _) in image.configs.iter() {
         if let ConfigResource::Group(group) = resource
-            && partition_for(&image, group, partitions) == context.tp.partition
+            && partition_for(group, partitions) == context.tp.partition
         {
             groups.configure_group(group.as_str().into(), context.config.timeout_limits.timeouts(&image, group));
         }

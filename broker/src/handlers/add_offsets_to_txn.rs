@@ -43,7 +43,7 @@ async fn add(services: &Services, context: &RequestContext, request: &AddOffsets
     let partition = {
         let image = services.metadata.image();
         let topic = image.topic_by_name(OFFSETS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        partition_for(&image, group, topic.partition_count())
+        partition_for(group, topic.partition_count())
     };
     let request = AddPartitions {
         id: id.into(),

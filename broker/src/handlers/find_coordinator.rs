@@ -27,8 +27,6 @@ const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 /// The key type of share partitions.
 const SHARE: i8 = 2;
-/// The error message for a transactional id during a rolling upgrade from a build without transactions.
-const UPGRADE_MESSAGE: &str = "Transactions are unavailable until all brokers run a version that supports them.";
 
 /// Responds from the cached metadata. The first authorized lookup of each type creates the coordinator's topic and
 /// waits for it (`KafkaApis.getCoordinator`). Returns `COORDINATOR_NOT_AVAILABLE` while the key's partition has no
@@ -42,7 +40,7 @@ pub(super) fn handle(
     let image = services.metadata.image();
     let topic = match request.key_type {
         GROUP => Some(OFFSETS_TOPIC),
-        TRANSACTION if image.supports_transactions() => Some(TRANSACTION_STATE_TOPIC),
+        TRANSACTION => Some(TRANSACTION_STATE_TOPIC),
         _ => None,
     };
     let may_describe = |key: &StrBytes| authorize(context, request.key_type, key.as_str()).is_ok();
@@ -62,12 +60,9 @@ pub(super) fn handle(
 fn respond(services: &Services, context: &RequestContext, request: &FindCoordinatorRequest) -> ResponseAction {
     let image = services.metadata.image();
     let view = services.view(&image, context);
-    let awaits_upgrade = request.key_type == TRANSACTION && !image.supports_transactions();
-    let find = |key: &StrBytes| match authorize(context, request.key_type, key.as_str()) {
-        Ok(()) if awaits_upgrade => {
-            describe(key, Err(ErrorCode::CoordinatorNotAvailable)).with_error_message(Some(text(UPGRADE_MESSAGE)))
-        }
-        authorized => describe(key, authorized.and_then(|()| find(view, request.key_type, key.as_str()))),
+    let find = |key: &StrBytes| {
+        let authorized = authorize(context, request.key_type, key.as_str());
+        describe(key, authorized.and_then(|()| find(view, request.key_type, key.as_str())))
     };
     let response = || FindCoordinatorResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     if context.api_version >= BATCHING_SINCE {
@@ -97,7 +92,7 @@ fn find<'a>(view: ClusterView<'a>, key_type: i8, key: &str) -> Result<(BrokerId,
         GROUP => view
             .image
             .topic_by_name(OFFSETS_TOPIC)
-            .and_then(|topic| topic.partition(partition_for(view.image, key, topic.partition_count()))?.leader),
+            .and_then(|topic| topic.partition(partition_for(key, topic.partition_count()))?.leader),
         TRANSACTION => coordinator_of(view.image, key),
         SHARE => return Err(ErrorCode::UnsupportedVersion),
         _ => return Err(ErrorCode::InvalidRequest),

@@ -176,7 +176,6 @@ fn alter_one(
 ) -> Result<(), ApiError> {
     let changes = validate_ops(requested)?;
     let resource = read_resource(requested)?;
-    check_metadata_version(draft.image(), &resource)?;
     let before: BTreeMap<String, String> = draft
         .image()
         .configs
@@ -284,20 +283,6 @@ fn read_resource(requested: &ResourceChanges<'_>) -> Result<ConfigResource, ApiE
     }
 }
 
-/// Rejects a resource whose records a node at the finalized `metadata.version` cannot read.
-#[instrumentation::mutate]
-fn check_metadata_version(image: &Image, resource: &ConfigResource) -> Result<(), ApiError> {
-    let (needed, finalized) = (resource.metadata_version(), image.features.metadata_version());
-    if needed <= finalized {
-        return Ok(());
-    }
-    let why = format!(
-        "Configs of this resource type need metadata.version {needed}, and the cluster is at {finalized}: run \
-         `gregor cluster upgrade`."
-    );
-    Err((ErrorCode::UnsupportedVersion, why))
-}
-
 /// Returns the value of a config after the operation, or `None` if it is deleted. APPEND skips items that are already
 /// present, and SUBTRACT ignores absent ones. Both start from the key's default if the config is not set.
 #[instrumentation::mutate]
@@ -358,13 +343,10 @@ fn check_value_size(value: String) -> Result<String, ApiError> {
 /// and then be replaced (`ConfigurationControlManager.maybeGenerateElrSafetyRecords`).
 #[instrumentation::mutate]
 pub(super) fn set_cluster_min_isr(draft: &mut MetadataDraft<'_>) {
-    if runtime::mutated!("S39", false, true) {
-        return;
-    }
     let name = MIN_INSYNC_REPLICAS.to_owned();
     let (image, all) = (draft.image(), ConfigResource::Broker(None));
     let mut records = Vec::new();
-    if image.configs.get(&all, MIN_INSYNC_REPLICAS).is_none() {
+    if runtime::mutated!("uneven-min-isr", image.configs.get(&all, MIN_INSYNC_REPLICAS).is_none(), false) {
         let own = broker_value(&ConfigLayers::for_broker(image, draft.properties(), None), MIN_INSYNC_REPLICAS);
         let value = own.map(|own| own.value);
         records.push(Record::Config { resource: all, name: name.clone(), value });

@@ -29,8 +29,8 @@ use super::sessions::BrokerSessions;
 use metadata::image::{BrokerImage, Image, METADATA_VERSION};
 use metadata::record::{Endpoint, FeatureRange, Record, SecurityProtocol};
 use protocol::error_code::ErrorCode;
-use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, MetadataOffset, MonotonicMillis};
-use protocol::internal::{CleanShutdownProof, MetadataCheckpoint, MetadataPosition};
+use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, MonotonicMillis};
+use protocol::internal::{CleanShutdownProof, MetadataCheckpoint};
 use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
 };
@@ -126,16 +126,9 @@ fn followed_another_quorum(image: &Image, request: &BrokerRegistrationRequest) -
     let has_directory = |broker: &BrokerImage| broker.directories.iter().any(|id| request.log_dirs.contains(&id.0));
     let is_other = match checkpoint.quorum_id.zip(image.history().quorum_id()) {
         Some((followed, own)) => followed != own,
-        None => is_metadata_lost(image, &checkpoint) && (image.topics().next().is_none() || began_with_term_ids(image)),
+        None => is_metadata_lost(image, &checkpoint),
     };
     is_other && !image.broker(request.broker_id.into()).is_some_and(has_directory)
-}
-
-/// Returns whether the metadata log has had term ids since its second record. If so, every broker that followed it has
-/// the quorum id.
-#[instrumentation::mutate]
-fn began_with_term_ids(image: &Image) -> bool {
-    !image.history().contains(MetadataPosition { offset: MetadataOffset(2), term_id: None })
 }
 
 /// Validates the log directories: there is at least one, and none is a duplicate, reserved or registered by another
@@ -218,7 +211,7 @@ fn write_registration(
     };
     let lost =
         MetadataCheckpoint::from_request(request).filter(|checkpoint| is_metadata_lost(draft.image(), checkpoint));
-    if let Some(checkpoint) = &lost {
+    if let Some(checkpoint) = runtime::mutated!("trusted-backup", &lost, &None) {
         recover_from_restore(draft, broker_id, checkpoint);
     }
     if let Some(before) = same {
@@ -233,8 +226,7 @@ fn write_registration(
     }
     let proof = CleanShutdownProof::from_request(request)
         .filter(|proof| before.is_some_and(|before| before.epoch == proof.broker_epoch));
-    // Mutant Z07 is the behaviour before KIP-966: a restarted broker is assumed to have lost no records.
-    let trusted = runtime::mutated!("Z07", proof.is_some(), true);
+    let trusted = runtime::mutated!("last-replica-standing", proof.is_some(), true);
     remove_broker(draft, broker_id, if trusted { RemovalKind::Clean } else { RemovalKind::Unclean });
     remove_corrupt(draft, broker_id, &proof.map(|proof| proof.corrupt_logs).unwrap_or_default());
     let broker_epoch = BrokerEpoch(draft.next_offset().0);
@@ -443,7 +435,11 @@ pub(super) fn unregister(
     now: MonotonicMillis,
 ) -> ErrorCode {
     let Some(broker) = draft.image().broker(broker_id).cloned() else { return ErrorCode::BrokerIdNotRegistered };
-    if runtime::mutated!("S51", !broker.fenced || sessions.heartbeat_age_ms(broker_id, now).is_some(), false) {
+    if runtime::mutated!(
+        "unregisters-running-broker",
+        !broker.fenced || sessions.heartbeat_age_ms(broker_id, now).is_some(),
+        false
+    ) {
         return ErrorCode::InvalidRequest;
     }
     remove_broker(draft, broker_id, RemovalKind::Unclean);

@@ -28,12 +28,12 @@ const SECURITY_BYTES_MAX: usize = 2 << 20;
 /// The `metadata.version` range that each other controller supports; `None` for one that did not respond.
 type ControllerVersions = BTreeMap<BrokerId, Option<FeatureRange>>;
 
-/// Records the active controller's term id once, as soon as `metadata.version` supports the record.
+/// Records the active controller's term id once.
 #[instrumentation::mutate]
 pub(super) fn record_term(draft: &mut MetadataDraft<'_>, term_id: Option<TermId>) {
     let new = term_id.filter(|_| draft.image().history().position().term_id != term_id);
-    if let Some(record) = new.map(|term_id| Record::LeaderChange { term_id }).filter(|record| draft.allows(record)) {
-        draft.push(record);
+    if let Some(term_id) = new {
+        draft.push(Record::LeaderChange { term_id });
     }
 }
 
@@ -83,7 +83,6 @@ pub(super) fn update(
                 .with_error_message(Some(error_message::truncated(&message)));
         }
     }
-    record_term(draft, control.term_id);
     record_secret(draft, control.secret);
     draft.discard_if(request.validate_only);
     let results = match version {
@@ -199,19 +198,19 @@ mod tests {
 
     #[test]
     fn upgraded_controller_writes_new_records_only_after_every_node_supports_their_level() {
-        let mut fixture = Fixture::with_brokers(&[("gregor.metadata.version.max", "27")], 1);
+        let mut fixture = Fixture::with_brokers(&[("gregor.metadata.version.max", "30")], 1);
         fixture.fail_over(&[]);
-        fixture.control.begin_term(TermId(7));
+        fixture.control.secret = Some(ClusterSecret([7; 32]));
         fixture.decide(Bootstrap);
-        assert_eq!((fixture.image.features.metadata_version(), fixture.records.len()), (27, 0));
+        assert_eq!((fixture.image.features.metadata_version(), fixture.records.len()), (30, 0));
         let mut upgrade =
-            |other| update_with(&mut fixture, 2, &[(METADATA_VERSION, 28, UPGRADE)], [(BrokerId(9), other)].into());
+            |other| update_with(&mut fixture, 2, &[(METADATA_VERSION, 31, UPGRADE)], [(BrokerId(9), other)].into());
         assert!(upgrade(None).1.contains("Controller 9 does not respond"));
         assert!(
-            upgrade(Some(FeatureRange { min: 27, max: 27 })).1.ends_with("Controller 9 only supports versions 27-27")
+            upgrade(Some(FeatureRange { min: 30, max: 30 })).1.ends_with("Controller 9 only supports versions 30-30")
         );
         assert_eq!(upgrade(Some(METADATA_VERSION_RANGE)).0, ErrorCode::None);
-        assert_eq!(fixture.records.iter().map(Record::name).collect::<Vec<_>>(), ["FeatureLevel", "LeaderChange"]);
+        assert_eq!(fixture.records.iter().map(Record::name).collect::<Vec<_>>(), ["FeatureLevel", "ClusterSecret"]);
     }
 
     #[test]
@@ -234,7 +233,7 @@ mod tests {
             })
             .collect();
         insta::assert_snapshot!(all.join("\n"), @"
-        Invalid update version 32 for feature metadata.version. The controller only supports versions 27-31
+        Invalid update version 32 for feature metadata.version. The controller only supports versions 30-31
         Invalid update version 30 for feature metadata.version. Refusing to perform the requested downgrade because it might delete metadata information.
         Invalid update version -1 for feature metadata.version. A feature version cannot be less than 0.
         Invalid update version 31 for feature metadata.version. The controller does not support the given upgrade type.
@@ -260,13 +259,11 @@ mod tests {
     }
 
     #[test]
-    fn transactions_are_unsupported_while_a_broker_of_an_older_build_is_registered() {
+    fn update_features_fails_when_registered_broker_lacks_feature() {
         let mut fixture = Fixture::with_brokers(&[("gregor.transaction.version.initial", "0")], 1);
-        assert!(fixture.image.supports_transactions());
         let mut older = fixture.registration(2, 1, None);
         older.features.retain(|feature| feature.name.as_str() == METADATA_VERSION);
         fixture.decide(older);
-        assert!(!fixture.image.supports_transactions());
         let (_, why, _) = update_features(&mut fixture, 2, &[(TRANSACTION_VERSION, 1, UPGRADE)]);
         assert!(why.ends_with("Broker 2 does not support this feature."), "{why}");
     }
@@ -290,20 +287,22 @@ mod tests {
 
     #[test]
     fn update_features_writes_nothing_when_upgrade_is_rejected_or_validate_only() {
-        let mut fixture = Fixture::new(&[("gregor.metadata.version.max", "27")]);
+        let mut fixture =
+            Fixture::new(&[("gregor.metadata.version.max", "30"), ("gregor.transaction.version.initial", "1")]);
         fixture.fail_over(&[]);
         let mut registration = fixture.registration(1, 1, None);
-        registration.features[0].max_supported_version = 28;
+        registration.features[1].max_supported_version = 1;
         fixture.decide(registration);
         let to = |level| {
             FeatureUpdateKey::default()
                 .with_feature(StrBytes::from_static_str(METADATA_VERSION))
                 .with_max_version_level(level)
         };
+        let unsupported = to(2).with_feature(StrBytes::from_static_str(TRANSACTION_VERSION));
         for (updates, validate_only, error) in [
-            (vec![to(28)], true, None),
-            (vec![to(28), to(29)], false, Some("Broker 1 only supports versions 7-28")),
-            (vec![to(28).with_allow_downgrade(true)], false, Some("Can't downgrade to a newer version.")),
+            (vec![to(31)], true, None),
+            (vec![to(31), unsupported], false, Some("Broker 1 only supports versions 0-1")),
+            (vec![to(31).with_allow_downgrade(true)], false, Some("Can't downgrade to a newer version.")),
         ] {
             let request =
                 UpdateFeaturesRequest::default().with_feature_updates(updates).with_validate_only(validate_only);

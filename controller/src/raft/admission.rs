@@ -8,10 +8,7 @@
 //! motivation of KIP-853.
 
 use super::types::LogId;
-use metadata::{
-    image::{METADATA_VERSION_RANGE, MetadataHistory},
-    record::FeatureRange,
-};
+use metadata::{image::MetadataHistory, record::FeatureRange};
 use protocol::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -130,10 +127,7 @@ pub fn admit(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> Adm
         return AdmissionDecision::WaitFor(VoterSet(missing));
     }
     AdmissionDecision::CatchUp(agreeing.iter().fold(own.progress, |floor, other| RaftProgress {
-        // A leader of the oldest build never resends an entry within a term. A higher term forces it to restart
-        // replication.
-        term:
-            floor.term.max(other.progress.term + u64::from(other.metadata_versions.max == METADATA_VERSION_RANGE.min)),
+        term: floor.term.max(other.progress.term),
         last: floor.last.max(other.progress.last),
     }))
 }
@@ -142,6 +136,7 @@ pub fn admit(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> Adm
 mod tests {
     use super::*;
     use crate::raft::types::log_id;
+    use metadata::image::METADATA_VERSION_RANGE;
 
     fn set(ids: &[i32]) -> VoterSet {
         VoterSet(ids.iter().copied().map(BrokerId).collect())

@@ -7,7 +7,7 @@
 //! match.
 
 use super::{
-    admission::{RaftProgress, VoterStatus},
+    admission::VoterStatus,
     parts::{self, PART_BYTES},
     types::{EncodedBytes, RaftTypes, Snapshot, SnapshotMeta, Vote},
     voter::{LocalVoter, PeerMismatch},
@@ -40,8 +40,6 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The lock rank of a link's state. No other lock is taken while this one is held.
 const RANK: u8 = 43;
-/// The first version of the Raft API that supports the status exchange and message parts.
-const STATUS_SINCE: i16 = 1;
 /// The largest message, in bytes, that shares a connection with heartbeats.
 const SHARED_BYTES_MAX: usize = 8 << 10;
 /// The minimum network and disk throughput that timeouts assume, in bytes per second.
@@ -144,17 +142,8 @@ impl Link {
         // Responses are small: a vote or a log match position.
         let connection = Connection::connect(&self.address, self.connection_options(1 << 20)).await?;
         let timeout = self.options.peer_timeout;
-        let status = if connection.version_of::<RaftRequest>()? >= STATUS_SINCE {
-            let own = encode(&self.voter.status())?;
-            postcard::from_bytes(&self.send(&connection, RaftMessageType::Status, own, timeout).await?)?
-        } else {
-            // A pre-vote has no side effects, and its response contains the peer's term and log end.
-            let request = encode(&VoteRequest::<RaftTypes>::new(Vote::new(0, self.options.node_id), None))?;
-            let response = self.send(&connection, RaftMessageType::PreVote, request, timeout).await?;
-            let response: VoteResponse<RaftTypes> = postcard::from_bytes(&response)?;
-            let progress = RaftProgress { term: response.vote.leader_id.term, last: response.last_log_id };
-            self.voter.status_of_older_peer(self.target, progress)
-        };
+        let own = encode(&self.voter.status())?;
+        let status = postcard::from_bytes(&self.send(&connection, RaftMessageType::Status, own, timeout).await?)?;
         Ok((connection, status))
     }
 
@@ -179,7 +168,7 @@ impl Link {
                     LinkState::Opening => {}
                     LinkState::Open { .. } | LinkState::Closed(_) => {
                         *state = LinkState::Opening;
-                        task::spawn(self.clone().open_and_notify());
+                        task::spawn("raft-connection", self.clone().open_and_notify());
                     }
                 }
                 // Register under the lock, so that no later state change is missed.
@@ -253,9 +242,6 @@ impl Link {
     async fn call_in_parts(&self, kind: RaftMessageType, body: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
         let connection = self.open().await?;
         let store_timeout = timeout + transfer_time(body.len(), DISK_RATE_MIN);
-        if connection.version_of::<RaftRequest>()? < STATUS_SINCE {
-            return response_body(connection.call_with_timeout(&self.request(kind, body), store_timeout).await?);
-        }
         // Use at least two parts, so that the small snapshots in tests and simulations exercise the same path as large
         // ones.
         let part_bytes = body.len().div_ceil(2).min(PART_BYTES);

@@ -11,10 +11,7 @@ use super::{
     log_store::LogStore,
     types::{LogId, Vote},
 };
-use metadata::{
-    image::{METADATA_VERSION, METADATA_VERSION_RANGE, MetadataHistory},
-    record::FeatureRange,
-};
+use metadata::record::FeatureRange;
 use protocol::ids::BrokerId;
 use runtime::{
     disk::Disk,
@@ -24,8 +21,6 @@ use std::{collections::BTreeMap, io};
 
 /// The lock rank of the mismatch table. No other lock is taken while this one is held.
 const RANK: u8 = 44;
-/// The first `metadata.version` that allows voter changes. Older builds use only the voters in the log.
-const VOTERS_CHANGE_SINCE: i16 = 28;
 
 /// The reason why two controllers must not exchange Raft messages.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -144,7 +139,7 @@ impl LocalVoter {
         }
         let is_empty = progress == RaftProgress::default();
         let is_voting = !is_empty && stored.voters == voters && stored.stage == VoterStage::Voting;
-        let is_voting = runtime::mutated!("S47", is_voting, is_voting || is_empty);
+        let is_voting = runtime::mutated!("empty-voter-votes", is_voting, is_voting || is_empty);
         Ok(Self {
             node_id: quorum.node_id,
             voters,
@@ -175,16 +170,13 @@ impl LocalVoter {
     /// controller's status. Peers rely on that order, even if the configuration is later reverted.
     ///
     /// # Errors
-    /// [`RaftStartError::VotersChangedBeforeUpgrade`], [`RaftStartError::VotersFile`].
+    /// [`RaftStartError::VotersFile`].
     pub async fn begin_change(&self) -> Result<(), RaftStartError> {
         let VotersFile { voters: stored, stage } = self.stored.clone();
         if stored == self.voters {
             return Ok(());
         }
         runtime::reachable!("controller: the voters changed");
-        if self.applied.image().features.level(METADATA_VERSION).is_some_and(|level| level < VOTERS_CHANGE_SINCE) {
-            return Err(RaftStartError::VotersChangedBeforeUpgrade { stored });
-        }
         tracing::warn!(from = %stored, to = %self.voters, "controller.quorum.voters changed");
         let file = match stage {
             VoterStage::CatchingUp => return Ok(()),
@@ -216,20 +208,6 @@ impl LocalVoter {
             has_history: progress.has_history() || self.had_voters_file || is_catching_up,
             history: self.applied.image().history(),
             metadata_versions: self.metadata_versions,
-        }
-    }
-
-    /// Builds the status of a peer that uses version 0 of the Raft API. Such a build supports one metadata version, and
-    /// its voters never change.
-    pub fn status_of_older_peer(&self, node_id: BrokerId, progress: RaftProgress) -> VoterStatus {
-        VoterStatus {
-            node_id,
-            voters: self.stored.voters.clone(),
-            progress,
-            is_voting: true,
-            has_history: progress.has_history(),
-            history: MetadataHistory::default(),
-            metadata_versions: FeatureRange { max: METADATA_VERSION_RANGE.min, ..METADATA_VERSION_RANGE },
         }
     }
 

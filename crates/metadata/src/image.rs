@@ -64,14 +64,6 @@ impl Image {
         self.brokers.get(&broker_id).map(Arc::as_ref)
     }
 
-    /// Returns whether every registered broker supports transactions. During a rolling upgrade from a build without
-    /// them, an old broker could not write markers, and would not index the aborted transactions that it replicates.
-    pub fn supports_transactions(&self) -> bool {
-        let feature = protocol::transaction::TRANSACTION_VERSION;
-        self.features.level(feature).is_some()
-            || self.brokers().all(|(_, broker)| broker.features.contains_key(feature))
-    }
-
     /// Returns whether a broker may be a leader or join an ISR: it is registered, unfenced and not in controlled
     /// shutdown (`ClusterControlManager.isActive`).
     pub fn is_active(&self, broker_id: BrokerId) -> bool {

@@ -109,16 +109,6 @@ pub enum ConfigResource {
     ClientMetrics(String),
 }
 
-impl ConfigResource {
-    /// Returns the level of `metadata.version` that a node must support to read the resource's configs.
-    pub fn metadata_version(&self) -> i16 {
-        match self {
-            Self::Topic(_) | Self::Broker(_) => 27,
-            Self::Group(_) | Self::ClientMetrics(_) => 30,
-        }
-    }
-}
-
 impl fmt::Display for ConfigResource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -205,7 +195,6 @@ macro_rules! records {
             pub fn metadata_version(&self) -> i16 {
                 match self {
                     Self::FeatureLevel { name, level } if name == METADATA_VERSION => *level,
-                    Self::Config { resource, .. } if resource.metadata_version() > 27 => resource.metadata_version(),
                     $(Self::$name $({ $($field: _,)* })? => $level,)*
                 }
             }
@@ -249,7 +238,7 @@ macro_rules! records {
 records! {
     /// A broker registered. Its broker epoch is the offset of this record, unless the same incarnation is already
     /// registered (KIP-631).
-    0 / 0 since 27 RegisterBroker {
+    0 / 0 since 30 RegisterBroker {
         /// The registering broker.
         broker_id: BrokerId,
         /// The id of the broker process; it changes with every restart.
@@ -268,47 +257,47 @@ records! {
         features: BTreeMap<String, FeatureRange>,
     }
     /// A broker was fenced: it cannot be a leader or join an ISR until it is unfenced.
-    1 / 0 since 27 FenceBroker {
+    1 / 0 since 30 FenceBroker {
         /// The fenced broker.
         broker_id: BrokerId,
         /// The epoch of the broker's current registration.
         broker_epoch: BrokerEpoch,
     }
     /// A broker was unfenced: it has caught up with the metadata log and may be a leader.
-    2 / 0 since 27 UnfenceBroker {
+    2 / 0 since 30 UnfenceBroker {
         /// The unfenced broker.
         broker_id: BrokerId,
         /// The epoch of the broker's current registration.
         broker_epoch: BrokerEpoch,
     }
     /// A broker started a controlled shutdown (KIP-841): it can no longer join an ISR.
-    3 / 0 since 27 BrokerControlledShutdown {
+    3 / 0 since 30 BrokerControlledShutdown {
         /// The broker that is shutting down.
         broker_id: BrokerId,
         /// The epoch of the broker's current registration.
         broker_epoch: BrokerEpoch,
     }
     /// An operator removed a broker's registration.
-    4 / 0 since 27 UnregisterBroker {
+    4 / 0 since 30 UnregisterBroker {
         /// The unregistered broker.
         broker_id: BrokerId,
         /// The epoch of the removed registration.
         broker_epoch: BrokerEpoch,
     }
     /// A topic was created; its partitions follow in the same batch.
-    5 / 0 since 27 Topic {
+    5 / 0 since 30 Topic {
         /// The name, which no existing topic has.
         name: String,
         /// The id assigned to the topic.
         topic_id: TopicId,
     }
     /// A topic was deleted, with its partitions and configs.
-    6 / 0 since 27 RemoveTopic {
+    6 / 0 since 30 RemoveTopic {
         /// The id of the deleted topic.
         topic_id: TopicId,
     }
     /// A partition was created.
-    7 / 0 since 27 Partition {
+    7 / 0 since 30 Partition {
         /// The topic that gains the partition.
         topic_id: TopicId,
         /// The zero-based index of the new partition within its topic.
@@ -334,7 +323,7 @@ records! {
     }
     /// A partition changed; fields that are `None` are unchanged. Increments the partition epoch, and also the leader
     /// epoch if `leader` is set, even to the same leader.
-    8 / 1 since 27 PartitionChange {
+    8 / 1 since 30 PartitionChange {
         /// The topic that contains the changed partition.
         topic_id: TopicId,
         /// The index of the changed partition within its topic.
@@ -359,7 +348,7 @@ records! {
     }
     /// A dynamic config was set or deleted. Some resources require a later level
     /// ([`ConfigResource::metadata_version`]).
-    9 / 0 since 27 Config {
+    9 / 0 since 30 Config {
         /// The resource that the config applies to.
         resource: ConfigResource,
         /// The config key.
@@ -368,7 +357,7 @@ records! {
         value: Option<String>,
     }
     /// A block of producer ids was allocated: all ids below `next_producer_id` are now taken (KIP-730).
-    10 / 0 since 27 ProducerIds {
+    10 / 0 since 30 ProducerIds {
         /// The broker that received the block.
         broker_id: BrokerId,
         /// The epoch of the broker's current registration.
@@ -377,16 +366,16 @@ records! {
         next_producer_id: ProducerId,
     }
     /// A feature was finalized at a level (KIP-584); level 0 is "not finalized".
-    11 / 0 since 27 FeatureLevel {
+    11 / 0 since 30 FeatureLevel {
         /// The feature whose level is set, such as `metadata.version`.
         name: String,
         /// The finalized level.
         level: i16,
     }
     /// Changes nothing, and only advances the metadata offset.
-    12 / 0 since 27 NoOp
+    12 / 0 since 30 NoOp
     /// A replica was assigned to another log directory of its broker, or the choice was left to the broker.
-    20 / 0 since 27 ReplicaDirectory {
+    20 / 0 since 30 ReplicaDirectory {
         /// The id of the partition's topic.
         topic_id: TopicId,
         /// The index of the replica's partition within its topic.
@@ -397,12 +386,12 @@ records! {
         directory: DirectoryId,
     }
     /// A controller became active. This is the first record of its term ([`crate::image::MetadataHistory`]).
-    21 / 0 since 28 LeaderChange {
+    21 / 0 since 30 LeaderChange {
         /// The randomly generated id of the term.
         term_id: TermId,
     }
     /// A partition skips the leader epochs that lost metadata had already used. Increments the partition epoch.
-    22 / 0 since 28 LeaderEpochBump {
+    22 / 0 since 30 LeaderEpochBump {
         /// The id of the partition's topic.
         topic_id: TopicId,
         /// The index, within its topic, of the partition that skips epochs.

@@ -12,8 +12,8 @@
 //!
 //! Reads, the cleaner and recovery check batches against the file.
 //!
-//! **Limitation.** A flipped base offset next to a gap goes undetected if the file is missing: Kafka or an older gregor
-//! wrote the segment, or the power failed before the file was synced.
+//! **Limitation.** A flipped base offset next to a gap goes undetected if the file is missing: Kafka wrote the segment,
+//! or the power failed before the file was synced.
 
 use crate::{error::LogError, recovery::remove_if_present};
 use protocol::{

@@ -392,6 +392,6 @@ impl Runner {
 /// Returns whether the group's `__consumer_offsets` partition has permanently lost data.
 fn has_lost_coordinator(ledger: &Ledger, group: &str) -> bool {
     let Some(topic) = ledger.image.topic_by_name(OFFSETS_TOPIC) else { return false };
-    let partition = partition_for(&ledger.image, group, topic.partition_count());
+    let partition = partition_for(group, topic.partition_count());
     ledger.has_permanent_loss(TopicPartition { topic_id: topic.id, partition })
 }

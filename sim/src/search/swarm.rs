@@ -9,10 +9,13 @@
 use crate::{
     event::Budget,
     scenario::{
-        Acks, ClusterSpec, DeliverySemantics, Expect, RebalanceMode, Scenario, TimeSpan, TimelineStep, TopicSpec,
-        Workload, WorkloadKind,
+        Acks, DeliverySemantics, Expect, RebalanceMode, Scenario, TimeSpan, TimelineStep, TopicSpec, Workload,
+        WorkloadKind,
     },
-    world::{faults, faults::hold},
+    world::{
+        faults::{self, hold},
+        spec::ClusterSpec,
+    },
 };
 use draws::KeyedRng;
 use std::collections::BTreeMap;
@@ -462,12 +465,8 @@ mod tests {
 
     #[test]
     fn coordinator_selector_matches_offsets_partition_of_group() {
-        let partitions = crate::world::OFFSETS_PARTITIONS.parse().expect("the partition count is a number");
-        let at = broker::group_coordinator::partition_for(
-            &metadata::image::Image::default(),
-            &benchmark(1).workloads[0].group(),
-            partitions,
-        );
+        let partitions = crate::world::nodes::OFFSETS_PARTITIONS.parse().expect("the partition count is a number");
+        let at = broker::group_coordinator::partition_for(&benchmark(1).workloads[0].group(), partitions);
         assert_eq!(COORDINATOR, format!("leader of __consumer_offsets-{}", at.0));
     }
 

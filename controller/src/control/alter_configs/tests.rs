@@ -295,18 +295,6 @@ fn controller_stores_group_and_client_metrics_configs_when_valid() {
 }
 
 #[test]
-fn controller_rejects_group_and_client_metrics_configs_below_metadata_version_30() {
-    let mut fixture = Fixture::with_brokers(&[("gregor.metadata.version.max", "29")], 1);
-    let resources = vec![
-        resource(GROUP, "g", &[("consumer.session.timeout.ms", SET, Some("50000"))]),
-        resource(CLIENT_METRICS, "m", &[("metrics", SET, Some("*"))]),
-    ];
-    let outcomes = change(&mut fixture, resources);
-    assert_eq!(outcomes.matches("UNSUPPORTED_VERSION").count(), 2, "{outcomes}");
-    assert!(fixture.records.is_empty());
-}
-
-#[test]
 fn controller_rejects_remaining_resources_when_request_exceeds_byte_limit() {
     let mut fixture = Fixture::with_brokers(&[], 1);
     let changes = [("consumer.session.timeout.ms", SET, Some("50000"))];

@@ -53,14 +53,14 @@ fn lost_checkpoint() -> MetadataCheckpoint {
 
 #[test]
 fn registration_without_quorum_id_fails_only_when_broker_cannot_have_followed_this_quorum() {
-    for (case, first_term, broker_id, checkpoint, code) in [
-        ("another quorum", Some(TermId(1)), 2, lost_checkpoint(), ErrorCode::InconsistentClusterId),
-        ("a new broker", Some(TermId(1)), 2, MetadataCheckpoint::default(), ErrorCode::None),
-        ("a registered directory", Some(TermId(1)), 1, lost_checkpoint(), ErrorCode::None),
-        ("a backup without term ids", None, 2, lost_checkpoint(), ErrorCode::None),
+    for (case, broker_id, checkpoint, code) in [
+        ("another quorum", 2, lost_checkpoint(), ErrorCode::InconsistentClusterId),
+        ("a new broker", 2, MetadataCheckpoint::default(), ErrorCode::None),
+        ("a registered directory", 1, lost_checkpoint(), ErrorCode::None),
     ] {
         let mut fixture = Fixture::new(&[]);
-        (fixture.image, fixture.control.term_id) = (Image::default(), first_term);
+        fixture.image = Image::default();
+        fixture.control.begin_term(TermId(1));
         fixture.decide(Bootstrap);
         fixture.register(1, 1, None);
         fixture.send_heartbeat(1);

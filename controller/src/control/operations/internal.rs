@@ -29,7 +29,6 @@ impl Operation for Bootstrap {
             let level = supported_metadata_versions(draft.properties()).max;
             draft.push(Record::FeatureLevel { name: METADATA_VERSION.to_owned(), level });
         }
-        // The term must be the second record: that shows that the log has always had term ids.
         features::record_term(draft, control.term_id);
         let initial = i16::try_from(draft.properties().int("gregor.transaction.version.initial"));
         if is_new_cluster && let Ok(level @ 1..) = initial {

@@ -5,7 +5,7 @@
 //! may already be in use. The controller therefore clears every ISR and elects the most complete replica
 //! ([`super::recovery`]), in a leader epoch above all used ones. Kafka has no counterpart.
 
-use super::{change_record, push_change};
+use super::push_change;
 use crate::control::draft::MetadataDraft;
 use metadata::image::{Image, PartitionImage};
 use metadata::record::Record;
@@ -18,12 +18,8 @@ const LEADER_EPOCH_MARGIN: i32 = 100;
 const PRODUCER_ID_MARGIN: i64 = 1_000_000_000;
 /// The upper limit for a leader epoch bump. A higher epoch indicates corruption, and later elections need headroom.
 const LEADER_EPOCH_MAX: LeaderEpoch = LeaderEpoch(i32::MAX - (1 << 24));
-/// The maximum number of epoch bumps per partition in one decision below `metadata.version` 28, where each takes a
-/// record.
-const SINGLE_STEPS_MAX: i32 = 16;
 
-/// Returns whether a broker has applied metadata that is missing from this image. Below `metadata.version` 28, only
-/// counters that went backwards reveal this.
+/// Returns whether a broker has applied metadata that is missing from this image.
 #[instrumentation::mutate]
 pub(in crate::control) fn is_metadata_lost(image: &Image, checkpoint: &MetadataCheckpoint) -> bool {
     !image.history().contains(checkpoint.position) || checkpoint.next_producer_id > image.producer_ids.next_producer_id
@@ -37,9 +33,6 @@ pub(in crate::control) fn recover_from_restore(
     checkpoint: &MetadataCheckpoint,
 ) {
     let image = draft.image().clone();
-    if runtime::mutated!("S50", false, true) {
-        return;
-    }
     runtime::reachable!("controller: a broker registers with metadata that the quorum lost");
     // The jump in producer ids also records that the restore was detected.
     let past = |margin: i64| ProducerId(checkpoint.next_producer_id.0.clamp(0, i64::MAX / 2) + margin);
@@ -103,21 +96,12 @@ pub(super) fn bump_past_log_epochs(draft: &mut MetadataDraft<'_>, report: &Repli
 
 #[instrumentation::mutate]
 fn bump_leader_epoch(draft: &mut MetadataDraft<'_>, tp: TopicPartition, leader_epoch: LeaderEpoch) {
-    let state = draft.image().partition(tp).expect("the caller looked up the partition").clone();
+    let state = draft.image().partition(tp).expect("the caller looked up the partition");
     if leader_epoch <= state.leader_epoch || leader_epoch > LEADER_EPOCH_MAX {
         return;
     }
     let TopicPartition { topic_id, partition } = tp;
-    let bump = Record::LeaderEpochBump { topic_id, partition, leader_epoch };
-    if draft.allows(&bump) {
-        return draft.push(bump);
-    }
-    // A change record that sets the leader bumps the epoch by one, even if the leader is the same.
-    let other = PartitionImage { leader: Some(BrokerId::NONE), ..state.clone() };
-    let step = change_record(tp, &other, &state).expect("the leaders differ");
-    for _ in 0..(leader_epoch.0 - state.leader_epoch.0).min(SINGLE_STEPS_MAX) {
-        draft.push(step.clone());
-    }
+    draft.push(Record::LeaderEpochBump { topic_id, partition, leader_epoch });
 }
 
 #[cfg(test)]
@@ -203,17 +187,15 @@ mod tests {
     }
 
     #[test]
-    fn leader_epoch_is_bumped_past_leader_log_at_each_metadata_version() {
-        for level in ["27", "28"] {
-            let mut fixture = Fixture::with_brokers(&[("gregor.metadata.version.max", level)], 2);
-            fixture.topic("orders", &[&[1, 2]], &[]);
-            fixture.report_log_end(2, "orders", (90, 5));
-            for _ in 0..3 {
-                fixture.report_log_end(1, "orders", (20, 5));
-            }
-            let state = fixture.partition("orders");
-            assert_eq!((state.leader, state.leader_epoch), (Some(BrokerId(1)), LeaderEpoch(21)), "{level}");
+    fn leader_epoch_is_bumped_past_log_of_leader_only() {
+        let mut fixture = Fixture::with_brokers(&[], 2);
+        fixture.topic("orders", &[&[1, 2]], &[]);
+        fixture.report_log_end(2, "orders", (90, 5));
+        for _ in 0..3 {
+            fixture.report_log_end(1, "orders", (20, 5));
         }
+        let state = fixture.partition("orders");
+        assert_eq!((state.leader, state.leader_epoch), (Some(BrokerId(1)), LeaderEpoch(21)));
     }
 
     /// Returns the image after one step of a decision.
@@ -285,13 +267,11 @@ mod tests {
     #[test]
     fn leader_epoch_is_bumped_only_when_log_is_ahead_and_within_limits() {
         let max = LEADER_EPOCH_MAX.0;
-        for (level, logged, expected) in
-            [("28", 0, 0), ("28", max - 1, max), ("28", max, 0), ("27", 90, SINGLE_STEPS_MAX)]
-        {
-            let mut fixture = Fixture::with_brokers(&[("gregor.metadata.version.max", level)], 1);
+        for (logged, expected) in [(0, 0), (max - 1, max), (max, 0)] {
+            let mut fixture = Fixture::with_brokers(&[], 1);
             fixture.topic("orders", &[&[1]], &[]);
             fixture.report_log_end(1, "orders", (logged, 5));
-            assert_eq!(fixture.partition("orders").leader_epoch.0, expected, "level {level}, epoch {logged}");
+            assert_eq!(fixture.partition("orders").leader_epoch.0, expected, "epoch {logged}");
         }
     }
 }

@@ -9,13 +9,11 @@ use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
 /// The feature that versions the metadata format (KIP-778).
 pub const METADATA_VERSION: &str = "metadata.version";
 /// The levels of [`METADATA_VERSION`] that this build supports, as a broker or a controller. The numbers are Kafka's,
-/// so that its tools can name them (27 is 4.1-IV1, 31 is 4.4-IV0). [`crate::record`] lists the records that each level
+/// so that its tools can name them (30 is 4.3-IV0, 31 is 4.4-IV0). [`crate::record`] lists the records that each level
 /// adds.
-pub const METADATA_VERSION_RANGE: FeatureRange = FeatureRange { min: 27, max: 31 };
+pub const METADATA_VERSION_RANGE: FeatureRange = FeatureRange { min: 30, max: 31 };
 /// The level that adds ACLs, SCRAM users, client quotas and the cluster secret.
 pub const SECURITY_SINCE: i16 = 31;
-/// Clusters that were created at this level or a later one map groups to coordinators as Kafka does.
-const KAFKA_GROUP_HASH_SINCE: i16 = 29;
 
 /// Returns the levels that a node with this configuration supports: those of its build, capped by
 /// `gregor.metadata.version.max`. A new cluster starts at the highest of them.
@@ -36,7 +34,8 @@ pub fn supported_features(metadata_versions: FeatureRange) -> [SupportedFeature;
 /// The metadata log needs a level of [`METADATA_VERSION`] that this node does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the cluster's metadata needs metadata.version {needed}, and this node supports {supported}: upgrade this node"
+    "the cluster's metadata needs metadata.version {needed}, and this node supports {supported}: {}",
+    self.remedy()
 )]
 pub struct UnsupportedMetadataVersion {
     /// The level that a record or a snapshot requires.
@@ -49,9 +48,17 @@ impl UnsupportedMetadataVersion {
     /// Checks that a node can apply metadata of the level `needed`.
     ///
     /// # Errors
-    /// If `needed` is above the supported range.
+    /// If `needed` is outside the supported range.
     pub fn check(needed: i16, supported: FeatureRange) -> Result<(), Self> {
-        if needed <= supported.max { Ok(()) } else { Err(Self { needed, supported }) }
+        if (supported.min..=supported.max).contains(&needed) { Ok(()) } else { Err(Self { needed, supported }) }
+    }
+
+    fn remedy(&self) -> &'static str {
+        if self.needed > self.supported.max {
+            "upgrade this node"
+        } else {
+            "run the build that wrote it, or create a new cluster"
+        }
     }
 }
 
@@ -59,8 +66,6 @@ impl UnsupportedMetadataVersion {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FeaturesImage {
     levels: OrdMap<String, i16>,
-    /// Whether the cluster reached [`KAFKA_GROUP_HASH_SINCE`] by an upgrade.
-    pub(super) keeps_legacy_group_hash: bool,
 }
 
 impl FeaturesImage {
@@ -80,12 +85,6 @@ impl FeaturesImage {
         TransactionVersion::from_level(level).unwrap_or(TransactionVersion::LATEST)
     }
 
-    /// Returns whether the cluster was created below level 29, when gregor masked the sign of a group's hash instead of
-    /// negating it. The result never changes, because committed offsets are partitioned by that hash.
-    pub fn has_legacy_group_hash(&self) -> bool {
-        self.keeps_legacy_group_hash || self.metadata_version() < KAFKA_GROUP_HASH_SINCE
-    }
-
     /// Returns all finalized features, ordered by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, i16)> {
         self.levels.iter().map(|(name, level)| (name.as_str(), *level))
@@ -98,9 +97,6 @@ impl FeaturesImage {
 
     /// Sets a feature's level. Level 0 removes the feature.
     pub(crate) fn set(&mut self, name: &str, level: i16) {
-        if name == METADATA_VERSION && level >= KAFKA_GROUP_HASH_SINCE {
-            self.keeps_legacy_group_hash |= self.level(name).is_some_and(|before| before < KAFKA_GROUP_HASH_SINCE);
-        }
         match level {
             0 => self.levels.remove(name),
             _ => self.levels.insert(name.to_owned(), level),

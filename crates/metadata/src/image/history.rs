@@ -65,7 +65,7 @@ impl MetadataHistory {
     }
 
     /// Returns whether a node at `position` has applied a prefix of this history. Only the offsets are compared if the
-    /// term at that offset is no longer retained, or if the metadata version had no term ids.
+    /// term at that offset is no longer retained, or if the offset precedes the first term.
     pub fn contains(&self, position: MetadataPosition) -> bool {
         let is_same_term = match self.terms.before(position.offset) {
             Some(term_id) => position.term_id == Some(term_id),

@@ -202,6 +202,27 @@ fn image_records_leader_epoch_of_unclean_election() {
 }
 
 #[test]
+fn snapshot_decode_rejects_cluster_created_at_unsupported_level() {
+    let record =
+        Record::Config { resource: ConfigResource::Group("g".into()), name: "k".into(), value: Some("v".into()) };
+    let mut bytes = Fixture::default().record(record).0.encode().to_vec();
+    *bytes.last_mut().expect("version 5 ends with the flag") = 1;
+    let error = Image::decode(&bytes).expect_err("the flag is set");
+    assert!(matches!(error, SnapshotError::UnsupportedOrigin), "{error}");
+}
+
+#[test]
+fn metadata_version_is_rejected_on_both_sides_of_supported_range() {
+    let supported = METADATA_VERSION_RANGE;
+    let check = |level| UnsupportedMetadataVersion::check(level, supported);
+    assert_eq!([supported.min, supported.max].map(check), [Ok(()), Ok(())]);
+    for (level, remedy) in [(supported.min - 1, "create a new cluster"), (supported.max + 1, "upgrade this node")] {
+        let error = check(level).expect_err("the level is out of range").to_string();
+        assert!(error.ends_with(remedy), "{error}");
+    }
+}
+
+#[test]
 fn snapshot_decode_reports_unknown_version() {
     let error = Image::decode(&[0, 9]).expect_err("no such version");
     insta::assert_snapshot!(error, @"metadata snapshot of unknown version 9, the newest known is 6");
@@ -225,12 +246,11 @@ proptest! {
 fn snapshot_uses_version_5_only_with_group_or_client_metrics_configs() {
     let resources =
         [ConfigResource::Broker(None), ConfigResource::Group("g".into()), ConfigResource::ClientMetrics("m".into())];
-    for (resource, expected) in resources.into_iter().zip([(27, 0), (30, 5), (30, 5)]) {
+    for (resource, expected) in resources.into_iter().zip([0, 5, 5]) {
         let record = Record::Config { resource, name: "key".into(), value: Some("value".into()) };
-        let level = record.metadata_version();
         let image = Fixture::default().record(record).0;
         let bytes = image.encode();
-        assert_eq!((level, bytes[1]), expected);
+        assert_eq!(bytes[1], expected);
         assert_eq!(Image::decode(&bytes).expect("snapshot should decode").configs, image.configs);
     }
 }

@@ -162,7 +162,7 @@ fn member_value_has_classic_metadata_only_in_non_null_tag_zero() {
     let protocols = vec![("a".to_owned(), "1".into()), ("b".to_owned(), "2".into())];
     let classic = record(Some(ClassicMemberMetadata { session_timeout_ms: 6, protocols }));
     assert_layout(&format!("{fields} 01 00 11 01 00000006 03 0261 0231 00 0262 0232 00 00"), &classic);
-    // Kafka 4.3.1 writes a null struct as a zero byte. Earlier versions of gregor omitted the tag. Tag 1 is unknown.
+    // Kafka 4.3.1 writes a null struct as a zero byte. The tag may also be absent. Tag 1 is unknown.
     assert_layout(&format!("{fields} 01 00 01 00"), &record(None));
     assert_decodes(&format!("{fields} 00"), &record(None));
     assert_decodes(&format!("{fields} 02 00 01 00 01 01 01"), &record(None));

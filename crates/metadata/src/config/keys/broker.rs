@@ -45,7 +45,7 @@ keys! { KEYS
         "Whether a broker moves its partition leaderships to other brokers before it shuts down.";
     public honoured "controller.listener.names", Text, None, Any, "The names of the listeners that controllers use.";
     public mapped "controller.quorum.bootstrap.servers", List, Some(""), Any,
-        "Has no effect: list the controllers in controller.quorum.voters.";
+        "Without controller.quorum.voters, it may name only this controller. List several in controller.quorum.voters.";
     public honoured "controller.quorum.election.timeout.ms", Int, Some("500"), AtLeast(1),
         "The time without contact from the quorum leader after which a controller starts an election. Kafka's \
          default is 1000.";
@@ -66,7 +66,7 @@ keys! { KEYS
         "The host:port of the HTTP listener for metrics and health checks; empty disables it. Specific to gregor.";
     internal honoured "gregor.log.format", Text, Some("text"), OneOf(&["text", "json"]),
         "The format of the server log: plain text, or one JSON object per line. Specific to gregor.";
-    internal honoured "gregor.metadata.version.max", Int, Some("32767"), AtLeast(27),
+    internal honoured "gregor.metadata.version.max", Int, Some("32767"), AtLeast(30),
         "Limits the highest metadata.version that this node supports to less than its build's. A new cluster \
          starts at this level.";
     internal honoured "gregor.transaction.version.initial", Int, Some("2"), Between(0, 2),
