@@ -256,8 +256,8 @@ impl ControllerLink {
     /// without closing the connection, and a caller's deadline may be too short to detect that.
     fn on_active_discovered(&self, found: BrokerId) {
         let active = self.state.lock().active.clone();
-        if let Some(active) = active.filter(|active| active.id != found)
-            && runtime::mutated!("S26", true, false)
+        if let Some(active) =
+            active.filter(|active| runtime::mutated!("retries-dead-controller", active.id != found, false))
         {
             self.abandon(&active);
         }

@@ -10,7 +10,6 @@ mod shard;
 #[cfg(test)]
 mod tests;
 
-pub use loading::ShardLoadError;
 pub use shard::{Shard, TransactionalShard, UncommittedResult};
 
 use crate::replica_manager::ReplicaManager;
@@ -65,15 +64,12 @@ pub trait CoordinatorShard: Send + Sized + 'static {
 
     /// Completes loading at the offset `end`. Also returns records that are applied already and have yet to be
     /// appended, as [`Shard::update`] does.
-    ///
-    /// # Errors
-    /// If the shard cannot serve from this log. The runtime then loads it again later.
     fn on_loaded(
         loader: Self::Loader,
         context: &ShardContext<Self>,
         end: Offset,
         clock: CoordinatorTime,
-    ) -> Result<(Self, Vec<Self::Record>), ShardLoadError>;
+    ) -> (Self, Vec<Self::Record>);
 
     /// Returns the key and the value of a record. A tombstone has no value.
     fn encode(record: &Self::Record) -> (Bytes, Option<Bytes>);
@@ -186,7 +182,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                 shards.entry(partition).or_insert_with(|| {
                     let (config, partitions) = (self.config.clone(), self.partitions.clone());
                     let shard = Arc::new(Shard::new(ShardContext { tp, leader_epoch, config, partitions }));
-                    task::spawn_critical(shard.clone().run(self.load_bytes));
+                    task::spawn_critical("coordinator-shard", shard.clone().run(self.load_bytes));
                     shard
                 });
             }

@@ -29,11 +29,7 @@ impl ExpiryClock {
         let offset_ms = wall.0.saturating_sub(since_start);
         let accepted = *self.offset_ms.get_or_insert(offset_ms);
         let is_near = |other: i64| offset_ms.saturating_sub(other) <= JUMP_MS;
-        // Mutant S42 trusts the wall clock, as Kafka does.
-        if runtime::mutated!("S42", false, !is_near(accepted)) {
-            return wall;
-        }
-        let is_accepted = is_near(accepted)
+        let is_accepted = runtime::mutated!("clock-jump-deletes-segments", is_near(accepted), true)
             || self.jumped.is_some_and(|(to, at)| is_near(to) && monotonic.since(at) >= ACCEPT_AFTER_MS);
         if is_accepted {
             (self.offset_ms, self.jumped) = (Some(offset_ms), None);

@@ -222,7 +222,7 @@ impl FetchSessionCache {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
         let before = session.positions.len();
-        for (tp, params) in requested.iter() {
+        for (tp, params) in runtime::mutated!("session-forgets-positions", &requested[..], &requested[..0]) {
             session.put(tp.clone(), *params, None);
         }
         forgotten.iter().for_each(|tp| session.forget(tp));

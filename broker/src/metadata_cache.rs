@@ -137,7 +137,7 @@ impl MetadataCache {
                 response = self.fetch(&source, &mut connections, target, round_trip) => response,
                 () = shutdown.requested() => break,
             };
-            if buggify!("metadata is applied after a delay") {
+            if buggify!("late-metadata-apply") {
                 time::sleep(Duration::from_millis(rand::range(1..500))).await;
             }
             match response.and_then(|response| self.apply(response, source.metadata_versions, &mut publish)) {
@@ -198,7 +198,7 @@ impl MetadataCache {
             from: position.offset,
             term_id: position.term_id,
             max_wait_ms: i32::try_from(MAX_WAIT.as_millis()).expect("MAX_WAIT in milliseconds fits in an i32"),
-            max_bytes: if buggify!("metadata is fetched one record at a time") { 1 } else { BYTES_MAX },
+            max_bytes: if buggify!("single-record-metadata-fetch") { 1 } else { BYTES_MAX },
         };
         Ok(connections[&target].call_while_receiving(&request).await?)
     }
@@ -259,9 +259,11 @@ fn from_records(
     }
     let known = usize::try_from(expected.0 - first.0).expect("the first record is at or before the image's offset");
     let mut delta = Delta::new(before);
-    // Mutant S10: one record of a multi-record response is skipped.
-    let lost = runtime::mutated!("S10", 0, usize::from(records.len() > known + 1));
-    for bytes in records.iter().skip(known + lost) {
+    for bytes in records.iter().skip(runtime::mutated!(
+        "lost-metadata-record",
+        known,
+        known + usize::from(records.len() > known + 1)
+    )) {
         let record = Arc::new(Record::decode(bytes)?);
         UnsupportedMetadataVersion::check(record.metadata_version(), supported)?;
         let offset = delta.image().offset();

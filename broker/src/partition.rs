@@ -156,7 +156,7 @@ impl Partition {
         let checkpoint = checkpoint.unwrap_or(start);
         // The high watermark must not pass a gap: the missing records may have been committed.
         let clamped = initial_high_watermark(checkpoint, start, log.complete_end_offset());
-        let high_watermark = mutated!("S02", clamped, checkpoint);
+        let high_watermark = mutated!("checkpoint-without-clamp", clamped, checkpoint);
         sometimes!(checkpoint > end, "checkpointed high watermark exceeds the recovered log end offset");
         log.release_transactions(high_watermark);
         let state = PartitionState::new(context.local, context.lag_max, (start, end), high_watermark);
@@ -282,9 +282,6 @@ impl Partition {
                 let leader_epoch = replica.state.leader_epoch();
                 if new_epoch {
                     self.step_down(&mut replica);
-                    if mutated!("Z01", false, replica.state.high_watermark() < replica.state.log_end_offset()) {
-                        self.truncate_to_high_watermark(&mut replica);
-                    }
                     observe::emit(|| ReplicaEvent::BecameFollower {
                         partition: self.id,
                         leader_epoch,
@@ -295,19 +292,6 @@ impl Partition {
                 }
                 UpdateResult::Follows { new_epoch, leader_epoch, leader }
             }
-        }
-    }
-
-    /// Mutant Z01: as before KIP-101, a follower truncates to its high watermark and may lose acknowledged records.
-    fn truncate_to_high_watermark(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>) {
-        let high_watermark = replica.state.high_watermark();
-        match replica.log.truncate_to(high_watermark) {
-            Ok(durable) => {
-                let (start, end) = (replica.log.log_start_offset(), replica.log.log_end_offset());
-                replica.state.on_truncated(start, end);
-                drop(self.spawn_sync(replica, durable));
-            }
-            Err(error) => self.fail(replica, &error),
         }
     }
 
@@ -440,7 +424,7 @@ impl Partition {
     fn spawn_sync(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>, durable: SyncTask) -> task::JoinHandle<()> {
         replica.pending_syncs += 1;
         let (partition, directory) = (self.clone(), self.directory());
-        task::spawn(async move {
+        task::spawn("log-sync", async move {
             let done = durable.await;
             let mut replica = partition.replica.lock();
             replica.pending_syncs -= 1;
@@ -457,18 +441,12 @@ impl Partition {
         replica.transactions.step_down();
         let has_produces = replica.purgatory.has_produces();
         sometimes!(has_produces, "a produce with acks=all waited when its leader stepped down");
-        replica.complete_delayed(if mutated!("Z10", false, has_produces) { Ok(()) } else { Err(AckError::NotLeader) });
+        replica.complete_delayed(mutated!("ack-after-stepdown", Err(AckError::NotLeader), Ok(())));
     }
 
     /// Re-evaluates the high watermark and ISR expansion after their inputs may have changed.
     fn reevaluate(&self, replica: &mut LockGuard<'_, Replica>) {
-        let (now, brokers) = (monotonic_now(), &self.context.image);
-        let effects = if mutated!("Z11", false, true) {
-            // As before KAFKA-13091: the high watermark advances only when a log grows.
-            ReplicaEffects { high_watermark: None, propose: replica.state.propose_expansion(now, brokers) }
-        } else {
-            replica.state.reevaluate(now, brokers)
-        };
+        let effects = replica.state.reevaluate(monotonic_now(), &self.context.image);
         self.apply_effects(replica, effects);
     }
 
@@ -537,7 +515,7 @@ impl Replica {
 impl PendingElection {
     /// Waits until the epoch's start offset is durable, then becomes the leader unless the epoch has ended.
     pub async fn finish(self) {
-        if buggify!("transition to leader is delayed") {
+        if buggify!("late-leader-transition") {
             time::sleep(Duration::from_millis(rand::range(1..300))).await;
         }
         let durable = self.durable.await;

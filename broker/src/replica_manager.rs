@@ -33,7 +33,7 @@ use protocol::ids::{
 use removal::observe_quarantine;
 use runtime::disk::{DirectoryLock, Disk};
 use runtime::sync::{AsyncMutex, Lock, Notify, Semaphore, mpsc};
-use runtime::{mutated, reachable, sometimes, task};
+use runtime::{reachable, sometimes, task};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -285,9 +285,6 @@ impl ReplicaManager {
         if reconfigured.all_topics {
             self.configure_throttles(&image);
         }
-        if mutated!("S33", false, !changes.partitions.is_empty() && !reconfigured.is_empty()) {
-            self.reconfigure(&image, &reconfigured, &BTreeSet::new());
-        }
         for tp in &changes.partitions {
             self.reconcile(&image, *tp, &reconfigured);
         }
@@ -318,10 +315,8 @@ impl ReplicaManager {
         for partition in stray {
             tracing::warn!(partition = %partition.id(), topic = %partition.topic(), "quarantining stray log: replica is not assigned to this broker");
             partition.stop();
-            if mutated!("Z12", true, false) {
-                self.quarantine(partition.directory(), &partition.directory_name());
-                observe_quarantine(partition.id());
-            }
+            self.quarantine(partition.directory(), &partition.directory_name());
+            observe_quarantine(partition.id());
             // Another log may reuse the directory name only after this point.
             self.replicas.lock().unclaimed.remove(&partition.id());
         }
@@ -404,7 +399,7 @@ impl ReplicaManager {
             }
             None => {
                 let (partitions, topic) = (self.clone(), topic.name.clone());
-                task::spawn(async move {
+                task::spawn("log-creation", async move {
                     // The inner future is large and thousands may be queued, so it is allocated only when the job
                     // starts.
                     let job = async move { Box::pin(partitions.create(tp, topic, creation)).await };
@@ -432,7 +427,7 @@ impl ReplicaManager {
                 self.send_to_fetchers(FetcherCommand::Stop { partition: partition.id() });
                 let elections = self.directories[partition.directory()].elections.clone();
                 let ended = self.election_ended.clone();
-                task::spawn(async move {
+                task::spawn("leader-transition", async move {
                     let _permit = elections.acquire().await;
                     election.finish().await;
                     ended.notify_waiters();

@@ -26,7 +26,7 @@ use protocol::{
     transaction::{ProducerIdAndEpoch, TRANSACTION_STATE_TOPIC},
 };
 use runtime::{
-    mutated, reachable,
+    reachable,
     time::{self, Instant},
 };
 use shard::{HostedTransactions, TransactionShardConfig};
@@ -52,20 +52,6 @@ pub struct TransactionCoordinator {
     shards: CoordinatorRuntime<HostedTransactions>,
     partitions: Arc<ReplicaManager>,
     markers: MarkerSender,
-}
-
-/// How one request is run.
-struct Execution<'a> {
-    transactional_id: &'a TransactionalId,
-    markers_wait: Duration,
-    deadline: Instant,
-    awaits_commit: bool,
-}
-
-impl<'a> Execution<'a> {
-    fn new(transactional_id: &'a TransactionalId, markers_wait: Duration, deadline: Instant) -> Self {
-        Self { transactional_id, markers_wait, deadline, awaits_commit: true }
-    }
 }
 
 impl TransactionCoordinator {
@@ -120,9 +106,10 @@ impl TransactionCoordinator {
     ) -> Result<ProducerIdAndEpoch, ErrorCode> {
         // A request without an epoch is not idempotent. If it waited, it could run after its own retry, and fence it.
         let wait = if request.expected.is_some() { MARKERS_WAIT } else { Duration::ZERO };
-        let execution = Execution::new(&request.id, wait, deadline);
-        self.execute(execution, unused_id, |shard, id, now, records| shard.init_producer_id(request, id, now, records))
-            .await
+        self.execute(&request.id, wait, deadline, unused_id, |shard, id, now, records| {
+            shard.init_producer_id(request, id, now, records)
+        })
+        .await
     }
 
     /// Adds or verifies partitions, which the caller has authorized and found in the metadata. Returns those that fail
@@ -150,10 +137,10 @@ impl TransactionCoordinator {
             // A batch that is verified while markers are written belongs to the decided transaction, not the next one.
             AddMode::Verify => Duration::ZERO,
         };
-        let awaits_commit = mutated!("T12", true, false);
-        let execution = Execution { awaits_commit, ..Execution::new(&request.id, wait, deadline) };
-        self.execute(execution, future::pending(), |shard, _, now, records| shard.add_partitions(request, now, records))
-            .await
+        self.execute(&request.id, wait, deadline, future::pending(), |shard, _, now, records| {
+            shard.add_partitions(request, now, records)
+        })
+        .await
     }
 
     /// Commits or aborts a transaction, and returns the id and epoch for the next one. It returns when the decision is
@@ -167,9 +154,10 @@ impl TransactionCoordinator {
         unused_id: impl Future<Output = Result<ProducerId, ErrorCode>>,
         deadline: Instant,
     ) -> Result<ProducerIdAndEpoch, ErrorCode> {
-        let execution = Execution::new(&request.id, MARKERS_WAIT, deadline);
-        self.execute(execution, unused_id, |shard, id, now, records| shard.end_transaction(request, id, now, records))
-            .await
+        self.execute(&request.id, MARKERS_WAIT, deadline, unused_id, |shard, id, now, records| {
+            shard.end_transaction(request, id, now, records)
+        })
+        .await
     }
 
     /// Returns the committed state of a transactional id, if it exists.
@@ -226,7 +214,9 @@ impl TransactionCoordinator {
     /// until its result is committed.
     async fn execute<T>(
         &self,
-        execution: Execution<'_>,
+        transactional_id: &TransactionalId,
+        markers_wait: Duration,
+        deadline: Instant,
         allocation: impl Future<Output = Result<ProducerId, ErrorCode>>,
         operation: impl Fn(
             &TransactionShard,
@@ -235,7 +225,6 @@ impl TransactionCoordinator {
             &mut Vec<TransactionRecord>,
         ) -> Result<T, TransactionError>,
     ) -> Result<T, ErrorCode> {
-        let Execution { transactional_id, markers_wait, deadline, awaits_commit } = execution;
         let shard = self.shard_for(transactional_id)?;
         let wait_until = deadline.min(time::now() + markers_wait);
         let (mut allocation, mut unused_id) = (pin!(allocation), None);
@@ -260,9 +249,7 @@ impl TransactionCoordinator {
                     }
                 }
                 result => {
-                    if awaits_commit {
-                        barrier.committed(deadline.min(time::now() + COMMIT_TIMEOUT)).await?;
-                    }
+                    barrier.committed(deadline.min(time::now() + COMMIT_TIMEOUT)).await?;
                     return result.map_err(TransactionError::code);
                 }
             }

@@ -147,13 +147,20 @@ impl Controller {
         let limits = ConnectionLimits { frame_bytes_max: config.frame_bytes_max, idle_max: config.idle_max };
         tracing::info!(%node_id, %address, "controller started");
         let serve = |listener| server::serve(listener, handlers.clone(), decisions.clone(), limits, serving.clone());
-        let mut tasks: Vec<_> = listeners.into_iter().map(|listener| task::spawn_critical(serve(listener))).collect();
+        let mut tasks: Vec<_> = listeners
+            .into_iter()
+            .map(|listener| task::spawn_critical("controller-acceptor", serve(listener)))
+            .collect();
         if security.needs_refresh() {
             let applied = raft.applied().clone();
-            tasks.push(task::spawn_critical(Arc::new(security).run(move || applied.image(), serving.clone())));
+            tasks.push(task::spawn_critical(
+                "controller-security",
+                Arc::new(security).run(move || applied.image(), serving.clone()),
+            ));
         }
-        tasks.push(spawn_vital(&raft, run_background_tasks(raft.clone(), prober, serving)));
-        let event_loop = spawn_vital(&raft, run_event_loop(active_controller, stop_serving.clone()));
+        tasks.push(spawn_vital("controller-background", &raft, run_background_tasks(raft.clone(), prober, serving)));
+        let event_loop =
+            spawn_vital("controller-event-loop", &raft, run_event_loop(active_controller, stop_serving.clone()));
         Ok(Self { node_id, address, raft, stop_event_loop, stop_serving, event_loop, serving: tasks, _lock: lock })
     }
 
@@ -192,14 +199,7 @@ impl Controller {
     /// serves no requests; the caller can only stop it and start a new one.
     pub async fn failed(&self) -> String {
         let mut leadership = self.raft.leadership();
-        let mut was_leader = leadership.current().is_leader;
-        while leadership.changed().await {
-            let is_leader = leadership.current().is_leader;
-            if runtime::mutated!("S36", false, was_leader && !is_leader) {
-                return "this node is no longer the active controller".to_owned();
-            }
-            was_leader = is_leader;
-        }
+        while leadership.changed().await {}
         self.raft.failure().unwrap_or_else(|| "the controller was stopped".to_owned())
     }
 
@@ -273,9 +273,10 @@ async fn run_background_tasks(raft: Raft, prober: Arc<BrokerProber>, shutdown: S
 }
 
 /// Spawns a task whose panic fails the controller, which would otherwise remain leader without processing requests.
-fn spawn_vital(raft: &Raft, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
-    let (raft, work) = (raft.clone(), task::spawn(work));
-    task::spawn(async move {
+fn spawn_vital(name: &'static str, raft: &Raft, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    let raft = raft.clone();
+    let work = task::spawn(name, work);
+    task::spawn("vital-task-monitor", async move {
         if let Err(error) = work.await {
             raft.fail(error.to_string()).await;
         }

@@ -5,17 +5,18 @@
 //! selftest` verifies that the random search catches every mutant. `auto` has the generated mutants.
 
 pub mod auto;
-mod historic;
-mod likely;
+mod controller;
+mod groups;
+mod replication;
+mod requests;
 mod security;
+mod storage;
 mod transactions;
 
 /// A bug that can be injected to test the simulator.
 #[derive(Clone, Copy, Debug)]
 pub struct Mutant {
-    /// The id that `mutated!` takes.
-    pub id: &'static str,
-    /// A short descriptive name.
+    /// The name that `mutated!`, pins and replay tokens use. It describes the bug, in kebab case.
     pub name: &'static str,
     /// The origin of the bug, such as a KIP, a Jira issue or a Kafka class.
     pub source: &'static str,
@@ -28,30 +29,49 @@ pub struct Mutant {
 }
 
 impl Mutant {
-    /// Returns whether a run of this scenario can execute the mutated code.
-    pub fn is_reachable_in(&self, scenario: &crate::scenario::Scenario) -> bool {
-        let is_in = |list: &[Mutant]| list.iter().any(|mutant| mutant.id == self.id);
-        (scenario.has_transactions() || !is_in(transactions::ALL))
-            && (scenario.cluster.secured || !is_in(security::ALL))
+    /// Returns whether only transactions execute the mutated code.
+    pub fn needs_transactions(&self) -> bool {
+        transactions::ALL.iter().any(|mutant| mutant.name == self.name)
+    }
+
+    /// Returns whether only a secured cluster executes the mutated code.
+    pub fn needs_security(&self) -> bool {
+        security::ALL.iter().any(|mutant| mutant.name == self.name)
     }
 }
 
 /// Returns all mutants.
 pub fn all() -> impl Iterator<Item = &'static Mutant> {
-    historic::ALL.iter().chain(transactions::ALL).chain(security::ALL).chain(likely::ALL)
+    [replication::ALL, requests::ALL, storage::ALL, controller::ALL, groups::ALL, transactions::ALL, security::ALL]
+        .into_iter()
+        .flatten()
 }
 
-/// Returns the mutant with this id or name.
-pub fn find(id_or_name: &str) -> Option<&'static Mutant> {
-    all().find(|mutant| mutant.id.eq_ignore_ascii_case(id_or_name) || mutant.name == id_or_name)
+/// Returns the hand-written mutant with this name.
+pub fn find(name: &str) -> Option<&'static Mutant> {
+    all().find(|mutant| mutant.name == name)
 }
 
-/// Returns the id of the hand-written or automatic mutant with this id or name.
+/// Returns `name` if it is the name of a hand-written mutant or the id of an automatic one.
 ///
 /// # Errors
 /// Returns a message if there is no such mutant.
-pub fn resolve(id_or_name: &str) -> Result<String, String> {
-    let id = find(id_or_name).map(|mutant| mutant.id);
-    let id = id.or_else(|| auto::find(id_or_name).map(|mutant| mutant.id));
-    id.map(str::to_owned).ok_or_else(|| format!("unknown mutant '{id_or_name}': see `gregor sim list`"))
+pub fn resolve(name: &str) -> Result<String, String> {
+    let exists = find(name).is_some() || auto::find(name).is_some();
+    exists.then(|| name.to_owned()).ok_or_else(|| format!("unknown mutant '{name}': see `gregor sim list`"))
+}
+
+#[cfg(test)]
+mod tests {
+    use instrumentation::sites::{SITES, SiteKind};
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn catalogue_lists_each_mutant_of_the_code_once() {
+        let sites = SITES.iter().filter(|site| site.kind == SiteKind::Mutant);
+        let declared: BTreeSet<&str> = sites.map(|site| site.name).collect();
+        let mut listed: Vec<&str> = super::all().map(|mutant| mutant.name).collect();
+        listed.sort_unstable();
+        assert_eq!(listed, Vec::from_iter(declared));
+    }
 }

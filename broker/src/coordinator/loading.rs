@@ -27,7 +27,7 @@ pub(super) struct ReplayedLog<S: CoordinatorShard> {
 
 /// The reason why a shard was not loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ShardLoadError {
+pub(super) enum ShardLoadError {
     /// This broker does not lead the partition in that leader epoch, or not yet.
     NotLeader,
     /// The log cannot be read. Corruption is reported, so that a replica with an intact copy becomes the leader.
@@ -46,9 +46,9 @@ pub(super) async fn load<S: CoordinatorShard>(
     let replica = context.partitions.get(tp).ok_or(ShardLoadError::NotLeader)?;
     let end = replica.log_end_if_leader(leader_epoch).ok_or(ShardLoadError::NotLeader)?;
     let (mut loader, mut reads, mut skipped) = (S::loader(context), 0, 0);
-    let mut offset = runtime::mutated!("S21", Offset::ZERO, end);
+    let mut offset = runtime::mutated!("serves-before-loaded", Offset::ZERO, end);
     while offset < end {
-        if buggify!("coordinator loads slowly") {
+        if buggify!("slow-coordinator-load") {
             time::sleep(Duration::from_millis(rand::range(1..300))).await;
         }
         replica.prefetch(DiskWork::InternalRead, offset..end, load_bytes).await;
@@ -66,7 +66,7 @@ pub(super) async fn load<S: CoordinatorShard>(
             replica.disk().blocking(DiskWork::InternalRead, move || (slice.check(), slice.slice.read())).await;
         match checked {
             Ok((Ok(()), Ok(bytes))) => {
-                skipped += replay::<S>(&bytes, &mut loader, reads);
+                skipped += replay::<S>(&bytes, &mut loader);
                 reads += 1;
             }
             Ok((Err(error), _)) => {
@@ -92,19 +92,18 @@ pub(super) async fn load<S: CoordinatorShard>(
 }
 
 /// Replays the batches of one read, and returns how many batches and records cannot be decoded.
-fn replay<S: CoordinatorShard>(bytes: &[u8], loader: &mut S::Loader, earlier_reads: u64) -> u64 {
+fn replay<S: CoordinatorShard>(bytes: &[u8], loader: &mut S::Loader) -> u64 {
     let mut skipped = 0;
     for batch in batches(bytes) {
         let Ok((header, batch)) = batch else { return skipped + 1 };
-        let Ok(mut decoded) = records(batch, BATCH_BYTES_MAX) else {
+        let Ok(decoded) = records(batch, BATCH_BYTES_MAX) else {
             skipped += 1;
             continue;
         };
-        if runtime::mutated!("S32", false, earlier_reads > 0 && decoded.iter().any(|record| record.value.is_none())) {
-            decoded.retain(|record| record.value.is_some());
-        }
         for Record { key, value, .. } in decoded {
-            if let Err(error) = S::load(loader, &header, key.as_deref().unwrap_or_default(), value.as_deref()) {
+            let key =
+                runtime::mutated!("tombstones-skipped-on-load", key.as_deref(), value.as_ref().and(key.as_deref()));
+            if let Err(error) = S::load(loader, &header, key.unwrap_or_default(), value.as_deref()) {
                 tracing::debug!(%error, "{} failed to decode a record", S::NAME);
                 skipped += 1;
             }

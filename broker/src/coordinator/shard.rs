@@ -109,10 +109,8 @@ impl CommitBarrier {
     /// `NOT_COORDINATOR` if the leader epoch ends first; `COORDINATOR_NOT_AVAILABLE` on timeout or with too few in-sync
     /// replicas. The operation may still take effect, and the client retries (`CoordinatorOperationExceptionHelper`).
     pub async fn committed(self, deadline: Instant) -> Result<(), ErrorCode> {
-        if runtime::mutated!("S20", false, true) {
-            return Ok(());
-        }
-        let outcome = match self.replica.wait_committed(self.leader_epoch, self.end) {
+        let end = runtime::mutated!("coordinator-responds-before-commit", self.end, Offset::ZERO);
+        let outcome = match self.replica.wait_committed(self.leader_epoch, end) {
             Ok(None) => Ok(()),
             Ok(Some(ticket)) => ticket.wait_until(deadline).await,
             Err(error) => Err(error),
@@ -158,7 +156,7 @@ impl<S: CoordinatorShard> Shard<S> {
         if matches!(*state, ShardState::Closed) {
             return Err(ShardLoadError::NotLeader);
         }
-        let (machine, deferred) = S::on_loaded(loader, &self.context, end, self.clock())?;
+        let (machine, deferred) = S::on_loaded(loader, &self.context, end, self.clock());
         let (waiting, wakeup_at) = (BTreeMap::new(), None);
         let active = Active {
             replica,
@@ -312,7 +310,7 @@ impl<S: CoordinatorShard> Shard<S> {
         }
         // An operation without records does not depend on the deferred ones, which stay queued.
         let appended = if records.is_empty() { Ok(()) } else { appended };
-        if runtime::mutated!("S52", appended.is_ok(), true) {
+        if runtime::mutated!("applies-after-failed-append", appended.is_ok(), true) {
             records.iter().for_each(|record| active.machine.apply(record));
             active.machine.on_applied(self.clock());
         } else {
@@ -354,7 +352,7 @@ impl<S: CoordinatorShard> Shard<S> {
     fn append(&self, active: &mut Active<S>, records: &[S::Record]) -> Result<(), ErrorCode> {
         // On a real broker another thread can shrink the ISR between `require_writable` and this append. The simulator
         // has one thread, so it must inject the error that `error_code_for` returns then.
-        if buggify!("coordinator's append fails") {
+        if buggify!("failed-coordinator-append") {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
         let (mut batch, mut first) = (BatchBuilder::new(Compression::None), 0);

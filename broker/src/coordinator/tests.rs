@@ -47,13 +47,8 @@ impl CoordinatorShard for Counter {
         Ok(())
     }
 
-    fn on_loaded(
-        counter: Self,
-        _: &ShardContext<Self>,
-        _: Offset,
-        _: CoordinatorTime,
-    ) -> Result<(Self, Vec<u8>), ShardLoadError> {
-        Ok((counter, Vec::new()))
+    fn on_loaded(counter: Self, _: &ShardContext<Self>, _: Offset, _: CoordinatorTime) -> (Self, Vec<u8>) {
+        (counter, Vec::new())
     }
 
     fn encode(record: &u8) -> (Bytes, Option<Bytes>) {

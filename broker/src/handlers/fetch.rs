@@ -134,7 +134,7 @@ fn fetch(services: &Arc<Services>, context: &RequestContext, request: FetchReque
     let fetch = Fetch::new(services, context, &request, session, requested);
     let results = fetch.read(FetchAttempt::First);
     let satisfied = results.is_final || results.available >= fetch.bytes_min;
-    let skip_wait = buggify!("delayed fetch completes immediately");
+    let skip_wait = buggify!("fetch-without-wait");
     if satisfied || skip_wait || fetch.topics.is_empty() || fetch.deadline <= time::now() {
         return HandlerResult::done_or_running(fetch.complete(results));
     }
@@ -165,12 +165,8 @@ fn resolve_session(
         let topic = topic(entry.topic_id, entry.topic.as_str());
         forgotten.extend(entry.partitions.iter().map(|partition| (topic.clone(), PartitionIndex(*partition))));
     }
-    // Mutant S15: a session keeps the initial fetch offset of each partition.
-    if mutated!("S15", false, request.session_epoch > 0 && !entries.is_empty()) {
-        entries.clear();
-    }
     // After an eviction the fetcher creates a new session.
-    if request.session_epoch > 0 && buggify!("fetch session is evicted") {
+    if request.session_epoch > 0 && buggify!("fetch-session-eviction") {
         services.fetch_sessions.lock().remove(request.session_id);
         return Err(ErrorCode::FetchSessionIdNotFound);
     }
@@ -252,8 +248,8 @@ impl Fetch {
                 true => found.find(&image),
                 false => found.find_authorized(context, AclOperation::Read, &image),
             };
-            let is_denied = fetch.follower.is_some() && !fetch.is_from_follower();
-            let is_denied = mutated!("P25", is_denied, false);
+            let is_denied =
+                mutated!("client-fetches-as-follower", fetch.follower.is_some() && !fetch.is_from_follower(), false);
             let allowed = if is_denied { found.and(Err(ErrorCode::TopicAuthorizationFailed)) } else { found };
             let mut partitions = Vec::new();
             while let Some(((_, partition), params)) = requested.next_if(|((topic, _), _)| *topic == key) {
@@ -445,7 +441,9 @@ impl Fetch {
         let before = std::mem::replace(&mut self.context.security, self.services.metadata.security());
         let has_new_rules = !Arc::ptr_eq(&before, &self.context.security);
         let is_throttled = self.context.fetch_allowance() == Some(0);
-        if self.follower.is_some() || !(mutated!("P24", has_new_rules, false) || is_throttled) {
+        if self.follower.is_some()
+            || !(mutated!("waiting-fetch-keeps-permission", has_new_rules, false) || is_throttled)
+        {
             return;
         }
         // This is no error, because the client may have logged in without SCRAM. Otherwise its next request fails.
@@ -453,11 +451,14 @@ impl Fetch {
         let topics = self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |_| topic));
         for (topic, result) in topics.zip(&mut results.partitions) {
             let Ok(fetched) = result else { continue };
-            if let Err(error) = self.context.authorize(AclOperation::Read, Resource::Topic(&topic.name)) {
+            let authorized = self.context.authorize(AclOperation::Read, Resource::Topic(&topic.name));
+            if let Err(error) = mutated!(
+                "throttled-fetch-out-of-range",
+                authorized,
+                if is_throttled { authorized.and(Err(ErrorCode::OffsetOutOfRange)) } else { authorized }
+            ) {
                 reachable!("waiting fetch loses its permission");
                 *result = Err(error);
-            } else if mutated!("P27", false, is_throttled) {
-                *result = Err(ErrorCode::OffsetOutOfRange);
             } else if is_throttled || is_deleted {
                 sometimes!(is_throttled, "quota withholds records from a consumer");
                 (fetched.records, results.bytes) = (None, 0);
@@ -479,20 +480,23 @@ impl Fetch {
         for topic in self.topics {
             let mut partitions = Vec::new();
             for (requested, (fetched, is_sent)) in topic.partitions.iter().zip(read.by_ref()) {
-                if !is_sent {
+                if mutated!(
+                    "fetch-response-by-position",
+                    !is_sent,
+                    !is_sent || self.follower.is_none() && fetched.as_ref().is_ok_and(|fetched| length(fetched) == 0)
+                ) {
                     continue;
                 }
                 partitions.push(match fetched {
                     Ok(fetched) => {
                         requested.record_bytes_out(length(&fetched));
-                        // Mutant S18 omits a consumer's empty partitions, and mislabels the following ones.
-                        let is_consumer = self.follower.is_none();
-                        if mutated!("S18", false, is_consumer && length(&fetched) == 0) {
-                            continue;
-                        }
-                        let by_position = || if is_consumer { &topic.partitions[partitions.len()] } else { requested };
-                        let label = mutated!("S18", requested.partition, by_position().partition);
-                        partition(label, fetched, self.isolation)
+                        let index = mutated!(
+                            "fetch-response-by-position",
+                            requested.partition,
+                            if self.follower.is_none() { &topic.partitions[partitions.len()] } else { requested }
+                                .partition
+                        );
+                        partition(index, fetched, self.isolation)
                     }
                     Err(error) => {
                         requested.record_failure();

@@ -185,7 +185,6 @@ async fn append(
                     Ok((replica, bytes, header)) if header.is_transactional() => {
                         transactional.append(ValidBatch { replica, bytes, header, acks, position })
                     }
-                    Ok(_) if mutated!("P26", false, context.throttle_time_ms() > 0) => None,
                     Ok((replica, mut bytes, header)) => {
                         let appended = replica.append_as_leader(&mut bytes, &[header], acks);
                         Some(
@@ -259,14 +258,14 @@ fn append_result(
     let condition = appended.delayed.map(AckCondition::Committed).or(appended.flush.map(AckCondition::Flushed));
     pending.extend(condition.map(|condition| PendingAck { position, condition }));
     partition_result(partition)
-        .with_base_offset(appended.base_offset.0)
+        .with_base_offset(mutated!("ack-with-wrong-offset", appended.base_offset, appended.log_start_offset).0)
         .with_log_append_time_ms(appended.log_append_time.map_or(NO_TIMESTAMP, |time| time.0))
         .with_log_start_offset(appended.log_start_offset.0)
 }
 
 /// Waits for every pending batch, and returns the response position and error code of each one that failed.
 async fn await_acks(pending: Vec<PendingAck>, deadline: Instant) -> Vec<((usize, usize), ErrorCode)> {
-    if buggify!("delayed produce checks its completion late") {
+    if buggify!("late-produce-completion") {
         time::sleep(Duration::from_millis(rand::range(1..300))).await;
     }
     let await_one = |pending: PendingAck| async move {

@@ -151,14 +151,7 @@ impl Partition {
         headers: &[BatchHeader],
         acks: Acks,
     ) -> Result<LogAppendResult, AppendError> {
-        let checked = replica.state.check_append(acks == Acks::All);
-        // Mutant S05 defers `NOT_ENOUGH_REPLICAS` until after the append.
-        let rejects_late = mutated!("S05", false, matches!(checked, Err(AppendRejection::NotEnoughReplicas { .. })));
-        let leader_epoch = if rejects_late { replica.state.leader_epoch() } else { checked? };
-        let acknowledged_early = mutated!("S01", false, acks == Acks::All);
-        if acknowledged_early {
-            self.acknowledge_before_append(replica, headers, leader_epoch);
-        }
+        let leader_epoch = replica.state.check_append(mutated!("rejected-after-append", acks == Acks::All, false))?;
         replica.check_not_frozen().map_err(storage::AppendError::from)?;
         let before = replica.state.log_end_offset();
         let appended = replica.log.append_from(source, batches, headers, leader_epoch, wall_now());
@@ -178,13 +171,13 @@ impl Partition {
                 self.on_high_watermark_raised(replica);
             }
         }
-        // Only mutant S05 gets here with an error.
-        checked?;
         let is_retry = appended.duplicate && appended.last_offset < before;
         sometimes!(is_retry, "producer retried a batch that was already appended");
-        let is_committed = appended.last_offset < replica.state.high_watermark();
+        let is_committed =
+            mutated!("ack-before-replication", appended.last_offset < replica.state.high_watermark(), true);
+        let acks =
+            mutated!("rejected-after-append", acks, replica.state.check_append(acks == Acks::All).and(Ok(acks))?);
         let delayed = match acks {
-            Acks::All if acknowledged_early => None,
             Acks::All if !(is_committed && replica.state.may_acknowledge()) => {
                 Some(self.delay_produce(replica, appended.base_offset, appended.last_offset, appended.duplicate))
             }
@@ -212,21 +205,6 @@ impl Partition {
             flush: flush.filter(|_| acks == Acks::Leader),
             delayed,
         })
-    }
-
-    /// Mutant S01: the leader acknowledges a batch before appending it.
-    fn acknowledge_before_append(&self, replica: &Replica, headers: &[BatchHeader], leader_epoch: LeaderEpoch) {
-        let base_offset = replica.state.log_end_offset();
-        let records: i64 = headers.iter().map(|header| i64::from(header.last_offset_delta) + 1).sum();
-        observe::emit(|| ReplicaEvent::Acknowledged {
-            partition: self.id,
-            leader_epoch,
-            base_offset,
-            last_offset: base_offset.plus(records - 1),
-            acks: -1,
-            high_watermark: replica.state.high_watermark(),
-            duplicate: false,
-        });
     }
 }
 

@@ -16,8 +16,11 @@ impl Partition {
     /// Returns the log end offset if this replica is the leader in `leader_epoch`.
     pub fn log_end_if_leader(&self, leader_epoch: LeaderEpoch) -> Option<Offset> {
         let replica = self.replica.lock();
-        let (high_watermark, log_end_offset) = (replica.state.high_watermark(), replica.state.log_end_offset());
-        let end = runtime::mutated!("S25", log_end_offset, high_watermark.min(log_end_offset));
+        let end = runtime::mutated!(
+            "loads-to-the-high-watermark",
+            replica.state.log_end_offset(),
+            replica.state.high_watermark()
+        );
         is_leader_in(&replica, leader_epoch).then_some(end)
     }
 

@@ -69,10 +69,9 @@ impl Partition {
     /// Corruption affects only this log.
     pub(super) fn fail(&self, replica: &mut LockGuard<'_, Replica>, error: &LogError) {
         // A log that is only waiting for a truncation to become durable has not failed.
-        if matches!(replica.state.role(), ReplicaRole::Offline) || matches!(error, LogError::SyncPending { .. }) {
-            return;
-        }
-        if mutated!("S14", false, true) {
+        if matches!(replica.state.role(), ReplicaRole::Offline)
+            || mutated!("append-after-failure", matches!(error, LogError::SyncPending { .. }), true)
+        {
             return;
         }
         if let LogError::CorruptTransactionIndex { path, .. } = error {
@@ -141,7 +140,7 @@ impl Partition {
         }
         let may_be_last_copy = first_offset.is_none() || self.may_be_last_copy(replica);
         replica.is_truncating = true;
-        task::spawn(self.clone().truncate_to_gap(may_be_last_copy));
+        task::spawn("log-gap-truncation", self.clone().truncate_to_gap(may_be_last_copy));
         true
     }
 

@@ -156,10 +156,6 @@ impl Partition {
             }
         };
         let Err(corrupt) = checked else { return Ok(()) };
-        // Mutant S16: corrupt batches are sent, as in Kafka.
-        if mutated!("S16", false, true) {
-            return Ok(());
-        }
         let InvalidSlice { error, prefix } = *corrupt;
         let is_current = self.on_read_error(&error, fetched.generation);
         fetched.records = Some(prefix.filter(|_| is_current).ok_or(ReadError::Log(error))?);
@@ -198,7 +194,10 @@ impl Partition {
         let last_stable_offset = replica.fetchable_stable_offset();
         let plan = {
             let Replica { state, log, .. } = &*replica;
-            let epoch_end = |requested| epoch_end(log, requested).map(|end| without_epoch_if_mutant(requested, end));
+            let epoch_end = |requested| {
+                let end = epoch_end(log, requested);
+                mutated!("no-epoch-in-divergence", end, end.map(|end| EpochEnd { leader_epoch: requested, ..end }))
+            };
             state.plan_fetch(position, reader, last_stable_offset, epoch_end, &self.context.image)
         };
         let plan = plan.inspect_err(|rejection| self.emit_out_of_range(&replica, rejection, reader))?;
@@ -337,8 +336,7 @@ impl Partition {
         limits: FetchLimits,
         attempt: FetchAttempt,
     ) -> Result<Result<Option<LogSlice>, ReadError>, CacheMiss> {
-        let bytes_max =
-            if buggify!("fetch returns at most one batch") { limits.bytes_max.min(1) } else { limits.bytes_max };
+        let bytes_max = if buggify!("single-batch-fetch") { limits.bytes_max.min(1) } else { limits.bytes_max };
         let read = || replica.log.read(from, max_offset, bytes_max, limits.at_least_one);
         Ok(match if attempt == FetchAttempt::Blocking { read() } else { disk::cached_only(read)? } {
             Ok(found) => Ok((!found.slice.is_empty()).then_some(found)),
@@ -502,19 +500,19 @@ impl Partition {
 }
 
 impl Replica {
-    /// Returns the last stable offset for a fetch. Mutant Z14 includes the batch at that offset (Redpanda #3036).
+    /// Returns the last stable offset for a fetch.
     fn fetchable_stable_offset(&self) -> Offset {
         let high_watermark = self.state.high_watermark();
         let stable = self.log.last_stable_offset(high_watermark);
-        let after_batch = || Some(self.log.read_one(stable, high_watermark).ok()??.next_offset);
-        if mutated!("Z14", false, stable < high_watermark) { after_batch().unwrap_or(stable) } else { stable }
+        mutated!(
+            "lso-off-by-one",
+            stable,
+            match (stable < high_watermark).then(|| self.log.read_one(stable, high_watermark)) {
+                Some(Ok(Some(batch))) => batch.next_offset,
+                _ => stable,
+            }
+        )
     }
-}
-
-/// Mutant Z02: as before KIP-279, the leader returns an end offset without its epoch, so the follower mistakes the end
-/// of an earlier epoch for the end of the requested one.
-fn without_epoch_if_mutant(requested: LeaderEpoch, end: EpochEnd) -> EpochEnd {
-    EpochEnd { leader_epoch: mutated!("Z02", end.leader_epoch, requested), ..end }
 }
 
 /// Returns the end offset of `leader_epoch` in `log`, or of the largest epoch below it.

@@ -10,10 +10,9 @@ use super::state::ReplicaRole;
 use super::{Partition, Replica};
 use protocol::ids::Offset;
 use runtime::sync::LockGuard;
-use runtime::{mutated, rand, task, time};
+use runtime::task;
 use std::sync::Arc;
-use std::time::Duration;
-use storage::{LogError, SyncTask};
+use storage::SyncTask;
 
 /// A handle for awaiting the flush of appended records.
 #[derive(Debug)]
@@ -52,15 +51,6 @@ impl PendingFlush {
     }
 }
 
-/// Mutant S43: half of the requests are cancelled early, and their flush is cancelled with them.
-async fn flush_while_awaited(flush: SyncTask) -> Result<(), LogError> {
-    let cancel_after_ms = if rand::range(0..2) == 0 { rand::range(0..3) } else { 60_000 };
-    runtime::select! {
-        flushed = flush => flushed,
-        () = time::sleep(Duration::from_millis(cancel_after_ms)) => Ok(()),
-    }
-}
-
 impl Replica {
     /// Returns whether the number of unflushed records has reached `flush.messages`.
     pub(super) fn needs_flush(&self) -> bool {
@@ -93,13 +83,13 @@ impl Partition {
     pub(super) fn begin_flush(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>) {
         if !replica.is_flushing {
             replica.is_flushing = true;
-            task::spawn_critical(self.clone().flush(replica.log.flush(), self.directory()));
+            task::spawn_critical("log-flush", self.clone().flush(replica.log.flush(), self.directory()));
         }
     }
 
     async fn flush(self: Arc<Self>, mut flush: SyncTask, mut directory: usize) {
         loop {
-            let flushed = if mutated!("S43", false, true) { flush_while_awaited(flush).await } else { flush.await };
+            let flushed = flush.await;
             let mut replica = self.replica.lock();
             if let Err(error) = flushed
                 && directory == self.directory()

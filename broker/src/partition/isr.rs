@@ -272,8 +272,7 @@ impl FollowerProgress {
         let live = self.followers.iter().filter(|follower| brokers.is_active(follower.broker_id));
         let starts =
             live.map(|follower| follower.progress.map_or(Offset::UNKNOWN, |progress| progress.log_start_offset));
-        // Mutant S08: records count as deleted as soon as the leader has deleted them.
-        runtime::mutated!("S08", starts.fold(log_start_offset, Offset::min), log_start_offset)
+        runtime::mutated!("deleted-on-the-leader", starts.fold(log_start_offset, Offset::min), log_start_offset)
     }
 
     /// Returns whether the broker is one of the partition's followers.
@@ -287,8 +286,7 @@ impl FollowerProgress {
         let registered = brokers.broker_epoch(follower);
         let seen = self.follower(follower).and_then(|follower| follower.progress).map(|progress| progress.broker_epoch);
         let is_stale = registered.max(seen).is_some_and(|known| broker_epoch < known);
-        // Mutant Z08: the behaviour before KIP-903, here and in the controller.
-        runtime::mutated!("Z08", is_stale, false)
+        runtime::mutated!("stale-broker-epoch", is_stale, false)
     }
 
     /// Records a follower's fetch, which confirms that it has all records below `fetch_offset`. Ignores other brokers.
@@ -327,9 +325,11 @@ impl FollowerProgress {
             let is_awaited = reached < lowest
                 && (self.is_in_maximal_isr(follower.broker_id)
                     || self.is_joining(follower, log_end_offset, now, brokers));
-            // Mutant Z05: as before KIP-497, the leader waits only for the committed ISR while a proposal is in flight.
-            let is_uncommitted = || self.is_in_flight() && !self.isr.contains(&follower.broker_id);
-            if runtime::mutated!("Z05", is_awaited, is_awaited && !is_uncommitted()) {
+            if runtime::mutated!(
+                "no-maximal-isr",
+                is_awaited,
+                is_awaited && (!self.is_in_flight() || self.isr.contains(&follower.broker_id))
+            ) {
                 lowest = reached;
             }
         }
@@ -357,9 +357,13 @@ impl FollowerProgress {
         if self.in_flight.is_some() || now < self.expand_from || self.isr.len() > self.followers.len() {
             return None;
         }
-        // Mutant Z04: the behaviour before KAFKA-7128.
-        let has_enough =
-            |end: Offset| runtime::mutated!("Z04", end >= high_watermark.max(self.epoch_start), end >= high_watermark);
+        let has_enough = |end: Offset| {
+            runtime::mutated!(
+                "isr-join-below-epoch-start",
+                end >= high_watermark.max(self.epoch_start),
+                end >= high_watermark
+            )
+        };
         let joins = |follower: &&Follower| {
             !self.isr.contains(&follower.broker_id)
                 && has_enough(follower.log_end_offset())
@@ -452,7 +456,7 @@ impl FollowerProgress {
     /// Returns whether the follower has fetched within `replica.lag.time.max.ms`.
     fn has_fetched_recently(&self, follower: &Follower, now: MonotonicMillis) -> bool {
         let is_recent = |progress: FetchState| Duration::from_millis(now.since(progress.fetched_at)) <= self.lag_max;
-        runtime::mutated!("S34", follower.progress.is_some_and(is_recent), true)
+        runtime::mutated!("isr-join-on-stale-fetch", follower.progress.is_some_and(is_recent), true)
     }
 
     fn is_joining(
@@ -470,9 +474,9 @@ impl FollowerProgress {
     fn is_eligible(&self, follower: &Follower, brokers: &impl BrokerLookup) -> bool {
         let registered = brokers.broker_epoch(follower.broker_id);
         let is_active = brokers.is_active(follower.broker_id);
-        let same_incarnation =
-            |progress: FetchState| runtime::mutated!("Z08", registered == Some(progress.broker_epoch), true);
-        // Mutant Z09: the behaviour before KIP-841, here and in the controller.
-        runtime::mutated!("Z09", is_active, true) && follower.progress.is_some_and(same_incarnation)
+        let same_incarnation = |progress: FetchState| {
+            runtime::mutated!("stale-broker-epoch", registered == Some(progress.broker_epoch), true)
+        };
+        runtime::mutated!("fenced-joins-isr", is_active, true) && follower.progress.is_some_and(same_incarnation)
     }
 }

@@ -205,10 +205,11 @@ impl DelayedProduce {
             let within_ms = u64::try_from((deadline - time::now()).as_millis()).unwrap_or(u64::MAX);
             ReplicaEvent::ProduceDelayed { partition: self.partition.id, required: self.key.0, within_ms }
         });
-        if mutated!("S12", false, true) {
-            return self.wait().await;
-        }
-        let outcome = time::timeout_at(deadline, self.wait()).await;
+        let outcome = time::timeout_at(
+            mutated!("produce-never-times-out", deadline, deadline + std::time::Duration::from_secs(3600)),
+            self.wait(),
+        )
+        .await;
         sometimes!(outcome.is_err(), "produce with acks=all timed out");
         outcome.unwrap_or(Err(AckError::TimedOut))
     }

@@ -67,7 +67,7 @@ impl Partition {
     /// needed.
     pub(super) fn start_quarantine(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>, to: Offset) -> bool {
         let log_end_offset = replica.state.log_end_offset();
-        if mutated!("S46", to >= log_end_offset, true) {
+        if mutated!("truncates-without-copy", to >= log_end_offset, true) {
             return false;
         }
         match replica.quarantine {
@@ -79,7 +79,7 @@ impl Partition {
             }
             QuarantineState::Idle | QuarantineState::Copied { .. } => {
                 replica.quarantine = QuarantineState::Copying;
-                task::spawn(self.clone().run_quarantine(to));
+                task::spawn("log-quarantine", self.clone().run_quarantine(to));
                 true
             }
         }

@@ -104,8 +104,9 @@ impl Partition {
     /// Checks the log after the leader had the fetch offset but did not know the last fetched epoch. If that epoch is
     /// later than the current leader epoch, no leader ever wrote it, so the log is corrupt.
     pub fn check_last_epoch(&self, position: &FollowerPosition) {
-        if let Some(last) = position.last_fetched_epoch.filter(|last| *last > position.leader_epoch)
-            && !trusts_log_epochs()
+        if let Some(last) = position
+            .last_fetched_epoch
+            .filter(|last| mutated!("corrupt-epoch-is-trusted", *last > position.leader_epoch, false))
         {
             let what =
                 format!("log ends in leader epoch {last}, but the current leader epoch is {}", position.leader_epoch);
@@ -145,10 +146,9 @@ impl Partition {
                     observe::emit(|| ReplicaEvent::CorruptBatch { partition: self.id });
                 }
                 // A leader's epochs never decrease, so the last local batch must be corrupt.
-                AppendError::LeaderEpochDecreased { .. } if !trusts_log_epochs() => {
+                AppendError::LeaderEpochDecreased { .. } => {
                     self.fail(&mut replica, &corrupt_epoch_error(self, error.to_string()));
                 }
-                AppendError::LeaderEpochDecreased { .. } => {}
                 AppendError::Producer(_) | AppendError::TooLarge { .. } | AppendError::Invalid(_) => {}
             }
             return Err(error.into());
@@ -226,7 +226,9 @@ impl Partition {
         }
         let done = match truncation {
             Truncation::None => return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() }),
-            Truncation::To(offset) => replica.log.truncate_to(offset),
+            Truncation::To(offset) => {
+                replica.log.truncate_to(mutated!("truncate-to-hw", offset, offset.min(high_watermark)))
+            }
             // The replica may be elected before the leader sends its producer state, so keep the state of committed
             // batches. After an unclean election that is unsafe: the leader may have had other batches at these
             // offsets.
@@ -265,11 +267,6 @@ impl Partition {
 /// leader does not know it, `Partition.readRecords` fails every fetch with `OFFSET_OUT_OF_RANGE`.
 fn corrupt_epoch_error(partition: &Partition, reason: String) -> LogError {
     LogError::Malformed { path: partition.directory_name(), reason }
-}
-
-/// Mutant S17: the follower trusts the last leader epoch in its log, as Kafka does.
-fn trusts_log_epochs() -> bool {
-    mutated!("S17", false, true)
 }
 
 /// Returns the batches before the first one of a later leader epoch.

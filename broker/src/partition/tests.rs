@@ -471,13 +471,13 @@ async fn proposed_isr_below_epoch_start() -> Option<BTreeSet<BrokerId>> {
 }
 
 #[test]
-fn mutant_z04_adds_follower_to_isr_below_epoch_start() {
+fn mutant_adds_follower_to_isr_below_epoch_start() {
     let correct = simulate(1, SimOptions::default(), proposed_isr_below_epoch_start);
     assert_eq!(correct.result.unwrap(), None);
-    let options = SimOptions { mutant: Some("Z04".to_owned()), ..SimOptions::default() };
+    let options = SimOptions { mutant: Some("isr-join-below-epoch-start".to_owned()), ..SimOptions::default() };
     let mutated = simulate(1, options, proposed_isr_below_epoch_start);
     assert_eq!(mutated.result.unwrap(), Some(ids(&[1, 2, 3]).into_iter().collect()));
-    assert_eq!(mutated.diverged.get("Z04"), Some(&1));
+    assert_eq!(mutated.diverged.get("isr-join-below-epoch-start"), Some(&1));
 }
 
 /// Returns the result of a delayed produce after a follower stops fetching and leaves the ISR, with no further events.
@@ -496,12 +496,12 @@ async fn produce_result_after_shrink() -> Result<(), AckError> {
 }
 
 #[test]
-fn mutant_z11_leaves_produce_waiting_after_isr_shrink() {
+fn mutant_leaves_produce_waiting_after_isr_shrink() {
     assert_eq!(simulate(1, SimOptions::default(), produce_result_after_shrink).result.unwrap(), Ok(()));
-    let options = SimOptions { mutant: Some("Z11".to_owned()), ..SimOptions::default() };
+    let options = SimOptions { mutant: Some("hw-advance-unnoticed".to_owned()), ..SimOptions::default() };
     let mutated = simulate(1, options, produce_result_after_shrink);
     assert_eq!(mutated.result.unwrap(), Err(AckError::TimedOut));
-    assert!(mutated.diverged.contains_key("Z11"));
+    assert!(mutated.diverged.contains_key("hw-advance-unnoticed"));
 }
 
 /// Returns broker 1 as the only ISR member of a topic with the given `flush.messages`.

@@ -158,9 +158,8 @@ impl Partition {
         let TransactionMarker { producer, result, coordinator_epoch, version, decided_at } = *marker;
         let mut batch = EndTransactionMarker { result, coordinator_epoch }.to_batch(producer, wall_now()).to_vec();
         let header = BatchHeader::parse(&batch).expect("an encoded marker has a header");
-        let order = decided_at.map(|offset| (coordinator_epoch, offset));
-        // Mutant T04 breaks the rule for the producer epoch, and the order of decisions would hide that.
-        let order = order.filter(|_| !mutated!("T04", false, version.bumps_epoch()));
+        let order = mutated!("late-marker-of-same-epoch", decided_at, decided_at.filter(|_| !version.bumps_epoch()))
+            .map(|offset| (coordinator_epoch, offset));
         let mut replica = self.replica.lock();
         check_append(&replica, leader_epoch)?;
         if let Some(offset) = order.and_then(|order| replica.transactions.appended_marker(producer.id, order)) {
@@ -209,7 +208,7 @@ impl Replica {
         let producer = ProducerIdAndEpoch::of_batch(header);
         let is_open = self.log.producers().has_open_transaction(producer);
         match guard {
-            _ if mutated!("Z16", is_open, true) => Ok(()),
+            _ if mutated!("hanging-txn", is_open, true) => Ok(()),
             Some(guard) if guard.leader_epoch != self.state.leader_epoch() => Err(AppendRejection::NotLeader),
             Some(guard) if guard.key.0 == producer && self.transactions.is_valid(guard.key) => Ok(()),
             Some(_) => {

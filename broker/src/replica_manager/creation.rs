@@ -9,7 +9,6 @@
 use super::removal::observe_quarantine;
 use super::{
     ConfigChanges, HostedPartition, LogDirectory, OpenFailure, ReplicaManager, ReplicaMap, is_out_of_sync, log_config,
-    update_of,
 };
 use crate::partition::Partition;
 use crate::partition::context::DirAssignment;
@@ -18,7 +17,7 @@ use metadata::config::TopicConfig;
 use metadata::image::PartitionImage;
 use protocol::ids::{BrokerId, DirectoryId, PartitionEpoch, PartitionIndex, TopicPartition};
 use runtime::disk::{Disk, DiskWork};
-use runtime::{mutated, rand, reachable, task, time};
+use runtime::{mutated, reachable, task, time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,14 +74,10 @@ impl ReplicaManager {
         match created {
             Some((log, dir_index)) => {
                 let partition = Partition::new(tp, topic, dir_index, log, None, self.context.clone());
-                if mutated!("S44", false, true) {
-                    self.adopt_late(&partition, creation).await;
-                } else {
-                    // This blocks while a large metadata change is being applied.
-                    let partitions = self.clone();
-                    let adopted = task::blocking(move || partitions.adopt(&partition, creation)).await;
-                    adopted.expect("the task neither panics nor is dropped while the broker runs");
-                }
+                // This blocks while a large metadata change is being applied.
+                let partitions = self.clone();
+                let adopted = task::blocking(move || partitions.adopt(&partition, creation)).await;
+                adopted.expect("the task neither panics nor is dropped while the broker runs");
             }
             None => {
                 self.replicas.lock().abandon_creation(tp, creation, is_unrepaired);
@@ -119,7 +114,7 @@ impl ReplicaManager {
             return;
         }
         let partitions = self.clone();
-        task::spawn(async move {
+        task::spawn("log-creation-retry", async move {
             time::sleep(RETRY_BACKOFF).await;
             let retry = task::blocking(move || {
                 let _guard = partitions.apply_lock.lock();
@@ -173,20 +168,6 @@ impl ReplicaManager {
         is_added
     }
 
-    /// Mutant S44: another thread can apply newer metadata between two steps of this function.
-    async fn adopt_late(self: &Arc<Self>, partition: &Arc<Partition>, creation: u64) {
-        if !self.register(partition, creation) {
-            return;
-        }
-        let image = self.context.image.get();
-        self.correct_assignment(&image, partition);
-        let Some(state) = image.partition(partition.id()) else { return };
-        let updated = partition.update(&update_of(state), None);
-        time::sleep(Duration::from_millis(rand::range(1..1_000))).await;
-        partition.set_config(self.replica_config(&image, partition));
-        self.change_role(partition, updated);
-    }
-
     /// Abandons the creation if the replica must wait for a leader, and returns whether it did. Later metadata restarts
     /// the creation.
     fn defer_until_leader(&self, tp: TopicPartition, creation: u64) -> bool {
@@ -211,8 +192,7 @@ impl ReplicaManager {
         let has = |replica| state.elr.contains(&replica) || image.is_online(state, replica);
         let may_have = |replica: &BrokerId| *replica != local && has(*replica);
         let waits = !image.is_online(state, local) && state.replicas.iter().any(may_have);
-        // Mutant S37, here and in the controller: an empty log is treated as the original one.
-        mutated!("S37", waits, false)
+        mutated!("replaced-disk-is-trusted", waits, false)
     }
 
     fn is_creation_current(&self, tp: TopicPartition, creation: u64) -> bool {

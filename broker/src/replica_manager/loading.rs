@@ -23,12 +23,12 @@ use metadata::image::Image;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, Offset, PartitionIndex, TopicPartition};
 use runtime::disk::Disk;
 use runtime::sync::{AsyncMutex, Lock, Notify, Semaphore, mpsc};
-use runtime::{mutated, reachable, sometimes, task, time};
+use runtime::{reachable, sometimes, task};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-use storage::directory::{CleanShutdown, MetaProperties, SubdirectoryKind};
+use storage::directory::{MetaProperties, SubdirectoryKind};
 use storage::{Checkpoint, Log, LogConfig, LogError, RecoveryMode, checkpoint, directory};
 
 /// Lock rank of the slot that holds the receiver of log directory failures.
@@ -39,9 +39,6 @@ const MOVES_RANK: u8 = 7;
 /// The name of the metadata log, which belongs to the controller of a combined node and may be in a log directory
 /// (`Topic.CLUSTER_METADATA_TOPIC_NAME`).
 const METADATA_LOG: &str = "__cluster_metadata";
-
-/// How long mutant Z20 delays the removal of the clean shutdown file.
-const LAST_LOG_LOADS: Duration = Duration::from_secs(10);
 
 /// The broker identity and configuration that [`ReplicaManager::load`] takes.
 #[derive(Clone, Debug)]
@@ -264,7 +261,7 @@ async fn open_directory(config: &ReplicaManagerConfig, disk: Disk) -> Result<Ope
             id
         }
     };
-    let shutdown = take_shutdown_file(&disk).await?;
+    let shutdown = directory::take_clean_shutdown(&disk).await?;
     let read = |name| match Checkpoint::read(&disk, name) {
         Err(error) if !error.is_disk_failure() => {
             tracing::warn!(%error, "ignoring malformed checkpoint file");
@@ -295,28 +292,6 @@ async fn open_directory(config: &ReplicaManagerConfig, disk: Disk) -> Result<Ope
         clean: shutdown.is_some(),
         broker_epoch: shutdown.and_then(|shutdown| shutdown.broker_epoch),
     })
-}
-
-/// Reads and removes the clean shutdown file.
-///
-/// Mutant Z20 restores the behavior before KAFKA-10471: the file was removed after the last log had loaded, when the
-/// first logs already took writes. This broker loads all logs before it serves any, so the mutant delays the removal
-/// instead.
-async fn take_shutdown_file(disk: &Disk) -> Result<Option<CleanShutdown>, LogError> {
-    if mutated!("Z20", true, false) {
-        return directory::take_clean_shutdown(disk).await;
-    }
-    let shutdown = directory::read_clean_shutdown(disk)?;
-    if shutdown.is_some() {
-        let disk = disk.clone();
-        task::spawn(async move {
-            time::sleep(LAST_LOG_LOADS).await;
-            if let Err(error) = directory::remove_clean_shutdown(&disk).await {
-                tracing::warn!(%error, "failed to remove the clean shutdown file");
-            }
-        });
-    }
-    Ok(shutdown)
 }
 
 /// Opens every log of a directory, each in its own task so that recovery uses several processors. Returns the logs that
@@ -350,7 +325,7 @@ async fn load_logs(
                 loading.push(async move {
                     let path = name.clone();
                     let location = LogLocation { name, topic, partition, number };
-                    let opened = task::spawn(async move {
+                    let opened = task::spawn("log-loading", async move {
                         let log = open_log(&config.properties, &disk, &location, recovery, (start, cleaned)).await;
                         log.map(|log| location.to_partition(log, high_watermark, context))
                             .map_err(|error| (location.name, is_clean, error))

@@ -31,7 +31,7 @@ impl ReplicaManager {
         let Some(HostedPartition::Online(partition)) = removed else { return };
         self.stop_copying(tp);
         let may_have_last_copy = image.partition(tp).is_some() && partition.predates_unclean_election();
-        if mutated!("S46", may_have_last_copy, false) {
+        if mutated!("truncates-without-copy", may_have_last_copy, false) {
             reachable!("a replica that is removed after an unclean election is quarantined");
             tracing::warn!(
                 partition = %tp, topic = %partition.topic(),
@@ -111,7 +111,7 @@ impl ReplicaManager {
             return;
         }
         self.directories[number].strays.fetch_add(1, Ordering::Relaxed);
-        task::spawn(async move {
+        task::spawn("quarantine-sync", async move {
             if let Err(error) = disk.sync_directory("").await {
                 tracing::warn!(%error, "failed to sync log directory: a power loss may restore a quarantined log");
             }
@@ -139,7 +139,7 @@ impl ReplicaManager {
         if let Some(ended) = partition.pending_io()
             && self.replicas.lock().creating.insert(name.clone())
         {
-            task::spawn(async move {
+            task::spawn("replica-removal", async move {
                 ended.await;
                 partitions.replicas.lock().creating.remove(&name);
             });
@@ -160,7 +160,7 @@ impl ReplicaManager {
 
     fn remove_later(&self, number: usize, renamed: String, delay: Duration) {
         let disk = self.directories[number].disk.clone();
-        task::spawn(async move {
+        task::spawn("log-deletion", async move {
             let synced = disk.sync_directory("").await;
             time::sleep(delay).await;
             let removed =

@@ -6,7 +6,6 @@ use super::fetcher::{Fetcher, FetcherConfig, FetcherPartitions};
 use crate::partition::context::ReplicaContext;
 use crate::replica_manager::FetcherCommand;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
-use runtime::mutated;
 use runtime::sync::{Shutdown, mpsc};
 use runtime::task::{self, JoinHandle};
 use std::collections::BTreeMap;
@@ -68,7 +67,7 @@ impl FetcherManager {
             FetcherCommand::Follow { partition, leader, leader_epoch } => {
                 let tp = partition.id();
                 let before = self.leaders.get(&tp).copied();
-                if mutated!("S44", before.is_some_and(|(_, epoch)| epoch > leader_epoch), false) {
+                if before.is_some_and(|(_, epoch)| epoch > leader_epoch) {
                     return;
                 }
                 if before.is_some_and(|(before, _)| before != leader) {
@@ -77,7 +76,7 @@ impl FetcherManager {
                 let running = self.running.entry(leader).or_insert_with(|| {
                     let followed = Arc::new(FetcherPartitions::default());
                     let fetcher = Fetcher::new(leader, self.context.clone(), self.config.clone(), followed.clone());
-                    FetcherHandle { followed, task: task::spawn_critical(fetcher.run()) }
+                    FetcherHandle { followed, task: task::spawn_critical("replica-fetcher", fetcher.run()) }
                 });
                 running.followed.add(partition, leader_epoch);
                 self.leaders.insert(tp, (leader, leader_epoch));

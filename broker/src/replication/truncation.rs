@@ -26,9 +26,7 @@ use protocol::ids::Offset;
 pub fn truncate_to(leader: EpochEnd, local: Option<EpochEnd>, log_end_offset: Offset) -> Offset {
     let shared = local.map_or(leader.end_offset, |local| local.end_offset.min(leader.end_offset));
     let to = shared.min(log_end_offset);
-    // Mutant S07: truncate by only one offset per fetch.
-    let step_back = log_end_offset.plus(-1).max(Offset::ZERO);
-    runtime::mutated!("S07", to, to.max(step_back))
+    runtime::mutated!("one-step-back", to, to.max(log_end_offset.plus(-1).max(Offset::ZERO)))
 }
 
 /// Returns the truncation for offset `to`. If `to` is at or below a nonzero leader log start offset, the records below

@@ -132,8 +132,8 @@ impl MarkerSender {
         while !is_current(&metadata.image()) {
             metadata.wait_until(time::now() + ATTEMPT_MAX, is_current).await;
         }
-        // Mutant T03: markers follow the feature level, and leaders refuse those of the older protocol.
-        let version = mutated!("T03", decision.version, metadata.image().features.transaction_version());
+        let version =
+            mutated!("marker-of-wrong-version", decision.version, metadata.image().features.transaction_version());
         let (producer, result, decided_at) = (decision.producer, decision.result, Some(decided_at));
         let marker = TransactionMarker { producer, result, coordinator_epoch, version, decided_at };
         let topics = decision.partitions.iter();
@@ -161,11 +161,14 @@ impl MarkerSender {
         retries: u32,
     ) -> Result<(Vec<NamedPartition>, u32), CoordinatorFenced> {
         if let Some(leader) = leader {
-            if buggify!("marker request is delayed") {
+            if buggify!("late-marker-request") {
                 time::sleep(Duration::from_millis(rand::range(1..500))).await;
             }
-            if buggify!("marker request is repeated after a delay") {
-                task::spawn(self.transport.clone().repeat(image.clone(), leader, marker, queued.partitions.clone()));
+            if buggify!("repeated-marker-request") {
+                task::spawn(
+                    "repeated-marker",
+                    self.transport.clone().repeat(image.clone(), leader, marker, queued.partitions.clone()),
+                );
             }
             let outcomes = self.transport.deliver(&image, leader, marker, &queued.partitions, retries > 0).await;
             let mut failed = Vec::new();
@@ -250,8 +253,9 @@ fn group_by_leader(image: &Image, partitions: Vec<NamedPartition>) -> BTreeMap<O
     let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for name in partitions {
         let found = image.topic_by_name(&name.0).and_then(|topic| Some((topic.id, topic.partition(name.1)?)));
-        // Mutant T01: as in KAFKA-20734, a partition without a leader is taken for deleted.
-        let Some((topic_id, state)) = found.filter(|(_, state)| mutated!("T01", true, state.leader.is_some())) else {
+        let Some((topic_id, state)) =
+            mutated!("leaderless-is-deleted", found, found.filter(|(_, state)| state.leader.is_some()))
+        else {
             tracing::info!(topic = &*name.0, partition = name.1.0, "marker dropped: the partition was deleted");
             continue;
         };

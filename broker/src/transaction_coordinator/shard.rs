@@ -6,7 +6,7 @@ use super::{
     completion::{Completion, DecisionSource, ShardAddress},
     event::TransactionEvent,
 };
-use crate::coordinator::{CoordinatorShard, ShardContext, ShardEffects, ShardLoadError};
+use crate::coordinator::{CoordinatorShard, ShardContext, ShardEffects};
 use crate::partition::context::monotonic_now;
 use bytes::Bytes;
 use protocol::{
@@ -75,7 +75,7 @@ impl CoordinatorShard for HostedTransactions {
         context: &ShardContext<Self>,
         end: Offset,
         clock: CoordinatorTime,
-    ) -> Result<(Self, Vec<TransactionRecord>), ShardLoadError> {
+    ) -> (Self, Vec<TransactionRecord>) {
         let ShardContext { tp, leader_epoch, .. } = *context;
         tracing::debug!(partition = %tp, %leader_epoch, ids = stored.len(), "transaction coordinator finished loading");
         observe::emit(|| TransactionEvent::Loaded {
@@ -91,7 +91,7 @@ impl CoordinatorShard for HostedTransactions {
             .map(|(id, decided)| (id.clone(), Completion::start(&address, id, decided, DecisionSource::Loaded)))
             .collect();
         let transactions = TransactionShard::new(context.config.limits, stored, clock);
-        Ok((Self { transactions, completions, address }, Vec::new()))
+        (Self { transactions, completions, address }, Vec::new())
     }
 
     fn encode(record: &TransactionRecord) -> (Bytes, Option<Bytes>) {

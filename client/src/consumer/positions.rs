@@ -306,8 +306,14 @@ impl SubscriptionState {
     pub fn consumed(&self) -> impl Iterator<Item = (&PartitionName, FetchPosition)> {
         self.partitions.iter().filter_map(move |(tp, tracked)| {
             let position = self.position(tp).or(tracked.rejected)?;
-            let offset = runtime::mutated!("S24", position.offset, position.offset.plus(1));
-            Some((tp, FetchPosition { offset, ..position }))
+            Some((
+                tp,
+                runtime::mutated!(
+                    "commits-ahead",
+                    position,
+                    FetchPosition { offset: position.offset.plus(1), ..position }
+                ),
+            ))
         })
     }
 

@@ -129,7 +129,11 @@ fn assign_one(
     if before == directory {
         return Ok(());
     }
-    let is_new = runtime::mutated!("S37", before.is_assigned() && !image.is_online(state, broker_id), false);
+    let is_new = runtime::mutated!(
+        "replaced-disk-is-trusted",
+        before.is_assigned() && !image.is_online(state, broker_id),
+        false
+    );
     draft.push(Record::ReplicaDirectory { topic_id, partition, broker_id, directory });
     if is_new {
         runtime::reachable!("controller: a replica is recreated in another log directory");

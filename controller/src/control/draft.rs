@@ -51,7 +51,7 @@ impl<'a> MetadataDraft<'a> {
     pub fn allows(&self, record: &Record) -> bool {
         let is_finalized = record.metadata_version() <= self.image().features.metadata_version()
             || matches!(record, Record::FeatureLevel { .. });
-        runtime::mutated!("S49", is_finalized, true)
+        runtime::mutated!("record-before-its-version", is_finalized, true)
     }
 
     /// Appends a record and applies it to the draft's image.

@@ -147,9 +147,11 @@ impl<'a> ChangeBuilder<'a> {
             self.replicas.iter().copied().filter(|replica| !removing.contains(replica)).collect();
         let in_sync = |replica: &BrokerId| self.isr.contains(replica);
         let complete = !target.is_empty() && target.iter().all(in_sync);
-        // Mutant Z21 is the behaviour before KAFKA-15665: only the adding replicas had to be in the ISR.
-        let premature = || target.iter().any(in_sync) && self.adding_replicas.iter().all(in_sync);
-        if !runtime::mutated!("Z21", complete, complete || premature()) {
+        if !runtime::mutated!(
+            "move-ends-early",
+            complete,
+            complete || target.iter().any(in_sync) && self.adding_replicas.iter().all(in_sync)
+        ) {
             return;
         }
         runtime::reachable!("controller: a reassignment completes");
@@ -350,7 +352,7 @@ pub(super) fn remove_offline_replicas(draft: &mut MetadataDraft<'_>, broker_id: 
 /// Returns whether a replica is active and online, so it may lead (`ReplicationControlManager.isAcceptableLeader`).
 #[instrumentation::mutate]
 fn is_electable(image: &Image, state: &PartitionImage, replica: BrokerId) -> bool {
-    let is_online = runtime::mutated!("S38", image.is_online(state, replica), true);
+    let is_online = runtime::mutated!("leader-in-failed-directory", image.is_online(state, replica), true);
     image.is_active(replica) && is_online
 }
 
@@ -583,10 +585,9 @@ fn is_eligible(image: &Image, state: &PartitionImage, member: &BrokerState) -> b
     let broker_id = BrokerId::from(member.broker_id);
     image.broker(broker_id).is_some_and(|broker| {
         let same_epoch = member.broker_epoch == BrokerEpoch::UNKNOWN.0 || member.broker_epoch == broker.epoch.0;
-        let is_active = broker.is_active();
-        let is_eligible = is_active && same_epoch && image.is_online(state, broker_id);
-        let is_eligible = runtime::mutated!("Z08", is_eligible, is_eligible || (is_active && !same_epoch));
-        runtime::mutated!("Z09", is_eligible, is_eligible || (!is_active && same_epoch))
+        runtime::mutated!("fenced-joins-isr", broker.is_active(), true)
+            && runtime::mutated!("stale-broker-epoch", same_epoch, true)
+            && image.is_online(state, broker_id)
     })
 }
 

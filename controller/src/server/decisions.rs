@@ -17,6 +17,7 @@ use crate::{
     event::ControllerEvent,
     raft::{CommitError, LeadershipWatch, Raft},
 };
+use metadata::record::Record;
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerEpoch, BrokerId, MetadataOffset, MonotonicMillis, TermId},
@@ -301,14 +302,17 @@ impl ActiveController {
         let first = image.offset();
         let batch = DecisionBatch::decide(&mut self.control, image, queue, now());
         runtime::sometimes!(batch.requests() > 1, "controller: a batch contains several requests");
-        if batch.records.is_empty() {
+        if runtime::mutated!(
+            "registration-not-committed",
+            batch.records.is_empty(),
+            batch.records.iter().all(|bytes| matches!(Record::decode(bytes), Ok(Record::RegisterBroker { .. })))
+        ) {
             batch.respond_all(&Ok(()));
             return None;
         }
         let (raft, records) = (self.raft.clone(), batch.records.clone());
-        let batch = respond_early_if_mutant(batch);
         let outcome = Box::pin(async move {
-            if runtime::buggify!("controller: a decision is committed late") {
+            if runtime::buggify!("late-decision-commit") {
                 time::sleep(Duration::from_millis(rand::range(1..300))).await;
             }
             raft.commit(term, first, records).await
@@ -423,7 +427,7 @@ impl ActiveController {
             return;
         };
         let (prober, handle, shutdown) = (self.prober.clone(), self.handle.clone(), self.shutdown.clone());
-        task::spawn(async move {
+        task::spawn("controller-probe", async move {
             let result = runtime::select! {
                 () = shutdown.requested() => return,
                 result = prober.probe(&image, broker_id, &broker) => result,
@@ -432,15 +436,6 @@ impl ActiveController {
             let _ = handle.commands.send(ControllerCommand::Probed { broker_id, broker_epoch, result }).await;
         });
     }
-}
-
-/// Mutant S09: responds to a batch before it is committed.
-fn respond_early_if_mutant(batch: DecisionBatch) -> DecisionBatch {
-    if runtime::mutated!("S09", true, false) {
-        return batch;
-    }
-    batch.respond_all(&Ok(()));
-    DecisionBatch::default()
 }
 
 /// Completes when this controller loses leadership, leaves `term` (if given), or Raft stops.

@@ -208,9 +208,11 @@ impl ClassicGroup {
     ) -> Self {
         let mut loaded = Self::new(group, config, wall);
         loaded.state_since = value.state_since;
-        loaded.generation = instrumentation::mutated!("S22", value.generation, Generation::default());
+        loaded.generation =
+            instrumentation::mutated!("generation-is-forgotten", value.generation, Generation::default());
         let has_type = !value.protocol_type.is_empty();
-        let has_type = instrumentation::mutated!("S35", has_type, has_type && value.members.is_empty());
+        let has_type =
+            instrumentation::mutated!("forgotten-protocol-type", has_type, has_type && value.members.is_empty());
         loaded.protocol_type = has_type.then(|| value.protocol_type.clone());
         loaded.protocol.clone_from(&value.protocol);
         if !value.members.is_empty() {

@@ -58,9 +58,11 @@ impl OffsetStore {
         partition: PartitionIndex,
         value: Option<&CommittedOffset>,
     ) {
-        if mutated!("T11", true, value.is_none()) {
-            self.pending.replace(group, topic, partition);
-        }
+        self.pending.replace(
+            group,
+            topic,
+            mutated!("older-commit-wins", partition, value.map_or(partition, |_| PartitionIndex(-1))),
+        );
         match value {
             Some(value) => self.committed.insert(group, topic, partition, value.clone()),
             None => drop(self.committed.remove(group, topic, partition)),
@@ -163,7 +165,7 @@ impl OffsetStore {
         subscribes_to: impl Fn(&str) -> bool,
         (now, retention_ms): (WallMillis, i64),
     ) -> (Vec<Record>, bool) {
-        let has_pending = mutated!("T10", self.pending.has_group(group), false);
+        let has_pending = mutated!("pending-offset-expires", self.pending.has_group(group), false);
         sometimes!(has_pending, "offset retention checks a group with pending offsets");
         let (mut records, mut all) = (Vec::new(), !has_pending);
         let Some((group, topics)) = self.committed.groups().get_key_value(group) else { return (records, all) };

@@ -59,6 +59,8 @@ macro_rules! reachable {
 
 /// Returns whether to take a rare but legal code path. If the run enables buggify, each named site is active in a
 /// quarter of the runs, and an active site returns `true` a quarter of the time. Always `false` outside a simulation.
+///
+/// The name is an identifier, such as `late-follower-fetch`. It keys the draws: changing it changes what a seed does.
 #[cfg(feature = "simulation")]
 #[macro_export]
 macro_rules! buggify {
@@ -76,16 +78,16 @@ macro_rules! buggify {
     };
 }
 
-/// Declares a mutant (injected bug): yields `correct`, or `mutant` if the run enables the mutant with this id.
+/// Declares a mutant (injected bug): yields `correct`, or `mutant` if the run enables the mutant with this name.
 ///
 /// `correct` is always evaluated, and `mutant` only if it is enabled. The run counts a divergence whenever the two
-/// differ. To add or skip a side effect, mutate its condition: `if mutated!("S20", false, true) { .. }`.
+/// differ. `correct` must be an expression that the code would have without the mutant.
 #[cfg(feature = "simulation")]
 #[macro_export]
 macro_rules! mutated {
-    ($id:literal, $correct:expr, $mutant:expr $(,)?) => {{
-        let (site, correct) = ($crate::__site!(Mutant, $id), $correct);
-        if $crate::hooks::is_mutant_enabled(const { $crate::name_hash($id) }) {
+    ($name:literal, $correct:expr, $mutant:expr $(,)?) => {{
+        let (site, correct) = ($crate::__site!(Mutant, $name), $correct);
+        if $crate::hooks::is_mutant_enabled(const { $crate::name_hash($name) }) {
             $crate::sites::__mutated(site, correct, $mutant)
         } else {
             correct
@@ -97,9 +99,9 @@ macro_rules! mutated {
 #[cfg(not(feature = "simulation"))]
 #[macro_export]
 macro_rules! mutated {
-    ($id:literal, $correct:expr, $mutant:expr $(,)?) => {{
+    ($name:literal, $correct:expr, $mutant:expr $(,)?) => {{
         let correct = $correct;
-        // The dead branch keeps the mutant's variables and functions in use.
+        // The dead branch type-checks the mutant, and keeps its imports in use.
         if false { $mutant } else { correct }
     }};
 }

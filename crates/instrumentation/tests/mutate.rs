@@ -91,20 +91,17 @@ fn operands_are_evaluated_once_and_in_order_without_a_mutant() {
 }
 
 #[mutate]
-fn instrumented(exempt: &mut Vec<u8>) {
-    if mutated!("test", false, true) {
-        exempt.clear();
-    }
-    let is_short = exempt.len() < 9;
+fn instrumented(exempt: &[u8]) -> usize {
     if exempt.len() > 1 {
-        assert!(mutated!("test", true, is_short));
+        assert!(exempt.len() < 9);
     }
+    mutated!("test", exempt.len(), exempt.len() + 1)
 }
 
 #[test]
 fn instrumentation_and_hand_written_mutants_are_not_mutated() {
-    instrumented(&mut vec![1, 2]);
-    assert!(auto::all().iter().all(|mutant| !mutant.code.contains("exempt") && !mutant.code.contains("false")));
+    assert_eq!(instrumented(&[1, 2]), 2);
+    assert!(auto::all().iter().all(|mutant| !mutant.code.contains("exempt")));
 }
 
 #[mutate]

@@ -22,9 +22,9 @@ use proc_macro::TokenStream;
 /// | `unbounded` | `a.min(b)`, `a.max(b)` | `a` |
 /// | `skipped` | `a.b = c;`, `a += b;`, `a.b();`, `a()?;` | Nothing |
 ///
-/// These are left as they are: constants; the arguments of macros, except the correct value of `mutated!`; branches and
-/// variables that only a hand-written mutant uses; branches that only call macros; and methods named `assert_*`. A build
-/// without the feature `auto-mutants` compiles the item unchanged, and Clippy checks it unchanged.
+/// These are left as they are: constants; the arguments of macros, except the correct value of `mutated!`; branches
+/// that only call macros; and methods named `assert_*`. A build without the feature `auto-mutants` compiles the item
+/// unchanged, and Clippy checks it unchanged.
 #[proc_macro_attribute]
 pub fn mutate(arguments: TokenStream, item: TokenStream) -> TokenStream {
     assert!(arguments.is_empty(), "#[mutate] takes no arguments");

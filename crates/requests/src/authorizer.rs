@@ -8,7 +8,6 @@ use protocol::{
     acl::{AclBinding, AclPermission, CLUSTER_NAME, PatternType, ResourceType, WILDCARD},
     error_code::ErrorCode,
 };
-use runtime::mutated;
 use std::{collections::BTreeSet, fmt, net::IpAddr};
 
 pub use protocol::acl::AclOperation;
@@ -81,7 +80,7 @@ impl<'a> Resource<'a> {
             Self::AnyTopic => (ResourceType::Topic, ""),
             Self::Group(name) => (ResourceType::Group, name),
             Self::Cluster => (ResourceType::Cluster, CLUSTER_NAME),
-            Self::TransactionalId(name) => (mutated!("P15", ResourceType::TransactionalId, ResourceType::Group), name),
+            Self::TransactionalId(name) => (ResourceType::TransactionalId, name),
         }
     }
 
@@ -194,9 +193,7 @@ impl Authorizer {
         if self.is_disabled {
             Verdict::NoAuthorizer
         } else if self.super_users.contains(requester.principal) {
-            let by_acls = || Some(self.decide_by_acls(acls, requester, operation, resource));
-            let denial = || by_acls().filter(|verdict| matches!(verdict, Verdict::Denied(_)));
-            mutated!("P06", Verdict::SuperUser, denial().unwrap_or(Verdict::SuperUser))
+            Verdict::SuperUser
         } else if resource == Resource::AnyTopic {
             self.decide_for_any_topic(acls, requester, operation)
         } else {
@@ -214,20 +211,17 @@ impl Authorizer {
         let (resource_type, name) = resource.pattern();
         let (mut allowing, mut is_protected) = (None, false);
         for pattern in acls.applying_to(resource_type, name) {
-            is_protected |= mutated!("P04", true, pattern.for_principal(&requester.principal.0).next().is_some());
+            is_protected = true;
             for acl in pattern.for_principal(&requester.principal.0).filter(|acl| covers(acl, requester, operation)) {
                 match acl.permission {
-                    AclPermission::Deny if mutated!("P01", false, true) => {}
-                    AclPermission::Deny if mutated!("P02", false, allowing.is_some()) => {}
                     AclPermission::Deny => return Verdict::Denied(acl),
                     AclPermission::Allow => allowing = allowing.or(Some(acl)),
                 }
             }
         }
-        let allows_unprotected = mutated!("P03", mutated!("P05", self.allows_unprotected, false), true);
         match allowing {
             Some(acl) => Verdict::Allowed(acl),
-            None if allows_unprotected && !is_protected => Verdict::Unprotected,
+            None if self.allows_unprotected && !is_protected => Verdict::Unprotected,
             None => Verdict::NotAllowed,
         }
     }
@@ -240,7 +234,7 @@ impl Authorizer {
         operation: AclOperation,
     ) -> Verdict<'a> {
         let for_all = self.decide_by_acls(acls, requester, operation, Resource::AnyTopic);
-        if mutated!("P16", for_all != Verdict::NotAllowed, true) {
+        if for_all != Verdict::NotAllowed {
             return for_all;
         }
         let own =
@@ -250,11 +244,7 @@ impl Authorizer {
             // No ACL names this continuation of a prefix, so only the denial of the whole prefix applies to it.
             let suffix = if acl.pattern_type == PatternType::Prefixed { "\0" } else { "" };
             let name = format!("{}{suffix}", acl.resource_name);
-            mutated!(
-                "P17",
-                self.decide_by_acls(acls, requester, operation, Resource::Topic(&name)),
-                Verdict::Allowed(acl)
-            )
+            self.decide_by_acls(acls, requester, operation, Resource::Topic(&name))
         });
         verdicts.find(|verdict| verdict.is_allowed()).unwrap_or(Verdict::NotAllowed)
     }
@@ -263,17 +253,15 @@ impl Authorizer {
 /// Returns whether an ACL applies to the requester's host and to the operation. Only an ALLOW implies operations.
 fn covers(acl: &AclBinding, requester: Requester<'_>, operation: AclOperation) -> bool {
     use AclOperation::*;
-    let is_implied = match (acl.operation, operation) {
-        (Read | Write | Delete | Alter, Describe) => mutated!("P09", true, false),
-        (AlterConfigs, DescribeConfigs) => mutated!("P10", true, false),
-        _ => false,
-    };
+    let is_implied = matches!(
+        (acl.operation, operation),
+        (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs)
+    );
     let is_allow = acl.permission == AclPermission::Allow;
-    let is_all = acl.operation == All && mutated!("P08", true, is_allow);
     let is_host =
         |host: IpAddr| acl.host.parse().is_ok_and(|named: IpAddr| named.to_canonical() == host.to_canonical());
-    (is_all || acl.operation == operation || (is_implied && mutated!("P11", is_allow, true)))
-        && mutated!("P07", acl.host == WILDCARD || requester.host.is_some_and(is_host), true)
+    (acl.operation == All || acl.operation == operation || (is_implied && is_allow))
+        && (acl.host == WILDCARD || requester.host.is_some_and(is_host))
 }
 
 /// Returns the `kafka-acls` options that overturn a denial: they remove the denying ACL, or add an allowing one.

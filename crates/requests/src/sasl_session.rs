@@ -113,8 +113,7 @@ impl SaslSession {
         if user.expires_at.is_some_and(|expires_at| now >= expires_at) {
             return Err("the SASL session has expired");
         }
-        match user.credential {
-            Some(_) if runtime::mutated!("P20", false, true) => Ok(()),
+        match runtime::mutated!("deleted-user-keeps-session", user.credential, None) {
             Some((mechanism, created_at))
                 if image.credential(&user.name, mechanism).is_none_or(|now| now.created_at != created_at) =>
             {

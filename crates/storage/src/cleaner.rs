@@ -313,8 +313,7 @@ impl LogCompaction {
             self.log.check()?;
             let has_keys = if header.is_control() {
                 transactions.on_control(&header, EndTransactionMarker::from_batch(bytes));
-                // Mutant Z17: markers are deduplicated by their keys (KAFKA-14055).
-                runtime::mutated!("Z17", false, true)
+                runtime::mutated!("marker-key-dedupe", false, true)
             } else {
                 !transactions.on_data(&header)
             };

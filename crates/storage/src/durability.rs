@@ -62,7 +62,7 @@ impl SyncTask {
         {
             shared.state.lock().running_tasks += 1;
             let shared = shared.clone();
-            self.work = Work::Running(task::spawn(async move {
+            self.work = Work::Running(task::spawn("storage-sync", async move {
                 let done = work.await;
                 shared.state.lock().running_tasks -= 1;
                 shared.task_ended.notify_waiters();
@@ -80,12 +80,6 @@ impl Future for SyncTask {
     type Output = Result<(), LogError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        // Mutant S43: dropping the future cancels the fsync, and its error is lost.
-        if runtime::mutated!("S43", false, true)
-            && let Work::Waiting(work) = &mut self.work
-        {
-            return work.as_mut().poll(context);
-        }
         let Some(running) = self.start() else { return Poll::Ready(Ok(())) };
         let ended = std::task::ready!(Pin::new(running).poll(context));
         Poll::Ready(ended.unwrap_or_else(|error| Err(LogError::io("sync", "a log", std::io::Error::other(error)))))
@@ -202,8 +196,7 @@ impl Durability {
 
     /// Fails with `Offline` once a write or an fsync has failed.
     pub fn check_online(&self) -> Result<(), LogError> {
-        // Mutant S14: writes continue after an I/O error.
-        if runtime::mutated!("S14", self.is_offline(), false) {
+        if runtime::mutated!("append-after-failure", self.is_offline(), false) {
             Err(LogError::Offline { directory: self.directory.clone() })
         } else {
             Ok(())
@@ -462,9 +455,12 @@ impl Durability {
     fn end(&self, running: Option<u64>, aux_count: u64, done: Result<(), LogError>) -> Result<(), LogError> {
         let has_failed = self.failed.load(Ordering::Acquire);
         // Errors on a discarded log are ignored, because its directory may have been renamed.
-        let done = if self.is_offline() && !has_failed { Ok(()) } else { done };
-        // Mutant S13: a failed fsync is ignored, on the assumption that the next one will succeed.
-        let done = if runtime::mutated!("S13", false, done.is_err()) { Ok(()) } else { done };
+        let is_discarded = self.is_offline() && !has_failed;
+        let done = if runtime::mutated!("failed-sync-is-ignored", is_discarded, is_discarded || done.is_err()) {
+            Ok(())
+        } else {
+            done
+        };
         let done = done.and_then(|()| match has_failed {
             true => Err(LogError::Offline { directory: self.directory.clone() }),
             false => Ok(()),

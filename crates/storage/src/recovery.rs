@@ -23,7 +23,7 @@ mod validation;
 
 pub use leftovers::{is_unrecovered, mark_corrupt, mark_unrecovered};
 pub(crate) use leftovers::{mark_gaps, mark_truncated, unmark_truncated};
-pub(crate) use producers::{latest_snapshot, load_producers, read_snapshot};
+pub(crate) use producers::{load_producers, read_snapshot};
 
 use crate::{
     config::LogConfig,
@@ -85,13 +85,7 @@ pub(crate) async fn create(
     let (task_disk, name) = (disk.clone(), directory.to_owned());
     let created = disk.blocking(DiskWork::Sync, move || create_first_segment(&task_disk, &name, now)).await;
     let Some(segment) = created.map_err(|error| LogError::io("create", directory, error))?? else {
-        // Mutant Z12: reuses the existing log, as Kafka did before KAFKA-14616.
-        if runtime::mutated!("Z12", true, false) {
-            return Err(LogError::AlreadyExists { directory: directory.to_owned() });
-        }
-        write_partition_metadata(disk, directory, partition).await?;
-        let unclean = RecoveryMode::Unclean { recovery_point: Offset::ZERO };
-        return open(disk, directory, config, (unclean, Offset::ZERO), now).await;
+        return Err(LogError::AlreadyExists { directory: directory.to_owned() });
     };
     if segment.size > 0 {
         return Err(LogError::Malformed {
@@ -571,7 +565,10 @@ pub(crate) fn read_partition_metadata(disk: &Disk, directory: &str) -> Result<To
     let topic_id = TopicId::parse(topic_id).ok_or_else(|| malformed("topic_id is not a valid id"))?;
     let (_, partition) =
         directory::parse_name(directory).ok_or_else(|| malformed("the directory name must be <topic>-<partition>"))?;
-    Ok(TopicPartition { topic_id, partition: PartitionIndex(partition.0) })
+    Ok(TopicPartition {
+        topic_id: runtime::mutated!("topic-id-lost-on-restart", topic_id, TopicId::ZERO),
+        partition: PartitionIndex(partition.0),
+    })
 }
 
 /// Parses the 20-digit offset of a file name.

@@ -31,11 +31,12 @@ pub(crate) fn deletable_count(
     now: WallMillis,
 ) -> usize {
     let committed = |segment: &&RetentionCandidate| segment.end_offset <= high_watermark;
-    beyond_retention(segments, config, now).min(segments.iter().take_while(committed).count())
+    let expired = beyond_retention(segments, config, now);
+    runtime::mutated!("retention-past-hw", expired.min(segments.iter().take_while(committed).count()), expired)
 }
 
 /// Like [`deletable_count`], but ignores the high watermark.
-pub(crate) fn beyond_retention(segments: &[RetentionCandidate], config: &LogConfig, now: WallMillis) -> usize {
+fn beyond_retention(segments: &[RetentionCandidate], config: &LogConfig, now: WallMillis) -> usize {
     if !config.deletes {
         return 0;
     }

@@ -182,9 +182,12 @@ impl TransactionMetadata {
     /// Aborts the open transaction with one epoch bump, whichever protocol the producer uses: partitions that have the
     /// marker then reject its batches. Only `last_producer` may continue with the transactional id.
     pub(crate) fn fence(&self, last_producer: Option<ProducerIdAndEpoch>, now: WallMillis) -> Self {
-        let mut aborted = self.prepare(TransactionResult::Abort, TransactionVersion::V2, now);
-        let epoch = aborted.producer.epoch;
-        aborted.producer.epoch = mutated!("T05", epoch, ProducerEpoch(epoch.0.wrapping_add(1)));
+        let aborted =
+            mutated!("fencing-bumps-twice", self.prepare(TransactionResult::Abort, TransactionVersion::V2, now), {
+                let mut aborted = self.prepare(TransactionResult::Abort, TransactionVersion::V2, now);
+                aborted.producer.epoch = ProducerEpoch(aborted.producer.epoch.0.wrapping_add(1));
+                aborted
+            });
         sometimes!(self.is_exhausted(), "coordinator aborts a transaction in the last producer epoch");
         Self { last_producer, ..aborted }
     }

@@ -122,7 +122,8 @@ fn encode_value(metadata: &TransactionMetadata) -> Bytes {
     writer.bytes.put_i64(metadata.last_update.0);
     writer.bytes.put_i64(metadata.start.map_or(-1, |start| start.0));
     let previous_id = last_producer.filter(|last| last.id != producer.id).map(|last| last.id.0.to_be_bytes());
-    let next_id = mutated!("T02", metadata.next_producer_id, None).map(|id| id.0.to_be_bytes());
+    let next_id =
+        mutated!("next-producer-id-not-written", metadata.next_producer_id, None).map(|id| id.0.to_be_bytes());
     let version = (version != TransactionVersion::V0).then(|| version.level().to_be_bytes());
     let last_epoch = last_producer.map(|last| last.epoch.0.to_be_bytes());
     writer.tagged_values(&[

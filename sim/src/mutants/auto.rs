@@ -25,6 +25,7 @@ pub fn known_survivors() -> BTreeMap<String, String> {
     toml::from_str(include_str!("survivors.toml")).expect("survivors.toml maps ids to reasons")
 }
 
+#[cfg(feature = "auto-mutants")]
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,11 +1,10 @@
-//! Pure. Mutants that reproduce bugs in the transactions of Kafka and Redpanda.
+//! Pure. Mutants of transactions, which reproduce bugs of Kafka and Redpanda.
 
 use super::Mutant;
 
-/// The mutants of transactions.
+/// The mutants that only a scenario with transactions can reach.
 pub const ALL: &[Mutant] = &[
     Mutant {
-        id: "Z14",
         name: "lso-off-by-one",
         source: "Redpanda #3036",
         about: "a read_committed fetch includes the batch at the last stable offset",
@@ -13,7 +12,6 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
-        id: "Z15",
         name: "delayed-endtxn",
         source: "KAFKA-17754",
         about: "the end of a transaction does not bump the producer epoch, so a late EndTxn ends the next one",
@@ -29,7 +27,6 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
-        id: "Z16",
         name: "hanging-txn",
         source: "KIP-890, KAFKA-14402",
         about: "a leader appends a transactional batch without verifying or adding the partition",
@@ -37,7 +34,6 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
-        id: "Z17",
         name: "marker-key-dedupe",
         source: "KAFKA-14055",
         about: "log compaction deduplicates transaction markers by their keys",
@@ -49,7 +45,6 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
-        id: "T01",
         name: "leaderless-is-deleted",
         source: "KAFKA-20734",
         about: "the coordinator sends no marker to a partition that has no leader at the moment",
@@ -57,7 +52,6 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
-        id: "T02",
         name: "next-producer-id-not-written",
         source: "KAFKA-20310",
         about: "the producer id that replaces an exhausted one is missing from the transaction log",
@@ -65,7 +59,6 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
-        id: "T03",
         name: "marker-of-wrong-version",
         source: "KAFKA-20322",
         about: "markers carry the cluster's transaction.version instead of the transaction's, and leaders reject them",
@@ -73,7 +66,6 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
-        id: "T04",
         name: "late-marker-of-same-epoch",
         source: "KAFKA-19446",
         about: "a late marker with the producer's current epoch ends its next transaction",
@@ -81,7 +73,6 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
-        id: "T05",
         name: "fencing-bumps-twice",
         source: "KAFKA-19367",
         about: "fencing a producer bumps its epoch twice, which can overflow",
@@ -89,7 +80,6 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
-        id: "T06",
         name: "first-sequence-unchecked",
         source: "KAFKA-18202",
         about: "under transaction version 2, a producer without state may start at any sequence number",
@@ -97,7 +87,6 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
-        id: "T07",
         name: "exhausted-epoch-returned",
         source: "KAFKA-18660",
         about: "EndTxn returns the old producer id when its epochs are exhausted",
@@ -105,7 +94,6 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
-        id: "T08",
         name: "empty-abort-fails",
         source: "KAFKA-18464, KAFKA-18401",
         about: "the abort of an empty transaction fails with INVALID_TXN_STATE",
@@ -113,7 +101,6 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
-        id: "T09",
         name: "upgrade-joins-transaction",
         source: "KAFKA-18227",
         about: "a producer changes to transaction version 2 in the epoch of a transaction that is still completing",
@@ -129,7 +116,6 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
-        id: "T10",
         name: "pending-offset-expires",
         source: "Redpanda CORE-16998",
         about: "offset retention deletes an offset or a group that has a pending transactional offset",
@@ -137,19 +123,10 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
-        id: "T11",
         name: "older-commit-wins",
         source: "Redpanda CORE-17000",
         about: "a transactional offset replaces a later plain commit when its marker is written",
         expected: &["served_offsets_match_log", "group_offsets_advance"],
-        seeds_max: 1000,
-    },
-    Mutant {
-        id: "T12",
-        name: "add-before-commit",
-        source: "Redpanda",
-        about: "the coordinator acknowledges a transaction's partitions before their record is committed",
-        expected: &["no_hanging_transactions", "transactions_end"],
         seeds_max: 1000,
     },
 ];

@@ -1,5 +1,5 @@
 //! Pure. Replay tokens. A token identifies a run by its scenario source, seed, mutant (if any) and code version. Every
-//! failure prints one, such as `swarm:5bd1e9@3f2a9c1b` or `isr/leader-power-loss:1+Z04@3f2a9c1b`.
+//! failure prints one, such as `swarm:5bd1e9@3f2a9c1b` or `isr/leader-power-loss:1+ack-after-stepdown@3f2a9c1b`.
 
 use std::fmt;
 
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn token_round_trips_and_rejects_malformed_input() {
-        for mutant in [None, Some("Z04".to_string())] {
+        for mutant in [None, Some("ack-after-stepdown".to_string())] {
             let token = ReplayToken::of(&SimJob { source: "isr/leader-power-loss".into(), seed: 0x5bd1, mutant });
             assert_eq!(ReplayToken::parse(&token.to_string()), Ok(token));
         }

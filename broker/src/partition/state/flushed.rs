@@ -7,11 +7,11 @@ use protocol::ids::Offset;
 impl PartitionState {
     /// Prevents the high watermark from passing `from` until [`Self::on_flushed`] reports the flush (`flush.messages`).
     pub fn await_flush(&mut self, from: Offset) {
-        // Mutant S41: consumers can read records that a power loss removes.
-        if runtime::mutated!("S41", false, true) {
-            return;
-        }
-        self.unflushed_from = Some(self.unflushed_from.map_or(from, |before| before.min(from)));
+        self.unflushed_from = runtime::mutated!(
+            "read-before-flush",
+            Some(self.unflushed_from.map_or(from, |before| before.min(from))),
+            self.unflushed_from
+        );
     }
 
     /// Records a completed flush. `unflushed_from` is the first offset that needs another flush, if any. The caller

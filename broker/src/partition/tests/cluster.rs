@@ -529,11 +529,11 @@ fn elected_leader_has_all_acknowledged_records_under_random_faults() {
     }
 }
 
-/// Checks that the scenario detects real bugs. Z04 needs a rarer schedule and Z11 loses no data, so `tests` covers
-/// those two.
+/// Checks that the scenario detects real bugs. `isr-join-below-epoch-start` needs a rarer schedule and
+/// `hw-advance-unnoticed` loses no data, so `tests` covers those two.
 #[test]
 fn scenario_detects_mutants_that_lose_acknowledged_records() {
-    for mutant in ["Z01", "Z10", "S01", "S02"] {
+    for mutant in ["ack-after-stepdown", "ack-before-replication", "checkpoint-without-clamp"] {
         let options = || SimOptions { mutant: Some(mutant.to_owned()), ..SimOptions::default() };
         let noticed = (0..400).find(|seed| !matches!(simulate(*seed, options(), scenario).result, Ok(Ok(_))));
         assert!(noticed.is_some(), "mutant {mutant} was not detected");

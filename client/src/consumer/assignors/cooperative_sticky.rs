@@ -29,9 +29,7 @@ pub(super) fn assign(members: &[&MemberInfo], counts: &PartitionCounts) -> Group
     for (partition, owner) in builder.owner {
         assignments.get_mut(&members[owner].member_id).expect("every member has an entry").insert(partition);
     }
-    if runtime::mutated!("S23", true, false) {
-        withhold_moved(members, &before, &mut assignments);
-    }
+    withhold_moved(members, &before, &mut assignments);
     assignments
 }
 
@@ -127,7 +125,7 @@ fn withhold_moved(members: &[&MemberInfo], owners: &BTreeMap<PartitionName, usiz
     }
     for (index, member) in members.iter().enumerate() {
         let is_free = |partition: &PartitionName| match (owners.get(partition), claims.get(partition)) {
-            (Some(owner), _) => *owner == index,
+            (Some(owner), _) => runtime::mutated!("assigned-before-revoked", *owner == index, true),
             (None, Some(claims)) => claims.iter().all(|claimant| *claimant == index),
             (None, None) => true,
         };

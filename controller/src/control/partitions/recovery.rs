@@ -223,21 +223,29 @@ fn most_complete(
         })
         .collect();
     let reported = corrected.iter().map(|(replica, extent, is_corrupt)| (*replica, extent, *is_corrupt));
-    let emptied = reported.clone().find(|(_, extent, _)| extent.end == Offset::ZERO);
     let most_complete = reported.reduce(|best, next| {
         // Among equally complete logs, prefer an intact one, then the last known leader's.
         let rank = |(replica, _, is_corrupt): (BrokerId, &LogExtent, bool)| {
             (!is_corrupt, state.last_known_elr.contains(&replica))
         };
         let comes_first = !best.1.is_more_complete_than(next.1) && rank(next) > rank(best);
-        if next.1.is_more_complete_than(best.1) || comes_first { next } else { best }
+        let is_better = next.1.is_more_complete_than(best.1) || comes_first;
+        if runtime::mutated!(
+            "replaced-disk-is-trusted",
+            is_better,
+            best.1.end != Offset::ZERO && (next.1.end == Offset::ZERO || is_better)
+        ) {
+            next
+        } else {
+            best
+        }
     });
     let most_complete = most_complete.map(|(replica, ..)| replica);
-    // Mutant S37: an empty log is mistaken for the log that it replaced.
-    let most_complete = runtime::mutated!("S37", most_complete, emptied.map(|(emptied, ..)| emptied).or(most_complete));
-    // Mutant S45 is Kafka's behaviour: the last known leader is elected.
-    let last = state.last_known_elr.first().copied().filter(|last| is_electable(image, state, *last));
-    runtime::mutated!("S45", most_complete, last.or(most_complete))
+    runtime::mutated!(
+        "last-leader-leads",
+        most_complete,
+        state.last_known_elr.first().copied().filter(|last| is_electable(image, state, *last)).or(most_complete)
+    )
 }
 
 #[cfg(test)]

@@ -100,7 +100,7 @@ impl<'a> ForwardedRequest<'a> {
         let address = &envelope.client_host_address[..];
         let ip =
             <[u8; 4]>::try_from(address).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
-        let peer = mutated!("P21", ip.map_or(*peer, |ip| (ip, 0).into()), *peer);
+        let peer = mutated!("envelope-loses-host", ip.map_or(*peer, |ip| (ip, 0).into()), *peer);
         let is_ordinary_user = denies_super_user(&envelope);
         let (request, needs_acls) = open_envelope(envelope);
         let head = parse_request_head(request, Plane::Client).map_err(invalid)?;
@@ -110,20 +110,16 @@ impl<'a> ForwardedRequest<'a> {
         let quotas = client
             .as_ref()
             .and_then(|client| handlers.quotas.for_client(&security, client.name(), client_id.unwrap_or_default()));
-        let authorizer = match (needs_acls, is_ordinary_user) {
+        let authorizer = match mutated!("envelope-loses-principal", (needs_acls, is_ordinary_user), (false, false)) {
             (true, _) => Arc::default(),
             (false, true) => Arc::new(authorizer.without_super_users()),
             (false, false) => authorizer.clone(),
         };
-        let client = client.unwrap_or_else(|| principal.clone());
+        let client = mutated!("envelope-loses-principal", client, None).unwrap_or_else(|| principal.clone());
         // A standby may lack the latest ACLs, and a client does not retry a denial.
         if authorizer.restricts(&client) && !is_active {
             return Err(ErrorCode::NotController);
         }
-        let (client, authorizer) = match mutated!("P22", false, client != *principal) {
-            true => (principal.clone(), sender.connection.authorizer.clone()),
-            false => (client, authorizer),
-        };
         let client = ConnectionInfo::new(listener.clone(), *plane, peer, client, authorizer);
         let context = RequestContext::new(client.into(), &head, client_id.map(Arc::from), sender.deadline, security);
         Ok(Self { handlers, context: RequestContext { quotas, ..context }, head })
@@ -146,7 +142,6 @@ impl<'a> ForwardedRequest<'a> {
             .map(|denied| [denied, has_quotas.then(|| operation.charge(&self.context, &image, properties)).flatten()]);
         let (decided, removed) = match authorized {
             Ok(removed) => (self.decide(&operation).await, removed),
-            Err(code) if mutated!("P23", false, true) => (self.decide(&operation).await.and(Err(code)), [None, None]),
             Err(code) => (Err(code), [None, None]),
         };
         let is_standby = matches!(decided, Err(ErrorCode::NotController));

@@ -142,5 +142,5 @@ pub(super) async fn metadata_fetch(
 
 fn has_prefix(handlers: &ControllerApis, position: MetadataPosition) -> bool {
     let is_prefix = handlers.raft.applied().image().history().contains(position);
-    runtime::mutated!("S48", is_prefix, true)
+    runtime::mutated!("mixed-histories", is_prefix, true)
 }

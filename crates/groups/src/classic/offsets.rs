@@ -40,7 +40,7 @@ impl ClassicGroup {
             // The client uses manual partition assignment, or is an admin tool.
             return Ok(());
         }
-        instrumentation::mutated!("S19", self.check_committer(committer), Ok(()))?;
+        instrumentation::mutated!("commit-of-any-generation", self.check_committer(committer), Ok(()))?;
         if !committer.is_transactional && self.state == ClassicGroupState::CompletingRebalance {
             // The member has joined this generation, but cannot have received its assignment yet.
             return Err(ErrorCode::RebalanceInProgress);
@@ -101,7 +101,11 @@ impl ClassicGroup {
             Some(topics) => topics.contains(topic),
             None => self.has_consumer_protocol_type(),
         };
-        instrumentation::mutated!("S31", is_subscribed, is_subscribed && !self.is_rebalancing())
+        instrumentation::mutated!(
+            "expires-in-a-rebalance",
+            is_subscribed,
+            is_subscribed && matches!(self.state, ClassicGroupState::Empty | ClassicGroupState::Stable)
+        )
     }
 
     /// Returns when retention starts for the offsets of unsubscribed topics; `None` while no offset may expire
@@ -117,15 +121,12 @@ impl ClassicGroup {
             ClassicGroupState::Stable if self.has_consumer_protocol_type() && self.subscribed.is_some() => {
                 Some(OffsetExpiration::SinceCommit)
             }
-            ClassicGroupState::PreparingRebalance | ClassicGroupState::CompletingRebalance => {
-                instrumentation::mutated!("S31", None, Some(OffsetExpiration::SinceCommit))
+            ClassicGroupState::Stable
+            | ClassicGroupState::PreparingRebalance
+            | ClassicGroupState::CompletingRebalance => {
+                instrumentation::mutated!("expires-in-a-rebalance", None, Some(OffsetExpiration::SinceCommit))
             }
-            ClassicGroupState::Stable => None,
         }
-    }
-
-    fn is_rebalancing(&self) -> bool {
-        matches!(self.state, ClassicGroupState::PreparingRebalance | ClassicGroupState::CompletingRebalance)
     }
 
     /// Whether the protocol type is `consumer`, so that the members' subscriptions can be parsed.

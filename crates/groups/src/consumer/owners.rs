@@ -50,28 +50,16 @@ impl PartitionOwners {
                 );
             }
         }
-        if instrumentation::mutated!("Z19", false, true) {
-            self.remove_revoked_last(before, after);
-        }
-    }
-
-    /// Mutant Z19: removes the previously revoked partitions last, even if they were just assigned to the member again.
-    fn remove_revoked_last(&mut self, before: Option<&CurrentAssignmentValue>, after: Option<&CurrentAssignmentValue>) {
-        let (Some(before), Some(after)) = (before, after) else { return };
-        if before.pending_revocation == after.pending_revocation {
-            return;
-        }
-        for (topic, partitions) in &before.pending_revocation {
-            for partition in partitions {
-                self.0.remove(&(*topic, *partition));
-            }
-        }
     }
 }
 
 /// Returns the assigned partitions and those pending revocation.
 #[instrumentation::mutate]
 fn owned(assignment: &CurrentAssignmentValue) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
-    let topics = assignment.assigned.iter().chain(&assignment.pending_revocation);
+    let topics = assignment.assigned.iter().chain(instrumentation::mutated!(
+        "pending-revocation-is-free",
+        &assignment.pending_revocation,
+        &assignment.assigned
+    ));
     topics.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)))
 }

@@ -19,8 +19,7 @@ pub struct PatternAcls(OrdMap<String, Arc<Vec<AclBinding>>>);
 impl PatternAcls {
     /// Returns the ACLs that name `principal` or the wildcard principal.
     pub fn for_principal<'a>(&'a self, principal: &str) -> impl Iterator<Item = &'a AclBinding> + use<'a> {
-        let of_all = mutated!("P12", self.0.get(WILDCARD_PRINCIPAL), None);
-        [self.0.get(principal), of_all].into_iter().flatten().flat_map(|acls| acls.iter())
+        [self.0.get(principal), self.0.get(WILDCARD_PRINCIPAL)].into_iter().flatten().flat_map(|acls| acls.iter())
     }
 
     fn iter(&self) -> impl Iterator<Item = &AclBinding> {
@@ -66,15 +65,14 @@ impl AclImage {
 
     /// Returns the patterns that apply to a resource: its name, the wildcard, and each prefix of its name.
     pub fn applying_to<'a>(&'a self, kind: ResourceType, name: &str) -> impl Iterator<Item = &'a PatternAcls> {
-        let literal =
-            [name, mutated!("P13", WILDCARD, name)].map(|name| self.pattern(kind, PatternType::Literal, name));
+        let literal = [name, WILDCARD].map(|name| self.pattern(kind, PatternType::Literal, name));
         let (prefixes, mut rest) = (self.patterns.get(&(kind, PatternType::Prefixed)), name);
         // The greatest key up to `rest` is either a prefix of it, or shares more with it than any prefix does.
         let prefixed = std::iter::from_fn(move || {
             while !rest.is_empty() {
                 let (key, acls) = prefixes?.get_prev(rest)?;
                 if rest.starts_with(key.as_str()) {
-                    rest = mutated!("P14", &rest[..key.char_indices().next_back().map_or(0, |(at, _)| at)], "");
+                    rest = &rest[..key.char_indices().next_back().map_or(0, |(at, _)| at)];
                     return Some(acls);
                 }
                 let common = rest.chars().zip(key.chars()).take_while(|(one, other)| one == other);
@@ -111,10 +109,13 @@ impl AclImage {
         let Some(by_name) = self.patterns.get_mut(&key) else { return };
         let Some(PatternAcls(by_principal)) = by_name.get_mut(&acl.resource_name) else { return };
         let Some(acls) = by_principal.get_mut(&acl.principal).map(Arc::make_mut) else { return };
-        let Ok(at) = acls.binary_search(acl) else { return };
-        if mutated!("P18", false, acls.len() == 1) {
+        let Ok(at) = mutated!(
+            "deleted-acl-stays",
+            acls.binary_search(acl),
+            if acls.len() == 1 { Err(0) } else { acls.binary_search(acl) }
+        ) else {
             return;
-        }
+        };
         acls.remove(at);
         self.count -= 1;
         if acls.is_empty() {

@@ -64,11 +64,11 @@ fn buggify_fires_quarter_of_time_in_quarter_of_runs() {
 }
 
 fn oldest_of(numbers: &[u32]) -> Option<u32> {
-    mutated!("T01", numbers.iter().copied().min(), numbers.first().copied())
+    mutated!("first-is-oldest", numbers.iter().copied().min(), numbers.first().copied())
 }
 
 #[test]
-fn mutant_is_enabled_by_id_and_counts_divergences() {
+fn mutant_is_enabled_by_name_and_counts_divergences() {
     let with = |mutant: Option<&str>| {
         let options = SimOptions { mutant: mutant.map(str::to_owned), ..SimOptions::default() };
         simulation::run(1, options, || async { [oldest_of(&[2, 1]), oldest_of(&[1, 2])] })
@@ -76,11 +76,11 @@ fn mutant_is_enabled_by_id_and_counts_divergences() {
     let clean = with(None);
     assert_eq!(clean.result.unwrap(), [Some(1), Some(1)]);
     assert!(clean.diverged.is_empty() && clean.reached.is_empty());
-    let mutated = with(Some("T01"));
+    let mutated = with(Some("first-is-oldest"));
     assert_eq!(mutated.result.unwrap(), [Some(2), Some(1)]);
-    assert_eq!(mutated.diverged.get("T01"), Some(&1));
-    assert_eq!(mutated.reached.get("T01"), Some(&2));
-    assert_eq!(with(Some("T02")).result.unwrap(), [Some(1), Some(1)]);
+    assert_eq!(mutated.diverged.get("first-is-oldest"), Some(&1));
+    assert_eq!(mutated.reached.get("first-is-oldest"), Some(&2));
+    assert_eq!(with(Some("another-mutant")).result.unwrap(), [Some(1), Some(1)]);
     assert_eq!(oldest_of(&[2, 1]), Some(1));
-    assert_eq!(simulation::with_mutant("T01", || oldest_of(&[2, 1])), Some(2));
+    assert_eq!(simulation::with_mutant("first-is-oldest", || oldest_of(&[2, 1])), Some(2));
 }

@@ -127,7 +127,7 @@ impl RecordFilter {
         for record in unpacked.records() {
             let record = record?;
             let offset = header.base_offset.plus(i64::from(record.offset_delta));
-            let is_marker = runtime::mutated!("Z17", header.is_control(), false);
+            let is_marker = runtime::mutated!("marker-key-dedupe", header.is_control(), false);
             let keep = !discards && (is_marker || self.should_retain(header, &record, offset, map));
             kept.push(keep);
             if keep {

@@ -161,7 +161,8 @@ impl LogSlice {
             advance(at, offset);
             gap_entries.check(&header, at).map_err(|reason| corrupt(at, reason))?;
             let (_, bytes) = read_valid(reader.batch(at), &expected.stem, at)?;
-            check_crc(&header, bytes).map_err(|error| corrupt(at, error.to_string()))?;
+            runtime::mutated!("unchecked-reads", check_crc(&header, bytes), Ok(()))
+                .map_err(|error| corrupt(at, error.to_string()))?;
             if header.last_offset_delta < 0 {
                 return Err(corrupt(at, format!("invalid last offset delta {}", header.last_offset_delta)));
             }

@@ -34,7 +34,7 @@ pub(crate) fn read_snapshot(
 
 /// Returns the latest readable producer snapshot within `offsets`, unless it is below the first segment and has an open
 /// transaction. The marker may have been deleted, and that transaction would then stay open for ever.
-pub(crate) fn latest_snapshot(
+pub(super) fn latest_snapshot(
     log: &Log,
     offsets: RangeInclusive<Offset>,
     now: WallMillis,
@@ -68,7 +68,7 @@ pub(super) fn replay(
     let Some(start) = segment.find(from)? else { return Ok(()) };
     let mut headers = segment.headers(start.position, segment.size);
     while let Some((header, position)) = headers.next()? {
-        if header.base_offset < from {
+        if runtime::mutated!("producer-state-not-rebuilt", header.base_offset < from, true) {
             continue;
         }
         let mut marker = None;
@@ -78,10 +78,7 @@ pub(super) fn replay(
             check_crc(&header, &batch).map_err(|error| corrupt(segment.stem(), position, error))?;
             marker = EndTransactionMarker::from_batch(&batch);
         }
-        // Mutant Z13: the batches after the snapshot are not replayed.
-        if runtime::mutated!("Z13", true, false)
-            && let Some(aborted) = producers.apply(&header, marker)
-        {
+        if let Some(aborted) = producers.apply(&header, marker) {
             on_aborted(aborted);
         }
     }

@@ -95,7 +95,7 @@ impl LogLoader {
         if base < end || !(self.config.compacts || self.compacted_by_kafka) || self.orphans.iter().any(is_lost) {
             return false;
         }
-        runtime::mutated!("S29", self.is_clean || base <= self.recovery_point, true)
+        runtime::mutated!("lost-data-as-compaction-gap", self.is_clean || base <= self.recovery_point, true)
     }
 
     /// Classifies a segment that has an invalid batch, or whose last batch does not fit before the next segment.

@@ -289,24 +289,21 @@ fn log_detects_retries_of_last_five_batches_after_restart() {
 }
 
 #[test]
-fn mutant_z13_loses_producer_state_after_last_snapshot() {
-    let options = SimOptions { mutant: Some("Z13".to_owned()), ..SimOptions::default() };
+fn mutant_loses_producer_state_after_last_snapshot() {
+    let options = SimOptions { mutant: Some("producer-state-not-rebuilt".to_owned()), ..SimOptions::default() };
     let outcome = run_with(1, options, |disk, _| async move {
         let mut log = create(&disk, tiny_config()).await;
         leader_append(&mut log, producer_batch((1, 0, 0), 1, 0), 0).expect("disk is healthy");
-        let mut log = {
+        let log = {
             drop(log);
             open(&disk, tiny_config(), RecoveryMode::Unclean { recovery_point: Offset(0) })
                 .await
                 .expect("log should open")
         };
         assert_eq!(log.producers().get(ProducerId(1)), None);
-        leader_append(&mut log, producer_batch((2, 0, 0), 1, 0), 0).expect("disk is healthy");
-        log.assign_epoch(LeaderEpoch(1), log.log_end_offset()).await.expect("disk is healthy");
-        assert_eq!(log.producers().iter().count(), 0);
     });
     outcome.result.expect("scenario should pass");
-    assert_eq!(outcome.diverged.get("Z13"), Some(&2));
+    assert_eq!(outcome.diverged.get("producer-state-not-rebuilt"), Some(&1));
 }
 
 /// Reads and validates the whole log in chunks of `chunk_bytes` bytes. Returns the bytes, or the first error.

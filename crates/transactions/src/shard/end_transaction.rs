@@ -58,9 +58,14 @@ impl TransactionShard {
         let (metadata, sent) = self.owned_by(&request.id, request.producer)?;
         let (state, result) = (metadata.state, request.result);
         let (is_open, decided) = (state == TransactionState::Ongoing, state.prepared().or(state.completed()));
-        let may_skip_bump = sent == SentEpoch::Current && (is_open || decided == Some(result));
-        let unbumped = if may_skip_bump { TransactionVersion::V0 } else { request.version };
-        let version = mutated!("Z15", request.version, unbumped);
+        let version = mutated!(
+            "delayed-endtxn",
+            request.version,
+            match sent {
+                SentEpoch::Current if is_open || decided == Some(result) => TransactionVersion::V0,
+                _ => request.version,
+            }
+        );
         match sent {
             SentEpoch::Current if is_open => {
                 sometimes!(result.is_commit() && version.bumps_epoch(), "producer commits with an epoch bump");
@@ -69,7 +74,7 @@ impl TransactionShard {
                 sometimes!(!result.is_commit() && !version.bumps_epoch(), "producer aborts without an epoch bump");
             }
             SentEpoch::Current if version.bumps_epoch() => {
-                if mutated!("T08", result.is_commit(), true) {
+                if mutated!("empty-abort-fails", result.is_commit(), true) {
                     return Err(TransactionError::InvalidState);
                 }
                 reachable!("producer aborts an empty transaction");
@@ -106,7 +111,8 @@ impl TransactionShard {
             let next_producer_id = Some(unused_id.ok_or(TransactionError::NeedsProducerId)?);
             prepared = TransactionMetadata { next_producer_id, last_producer: Some(request.producer), ..prepared };
         }
-        let next = mutated!("T07", prepared.next_producer_id, None).map_or(prepared.producer, first_epoch);
+        let next = mutated!("exhausted-epoch-returned", prepared.next_producer_id, None)
+            .map_or(prepared.producer, first_epoch);
         records.push(TransactionRecord::new(&request.id, prepared));
         Ok(next)
     }

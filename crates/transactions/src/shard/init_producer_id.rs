@@ -53,10 +53,13 @@ impl TransactionShard {
                 return Err(TransactionError::Completing);
             }
             if metadata.state.prepared().is_some() {
-                if mutated!("T09", false, expected.is_some() && !metadata.version.bumps_epoch()) {
-                    return Ok(metadata.producer);
-                }
-                return Err(TransactionError::Completing);
+                return mutated!(
+                    "upgrade-joins-transaction",
+                    Err(TransactionError::Completing),
+                    (expected.is_some() && !metadata.version.bumps_epoch())
+                        .then_some(metadata.producer)
+                        .ok_or(TransactionError::Completing)
+                );
             }
             // No transaction has used the current epoch: the first one would have cleared `last_producer`.
             if let (Some(SentEpoch::Last), Some(current)) = (sent, metadata.current_producer()) {
@@ -102,11 +105,11 @@ impl TransactionShard {
 /// Returns a new producer id with its first epoch. No simulated run is long enough to exhaust the epochs from 0.
 #[instrumentation::mutate]
 fn initial_epoch(id: ProducerId) -> ProducerIdAndEpoch {
-    if buggify!("producer id starts in its last epoch") {
+    if buggify!("start-in-last-producer-epoch") {
         ProducerIdAndEpoch { id, epoch: PRODUCER_EPOCH_MAX }
-    } else if buggify!("producer id starts near its last epoch") {
+    } else if buggify!("start-near-last-producer-epoch") {
         ProducerIdAndEpoch { id, epoch: ProducerEpoch(PRODUCER_EPOCH_MAX.0 - 3) }
-    } else if buggify!("producer id has epochs for a few dozen transactions") {
+    } else if buggify!("start-with-few-producer-epochs") {
         ProducerIdAndEpoch { id, epoch: ProducerEpoch(PRODUCER_EPOCH_MAX.0 - 8 - (id.0 % 32) as i16) }
     } else {
         first_epoch(id)

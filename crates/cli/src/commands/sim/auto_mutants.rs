@@ -23,8 +23,8 @@ const CODE_WIDTH: usize = 60;
 /// The options of `gregor sim selftest` for automatic mutants.
 #[derive(clap::Args)]
 pub struct AutoArgs {
-    /// Test a sample of this many automatic mutants against the unit tests and then the random search; needs the
-    /// source tree as the working directory. NAMES restricts the sample to mutant IDs or path prefixes
+    /// Test a sample of this many automatic mutants against the unit tests and then the random search; run it with
+    /// `make auto-mutants`. NAMES restricts the sample to mutant IDs or path prefixes
     #[arg(long, value_name = "MUTANTS", conflicts_with = "rate")]
     pub auto: Option<usize>,
     /// With --auto, the number of seeds within which a mutant must be caught; 0 runs only the unit tests
@@ -72,6 +72,9 @@ impl MutantResult {
 impl AutoArgs {
     /// Tests `count` of the mutants that `names` select. Exits with code 6 if one survives without a known reason.
     pub fn run(&self, count: usize, names: &[String], jobs: usize, format: OutputFormat) -> Result<ExitCode, CliError> {
+        if !cfg!(feature = "auto-mutants") {
+            return Err(CliError::usage("this build has no automatic mutants: use `make auto-mutants`"));
+        }
         let mutants = auto::sample(selection(names)?, count, self.sample);
         let mut reasons = auto::known_survivors();
         let untested = |mutant: &&'static AutoMutant| MutantResult {
@@ -107,8 +110,9 @@ impl AutoArgs {
     }
 }
 
+/// Returns the directory of the crate that a source file belongs to.
 fn crate_of(file: &str) -> &str {
-    file.split_once('/').map_or(file, |(name, _)| name)
+    file.split_once("/src/").map_or(file, |(directory, _)| directory)
 }
 
 /// Returns the mutants whose id, or a prefix of whose file, is in `names`; all of them if `names` is empty.
@@ -128,7 +132,7 @@ fn check_same_source(tests: &[Baseline]) -> Result<(), CliError> {
     let known: BTreeSet<&str> = auto::all().iter().map(|mutant| mutant.id).collect();
     let reached: BTreeSet<&str> = tests.iter().flat_map(|test| &test.reached).map(String::as_str).collect();
     if reached.is_empty() || !reached.is_subset(&known) {
-        return Err(CliError::new("the unit tests have other mutants than this program: rebuild it with `make build`"));
+        return Err(CliError::new("the unit tests have other mutants than this program: use `make auto-mutants`"));
     }
     Ok(())
 }
@@ -209,32 +213,41 @@ mod tests {
             reason: reason.map(str::to_owned),
         };
         let results = [
-            result("A00000001", "x/a.rs", Verdict::CaughtByTest, None),
-            result("A00000002", "x/a.rs", Verdict::ReachedNotCaught, Some("equivalent")),
-            result("A00000003", "x/b.rs", Verdict::CaughtBySeed, None),
-            result("A00000004", "x/b.rs", Verdict::NeverReached, None),
+            result("A00000001", "crates/x/src/a.rs", Verdict::CaughtByTest, None),
+            result("A00000002", "crates/x/src/a.rs", Verdict::ReachedNotCaught, Some("equivalent")),
+            result("A00000003", "crates/x/src/b.rs", Verdict::CaughtBySeed, None),
+            result("A00000004", "crates/x/src/b.rs", Verdict::NeverReached, None),
         ];
         let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
         let lines: Vec<String> = report(&results, 200).lines().skip(1).map(words).filter(|l| !l.is_empty()).collect();
         let expected = [
-            "x/a.rs 2 1 0 1 0",
-            "x/b.rs 2 0 1 0 1",
-            "x 4 1 1 1 1",
+            "crates/x/src/a.rs 2 1 0 1 0",
+            "crates/x/src/b.rs 2 0 1 0 1",
+            "crates/x 4 1 1 1 1",
             "total 4 1 1 1 1",
-            "A00000002 x/a.rs:7 skipped: self.bump()",
+            "A00000002 crates/x/src/a.rs:7 skipped: self.bump()",
             "reached by 1 tests and 0 seeds; equivalent",
-            "A00000004 x/b.rs:7 skipped: self.bump()",
+            "A00000004 crates/x/src/b.rs:7 skipped: self.bump()",
             "reached by 0 tests and 0 seeds; UNEXPLAINED",
             "caught 2 of 4 mutants (50.0 %): 1 by unit tests, 1 within 200 seeds",
         ];
         assert_eq!(lines, expected);
     }
 
+    #[cfg(not(feature = "auto-mutants"))]
+    #[test]
+    fn run_names_the_make_target_without_the_feature() {
+        let error = AutoArgs { auto: Some(1), seeds: 0, sample: 1 }.run(1, &[], 1, OutputFormat::Table).unwrap_err();
+        assert_eq!(error.to_string(), "this build has no automatic mutants: use `make auto-mutants`");
+    }
+
+    #[cfg(feature = "auto-mutants")]
     #[test]
     fn selection_takes_ids_and_path_prefixes_and_rejects_other_names() {
         let groups = selection(&["crates/groups/src".into()]).unwrap();
         assert!(!groups.is_empty() && groups.iter().all(|mutant| mutant.file.starts_with("crates/groups/src/")));
         assert_eq!(selection(&[groups[0].id.into()]).unwrap().len(), 1);
-        assert!(selection(&["S01".into()]).is_err());
+        let error = selection(&["ack-after-stepdown".into()]).unwrap_err().to_string();
+        assert!(error.starts_with("no automatic mutant matches 'ack-after-stepdown'"), "{error}");
     }
 }

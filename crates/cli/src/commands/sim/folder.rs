@@ -5,8 +5,8 @@ use crate::output::{CliError, table};
 use runtime::{disk::Disk, task::block_on_real};
 use sim::{
     recording::RecordingEntry,
-    report,
     report::{
+        self,
         event_log::{EventLogFilter, format_event_log},
         summary::RunSummary,
     },
@@ -135,7 +135,10 @@ mod tests {
             mutant: mutant.map(str::to_owned),
         };
         assert_eq!(name(&job("swarm", None)), "swarm-5b");
-        assert_eq!(name(&job("isr/leader-power-loss", Some("Z04"))), "isr-leader-power-loss-5b-Z04");
+        assert_eq!(
+            name(&job("isr/leader-power-loss", Some("isr-join-below-epoch-start"))),
+            "isr-leader-power-loss-5b-isr-join-below-epoch-start"
+        );
         assert_eq!(name(&job("/tmp/some/my.toml", None)), "my-5b");
     }
 }

@@ -10,11 +10,9 @@ use runtime::{
     task::block_on_real,
 };
 use sim::{
-    mutants,
-    mutants::Mutant,
+    mutants::{self, Mutant},
     search::{
-        driver,
-        driver::{JobPlan, JobResult, PROCESS_FAILURE, ProcessOptions},
+        driver::{self, JobPlan, JobResult, PROCESS_FAILURE, ProcessOptions},
         token::{ReplayToken, SCENARIOS, SWARM, SimJob},
     },
 };
@@ -28,10 +26,10 @@ const CANARY_SEED: u64 = 1;
 /// The arguments of `gregor sim selftest`.
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor sim selftest\n  gregor sim selftest Z04 S01\n  gregor sim selftest canaries\n  gregor sim selftest Z04 --rate 200\n  gregor sim selftest --auto 300\n  gregor sim selftest --auto 1000 --seeds 0 crates/groups/src/classic"
+    after_help = "Examples:\n  gregor sim selftest\n  gregor sim selftest ack-after-stepdown ack-before-replication\n  gregor sim selftest canaries\n  gregor sim selftest ack-after-stepdown --rate 200\n  gregor sim selftest --auto 300\n  gregor sim selftest --auto 1000 --seeds 0 crates/groups/src/classic"
 )]
 pub struct SelftestArgs {
-    /// Mutant IDs or names, canary names, or `canaries` for all canaries (default: all mutants and canaries)
+    /// Names of mutants or canaries, or `canaries` for all canaries (default: all mutants and canaries)
     names: Vec<String>,
     /// Run exactly this many seeds for each mutant, and report how many of them catch it
     #[arg(long, value_name = "SEEDS")]
@@ -57,12 +55,12 @@ impl SelftestArgs {
         let mut rows = Vec::new();
         for mutant in &mutants {
             let (row, caught) = self.test_mutant(mutant)?;
-            eprintln!("{}", row[..6].join("  "));
+            eprintln!("{}", row[..5].join("  "));
             missed += usize::from(!caught);
             rows.push(row);
         }
         if !mutants.is_empty() {
-            let headings = ["ID", "MUTANT", "RESULT", "CAUGHT BY", "SEEDS", "RATE", "DIVERGED", "REPLAY"];
+            let headings = ["MUTANT", "RESULT", "CAUGHT BY", "SEEDS", "RATE", "DIVERGED", "REPLAY"];
             output::print_rows(self.output, &headings, &rows)?;
         }
         rows.clear();
@@ -81,10 +79,10 @@ impl SelftestArgs {
     /// Runs swarm seeds until one catches the mutant or its seed limit is reached, and then the scenarios that pin it.
     /// Returns the table row, and whether the mutant was caught.
     fn test_mutant(&self, mutant: &'static Mutant) -> Result<(Vec<String>, bool), CliError> {
-        let job = |seed| SimJob { source: SWARM.into(), seed, mutant: Some(mutant.id.to_string()) };
+        let job = |seed| SimJob { source: SWARM.into(), seed, mutant: Some(mutant.name.to_string()) };
         let seeds = 1..=self.rate.unwrap_or(mutant.seeds_max);
         // The other seeds count as misses without being run.
-        let relevant = seeds.clone().filter(move |seed| mutant.is_reachable_in(&sim::search::swarm::scenario(*seed)));
+        let relevant = seeds.clone().filter(move |seed| sim::search::swarm::scenario(*seed).can_reach(mutant));
         let plan =
             JobPlan { stop_at_failure: self.rate.is_none(), ..JobPlan::new(relevant.map(job), parallel(self.jobs)) };
         let mut results = block_on_real(driver::execute(plan, |_, _| {}))?;
@@ -93,13 +91,12 @@ impl SelftestArgs {
         let rate = self.rate.map_or(String::new(), |total| format!("{caught} of {total}"));
         if caught == 0 {
             // A mutant that random seeds rarely reach may be pinned by a built-in scenario.
-            let plan = JobPlan { stop_at_failure: true, ..JobPlan::new(pinning_jobs(mutant.id)?, 1) };
+            let plan = JobPlan { stop_at_failure: true, ..JobPlan::new(pinning_jobs(mutant.name)?, 1) };
             results.extend(block_on_real(driver::execute(plan, |_, _| {}))?);
         }
         let diverged: u64 = results.iter().map(|done| done.outcome.diverged).sum();
         let row = |result: &str, invariant: &str, seeds: String, replay: String| {
-            let (id, name) = (mutant.id.into(), mutant.name.into());
-            vec![id, name, result.into(), invariant.into(), seeds, rate.clone(), diverged.to_string(), replay]
+            vec![mutant.name.into(), result.into(), invariant.into(), seeds, rate.clone(), diverged.to_string(), replay]
         };
         let failing = |done: &JobResult| Some((done.job.clone(), done.outcome.failure.clone()?));
         Ok(match results.iter().find_map(failing) {

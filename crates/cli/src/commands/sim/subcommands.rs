@@ -23,6 +23,8 @@ mod folder;
 mod guided;
 #[path = "junit.rs"]
 mod junit;
+#[path = "repin.rs"]
+mod repin;
 #[path = "selftest.rs"]
 mod selftest;
 #[path = "shrink.rs"]
@@ -49,6 +51,8 @@ pub enum SimCommand {
     Shrink(shrink::ShrinkArgs),
     /// Save a run as a regression scenario, with its seed and the mutant that it catches
     Pin(shrink::PinArgs),
+    /// Find new seeds for the scenarios that no longer catch their pinned mutants, and update their files
+    Repin(repin::RepinArgs),
     /// List the scenarios, faults, invariants, canaries and mutants
     List {
         /// Output format
@@ -126,6 +130,7 @@ impl SimCommand {
             Self::Show(show) => show.run(),
             Self::Shrink(shrink) => shrink.run(),
             Self::Pin(pin) => pin.run(),
+            Self::Repin(repin) => repin.run(),
             Self::List { output } => list(output),
             Self::Selftest(selftest) => selftest.run(),
             Self::Bench { output } => bench::run(output),
@@ -219,7 +224,7 @@ fn list(format: OutputFormat) -> Result<ExitCode, CliError> {
     invariants::all().iter().for_each(|invariant| add("invariant", invariant.name(), invariant.description()));
     let canaries = runtime::simulation::canaries::ALL;
     canaries.iter().for_each(|canary| add("canary", canary.name, canary.about));
-    mutants::all().for_each(|mutant| add("mutant", &format!("{} {}", mutant.id, mutant.name), mutant.about));
+    mutants::all().for_each(|mutant| add("mutant", mutant.name, mutant.about));
     output::print_rows(format, &["KIND", "NAME", "DESCRIPTION"], &rows)?;
     Ok(ExitCode::SUCCESS)
 }

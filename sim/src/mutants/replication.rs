@@ -1,0 +1,163 @@
+//! Pure. Mutants of replication: the ISR, the high watermark and truncation.
+
+use super::Mutant;
+
+/// The mutants of replication.
+pub const ALL: &[Mutant] = &[
+    Mutant {
+        name: "isr-join-below-epoch-start",
+        source: "KAFKA-7128",
+        about: "a follower joins the ISR below the leader epoch start offset",
+        expected: &[
+            "isr_covers_high_watermark",
+            "leader_is_complete",
+            "acked_records_are_durable",
+            "crashed_replica_is_ineligible",
+        ],
+        seeds_max: 1000,
+    },
+    Mutant {
+        name: "isr-join-on-stale-fetch",
+        source: "Partition.maybeExpandIsr",
+        about: "a follower that stopped fetching rejoins the ISR on its old fetch offset while the high watermark \
+             is stuck",
+        expected: &["isr_expansion_needs_recent_fetch"],
+        seeds_max: 500,
+    },
+    Mutant {
+        name: "stale-broker-epoch",
+        source: "KIP-903",
+        about: "a fetch from an earlier incarnation of a broker counts for the current one",
+        expected: &[
+            "crashed_replica_is_ineligible",
+            "isr_covers_high_watermark",
+            "leader_is_complete",
+            "acked_records_are_durable",
+        ],
+        seeds_max: 1000,
+    },
+    Mutant {
+        name: "fenced-joins-isr",
+        source: "KIP-841, KAFKA-13916",
+        about: "a broker that is fenced or in controlled shutdown may join the ISR",
+        expected: &["fenced_broker_is_not_leader"],
+        seeds_max: 1000,
+    },
+    Mutant {
+        name: "isr-shrink-before-metadata",
+        source: "KIP-966",
+        about: "a leader applies an ISR shrink before it has seen an increase of min.insync.replicas",
+        expected: &[
+            "isr_covers_high_watermark",
+            "high_watermark_is_covered",
+            "leader_is_complete",
+            "acknowledged_is_replicated",
+        ],
+        seeds_max: 1000,
+    },
+    Mutant {
+        name: "no-maximal-isr",
+        source: "KIP-497",
+        about: "the high watermark ignores a replica whose ISR expansion is in flight",
+        expected: &[
+            "maximal_isr_is_superset",
+            "high_watermark_is_covered",
+            "isr_covers_high_watermark",
+            "leader_is_complete",
+            "acked_records_are_durable",
+        ],
+        seeds_max: 1000,
+    },
+    Mutant {
+        name: "hw-below-minisr",
+        source: "KAFKA-15583",
+        about: "the high watermark advances while the ISR is smaller than min.insync.replicas",
+        expected: &["high_watermark_is_covered", "isr_covers_high_watermark", "leader_is_complete"],
+        seeds_max: 200,
+    },
+    Mutant {
+        name: "hw-advance-unnoticed",
+        source: "KAFKA-13091",
+        about: "an ISR shrink advances the high watermark without completing delayed requests",
+        expected: &["progress_under_minority_fault", "settles"],
+        seeds_max: 1000,
+    },
+    Mutant {
+        name: "checkpoint-without-clamp",
+        source: "KAFKA-769, KAFKA-3003",
+        about: "a restarted replica takes its high watermark from the checkpoint, even beyond its log end offset",
+        expected: &["high_watermark_is_covered", "prefixes_agree"],
+        seeds_max: 1000,
+    },
+    Mutant {
+        name: "read-before-flush",
+        source: "UnifiedLog.append, flush.messages",
+        about: "the high watermark advances past records that have not been flushed yet",
+        expected: &["flushed_before_visible"],
+        seeds_max: 500,
+    },
+    Mutant {
+        name: "unfenced-fetch",
+        source: "KIP-320",
+        about: "a leader counts a follower's fetch regardless of its leader epoch",
+        expected: &[
+            "high_watermark_is_covered",
+            "isr_covers_high_watermark",
+            "leader_is_complete",
+            "prefixes_agree",
+            "acked_records_are_durable",
+        ],
+        seeds_max: 1000,
+    },
+    Mutant {
+        name: "truncate-to-hw",
+        source: "KIP-101",
+        about: "a diverged follower truncates its log to its own high watermark",
+        expected: &[
+            "no_truncation_of_committed",
+            "leader_is_complete",
+            "isr_covers_high_watermark",
+            "high_watermark_is_covered",
+            "acked_records_are_durable",
+        ],
+        seeds_max: 200,
+    },
+    Mutant {
+        name: "no-epoch-in-divergence",
+        source: "KIP-279, KAFKA-6361",
+        about: "a leader returns the end offset of an epoch without the epoch that it belongs to",
+        expected: &[
+            "no_false_corruption_reports",
+            "epoch_cache_matches_log",
+            "prefixes_agree",
+            "isr_covers_high_watermark",
+            "leader_is_complete",
+            "high_watermark_is_covered",
+            "one_leader_per_epoch",
+            "no_truncation_of_committed",
+            "settles",
+        ],
+        seeds_max: 1000,
+    },
+    Mutant {
+        name: "one-step-back",
+        source: "smoke",
+        about: "a diverged follower truncates only one record per round trip",
+        expected: &["truncation_converges"],
+        seeds_max: 200,
+    },
+    Mutant {
+        name: "corrupt-epoch-is-trusted",
+        source: "Kafka's LeaderEpochFileCache",
+        about: "a follower trusts a corrupt leader epoch in its log and never catches up",
+        expected: &["settles"],
+        seeds_max: 1000,
+    },
+    Mutant {
+        name: "truncates-without-copy",
+        source: "KIP-966, Unclean recovery",
+        about: "after an unclean election a follower truncates the last copy of committed records",
+        expected: &["truncated_data_is_quarantined"],
+        seeds_max: 1000,
+    },
+];
