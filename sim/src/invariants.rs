@@ -11,6 +11,7 @@ use crate::{
 };
 use std::fmt;
 
+mod clients;
 #[cfg(test)]
 pub(crate) mod fixture;
 mod groups;
@@ -107,10 +108,19 @@ impl fmt::Display for Violation {
 
 /// Returns a new instance of every invariant. If one event violates several, the first in this order is reported.
 pub fn all() -> Vec<Box<dyn Invariant>> {
-    [replication::all(), transactions::all(), groups::all(), storage::all(), security::all(), liveness::all()]
-        .into_iter()
-        .flatten()
-        .collect()
+    // A broken transaction also shows as a skipped record, so `transactions` precedes the less specific `clients`.
+    [
+        replication::all(),
+        transactions::all(),
+        clients::all(),
+        groups::all(),
+        storage::all(),
+        security::all(),
+        liveness::all(),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 /// For each kind of event, the indexes of the invariants that check it. Most events concern only a few invariants.

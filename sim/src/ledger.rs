@@ -10,9 +10,9 @@ use crate::{
     },
     ledger::sorted_map::SortedMap,
     operations::AdminOperation,
-    transaction_history::TransactionHistory,
 };
 use broker::event::ReplicaEvent;
+use history::transactions::TransactionHistory;
 use metadata::{
     delta,
     image::{Image, PartitionImage},

@@ -1,11 +1,10 @@
 //! Deterministic simulation testing: runs a whole cluster in one process from one seed, injects faults, checks
 //! invariants, and prints an event log.
 //!
-//! The building blocks of scenarios are written in Rust, one per file: [`world::faults`], [`workloads`], [`invariants`].
+//! The building blocks of scenarios are Rust, one per file: [`world::faults`], [`workloads`], [`invariants`].
 //! Everything except [`world`], [`run`] and the workloads is plain code that is tested without a simulated cluster.
 
 pub mod access;
-pub mod clients;
 pub mod event;
 pub mod invariants;
 pub mod ledger;
@@ -17,7 +16,5 @@ pub mod run;
 pub mod scenario;
 pub mod search;
 pub mod service;
-mod stable_keys;
-pub mod transaction_history;
 pub mod workloads;
 pub mod world;

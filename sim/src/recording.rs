@@ -4,7 +4,6 @@
 //! Recording does not change a run: this module draws no random numbers, never waits and emits no events. A recorded
 //! run has the same trace hash as an unrecorded one. Its entries come from events, network bytes and log lines.
 
-pub mod client_stats;
 pub mod delivery;
 pub mod event_text;
 pub mod liveness;
@@ -28,15 +27,13 @@ use std::{collections::BTreeMap, sync::Arc};
 
 /// The node id of entries that belong to neither a node nor a client: faults, operations and the verdict.
 pub const SIMULATOR: i32 = 0;
-/// The lowest client id.
-pub const FIRST_CLIENT: i32 = 1001;
 
 /// One recorded event, with its time and node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RecordingEntry {
     /// The virtual time since the start of the run, in nanoseconds.
     pub at: u64,
-    /// The subject: a node id, a client id from [`FIRST_CLIENT`], or [`SIMULATOR`].
+    /// The subject: a node id, a client id from [`crate::event::FIRST_CLIENT`], or [`SIMULATOR`].
     pub node: i32,
     /// The event.
     #[serde(flatten)]

@@ -5,7 +5,8 @@ pub mod event_log;
 pub mod summary;
 
 use crate::{
-    recording::{FIRST_CLIENT, ProcessState, RecordedEvent, RecordingEntry, RunPhase},
+    event::FIRST_CLIENT,
+    recording::{ProcessState, RecordedEvent, RecordingEntry, RunPhase},
     report::summary::RunSummary,
 };
 use serde_json::{Value, json};

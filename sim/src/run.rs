@@ -7,17 +7,19 @@ use crate::{
     event::{Budget, ClusterEvent},
     invariants::{RunEnd, Violation},
     operations::AdminOperation,
-    recording::{
-        Recorder, Recording, RecordingEntry, RunPhase, client_stats::HistoryStats, delivery::DeliveryStats, logs,
+    recording::{Recorder, Recording, RecordingEntry, RunPhase, delivery::DeliveryStats, logs},
+    scenario::{
+        Expect, Scenario, TimeSpan, TimelineStep,
+        when::{self, StepCondition},
     },
-    scenario::{Expect, Scenario, TimeSpan, TimelineStep, when, when::StepCondition},
-    workloads,
+    workloads::{self, ProgramUnderTest},
     world::{
-        SimCluster, faults,
-        faults::{EndResult, Fault, FaultTarget},
+        SimCluster,
+        faults::{self, EndResult, Fault, FaultTarget},
     },
 };
 use client::PartitionName;
+use history::stats::HistoryStats;
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use runtime::{
     observe,
@@ -26,15 +28,12 @@ use runtime::{
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
-    pin::Pin,
     time::Duration,
 };
 
 mod ending;
 #[cfg(test)]
 mod history_edits;
-#[cfg(test)]
-mod keyed_draws;
 
 /// How long the cluster may take to start. `SETTLES_WITHIN` is the default time to recover after the faults end.
 const START_NS: u64 = 60_000_000_000;
@@ -60,10 +59,6 @@ pub struct RunOptions {
     /// Whether to skip all invariants, to measure the cost of a run without them.
     pub unchecked: bool,
 }
-
-/// A program under test. It receives the bootstrap addresses and returns an error message if it fails.
-pub type ProgramUnderTest =
-    Box<dyn FnOnce(Vec<String>) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send>;
 
 /// The result of a run.
 #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
@@ -223,7 +218,7 @@ async fn play(
     service: Option<ProgramUnderTest>,
 ) -> RunOutcome {
     let _logs = recorder.clone().map(logs::capture);
-    let mut cluster = SimCluster::new(&scenario, recorder);
+    let mut cluster = SimCluster::new(&scenario.cluster, scenario.untagged_topics(), recorder);
     if unchecked {
         cluster.shared().borrow_mut().checker.disable_checks();
     }

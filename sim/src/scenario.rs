@@ -4,7 +4,15 @@
 //! The swarm also generates a scenario from each seed, so that any failure it finds can be printed, saved and edited by
 //! hand.
 
-use crate::{event::Budget, operations::AdminOperation, scenario::when::StepCondition, world::faults::hold};
+use crate::{
+    mutants::{self, Mutant},
+    operations::AdminOperation,
+    scenario::when::StepCondition,
+    world::{
+        faults::hold,
+        spec::{ClusterSpec, is_default, is_one},
+    },
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,7 +26,6 @@ mod transactions;
 pub mod when;
 
 pub use removal::RecordRemoval;
-pub use security::{OPEN_PROPERTY, SECURED_LISTENER};
 pub use time_span::TimeSpan;
 pub use transactions::{Isolation, TransactionProtocol, TransactionSpec};
 
@@ -53,50 +60,21 @@ pub struct Scenario {
     pub expect: Expect,
 }
 
-/// The nodes of a scenario and their configuration.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct ClusterSpec {
-    /// The number of brokers. Their ids start at 1.
-    pub brokers: i32,
-    /// The number of controllers. They run on the first brokers in combined mode, and otherwise on dedicated nodes with
-    /// ids from 101.
-    pub controllers: i32,
-    /// Whether the controllers run on the brokers' nodes.
-    pub combined: bool,
-    /// The number of log directories per broker, each on a separate disk.
-    #[serde(skip_serializing_if = "is_one")]
-    pub log_directories: i32,
-    /// Whether clients log in with SASL, and the nodes have an authorizer. [`crate::access`] lists the users.
-    #[serde(skip_serializing_if = "is_default")]
-    pub secured: bool,
-    /// The fault budget: whether faults may destroy acknowledged records.
-    #[serde(skip_serializing_if = "is_default")]
-    pub budget: Budget,
-    /// The minimum and maximum one-way delay between nodes, in microseconds.
-    pub delay_us: (u64, u64),
-    /// Server properties in addition to the simulator's defaults.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub properties: BTreeMap<String, String>,
-    /// Per-node overrides of `properties`, by node id, as during a rolling configuration change.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub node_properties: BTreeMap<String, BTreeMap<String, String>>,
-}
-
-/// The group configs of the nodes in every scenario: short delays and timeouts. Like the small segments of scenarios,
-/// they are below Kafka's limits.
-pub const GROUP_PROPERTIES: [(&str, &str); 5] = [
-    ("gregor.config.limits", "relaxed"),
-    ("group.initial.rebalance.delay.ms", "500"),
-    ("group.min.session.timeout.ms", "1000"),
-    ("group.consumer.session.timeout.ms", "4000"),
-    ("group.consumer.heartbeat.interval.ms", "700"),
-];
-
 impl Scenario {
     /// Returns the topic with this name.
     pub fn topic(&self, name: &str) -> Option<&TopicSpec> {
         self.topics.iter().find(|topic| topic.name == name)
+    }
+
+    /// Returns whether a run of this scenario can execute a mutant's code.
+    pub fn can_reach(&self, mutant: &Mutant) -> bool {
+        (self.has_transactions() || !mutant.needs_transactions()) && (self.cluster.secured || !mutant.needs_security())
+    }
+
+    /// Returns the topics to which workloads write records without a tag.
+    pub fn untagged_topics(&self) -> BTreeSet<String> {
+        let writes = |load: &&Workload| matches!(load.kind, WorkloadKind::Raw | WorkloadKind::Recreate);
+        self.workloads.iter().filter(writes).map(|load| load.topic.clone()).collect()
     }
 
     /// Returns whether an admin operation may change the replicas of a partition or its `min.insync.replicas`.
@@ -104,30 +82,6 @@ impl Scenario {
         use WorkloadKind::{Grow, Reassign, Reconfigure, Recreate};
         let changes = |load: &Workload| matches!(load.kind, Grow | Reassign | Reconfigure | Recreate);
         self.workloads.iter().any(changes) || self.timeline.iter().any(|step| step.operation.is_some())
-    }
-}
-
-impl ClusterSpec {
-    /// Returns the names of the server properties that are set on any node.
-    pub fn property_names(&self) -> BTreeSet<String> {
-        let per_node = self.node_properties.values().flat_map(BTreeMap::keys);
-        self.properties.keys().chain(per_node).cloned().collect()
-    }
-}
-
-impl Default for ClusterSpec {
-    fn default() -> Self {
-        Self {
-            brokers: 3,
-            controllers: 3,
-            combined: true,
-            log_directories: 1,
-            secured: false,
-            budget: Budget::Within,
-            delay_us: (100, 1000),
-            properties: BTreeMap::new(),
-            node_properties: BTreeMap::new(),
-        }
     }
 }
 
@@ -151,17 +105,8 @@ pub struct TopicSpec {
     pub configs: BTreeMap<String, String>,
 }
 
-/// Returns whether a value is the default, and can be omitted from the file.
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
-}
-
 fn one() -> i32 {
     1
-}
-
-fn is_one(number: &i32) -> bool {
-    *number == one()
 }
 
 fn two() -> i32 {
@@ -460,6 +405,11 @@ impl Scenario {
         Ok(scenario)
     }
 
+    /// Returns the scenario's seeds, or seed 1 if it lists none.
+    pub fn seeds_or_default(&self) -> Vec<u64> {
+        if self.seeds.is_empty() { vec![1] } else { self.seeds.clone() }
+    }
+
     /// Serializes the scenario as a TOML file.
     pub fn to_toml(&self) -> String {
         toml::to_string(self).expect("a scenario serializes to TOML")
@@ -496,7 +446,7 @@ impl Scenario {
             step.check_api()?;
             step.check_client()?;
         }
-        if let Some(unknown) = self.pins.iter().find(|pin| crate::mutants::resolve(pin).is_err()) {
+        if let Some(unknown) = self.pins.iter().find(|pin| mutants::resolve(pin).is_err()) {
             return Err(format!("unknown mutant '{unknown}' in 'pins'"));
         }
         let mut properties = metadata::config::Properties::new();
@@ -510,6 +460,7 @@ impl Scenario {
         if let Some(topic) = self.workloads.iter().flat_map(Workload::topics).find(|name| self.topic(name).is_none()) {
             return Err(format!("a workload uses topic '{topic}', which the scenario does not define"));
         }
+        self.cluster.check_nodes()?;
         self.check_security()?;
         self.workloads.iter().try_for_each(|workload| self.check_transactions(workload))
     }

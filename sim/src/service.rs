@@ -15,6 +15,7 @@
 use crate::{
     run::{self, RunOptions, RunOutcome},
     scenario::Scenario,
+    workloads::ProgramUnderTest,
 };
 
 /// A starter scenario: three brokers, the topic `orders`, and two leader failures.
@@ -44,7 +45,7 @@ where
     F: Future<Output = Result<(), String>> + Send + 'static,
 {
     let scenario = Scenario::parse(scenario)?;
-    let service: run::ProgramUnderTest = Box::new(move |bootstrap| Box::pin(program(bootstrap)));
+    let service: ProgramUnderTest = Box::new(move |bootstrap| Box::pin(program(bootstrap)));
     Ok(run::run_with(&scenario, seed, RunOptions::default(), Some(service)))
 }
 

@@ -3,12 +3,10 @@
 
 use crate::{
     access::{ADMIN, APPLICATION},
-    clients::{PendingOperations, emit_polled, emit_transaction, on_poll_error, with_topic_id},
     event::{ClusterEvent, TransactionAction},
     operations::AdminOperation,
-    run::ProgramUnderTest,
     scenario::{Isolation, Scenario, TopicSpec, Workload, WorkloadKind},
-    world::SimCluster,
+    world::{SimCluster, WorkloadClient},
 };
 use client::{
     ClientError, PartitionName,
@@ -16,6 +14,7 @@ use client::{
     cluster::{Cluster, ClusterOptions},
     consumer::{ConsumerOptions, GroupOptions, IsolationLevel},
 };
+use history::clients::{PendingOperations, emit_polled, emit_transaction, on_poll_error, with_topic_id};
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, PartitionIndex},
@@ -42,7 +41,6 @@ mod drain;
 mod login;
 mod member;
 mod operate;
-mod process;
 mod produce;
 mod quotas;
 mod raw;
@@ -52,7 +50,6 @@ mod tenant;
 mod transactions;
 
 pub use login::login;
-pub use process::WorkloadClient;
 
 const TICK_NS: u64 = 100_000_000;
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -63,6 +60,10 @@ const LATE_REQUEST_MAX: Duration = Duration::from_secs(11);
 /// The rank of the lock around a client's completion channel. It is a leaf lock.
 const DONE_RANK: u8 = 95;
 
+/// A program under test. It receives the bootstrap addresses and returns an error message if it fails.
+pub type ProgramUnderTest =
+    Box<dyn FnOnce(Vec<String>) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send>;
+
 /// The environment in which clients run: simulated hosts, or this process.
 pub trait ClientHosts {
     /// Returns the cluster's bootstrap addresses.
@@ -70,9 +71,6 @@ pub trait ClientHosts {
     /// Starts a client, on a separate host if the environment has hosts.
     fn run(&mut self, client: WorkloadClient);
 }
-
-/// The future that a client process runs.
-pub type ClientProgram = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 impl ClientHosts for SimCluster {
     fn bootstrap(&self) -> Vec<String> {

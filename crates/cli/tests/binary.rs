@@ -32,6 +32,7 @@ fn help_has_examples_for_every_command() {
         "acl",
         "verify",
         "log",
+        #[cfg(feature = "simulation")]
         "sim",
         "doctor",
         "test",
@@ -59,7 +60,9 @@ fn random_uuid_prints_unique_valid_cluster_ids() {
 fn invalid_command_prints_one_line_error() {
     for (arguments, expected) in [
         (&["server", "--config", "nowhere.properties"][..], "nowhere.properties does not exist"),
+        #[cfg(feature = "simulation")]
         (&["sim", "replay", "nonsense"], "is not a run"),
+        #[cfg(feature = "simulation")]
         (&["sim", "run", "no-such-scenario"], "there is no scenario"),
         (&["cluster", "--dir", "nowhere", "status"], "there is no cluster in nowhere"),
         (&["cluster", "--dir", "nowhere", "upgrade", "--dry-run"], "there is no cluster in nowhere"),

@@ -1,5 +1,5 @@
-//! Enforces the rules of ARCHITECTURE.md and CONTRIBUTING.md: dependencies between crates, layers within `broker`, pure
-//! files, length limits, and type names.
+//! Enforces the rules of ARCHITECTURE.md and CONTRIBUTING.md: dependencies between crates, layers within `broker` and
+//! `sim`, pure files, length limits, and type names.
 
 #![allow(clippy::disallowed_methods, reason = "a test reads the source tree")]
 
@@ -21,6 +21,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("storage", &["protocol", "runtime"]),
     ("security", &["protocol", "runtime"]),
     ("client", &["protocol", "runtime", "security"]),
+    ("history", &["protocol", "client", "runtime"]),
     ("requests", &["protocol", "metadata", "runtime", "security"]),
     ("controller", &["protocol", "metadata", "client", "requests", "runtime", "security", "instrumentation"]),
     ("groups", &["protocol", "instrumentation"]),
@@ -40,9 +41,12 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "instrumentation",
         ],
     ),
+    ("node", &["protocol", "metadata", "storage", "controller", "broker", "runtime", "security"]),
     (
         "sim",
         &[
+            "history",
+            "node",
             "code-version",
             "security",
             "protocol",
@@ -95,6 +99,25 @@ const BROKER_LAYERS: &[(&str, u32)] = &[
     ("expiry", 0),
     ("failure", 0),
     ("metrics", 0),
+];
+
+/// The layers of `sim`, with the same rule.
+const SIM_LAYERS: &[(&str, u32)] = &[
+    ("lib", 14),
+    ("report", 13),
+    ("search", 12),
+    ("service", 11),
+    ("run", 10),
+    ("workloads", 9),
+    ("scenario", 8),
+    ("mutants", 7),
+    ("world", 6),
+    ("recording", 5),
+    ("invariants", 4),
+    ("ledger", 3),
+    ("operations", 2),
+    ("event", 1),
+    ("access", 0),
 ];
 
 /// The names and keywords that a file starting with `//! Pure.` must not use.
@@ -265,18 +288,34 @@ fn state_machines_have_automatic_mutants() {
 }
 
 #[test]
-fn broker_modules_do_not_depend_on_higher_layers() {
-    let layer = |module: &str| BROKER_LAYERS.iter().find(|(name, _)| *name == module).map(|(_, layer)| *layer);
-    for (name, text) in sources().iter().filter(|(name, _)| name.starts_with("broker/src/") && !is_test(name)) {
-        let inside = name.trim_start_matches("broker/src/").trim_end_matches(".rs");
-        let module = inside.split('/').next().expect("a path has a first component");
-        let own = layer(module).unwrap_or_else(|| panic!("{name}: module '{module}' is missing from the layer table"));
-        let code: Vec<&str> = without_tests(text).lines().filter(|line| !line.trim_start().starts_with("//")).collect();
-        for named in crate_modules(&code.join("\n")) {
-            let Some(other) = layer(named) else { continue };
-            assert!(other <= own, "{name} is in layer {own} and refers to {named} in layer {other}");
+fn modules_do_not_depend_on_higher_layers() {
+    let sources = sources();
+    for (folder, layers) in [("broker/src/", BROKER_LAYERS), ("sim/src/", SIM_LAYERS)] {
+        for (name, text) in sources.iter().filter(|(name, _)| !is_test(name)) {
+            let Some(file) = name.strip_prefix(folder) else { continue };
+            assert_eq!(check_layers(layers, file, text), Ok(()), "{name}");
         }
     }
+}
+
+/// Checks that a file, given by its path from `src`, refers to no module in a higher layer than its own.
+fn check_layers(layers: &[(&str, u32)], file: &str, text: &str) -> Result<(), String> {
+    let layer = |module: &str| layers.iter().find(|(name, _)| *name == module).map(|(_, layer)| *layer);
+    let module = file.split(['/', '.']).next().expect("a path has a first component");
+    let own = layer(module).ok_or_else(|| format!("{module} is missing from the layer table"))?;
+    let code: Vec<&str> = without_tests(text).lines().filter(|line| !line.trim_start().starts_with("//")).collect();
+    match crate_modules(&code.join("\n")).into_iter().find(|named| layer(named) > Some(own)) {
+        Some(higher) => Err(format!("{module} refers to {higher} in a higher layer")),
+        None => Ok(()),
+    }
+}
+
+#[test]
+fn layer_check_rejects_upward_import_and_unlisted_module() {
+    let check = |file, text| check_layers(&[("high", 1), ("low", 0)], file, text);
+    assert_eq!(check("high.rs", "use crate::low;"), Ok(()));
+    assert_eq!(check("low/part.rs", "use crate::high;"), Err("low refers to high in a higher layer".into()));
+    assert_eq!(check("new.rs", ""), Err("new is missing from the layer table".into()));
 }
 
 /// Returns the first segment of each path that starts with `crate::`, including each path of `crate::{..}`.

@@ -23,7 +23,23 @@ pub enum DiskChange {
 
 impl DiskChange {
     pub(super) fn digest(&self, into: &mut Digest) {
-        into.str(&self.to_string());
+        match self {
+            Self::DirectoryLost(partitions) => {
+                into.u64(0);
+                for tp in partitions {
+                    into.bytes(tp.topic_id.0.as_bytes());
+                    into.i64(i64::from(tp.partition.0));
+                }
+            }
+            Self::PartitionsBackedUp => into.u64(1),
+            Self::PartitionsRestored => into.u64(2),
+            Self::SwappedWith(other) => {
+                into.u64(3);
+                into.i64(i64::from(*other));
+            }
+            Self::MetadataLost => into.u64(4),
+            Self::MetadataRestored => into.u64(5),
+        }
     }
 }
 

@@ -150,6 +150,22 @@ impl Event for TenantEvent {
     }
 
     fn digest(&self, into: &mut Digest) {
-        into.str(&self.to_string());
+        let TenantRequest { id, user, broker, api, resource } = &self.request;
+        into.u64(*id);
+        into.str(user);
+        into.i64(i64::from(broker.0));
+        into.u64(*api as u64);
+        into.str(resource);
+        match self.reply {
+            None => {}
+            Some(TenantReply::Allowed) => into.u64(0),
+            Some(TenantReply::Records(tp, last)) => {
+                into.u64(1);
+                into.i64(i64::from(tp.partition.0));
+                into.i64(last.0);
+            }
+            Some(TenantReply::Denied) => into.u64(2),
+            Some(TenantReply::Unknown) => into.u64(3),
+        }
     }
 }

@@ -3,7 +3,7 @@
 use super::{Invariant, RunEnd};
 use crate::{
     event::{
-        Budget, ClientEvent, ClusterEvent, GroupMember, MemberEvent, NamedPartition, PartitionName, RecordTag,
+        Budget, ClientEvent, ClusterEvent, GroupMember, MemberEvent, PartitionName,
         observed::{AnyEvent, ObservedEvent},
     },
     ledger::Ledger,
@@ -26,9 +26,12 @@ use std::{
 use storage::event::{AppendOrigin, LogEvent};
 use uuid::Uuid;
 
+mod script;
 mod tenants;
 mod transactions;
 
+pub use history::transactions::script::{Script, named_partition, orders_name, tag};
+pub use script::PlayScript;
 pub use tenants::read_acl;
 pub use transactions::{STATE_PARTITION, producer, transaction};
 
@@ -57,17 +60,7 @@ impl Invariant for NoInvariant {
 
 /// Returns `orders-0`, the partition that most tests use.
 pub fn orders() -> TopicPartition {
-    TopicPartition { topic_id: TopicId(Uuid::from_u128(7)), partition: PartitionIndex(0) }
-}
-
-/// Returns `orders-0` by topic name.
-pub fn orders_name() -> PartitionName {
-    PartitionName { topic: "orders".into(), partition: PartitionIndex(0) }
-}
-
-/// Returns `orders-0` with both topic name and topic id.
-pub fn named_partition() -> NamedPartition {
-    NamedPartition::new(orders_name(), orders().topic_id)
+    named_partition().by_id()
 }
 
 /// Builds a set of broker ids.
@@ -333,10 +326,6 @@ pub fn assignment(member: &str, epoch: i32, assigned: &[i32], pending_revocation
 pub fn epoch(epoch: i32) -> GroupRecord {
     let value = ConsumerGroupValue { epoch: GroupEpoch(epoch), metadata_hash: 0, empty_since: None };
     GroupRecord::ConsumerGroup { group: "readers".into(), value: Some(value) }
-}
-
-pub fn tag(operation: u64) -> RecordTag {
-    RecordTag { writer: 1, operation }
 }
 
 /// Returns the registration record of an unfenced broker.

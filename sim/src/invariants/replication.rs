@@ -1,8 +1,7 @@
-//! Pure. Invariants of the metadata log, leader election and replication, and of what producers and consumers see.
+//! Pure. Invariants of the metadata log, leader election and replication.
 
 use super::Invariant;
 
-mod acked_records_are_durable;
 mod acknowledged_is_replicated;
 mod committed_copies_survive;
 mod crashed_replica_is_ineligible;
@@ -21,17 +20,9 @@ mod metadata_prefixes_agree;
 mod no_truncation_of_committed;
 mod one_broker_epoch;
 mod one_leader_per_epoch;
-mod one_offset_per_value;
-mod one_value_per_offset;
 mod only_dead_brokers_unregister;
-mod polls_in_order;
 mod prefixes_agree;
-mod reads_are_committed;
-mod reads_were_sent;
-mod real_time_order;
 mod reassignment_ends_in_sync;
-mod rejected_records_are_never_read;
-mod send_order;
 mod served_metadata_is_committed;
 mod truncation_converges;
 mod unclean_election_is_declared;
@@ -58,17 +49,8 @@ pub(super) fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(acknowledged_is_replicated::AcknowledgedIsReplicated),
         Box::new(crashed_replica_is_ineligible::CrashedReplicaIsIneligible::default()),
         Box::new(follower_high_watermark_is_committed::FollowerHighWatermarkIsCommitted),
-        Box::new(acked_records_are_durable::AckedRecordsAreDurable),
-        Box::new(one_value_per_offset::OneValuePerOffset::default()),
-        Box::new(one_offset_per_value::OneOffsetPerValue),
-        Box::new(send_order::SendOrder::default()),
-        Box::new(real_time_order::RealTimeOrder::default()),
         Box::new(served_metadata_is_committed::ServedMetadataIsCommitted::default()),
         Box::new(reassignment_ends_in_sync::ReassignmentEndsInSync),
-        Box::new(polls_in_order::PollsInOrder::default()),
-        Box::new(reads_are_committed::ReadsAreCommitted),
-        Box::new(reads_were_sent::ReadsWereSent),
-        Box::new(rejected_records_are_never_read::RejectedRecordsAreNeverRead),
         Box::new(truncation_converges::TruncationConverges::default()),
         Box::new(delayed_produces_complete::DelayedProducesComplete::default()),
     ]

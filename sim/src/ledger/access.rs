@@ -6,10 +6,9 @@
 use crate::{
     access::{AccessRules, client_address},
     event::{
-        ClusterEvent, TenantEvent, TenantReply, TenantRequest,
+        ClusterEvent, FIRST_CLIENT, TenantEvent, TenantReply, TenantRequest,
         observed::{AnyEvent, ObservedEvent},
     },
-    recording::FIRST_CLIENT,
 };
 use controller::event::ControllerEvent;
 use metadata::record::Record;

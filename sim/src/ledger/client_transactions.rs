@@ -2,12 +2,10 @@
 //! offsets the brokers have removed.
 
 use super::Ledger;
-use crate::{
-    event::{Budget, NamedPartition, PartitionName, observed::AnyEvent},
-    transaction_history::{IsRemoved, TransactionHistory},
-};
+use crate::event::{Budget, NamedPartition, PartitionName, observed::AnyEvent};
 use broker::event::ReplicaEvent;
 use groups::record::Record;
+use history::transactions::{IsRemoved, TransactionHistory};
 use protocol::ids::{Offset, TopicPartition};
 
 impl Ledger {

@@ -1,7 +1,10 @@
 //! Pure. Formats the event log of a recorded run as text, with one column per node and one for clients, operators and
 //! faults.
 
-use crate::recording::{FIRST_CLIENT, ProcessState, RecordedEvent, RecordingEntry, RunPhase, SIMULATOR};
+use crate::{
+    event::FIRST_CLIENT,
+    recording::{ProcessState, RecordedEvent, RecordingEntry, RunPhase, SIMULATOR},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write,

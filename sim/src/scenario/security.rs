@@ -1,44 +1,13 @@
-//! Pure. Secured scenarios: their server properties, and the ACLs with which they start. The simulated network has no
+//! Pure. Secured scenarios: their validation, and the ACLs with which they start. The simulated network has no
 //! TLS, and nodes connect to each other as anonymous super users.
 
-use super::{ClusterSpec, Scenario, WorkloadKind};
+use super::{Scenario, WorkloadKind};
 use crate::{
-    access::{ADMIN, APPLICATION, PASSWORD, SCRAM_TENANT, SUPER_TENANT, TENANTS, allow, client_address},
-    world::VERSION_LIMIT,
+    access::{APPLICATION, allow, client_address},
+    world::{VERSION_LIMIT, spec::OPEN_PROPERTY},
 };
 use protocol::acl::{AclBinding, AclOperation, ResourceType, WILDCARD};
 use std::net::IpAddr;
-
-/// The name of a secured cluster's listener for clients.
-pub const SECURED_LISTENER: &str = "CLIENTS";
-/// The server property that opens the resources without ACLs to all users.
-pub const OPEN_PROPERTY: &str = "allow.everyone.if.no.acl.found";
-
-impl ClusterSpec {
-    /// Returns the server properties that [`Self::secured`] stands for.
-    pub fn security_properties(&self) -> Vec<(&'static str, String)> {
-        if !self.secured {
-            return Vec::new();
-        }
-        let users = TENANTS.into_iter().filter(|user| *user != SCRAM_TENANT).chain([ADMIN, APPLICATION]);
-        let users: String = users.map(|user| format!(" user_{user}=\"{PASSWORD}\"")).collect();
-        let protocols = format!("{SECURED_LISTENER}:SASL_PLAINTEXT,REPLICATION:PLAINTEXT,CONTROLLER:PLAINTEXT");
-        vec![
-            ("listener.security.protocol.map", protocols),
-            ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256".to_owned()),
-            ("listener.name.clients.plain.sasl.jaas.config", format!("PlainLoginModule required{users};")),
-            ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned()),
-            ("super.users", format!("User:ANONYMOUS;User:{ADMIN};User:{SUPER_TENANT}")),
-            // A short burst lets quotas throttle within a run.
-            ("quota.window.num", "2".to_owned()),
-        ]
-    }
-
-    /// Returns the value of [`OPEN_PROPERTY`].
-    pub fn allows_unprotected(&self) -> bool {
-        self.properties.get(OPEN_PROPERTY).is_some_and(|value| value.eq_ignore_ascii_case("true"))
-    }
-}
 
 impl Scenario {
     /// Returns the ACLs that allow producers and consumers everything on the scenario's topics.

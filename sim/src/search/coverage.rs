@@ -114,8 +114,7 @@ mod tests {
     #[test]
     fn required_points_include_every_crate_and_exemptions_exist() {
         let required = required();
-        for name in
-            ["the ISR shrank", "roll before an append", "log recovery truncated a torn tail", "fault: power-loss"]
+        for name in ["the ISR shrank", "early-segment-roll", "log recovery truncated a torn tail", "fault: power-loss"]
         {
             assert!(required.contains(name), "{name}");
         }

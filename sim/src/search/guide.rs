@@ -131,9 +131,10 @@ mod tests {
     fn guide_keeps_only_scenarios_that_reach_rare_coverage_points() {
         let mut guide = SearchGuide::default();
         assert!(guide.child(1).is_none());
-        (0..10).for_each(|seed| guide.record_run(&swarm::scenario(seed), seed, ["usual"]));
+        let scenario = Scenario { timeline: Vec::new(), ..swarm::scenario(1) };
+        (0..10).for_each(|seed| guide.record_run(&scenario, seed, ["usual"]));
         assert_eq!(guide.corpus_len(), RARE_RUNS_MAX as usize);
-        guide.record_run(&swarm::scenario(11), 11, ["usual", "rare"]);
+        guide.record_run(&scenario, 11, ["usual", "rare"]);
         assert_eq!(guide.corpus_len(), RARE_RUNS_MAX as usize + 1);
     }
 

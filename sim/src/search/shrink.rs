@@ -6,8 +6,8 @@
 //! draws.
 
 use crate::{
-    scenario::{ClusterSpec, Scenario, TimeSpan, TimelineStep, WorkloadKind},
-    world::faults,
+    scenario::{Scenario, TimeSpan, TimelineStep, WorkloadKind},
+    world::{faults, spec::ClusterSpec},
 };
 use std::time::Duration;
 
@@ -304,7 +304,10 @@ mod tests {
 
     #[test]
     fn conditional_candidates_replace_step_time_with_condition() {
-        let base = swarm::scenario(7);
+        let starts_at_fixed_time = |scenario: &Scenario| {
+            scenario.timeline.first().is_some_and(|step| step.when.is_none() && step.every.is_none())
+        };
+        let base = (7..100).map(swarm::scenario).find(starts_at_fixed_time).expect("most steps have a fixed time");
         let conditions = ["leader_epoch(orders-0) >= 2".to_owned(), "high_watermark(orders-0) >= 40".to_owned()];
         let candidates = conditional_candidates(&base, 0, &conditions);
         assert_eq!(candidates.len(), 2);

@@ -3,10 +3,7 @@
 //! again with `read_committed`, which reaches those records only if every transaction has ended.
 
 use super::{ADMIN_TIMEOUT, emit_polled, on_poll_error, with_topic_id};
-use crate::{
-    clients::CommittedReader,
-    event::{ClientEvent, NamedPartition, RecordTag},
-};
+use crate::event::{ClientEvent, NamedPartition, RecordTag};
 use client::{
     PartitionName,
     admin::{Admin, AlterConfigOp, ConfigResource},
@@ -14,6 +11,7 @@ use client::{
     consumer::{Consumer, ConsumerOptions},
     producer::{Producer, ProducerOptions, ProducerRecord},
 };
+use history::clients::CommittedReader;
 use protocol::ids::Offset;
 use runtime::{observe, time};
 use std::{collections::BTreeMap, time::Duration};

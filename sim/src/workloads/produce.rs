@@ -2,7 +2,6 @@
 //! of each send.
 
 use crate::{
-    clients::{PendingOperations, emit_failure, tagged_record, with_topic_id},
     event::{ClientEvent, NamedPartition, RecordKey, RecordTag},
     scenario::{Acks, Workload},
 };
@@ -11,6 +10,7 @@ use client::{
     cluster::Cluster,
     producer::{self, Producer, ProducerOptions},
 };
+use history::clients::{PendingOperations, emit_failure, tagged_record, with_topic_id};
 use protocol::ids::PartitionIndex;
 use runtime::{observe, sync::Shutdown, task, time};
 use std::time::Duration;

@@ -1,15 +1,12 @@
 //! Starts the [`transact`] and [`pipeline`] clients of a scenario.
 
 use super::{member, produce};
-use crate::{
-    clients::{
-        PendingOperations, TransactionOptions, TransactionalProducer,
-        pipeline::{self, PipelineOptions},
-        transact::{self, TransactOptions},
-    },
-    scenario::{Scenario, TransactionProtocol, Workload, WorkloadKind},
-};
+use crate::scenario::{Scenario, TransactionProtocol, Workload, WorkloadKind};
 use client::{GroupOptions, ProducerOptions, cluster::Cluster};
+use history::clients::{
+    PendingOperations, TransactionOptions, TransactionalProducer, pipeline, pipeline::PipelineOptions, transact,
+    transact::TransactOptions,
+};
 use protocol::transaction::TransactionVersion;
 use runtime::sync::Shutdown;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The simulated hosts of clients.
 
 use super::*;
-use crate::{access::client_address, workloads::WorkloadClient};
+use crate::access::client_address;
 
 impl SimCluster {
     /// Adds a host for a client and returns its id.

@@ -5,7 +5,7 @@ use crate::event::{ClusterEvent, DiskChange};
 use metadata::{config::PropertyOrigin, image::METADATA_VERSION_RANGE};
 use protocol::ids::{BrokerId, MetadataOffset};
 use runtime::{observe, simulation, simulation::disk::SimDisk};
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 /// The config that makes a node behave like an older build: it rejects records above this metadata version.
 pub const VERSION_LIMIT: &str = "gregor.metadata.version.max";
@@ -20,7 +20,8 @@ pub struct QuorumBackup {
 impl SimCluster {
     /// Returns the node ids in `controller.quorum.voters`.
     pub fn voters(&self) -> Vec<i32> {
-        self.controllers().into_keys().map(|id| id.0).collect()
+        let controllers = self.hosts.iter().filter(|(_, host)| host.is_controller).map(|(id, _)| *id);
+        controllers.filter(|id| !self.removed_voters.contains(id)).collect()
     }
 
     /// Returns a voter that has not caught up since it lost its disk or since the voter set changed.
@@ -88,7 +89,7 @@ impl SimCluster {
     /// Returns whether a node can be removed from the quorum or, if it was removed, added back.
     pub fn may_change_voter(&self, id: i32) -> bool {
         let is_controller = self.hosts.get(&id).is_some_and(|host| host.is_controller);
-        is_controller && (self.removed_voters.contains(&id) || self.controllers().len() > 1) && self.is_quorum_healthy()
+        is_controller && (self.removed_voters.contains(&id) || self.voters().len() > 1) && self.is_quorum_healthy()
     }
 
     /// Removes a controller from `controller.quorum.voters` on all nodes, or adds it back. All nodes must be stopped.
@@ -105,7 +106,7 @@ impl SimCluster {
 
     /// Makes a node support every metadata version of this build, from its next start.
     pub fn upgrade(&mut self, id: i32) {
-        let properties = Arc::make_mut(self.properties.get_mut(&id).expect("the node exists"));
+        let properties = self.properties.get_mut(&id).expect("the node exists");
         properties
             .set(VERSION_LIMIT, &METADATA_VERSION_RANGE.max.to_string(), PropertyOrigin::CommandLine)
             .expect("the metadata version is valid");

@@ -18,7 +18,7 @@ pub struct RunObservers {
     /// The condensed event log of the run so far.
     pub timeline: crate::recording::timeline::Timeline,
     /// The outcomes of client operations.
-    pub history: crate::recording::client_stats::HistoryStats,
+    pub history: history::stats::HistoryStats,
     /// How many times consumer groups processed each produced record.
     pub delivery: crate::recording::delivery::DeliveryStats,
     /// The progress of clients after the faults have ended.

@@ -3,7 +3,7 @@
 //! entry in one replica's transaction index, or one marker too few after compaction, violates this.
 
 use super::transaction_property::TransactionProperty;
-use crate::transaction_history::AnomalyKind;
+use history::transactions::AnomalyKind;
 
 /// Detects records that only some `read_committed` consumers receive.
 pub const INVARIANT: TransactionProperty = TransactionProperty {
@@ -15,7 +15,7 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transaction_history::fixture::Script;
+    use crate::invariants::fixture::{PlayScript, Script};
 
     #[test]
     fn check_fails_when_consumers_disagree_in_either_order() {

@@ -2,7 +2,7 @@
 //! transaction, unless retention, compaction or a deletion removed it first (KIP-98).
 
 use super::transaction_property::TransactionProperty;
-use crate::transaction_history::AnomalyKind;
+use history::transactions::AnomalyKind;
 
 /// Detects records of committed transactions that the final read does not return.
 pub const INVARIANT: TransactionProperty = TransactionProperty {
@@ -16,9 +16,8 @@ mod tests {
     use super::*;
     use crate::invariants::{
         RunEnd,
-        fixture::{Fixture, orders},
+        fixture::{Fixture, PlayScript, Script, orders},
     };
-    use crate::transaction_history::fixture::Script;
     use protocol::ids::Offset;
     use storage::event::LogEvent;
 

@@ -4,7 +4,7 @@
 //! Exemption: a transaction without records and offsets, which a producer commits without a request.
 
 use super::transaction_property::TransactionProperty;
-use crate::transaction_history::AnomalyKind;
+use history::transactions::AnomalyKind;
 
 /// Detects commits that were invoked after the producer was fenced, and took effect.
 pub const INVARIANT: TransactionProperty = TransactionProperty {
@@ -16,7 +16,7 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transaction_history::fixture::Script;
+    use crate::invariants::fixture::{PlayScript, Script};
 
     fn first() -> Script {
         Script::new().init_as(1, "a", (7, 0)).begin(1)

@@ -6,7 +6,7 @@
 //! checks.
 
 use super::transaction_property::TransactionProperty;
-use crate::transaction_history::AnomalyKind;
+use history::transactions::AnomalyKind;
 
 /// Detects offset fetches that return less than a committed offset.
 pub const INVARIANT: TransactionProperty = TransactionProperty {
@@ -18,8 +18,10 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transaction_history::fixture::Script;
-    use crate::{event::TransactionAction, invariants::fixture::orders_name};
+    use crate::{
+        event::TransactionAction,
+        invariants::fixture::{PlayScript, Script, orders_name},
+    };
     use protocol::ids::Offset;
 
     /// Returns a history in which offset 5 is committed and offset 6 is pending.

@@ -5,7 +5,7 @@
 //! and before transaction version 2, a repeated commit may meet a timeout or a delayed request (KAFKA-17754).
 
 use super::transaction_property::TransactionProperty;
-use crate::transaction_history::AnomalyKind;
+use history::transactions::AnomalyKind;
 
 /// Detects fatal errors that neither another producer nor a delayed request explains.
 pub const INVARIANT: TransactionProperty = TransactionProperty {
@@ -17,7 +17,7 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transaction_history::fixture::Script;
+    use crate::invariants::fixture::{PlayScript, Script};
     use client::UnansweredRequests;
     use protocol::{error_code::ErrorCode, transaction::TransactionVersion};
 

@@ -3,7 +3,7 @@
 //! transaction, which `only_committed_transactions_are_read` reports at once; this check names the whole cycle.
 
 use super::transaction_property::TransactionProperty;
-use crate::transaction_history::AnomalyKind;
+use history::transactions::AnomalyKind;
 
 /// Detects cycles of transactions that read from each other.
 pub const INVARIANT: TransactionProperty = TransactionProperty {
@@ -15,7 +15,7 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transaction_history::fixture::Script;
+    use crate::invariants::fixture::{PlayScript, Script};
 
     #[test]
     fn check_fails_with_shortest_cycle() {

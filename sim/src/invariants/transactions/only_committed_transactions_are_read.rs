@@ -3,7 +3,7 @@
 //! client (KIP-98, KIP-447; Adya's G1a).
 
 use super::transaction_property::TransactionProperty;
-use crate::transaction_history::AnomalyKind;
+use history::transactions::AnomalyKind;
 
 /// Detects reads of aborted and of open transactions.
 pub const INVARIANT: TransactionProperty = TransactionProperty {
@@ -15,8 +15,10 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::event::TransactionAction;
-    use crate::transaction_history::fixture::Script;
+    use crate::{
+        event::TransactionAction,
+        invariants::fixture::{PlayScript, Script},
+    };
 
     fn open() -> Script {
         Script::new().init(1).begin(1).send(1, 0).send_offset(1, 5)

@@ -5,7 +5,7 @@
 //! Exemptions: input that was removed, and repeated processing after the group's offset expired.
 
 use super::transaction_property::TransactionProperty;
-use crate::transaction_history::AnomalyKind;
+use history::transactions::AnomalyKind;
 
 /// Detects input records that a pipeline processes twice or never.
 pub const INVARIANT: TransactionProperty = TransactionProperty {
@@ -17,8 +17,10 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transaction_history::fixture::Script;
-    use crate::{event::TransactionAction, invariants::fixture::orders_name};
+    use crate::{
+        event::TransactionAction,
+        invariants::fixture::{PlayScript, Script, orders_name},
+    };
     use protocol::ids::Offset;
 
     /// Returns a pipeline of two members, whose input has records at offsets 0 and 1.

@@ -4,7 +4,7 @@
 //! old protocol is valid under the new one (KAFKA-18227).
 
 use super::transaction_property::TransactionProperty;
-use crate::transaction_history::AnomalyKind;
+use history::transactions::AnomalyKind;
 
 /// Detects producer ids and epochs that are reused, negative or decreasing.
 pub const INVARIANT: TransactionProperty = TransactionProperty {
@@ -16,7 +16,7 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transaction_history::fixture::Script;
+    use crate::invariants::fixture::{PlayScript, Script};
     use protocol::transaction::TransactionVersion::{V1, V2};
 
     #[test]

@@ -1,11 +1,11 @@
-//! Pure. The form of the invariants that the [transaction history](crate::transaction_history) checks.
+//! Pure. The form of the invariants that the [transaction history](history::transactions) checks.
 
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
     invariants::{Invariant, RunEnd},
     ledger::Ledger,
-    transaction_history::AnomalyKind,
 };
+use history::transactions::AnomalyKind;
 
 /// An invariant that holds while the client history has no anomaly of some kinds.
 pub struct TransactionProperty {

@@ -3,7 +3,7 @@
 //! visible obliges all records to be. `group_offsets_advance` checks the other direction.
 
 use super::transaction_property::TransactionProperty;
-use crate::transaction_history::AnomalyKind;
+use history::transactions::AnomalyKind;
 
 /// Detects transactions of which only a part is visible.
 pub const INVARIANT: TransactionProperty = TransactionProperty {
@@ -15,7 +15,7 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transaction_history::fixture::Script;
+    use crate::invariants::fixture::{PlayScript, Script};
 
     fn unknown() -> Script {
         Script::new().init(1).begin(1).send(1, 0).send(1, 1).send_offset(1, 5).invoke_commit(1)

@@ -5,7 +5,7 @@
 use super::{DURATION_MS, KeyedRng, QUIET_MS};
 use crate::{
     scenario::{TimeSpan, TimelineStep},
-    world::{faults, faults::hold},
+    world::faults::{self, hold},
 };
 
 /// The maximum number of conditional faults in one run.

@@ -4,7 +4,10 @@
 //! Every draw uses separate keys, so other seeds are unaffected.
 
 use super::KeyedRng;
-use crate::scenario::{OPEN_PROPERTY, Scenario, TopicSpec, Workload, WorkloadKind};
+use crate::{
+    scenario::{Scenario, TopicSpec, Workload, WorkloadKind},
+    world::spec::OPEN_PROPERTY,
+};
 
 /// The percentage of generated scenarios that are secured.
 const SECURED_PERCENT: u64 = 25;

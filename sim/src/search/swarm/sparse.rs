@@ -30,7 +30,12 @@ mod tests {
 
     #[test]
     fn stretching_scales_duration_and_rates_and_keeps_all_steps() {
-        let (dense, mut sparse) = (super::super::scenario(3), super::super::scenario(3));
+        let fits = |scenario: &Scenario| {
+            scenario.workloads.iter().all(|workload| workload.rate_per_s <= 40)
+                && scenario.timeline.iter().all(|step| step.at < Some(scenario.lasts))
+        };
+        let dense = (1..100).map(super::super::scenario).find(fits).expect("many seeds have low rates");
+        let mut sparse = dense.clone();
         stretch_by(40, &mut sparse);
         assert_eq!(sparse.lasts.0, dense.lasts.0 * 40);
         assert_eq!(sparse.timeline.len(), dense.timeline.len());

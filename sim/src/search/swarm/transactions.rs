@@ -9,7 +9,7 @@ use crate::{
         Isolation, Scenario, TimeSpan, TimelineStep, TopicSpec, TransactionProtocol, TransactionSpec, Workload,
         WorkloadKind,
     },
-    world::{faults, faults::hold},
+    world::faults::{self, hold},
 };
 use transactions::metadata::TransactionState;
 

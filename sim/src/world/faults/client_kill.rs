@@ -2,7 +2,10 @@
 //! new process, with a new producer id or member id, restarts the same workload.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
-use crate::{event::Impairment, recording::FIRST_CLIENT, world::SimCluster};
+use crate::{
+    event::{FIRST_CLIENT, Impairment},
+    world::SimCluster,
+};
 
 /// The `client-kill` fault. The strength selects the client unless the target is a client.
 pub const KIND: FaultKind = FaultKind {

@@ -22,7 +22,7 @@ impl Fault for ClientPause {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         self.client = cluster.pause_client(self.target.client(cluster), self.target.strength.unwrap_or(1));
         match self.client {
-            Some(client) => Ok(format!("pause client {}", client - crate::recording::FIRST_CLIENT)),
+            Some(client) => Ok(format!("pause client {}", client - crate::event::FIRST_CLIENT)),
             None => Err("no client is running"),
         }
     }

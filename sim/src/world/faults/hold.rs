@@ -6,7 +6,10 @@
 //! connection: the sender sees the connection close and retries, and the original arrives afterwards (KAFKA-17754).
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
-use crate::{event::Impairment, recording::FIRST_CLIENT, world::SimCluster};
+use crate::{
+    event::{FIRST_CLIENT, Impairment},
+    world::SimCluster,
+};
 use protocol::api::{self, ApiKey};
 use runtime::hold::HoldPoint;
 

@@ -59,7 +59,7 @@ impl FaultInjector {
     ) -> Self {
         let (stop, stopping) = runtime::sync::shutdown();
         let target = FaultTarget { cluster, admin, topic };
-        let task = task::spawn(async move {
+        let task = task::spawn("fault-injector", async move {
             let mut count = 0;
             loop {
                 runtime::select! {

@@ -1,5 +1,5 @@
 //! `gregor verify --transactions`: runs the simulator's transactional clients against any Kafka cluster, and checks
-//! their history with the simulator's checker.
+//! their history with the checker that the simulator also uses.
 //!
 //! Producers write transactions to one topic and abort a fifth of them. A pipeline copies that topic to a second one,
 //! exactly once. `read_committed` consumers follow both, and a last one reads them again from the beginning.
@@ -11,6 +11,14 @@ use client::{
     cluster::Cluster,
     consumer::{Assignor, ClassicProtocol, GroupProtocol},
 };
+use history::{
+    clients::{
+        CommittedReader, PendingOperations, TransactionOptions, TransactionalProducer, partitions_of, pipeline,
+        pipeline::PipelineOptions, transact, transact::TransactOptions,
+    },
+    event::{ClientEvent, TransactionAction, TransactionEvent},
+    transactions::{AnomalyKind, TransactionHistory, TransactionStats},
+};
 use protocol::transaction::TransactionVersion;
 use runtime::{
     observe,
@@ -19,15 +27,6 @@ use runtime::{
     time,
 };
 use serde::Serialize;
-use sim::{
-    clients::{
-        CommittedReader, PendingOperations, TransactionOptions, TransactionalProducer, partitions_of,
-        pipeline::{self, PipelineOptions},
-        transact::{self, TransactOptions},
-    },
-    event::{ClientEvent, TransactionAction, TransactionEvent},
-    transaction_history::{AnomalyKind, TransactionHistory, TransactionStats},
-};
 use std::{any::Any, collections::BTreeMap, process::ExitCode, sync::Arc, time::Duration};
 
 /// The number of pipeline members, and of consumers that follow both topics.
@@ -193,14 +192,24 @@ impl VerifyArgs {
         let connect = || Cluster::new(options.clone());
         let producer = |client| self.producer(connect(), &topics[0], client, &stopping);
         let producers = next(self.transactions.producers)
-            .map(|client| task::spawn(transact::run(producer(client), self.transact(&topics[0]), stopping.clone())))
+            .map(|client| {
+                task::spawn(
+                    "transactional-producer",
+                    transact::run(producer(client), self.transact(&topics[0]), stopping.clone()),
+                )
+            })
             .collect();
         let members = next(MEMBERS)
-            .map(|client| task::spawn(pipeline::run(producer(client), self.pipeline(&topics), input_done.clone())))
+            .map(|client| {
+                task::spawn("pipeline", pipeline::run(producer(client), self.pipeline(&topics), input_done.clone()))
+            })
             .collect();
         let readers = next(READERS)
             .map(|reader| {
-                task::spawn(follow(CommittedReader::new(&connect(), reader, &partitions), output_done.clone()))
+                task::spawn(
+                    "committed-reader",
+                    follow(CommittedReader::new(&connect(), reader, &partitions), output_done.clone()),
+                )
             })
             .collect();
         let started_at = time::now();

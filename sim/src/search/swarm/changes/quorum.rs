@@ -5,7 +5,7 @@ use super::{KeyedRng, METADATA_FAULTS, fault, operation, outages::START_MS_MAX, 
 use crate::{
     event::Budget,
     scenario::{Scenario, TimeSpan, TimelineStep, WorkloadKind},
-    world::{FIRST_CONTROLLER, VERSION_LIMIT},
+    world::{VERSION_LIMIT, nodes::FIRST_CONTROLLER},
 };
 use metadata::image::METADATA_VERSION_RANGE;
 

@@ -127,7 +127,7 @@ impl TransactionHistory {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::{AnomalyKind, fixture::Script},
+        super::{AnomalyKind, script::Script},
         *,
     };
     use TransactionVersion::{V1, V2};

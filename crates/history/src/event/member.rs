@@ -166,7 +166,8 @@ impl Event for MemberEvent {
                 into.i64(i64::from(*generation));
             }
             MemberAction::FetchInvoked { attempt, .. } => into.u64(*attempt),
-            MemberAction::Rejected { error } => into.str(error),
+            // The hash covers the response's error code as a network event.
+            MemberAction::Rejected { error: _ } => {}
             MemberAction::CommitsFirst | MemberAction::StoppedPolling | MemberAction::Ended => {}
         }
     }

@@ -1,7 +1,10 @@
 //! A client process that can be killed and restarted.
 
-use super::ClientProgram;
-use crate::clients::PendingOperations;
+use history::clients::PendingOperations;
+use std::pin::Pin;
+
+/// The future that a client process runs.
+pub type ClientProgram = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// One client of a scenario's workload, which can be restarted as a new process.
 pub struct WorkloadClient {
@@ -13,7 +16,7 @@ pub struct WorkloadClient {
 }
 
 impl WorkloadClient {
-    pub(super) fn new(
+    pub(crate) fn new(
         may_be_killed: bool,
         pending: PendingOperations,
         program: impl Fn() -> ClientProgram + Send + 'static,

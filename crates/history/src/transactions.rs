@@ -13,12 +13,11 @@
 
 mod anomaly;
 mod cycles;
-#[cfg(test)]
-pub(crate) mod fixture;
 mod forgiveness;
 mod groups;
 mod producers;
 mod reads;
+pub mod script;
 
 pub use anomaly::{Anomaly, AnomalyKind};
 

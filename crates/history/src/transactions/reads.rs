@@ -160,8 +160,8 @@ impl TransactionHistory {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::fixture::Script, *};
-    use crate::invariants::fixture::{named_partition, tag};
+    use super::{super::script::Script, *};
+    use crate::transactions::script::{named_partition, tag};
 
     #[test]
     fn history_reports_record_that_is_visible_at_two_offsets() {

@@ -1,6 +1,7 @@
 //! Requests and responses of the raw protocol client, which bypasses the client library to test request validation.
 
 use protocol::{error_code::ErrorCode, ids::Offset};
+use runtime::observe::Digest;
 use std::fmt;
 
 /// A malformed or unusual request that is encoded by hand.
@@ -75,6 +76,34 @@ pub enum RawReply {
     TimedOut,
     /// The result is indeterminate because the connection failed.
     Unknown,
+}
+
+impl RawRequest {
+    pub(crate) fn digest(self, into: &mut Digest) {
+        let (variant, value) = match self {
+            Self::Batch(defect) => (0, defect as u64),
+            Self::ToInternalTopic { as_admin } => (1, u64::from(as_admin)),
+            Self::FirstSequence => (2, 0),
+            Self::ManyGroups(count) => (3, count as u64),
+            Self::OversizedCount => (4, 0),
+        };
+        into.u64(variant);
+        into.u64(value);
+    }
+}
+
+impl RawReply {
+    pub(crate) fn digest(self, into: &mut Digest) {
+        let (variant, value) = match self {
+            Self::Accepted(offset) => (0, offset.0),
+            Self::Rejected(error) => (1, i64::from(error.code())),
+            Self::Closed => (2, 0),
+            Self::TimedOut => (3, 0),
+            Self::Unknown => (4, 0),
+        };
+        into.u64(variant);
+        into.i64(value);
+    }
 }
 
 impl fmt::Display for RawRequest {

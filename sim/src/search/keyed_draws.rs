@@ -1,9 +1,13 @@
 //! Tests that random draws are keyed by purpose: an extra program that draws, logs, spawns and sleeps does not change
 //! the schedule of faults or client operations.
 
-use super::*;
-use crate::search::swarm;
+use crate::{
+    run::{RunOptions, run_with},
+    search::swarm,
+    workloads::ProgramUnderTest,
+};
 use runtime::{rand, task, time};
+use std::time::Duration;
 
 /// Draws random numbers, logs, spawns and sleeps, without contacting any node.
 async fn bystander(_bootstrap: Vec<String>) -> Result<(), String> {

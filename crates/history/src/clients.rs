@@ -77,14 +77,14 @@ async fn fetch_offsets(
 }
 
 /// Adds the topic id from the client's current metadata to a partition name. The id is zero if the topic is unknown.
-pub(crate) fn with_topic_id(cluster: &Cluster, name: PartitionName) -> NamedPartition {
+pub fn with_topic_id(cluster: &Cluster, name: PartitionName) -> NamedPartition {
     let topic_id = cluster.cached_topic(&name.topic).map_or(TopicId::ZERO, |topic| topic.topic_id);
     NamedPartition::new(name, topic_id)
 }
 
 /// Handles a failed poll, and backs off before the next one. After a log truncation the consumer seeks to the
 /// divergence point, as an application would. A corrupt batch is recorded in the history.
-pub(crate) async fn on_poll_error(cluster: &Cluster, consumer: &Consumer, error: &ConsumerError) {
+pub async fn on_poll_error(cluster: &Cluster, consumer: &Consumer, error: &ConsumerError) {
     if let ConsumerError::Position { partition, cause: PositionError::Truncated { diverges_at, .. } } = error {
         match diverges_at {
             Some((_, offset)) => consumer.seek(partition, *offset),
@@ -101,7 +101,8 @@ pub(crate) async fn on_poll_error(cluster: &Cluster, consumer: &Consumer, error:
 /// The record header that carries the tag of a tombstone, which has no value.
 const TAG_HEADER: &str = "tag";
 
-pub(crate) fn emit_polled(record: &ConsumerRecord, reader: u32) {
+/// Records that a consumer received a record.
+pub fn emit_polled(record: &ConsumerRecord, reader: u32) {
     let in_header = || record.headers.iter().find(|header| header.key == TAG_HEADER)?.value.as_deref();
     let (offset, tag) = (record.offset, record.value.as_deref().or_else(in_header).and_then(RecordTag::from_value));
     let from = NamedPartition { topic: record.topic.clone(), topic_id: record.topic_id, partition: record.partition };
@@ -112,7 +113,7 @@ pub(crate) fn emit_polled(record: &ConsumerRecord, reader: u32) {
 }
 
 /// Builds the record for a tag. A tombstone has no value, so it carries the tag in a header.
-pub(crate) fn tagged_record(tag: RecordTag, keyed: Option<RecordKey>) -> ProducerRecord {
+pub fn tagged_record(tag: RecordTag, keyed: Option<RecordKey>) -> ProducerRecord {
     let value = tag.to_value().to_vec();
     match keyed {
         None => ProducerRecord::value(value),
@@ -126,7 +127,8 @@ pub(crate) fn tagged_record(tag: RecordTag, keyed: Option<RecordKey>) -> Produce
     }
 }
 
-pub(crate) fn emit_failure(to: &NamedPartition, tag: RecordTag, error: &ProduceError) {
+/// Records a failed send, as rejected or as indeterminate.
+pub fn emit_failure(to: &NamedPartition, tag: RecordTag, error: &ProduceError) {
     observe::emit(|| match error.kind {
         ProduceErrorKind::Rejected => ClientEvent::SendRejected { to: to.clone(), tag, error: error.to_string() },
         ProduceErrorKind::Unknown => ClientEvent::SendUnknown { to: to.clone(), tag },

@@ -1,23 +1,38 @@
-//! Test fixture: writes the client history of transactions on the partition `orders-0`.
+//! Pure. Writes a history of transactions on the partition `orders-0` by hand, to test the code that checks one.
 
 use super::TransactionHistory;
-use crate::{
-    event::{ClientEvent, RecordTag, TransactionAction, TransactionEvent, TransactionName, observed::AnyEvent},
-    invariants::{
-        Invariant, RunEnd,
-        fixture::{Fixture, named_partition, orders_name},
-    },
+use crate::event::{
+    ClientEvent, NamedPartition, PartitionName, RecordTag, TransactionAction, TransactionEvent, TransactionName,
 };
 use client::{ClientError, TransactionError, UnansweredRequests};
 use protocol::{
     error_code::ErrorCode,
-    ids::{Offset, ProducerEpoch, ProducerId},
+    ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId},
     transaction::{ProducerIdAndEpoch, TransactionVersion},
 };
 use std::collections::{BTreeMap, BTreeSet};
+use uuid::Uuid;
 
-enum Step {
+/// Returns `orders-0` by topic name.
+pub fn orders_name() -> PartitionName {
+    PartitionName::new("orders", PartitionIndex(0))
+}
+
+/// Returns `orders-0` with both topic name and topic id.
+pub fn named_partition() -> NamedPartition {
+    NamedPartition::new(orders_name(), TopicId(Uuid::from_u128(7)))
+}
+
+/// Returns the tag of a record of writer 1.
+pub fn tag(operation: u64) -> RecordTag {
+    RecordTag { writer: 1, operation }
+}
+
+/// One event of a [`Script`].
+pub enum Step {
+    /// A send or a poll.
     Record(ClientEvent),
+    /// An action of a transactional client.
     Transaction(TransactionEvent),
 }
 
@@ -34,6 +49,7 @@ pub struct Script {
 }
 
 impl Script {
+    /// Starts an empty history with transaction version 2.
     pub fn new() -> Self {
         Self { version: TransactionVersion::V2, ..Self::default() }
     }
@@ -54,11 +70,13 @@ impl Script {
         self
     }
 
+    /// Appends a send or a poll.
     pub fn record(mut self, event: ClientEvent) -> Self {
         self.steps.push(Step::Record(event));
         self
     }
 
+    /// Appends an action of a transactional client.
     pub fn act(mut self, client: u32, action: TransactionAction) -> Self {
         self.steps.push(Step::Transaction(TransactionEvent { client, action }));
         self
@@ -69,14 +87,16 @@ impl Script {
         self.init_as(client, &format!("id-{client}"), (i64::from(client), 0))
     }
 
+    /// Initializes a producer with this transactional id, producer id and epoch.
     pub fn init_as(mut self, client: u32, transactional_id: &str, (id, epoch): (i64, i16)) -> Self {
-        let (producer, unanswered) =
-            (ProducerIdAndEpoch { id: ProducerId(id), epoch: ProducerEpoch(epoch) }, self.unanswered);
+        let producer = ProducerIdAndEpoch { id: ProducerId(id), epoch: ProducerEpoch(epoch) };
+        let unanswered = self.unanswered;
         self.producers.insert(client, producer);
         self.act(client, TransactionAction::InitInvoked { transactional_id: transactional_id.into() })
             .act(client, TransactionAction::Initialized { producer, unanswered })
     }
 
+    /// Begins an initialized client's next transaction.
     pub fn begin(mut self, client: u32) -> Self {
         let number = *self.begun.entry(client).and_modify(|number| *number += 1).or_default();
         let (producer, version, unanswered) = (self.producers[&client], self.version, self.unanswered);
@@ -87,28 +107,37 @@ impl Script {
     pub fn send(mut self, client: u32, offset: i64) -> Self {
         self.writers.insert(offset, client);
         let tag = RecordTag { writer: client, operation: offset as u64 };
-        let (to, offset) = (named_partition(), Some(Offset(offset)));
+        let to = named_partition();
+        let offset = Some(Offset(offset));
         self.record(ClientEvent::SendInvoked { to: to.clone(), tag, safe: true, keyed: None })
             .record(ClientEvent::SendAcknowledged { to, tag, offset, safe: true })
     }
 
+    /// Adds an offset of the group `readers` to the client's transaction.
     pub fn send_offset(self, client: u32, offset: i64) -> Self {
         let offsets = [(orders_name(), Offset(offset))].into();
         self.act(client, TransactionAction::OffsetsSent { group: "readers".into(), offsets })
     }
 
+    /// Starts a commit, which has no result yet.
     pub fn invoke_commit(self, client: u32) -> Self {
         self.act(client, TransactionAction::CommitInvoked)
     }
 
+    /// Commits the client's transaction.
     pub fn commit(self, client: u32) -> Self {
         self.invoke_commit(client).act(client, TransactionAction::Committed)
     }
 
+    /// Aborts the client's transaction.
     pub fn abort(self, client: u32) -> Self {
         self.act(client, TransactionAction::AbortInvoked).act(client, TransactionAction::Aborted)
     }
 
+    /// Fails the client's producer with a fatal error.
+    ///
+    /// # Panics
+    /// If the code is not an error.
     pub fn fail(self, client: u32, code: ErrorCode) -> Self {
         let error = TransactionError::Fatal(ClientError::from_code(code.code(), None).expect("the code is an error"));
         let unanswered = self.unanswered;
@@ -130,6 +159,7 @@ impl Script {
         self.record(ClientEvent::Polled { from: named_partition(), offset: Offset(offset), tag, reader: client })
     }
 
+    /// Starts to fetch the offsets of the group `readers`.
     pub fn invoke_fetch(self) -> Self {
         self.act(0, TransactionAction::OffsetFetchInvoked { group: "readers".into() })
     }
@@ -140,6 +170,7 @@ impl Script {
         self.act(0, TransactionAction::OffsetsFetched { offsets: [(orders_name(), value)].into() })
     }
 
+    /// Completes the final read: a record that is still unread is not visible.
     pub fn final_read(self) -> Self {
         self.act(0, TransactionAction::FinalReadCompleted)
     }
@@ -157,16 +188,8 @@ impl Script {
         history
     }
 
-    /// Passes the events to an invariant's fixture.
-    pub fn play<I: Invariant>(self, fixture: Fixture<I>) -> Fixture<I> {
-        self.steps.iter().fold(fixture, |fixture, step| match step {
-            Step::Record(event) => fixture.observe(-1, AnyEvent::Client(event)),
-            Step::Transaction(event) => fixture.observe(-1, AnyEvent::Transaction(event)),
-        })
-    }
-
-    /// Returns the verdict of an invariant on this history.
-    pub fn check(self, invariant: impl Invariant) -> Result<(), String> {
-        self.play(Fixture::new(invariant).cluster()).end(&RunEnd::default())
+    /// Returns the events so far, in order.
+    pub fn steps(&self) -> &[Step] {
+        &self.steps
     }
 }

@@ -1,0 +1,27 @@
+//! Pure. Invariants of what producers and consumers see: no record is lost, duplicated, reordered or fabricated.
+
+use super::Invariant;
+
+mod acked_records_are_durable;
+mod one_offset_per_value;
+mod one_value_per_offset;
+mod polls_in_order;
+mod reads_are_committed;
+mod reads_were_sent;
+mod real_time_order;
+mod rejected_records_are_never_read;
+mod send_order;
+
+pub(super) fn all() -> Vec<Box<dyn Invariant>> {
+    vec![
+        Box::new(acked_records_are_durable::AckedRecordsAreDurable),
+        Box::new(one_value_per_offset::OneValuePerOffset::default()),
+        Box::new(one_offset_per_value::OneOffsetPerValue),
+        Box::new(send_order::SendOrder::default()),
+        Box::new(real_time_order::RealTimeOrder::default()),
+        Box::new(polls_in_order::PollsInOrder::default()),
+        Box::new(reads_are_committed::ReadsAreCommitted),
+        Box::new(reads_were_sent::ReadsWereSent),
+        Box::new(rejected_records_are_never_read::RejectedRecordsAreNeverRead),
+    ]
+}
