@@ -173,8 +173,11 @@ impl Broker {
         let failure = Arc::new(watch::channel(None).0);
 
         let (stop_heartbeats, heartbeat_shutdown) = shutdown();
-        let heartbeats =
-            spawn_vital(&failure, heartbeats(services.clone(), registration, heartbeat_link, heartbeat_shutdown));
+        let heartbeats = spawn_vital(
+            "broker-heartbeat",
+            &failure,
+            heartbeats(services.clone(), registration, heartbeat_link, heartbeat_shutdown),
+        );
         let (serve_clients, serving) = watch::channel(false);
         let server = Arc::new(SocketServer::new(services.clone(), serving.clone()));
         let listeners: Vec<String> = [&inter_broker].into_iter().chain(&others).map(ToString::to_string).collect();
@@ -183,19 +186,23 @@ impl Broker {
         let fetchers = FetcherManager::new(partitions.context().clone(), fetching, channels.fetching);
         let isr_updates = AlterPartitionManager::new(partitions.clone(), controllers.clone(), channels.proposals);
         let tasks = vec![
-            spawn_vital(&failure, follow_metadata(services.clone(), source, stop.clone())),
-            task::spawn_critical(fetchers.run(stop.clone())),
-            task::spawn_critical(isr_updates.run(stop.clone())),
-            task::spawn_critical(assignments::run(
-                partitions.context().clone(),
-                controllers.clone(),
-                channels.assignments,
-                stop.clone(),
-            )),
-            task::spawn_critical(log_info::run(partitions.clone(), controllers, (principal, cluster_id), stop.clone())),
-            task::spawn_critical(partitions.clone().run(stop.clone())),
-            task::spawn_critical(partitions.run_cleaner(stop.clone())),
-            task::spawn_critical(serve_when_unfenced(services.clone(), server.clone(), others, serve_clients, stop)),
+            spawn_vital("metadata-follower", &failure, follow_metadata(services.clone(), source, stop.clone())),
+            task::spawn_critical("replica-fetcher-manager", fetchers.run(stop.clone())),
+            task::spawn_critical("isr-updates", isr_updates.run(stop.clone())),
+            task::spawn_critical(
+                "directory-assignments",
+                assignments::run(partitions.context().clone(), controllers.clone(), channels.assignments, stop.clone()),
+            ),
+            task::spawn_critical(
+                "log-info",
+                log_info::run(partitions.clone(), controllers, (principal, cluster_id), stop.clone()),
+            ),
+            task::spawn_critical("replica-manager", partitions.clone().run(stop.clone())),
+            task::spawn_critical("log-cleaner", partitions.run_cleaner(stop.clone())),
+            task::spawn_critical(
+                "client-listeners",
+                serve_when_unfenced(services.clone(), server.clone(), others, serve_clients, stop),
+            ),
         ];
         tracing::info!(node_id = %services.config.node_id, listeners = listeners.join(","), "broker started");
         Self { services, server, serving, failure, unused_proof, stop_heartbeats, stop_tasks, heartbeats, tasks }
@@ -315,11 +322,13 @@ async fn bind(
 
 /// Spawns a task whose error or panic is fatal for the broker.
 fn spawn_vital(
+    name: &'static str,
     slot: &FailureSlot,
     work: impl Future<Output = Result<(), BrokerFailure>> + Send + 'static,
 ) -> JoinHandle<()> {
-    let (slot, work) = (slot.clone(), task::spawn(work));
-    task::spawn(async move {
+    let slot = slot.clone();
+    let work = task::spawn(name, work);
+    task::spawn("vital-task-monitor", async move {
         if let Err(failure) = work.await.unwrap_or(Err(BrokerFailure::Panicked)) {
             slot.send_replace(Some(failure));
         }

@@ -152,7 +152,7 @@ impl BrokerLifecycle {
         loop {
             let step = self.state.borrow().next();
             let attempt = async {
-                if buggify!("broker heartbeat is delayed") {
+                if buggify!("late-broker-heartbeat") {
                     time::sleep(interval * rand::range(1..500) as u32 / 250).await;
                 }
                 match step {
@@ -166,7 +166,7 @@ impl BrokerLifecycle {
                         Some(self.register(&registration, previous_broker_epoch, &link, config).await)
                     }
                     LifecycleStep::Heartbeat { broker_epoch, want_fence, want_shut_down } => {
-                        let is_late = buggify!("log directory failure is reported late");
+                        let is_late = buggify!("late-directory-failure-report");
                         let failed = if is_late { Vec::new() } else { failed_directories() };
                         let request = BrokerHeartbeatRequest::default()
                             .with_broker_id(registration.node_id.into())

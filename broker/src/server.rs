@@ -156,7 +156,8 @@ impl SocketServer {
 
     /// Starts accepting connections on a listener.
     pub(crate) fn serve(&self, listener: BoundListener) {
-        let accepting = task::spawn_critical(accept(self.shared.clone(), listener, self.stop.listener()));
+        let accepting =
+            task::spawn_critical("broker-acceptor", accept(self.shared.clone(), listener, self.stop.listener()));
         self.accepting.lock().push(accepting);
     }
 
@@ -207,7 +208,9 @@ async fn accept(shared: Arc<Shared>, bound: BoundListener, stop: Shutdown) {
             accepted = acceptor.accept_next(&shared) => accepted,
         };
         match accepted {
-            Ok(Some((stream, accepted))) => drop(task::spawn(serve(shared.clone(), stream, accepted))),
+            Ok(Some((stream, accepted))) => {
+                drop(task::spawn("broker-connection", serve(shared.clone(), stream, accepted)))
+            }
             Ok(None) => {}
             Err(error) => {
                 tracing::warn!(listener = &*listener, %error, "failed to accept connection");

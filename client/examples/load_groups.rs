@@ -87,8 +87,9 @@ impl Load {
     async fn commit(self, rate: u64) {
         let start = time::now();
         let interval = (rate > 0).then(|| Duration::from_secs(self.groups).div_f64(rate as f64));
-        let groups: Vec<_> =
-            (0..self.groups).map(|group| task::spawn(self.clone().commit_one(group, start, interval))).collect();
+        let groups: Vec<_> = (0..self.groups)
+            .map(|group| task::spawn("committer", self.clone().commit_one(group, start, interval)))
+            .collect();
         let mut latencies = Vec::new();
         for group in groups {
             latencies.extend(group.await.expect("the commit task succeeds"));
@@ -260,7 +261,7 @@ impl Member {
             .expect("the consumer has a group");
         consumer.subscribe([topic]).expect("the consumer has a group");
         let polled = consumer.clone();
-        let polling = task::spawn(async move {
+        let polling = task::spawn("member", async move {
             loop {
                 polled.poll(TIMEOUT).await.expect("poll succeeds");
             }

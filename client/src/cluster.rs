@@ -149,7 +149,7 @@ impl Cluster {
             refresh_requested: Notify::new(),
             closing: Notify::new(),
         });
-        task::spawn(refresh::run(shared.clone()));
+        task::spawn("metadata-refresh", refresh::run(shared.clone()));
         Self { handle: Arc::new(Handle { shared }) }
     }
 
@@ -332,7 +332,7 @@ impl Cluster {
             }
         };
         let (endpoint, attempt, wait) = found;
-        task::spawn(run_connection(shared.clone(), broker, purpose, endpoint, attempt, wait));
+        task::spawn("client-connection", run_connection(shared.clone(), broker, purpose, endpoint, attempt, wait));
         None
     }
 
@@ -507,7 +507,10 @@ fn connection(
                 }
             };
             if let Some((endpoint, attempt, wait)) = to_open {
-                task::spawn(run_connection(shared.clone(), broker, purpose, endpoint, attempt, wait));
+                task::spawn(
+                    "client-connection",
+                    run_connection(shared.clone(), broker, purpose, endpoint, attempt, wait),
+                );
             }
             let is_late = time::timeout_at(deadline, changes.changed()).await.is_err();
             let state = shared.state.lock();

@@ -114,7 +114,7 @@ impl FakeCluster {
         let port = listener.local_address().port();
         let (stop, stopped) = shutdown();
         self.shared.state.lock().brokers.insert(broker, RunningBroker { port, stop });
-        task::spawn(accept(self.clone(), broker, listener, stopped));
+        task::spawn("fake-acceptor", accept(self.clone(), broker, listener, stopped));
     }
 
     /// Stops a broker. Its connections close, and new connections are refused.
@@ -204,7 +204,7 @@ async fn accept(cluster: FakeCluster, broker: BrokerId, listener: Listener, stop
             accepted = listener.accept() => {
                 let Ok((stream, _)) = accepted else { return };
                 let (cluster, stopped) = (cluster.clone(), stopped.clone());
-                task::spawn(async move {
+                task::spawn("fake-connection", async move {
                     runtime::select! {
                         () = stopped.requested() => {}
                         () = serve(cluster, broker, stream) => {}

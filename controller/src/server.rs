@@ -54,7 +54,7 @@ pub(crate) async fn serve(
             Ok((stream, peer, ticket)) => {
                 let security = security.clone();
                 let (handlers, decisions, shutdown) = (handlers.clone(), decisions.clone(), shutdown.clone());
-                task::spawn(async move {
+                task::spawn("controller-connection", async move {
                     let admitted = runtime::select! {
                         admitted = Box::pin(connection::admit(stream, peer, security, &handlers)) => admitted,
                         () = requests::pending::evicted(ticket.as_ref()) => None,

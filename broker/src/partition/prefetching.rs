@@ -50,7 +50,7 @@ impl Partition {
         runtime::reachable!("follower fetch skipped a partition that is not in the page cache");
         replica.loads.insert(follower, FollowerPrefetch::Running);
         let partition = self.clone();
-        task::spawn_critical(async move {
+        task::spawn_critical("log-prefetch", async move {
             if let Some(records) = partition.prefetch(DiskWork::InternalRead, offsets, bytes_max).await {
                 // The next fetch reports any error.
                 let _ = records.slice.clone().load(DiskWork::InternalRead).await;

@@ -75,11 +75,8 @@ impl ReplicaManager {
         let high_watermark_interval = interval("replica.high.watermark.checkpoint.interval.ms");
         let retention_interval = interval("log.retention.check.interval.ms");
         let start = time::now();
-        let recovery_interval = if buggify!("recovery points are checkpointed frequently") {
-            FLUSH_INTERVAL
-        } else {
-            RECOVERY_POINT_INTERVAL
-        };
+        let recovery_interval =
+            if buggify!("frequent-recovery-checkpoints") { FLUSH_INTERVAL } else { RECOVERY_POINT_INTERVAL };
         let (mut start_at, mut high_watermark_at) = (start + LOG_START_INTERVAL, start + high_watermark_interval);
         let mut retention_at = start + retention_interval.min(FIRST_RETENTION_MAX);
         let mut recovery_at = start + recovery_interval;

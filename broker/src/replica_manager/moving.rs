@@ -147,7 +147,7 @@ impl ReplicaManager {
             return;
         }
         let progress = Arc::new(MoveProgress::default());
-        task::spawn(self.clone().run_move(partition, to, progress.clone()));
+        task::spawn("log-move", self.clone().run_move(partition, to, progress.clone()));
         moves.in_progress.insert(tp, ReplicaMove { to, progress });
     }
 

@@ -80,7 +80,7 @@ impl ReplicaManager {
         let is_nearly_full = directory::is_nearly_full(&disk);
         let delay = if is_nearly_full { Duration::ZERO } else { partition.file_delete_delay() };
         tracing::info!(partition = %partition.id(), topic = %partition.topic(), "deleting old log segments");
-        task::spawn(async move {
+        task::spawn("segment-deletion", async move {
             time::sleep(delay).await;
             let removed = disk.clone().blocking(DiskWork::Maintenance, move || deleted.remove(&disk)).await;
             if !matches!(removed, Ok(Ok(()))) {

@@ -494,7 +494,7 @@ fn disk_failure_takes_only_its_replicas_offline_and_new_logs_use_other_disk() {
             "each log goes to the directory with the fewest logs"
         );
         let (_trigger, stop) = runtime::sync::shutdown();
-        task::spawn(fixture.partitions().clone().run(stop));
+        task::spawn("replica-manager", fixture.partitions().clone().run(stop));
         fixture.disk.set_faults(simulated::DiskFaults { offline: true, ..simulated::DiskFaults::default() });
         let rejected = first.append_as_leader(&mut [], &[], Acks::Leader).map(|_| ()).unwrap_err();
         assert_eq!(rejected.error_code(), ErrorCode::KafkaStorageError);
@@ -520,7 +520,7 @@ fn failure_of_only_disk_leaves_no_directory_online() {
         fixture.create_topic(1, 1);
         let partition = fixture.await_leader(1).await;
         let (_trigger, stop) = runtime::sync::shutdown();
-        task::spawn(fixture.partitions().clone().run(stop));
+        task::spawn("replica-manager", fixture.partitions().clone().run(stop));
         fixture.disk.set_faults(simulated::DiskFaults { offline: true, ..simulated::DiskFaults::default() });
         let mut batch = [0; 0];
         let failed = partition.append_as_leader(&mut batch, &[], Acks::Leader).map(|_| ());
@@ -653,7 +653,7 @@ fn directory_writes_checkpoint_while_fsync_hangs_on_another() {
         append(&first);
         broker.disk.set_faults(simulated::DiskFaults { stalled_sync: true, ..simulated::DiskFaults::default() });
         let (_trigger, stop) = runtime::sync::shutdown();
-        task::spawn(broker.partitions().clone().run(stop));
+        task::spawn("replica-manager", broker.partitions().clone().run(stop));
         time::sleep(Duration::from_secs(12)).await;
         append(&second);
         time::sleep(Duration::from_secs(12)).await;

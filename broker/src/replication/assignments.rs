@@ -64,7 +64,7 @@ pub async fn run(
 /// Sends as many pending assignments as fit in one request. Returns whether the request succeeded; if so, they are no
 /// longer pending.
 async fn send_batch(context: &ReplicaContext, controller: &ControllerLink, pending: &mut PendingAssignments) -> bool {
-    let limit = if buggify!("AssignReplicasToDirs carries one partition per request") { 1 } else { PARTITIONS_MAX };
+    let limit = if buggify!("single-partition-directory-assignment") { 1 } else { PARTITIONS_MAX };
     let sent: PendingAssignments = pending.iter().take(limit).map(|(tp, directory)| (*tp, *directory)).collect();
     let broker_epoch = context.image.broker_epoch(context.local).unwrap_or(BrokerEpoch::UNKNOWN);
     match controller.call(&request(context.local, broker_epoch, &sent), time::now() + REQUEST_TIMEOUT).await {

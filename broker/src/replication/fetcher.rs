@@ -245,7 +245,7 @@ impl Fetcher {
                 self.wait_until(next).await;
                 continue;
             }
-            if buggify!("a follower delays its fetch") {
+            if buggify!("late-follower-fetch") {
                 time::sleep(Duration::from_millis(rand::range(1..200))).await;
             }
             let wait = next.map_or(self.config.wait_max, |next| (next - time::now()).min(self.config.wait_max));

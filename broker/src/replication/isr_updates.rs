@@ -85,7 +85,7 @@ impl AlterPartitionManager {
 
     /// Sends the pending proposals in one request, and passes each result to its partition.
     async fn send(&mut self) {
-        if buggify!("an AlterPartition request is delayed") {
+        if buggify!("late-alter-partition") {
             time::sleep(Duration::from_millis(rand::range(1..500))).await;
         }
         while let Ok(proposed) = self.proposals.try_recv() {

@@ -94,7 +94,7 @@ impl<C: BatchedCall> BrokerChannel<C> {
         destinations.insert(destination, (generation, queue));
         drop(destinations);
         let options = ConnectionOptions { connect_timeout: TIMEOUT, request_timeout: TIMEOUT, ..options };
-        task::spawn(send_calls(address, options, calls));
+        task::spawn("transaction-channel", send_calls(address, options, calls));
         Some(())
     }
 }

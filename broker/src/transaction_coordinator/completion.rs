@@ -56,7 +56,7 @@ impl Completion {
     ) -> Self {
         let completion = Self(watch::channel(()).0);
         let (cancelled, address, id, decided) = (completion.ended(), address.clone(), id.clone(), decided.clone());
-        task::spawn_critical(async move {
+        task::spawn_critical("transaction-completion", async move {
             runtime::select! {
                 () = cancelled => {}
                 _ = complete(address, id, decided, source) => {}

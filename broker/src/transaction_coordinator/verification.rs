@@ -122,7 +122,7 @@ impl TransactionVerifier {
                 || !guards.iter().any(|guard| guard.as_ref().err() == Some(&concurrent))
                 || started.elapsed() >= self.retry_max
             {
-                if buggify!("append is delayed after transaction verification") {
+                if buggify!("late-append-after-verification") {
                     time::sleep(Duration::from_millis(rand::range(1..1_000))).await;
                 }
                 return guards;

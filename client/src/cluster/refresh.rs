@@ -124,7 +124,7 @@ async fn fetch_hedged(
         if let Some(candidate) = remaining.pop_front() {
             in_flight += 1;
             let (shared, request, sender) = (shared.clone(), request.clone(), sender.clone());
-            task::spawn(async move {
+            task::spawn("metadata-request", async move {
                 let result = match (fetch_from(&shared, &candidate, &request).await, candidate) {
                     (Err(error), Candidate::Bootstrap(_)) => {
                         Err(Box::pin(mismatch::explain(&shared.options, error)).await)

@@ -56,7 +56,7 @@ fn cluster_finds_new_leader_soon_after_election() {
         fake.stop_broker(BrokerId(1));
         let waiting = {
             let cluster = cluster.clone();
-            task::spawn(async move { wait_for_leader(&cluster, 2).await })
+            task::spawn("leader-lookup", async move { wait_for_leader(&cluster, 2).await })
         };
         time::sleep(Duration::from_millis(2500)).await;
         let elected = time::now();
@@ -140,7 +140,7 @@ fn pending_calls_fail_with_stopped_when_cluster_closes() {
         let cluster = Cluster::new(ClusterOptions::new(["127.0.0.1:1"]));
         let waiting = {
             let cluster = cluster.clone();
-            task::spawn(async move { cluster.topic(TOPIC, LONG).await })
+            task::spawn("topic-lookup", async move { cluster.topic(TOPIC, LONG).await })
         };
         time::sleep(Duration::from_millis(20)).await;
         cluster.close();

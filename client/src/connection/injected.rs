@@ -24,7 +24,7 @@ impl Shared {
         let delay_max = injected_delay(HoldPoint::Abandoned, || Some(key));
         let Some(delay_max) = delay_max.filter(|_| rand::range(0..LATE_ONE_IN) == 0) else { return false };
         let delay = Duration::from_millis(rand::range(0..delay_max.as_millis() as u64 + 1));
-        drop(task::spawn(send_late(self.address.clone(), self.options.clone(), frame.clone(), delay)));
+        drop(task::spawn("late-request", send_late(self.address.clone(), self.options.clone(), frame.clone(), delay)));
         true
     }
 }

@@ -158,9 +158,9 @@ where
 {
     let listener = Listener::bind("127.0.0.1:0").await.expect("a free port is available");
     let address = format!("127.0.0.1:{}", listener.local_address().port());
-    task::spawn(async move {
+    task::spawn("acceptor", async move {
         while let Ok((stream, _)) = listener.accept().await {
-            task::spawn(serve(stream));
+            task::spawn("connection", serve(stream));
         }
     });
     address

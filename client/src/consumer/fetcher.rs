@@ -50,7 +50,7 @@ pub(super) fn send_requests(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     shared.reset_recreated();
     let (awaiting, retry_at) = shared.state.lock().positions.plan_committed(now());
     if !awaiting.is_empty() {
-        task::spawn(offset_fetch::init_positions(shared.clone(), awaiting));
+        task::spawn("position-initialization", offset_fetch::init_positions(shared.clone(), awaiting));
     }
     let plan = shared.state.lock().positions.plan(now(), |partition| shared.cluster.leader(partition));
     if plan.needs_metadata {
@@ -72,13 +72,13 @@ pub(super) fn send_requests(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     }
     for (broker, requests) in by_leader {
         if !requests.offsets.is_empty() {
-            task::spawn(reset_positions(shared.clone(), broker, requests.offsets));
+            task::spawn("position-reset", reset_positions(shared.clone(), broker, requests.offsets));
         }
         if !requests.epoch_ends.is_empty() {
-            task::spawn(validate_positions(shared.clone(), broker, requests.epoch_ends));
+            task::spawn("position-validation", validate_positions(shared.clone(), broker, requests.epoch_ends));
         }
         if !requests.fetches.is_empty() {
-            task::spawn(fetch_records(shared.clone(), broker, requests.fetches));
+            task::spawn("consumer-fetch", fetch_records(shared.clone(), broker, requests.fetches));
         }
     }
     plan.wake_at.into_iter().chain(retry_at).min()

@@ -221,7 +221,7 @@ impl Consumer {
             group.subscription = Some(subscription);
             group.membership.subscribe(topics, now());
             if !std::mem::replace(&mut group.has_task, true) {
-                task::spawn(membership_task::run(shared.clone()));
+                task::spawn("group-membership", membership_task::run(shared.clone()));
             }
         }
         shared.group_wakeup.notify_one();

@@ -60,7 +60,7 @@ fn poll_returns_records_once_in_order_and_wakes_on_append() {
         assert_eq!(consumer.poll(Duration::from_millis(20)).await, Ok(Vec::new()));
         let reading = async { read(&consumer, 2).await };
         let cluster = cluster.clone();
-        task::spawn(async move {
+        task::spawn("append", async move {
             time::sleep(Duration::from_millis(50)).await;
             append(&cluster, 0, 10..12);
         });

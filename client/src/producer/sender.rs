@@ -117,7 +117,7 @@ fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
         shared.cluster.request_refresh();
     }
     if plan.needs_producer_id {
-        task::spawn(acquire_producer_id(shared.clone()));
+        task::spawn("producer-id-request", acquire_producer_id(shared.clone()));
     }
     shared.complete_batches(plan.finished);
     for request in plan.requests {
@@ -141,7 +141,7 @@ fn send(shared: &Arc<Shared>, connection: Connection, version_max: i16, mut requ
     let shared = shared.clone();
     match submitted {
         Ok(SubmittedRequest::Acknowledged(pending)) => {
-            task::spawn(async move {
+            task::spawn("produce-request", async move {
                 let result = wait(&shared, pending.wait(), &mut request.batches).await;
                 match &result {
                     Ok(response) => connection.throttle(response.throttle_time_ms),
@@ -151,7 +151,7 @@ fn send(shared: &Arc<Shared>, connection: Connection, version_max: i16, mut requ
             });
         }
         Ok(SubmittedRequest::OneWay(pending)) => {
-            task::spawn(async move {
+            task::spawn("unacknowledged-produce", async move {
                 if let Err(error) = wait(&shared, pending.wait(), &mut request.batches).await {
                     error.close_on_timeout(&connection);
                     return handle_response(&shared, request, Err(error));

@@ -131,7 +131,7 @@ impl LogStore {
         state.waiters.push(waiter);
         if !state.syncing {
             state.syncing = true;
-            task::spawn(self.clone().sync());
+            task::spawn("raft-log-sync", self.clone().sync());
         }
     }
 
@@ -190,7 +190,7 @@ impl LogStore {
     /// task.
     async fn roll_if_full(&self) -> io::Result<()> {
         let full = self.0.state.lock().active.written_bytes >= self.0.segment_bytes;
-        if !full && !runtime::buggify!("controller: a segment of the metadata log rolls early") {
+        if !full && !runtime::buggify!("early-metadata-segment-roll") {
             return Ok(());
         }
         self.flush().await?;
@@ -218,7 +218,7 @@ impl RaftLogReader<RaftTypes> for LogStore {
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<LogEntry>> {
         let state = self.0.state.lock();
-        let one_by_one = runtime::buggify!("controller: a follower gets one entry at a time");
+        let one_by_one = runtime::buggify!("single-entry-raft-append");
         let bytes_max = if one_by_one { 1 } else { READ_BYTES_MAX };
         let mut bytes = 0;
         let fits = |entry: &&LogEntry| {

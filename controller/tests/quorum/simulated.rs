@@ -179,7 +179,7 @@ struct ClientHistory {
 /// Creates topics until the time `until`, and sends heartbeats to keep the broker unfenced.
 async fn create_topics(voters: BTreeMap<BrokerId, String>, history: Arc<Mutex<ClientHistory>>, until: time::Instant) {
     let listener = Listener::bind("10.0.1.1:9092").await.unwrap();
-    task::spawn(async move {
+    task::spawn("acceptor", async move {
         while let Ok((stream, _)) = listener.accept().await {
             drop(stream);
         }

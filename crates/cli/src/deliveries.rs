@@ -21,7 +21,7 @@ impl<T: Send + 'static> DeliveryReporter<T> {
     /// Starts a task that calls `report` for each record, in order.
     pub fn start(mut report: impl FnMut(T, Result<RecordMetadata, ProduceError>) + Send + 'static) -> Self {
         let (queue, mut queued) = mpsc::channel::<(T, FutureRecordMetadata)>(IN_FLIGHT_MAX);
-        let reporter = task::spawn(async move {
+        let reporter = task::spawn("delivery-reporter", async move {
             while let Some((value, delivery)) = queued.recv().await {
                 report(value, delivery.await);
             }

@@ -86,7 +86,7 @@ pub async fn serve(listener: Listener, health: Arc<OnceLock<NodeHealth>>, stop: 
         {
             oldest.abort();
         }
-        connections.push_back(task::spawn(async move {
+        connections.push_back(task::spawn("http-connection", async move {
             runtime::select! {
                 () = stop.requested() => {}
                 () = serve_connection(stream, &health) => {}

@@ -476,7 +476,7 @@ mod simulated {
     fn repin_keeps_pin_that_holds_and_names_pin_that_no_seed_catches() {
         let temporary = TestDir::new();
         let path: &str = &temporary.path("pinned.toml");
-        let pins = "pins = ['ack-before-append', 'ack-after-stepdown']";
+        let pins = "pins = ['ack-before-replication', 'ack-after-stepdown']";
         let scenario = format!("title = 'No leader steps down'\n{pins}\nlasts = '1s'\n[[topic]]\nname = 'orders'\n");
         std::fs::write(path, &scenario).unwrap();
         let out = gregor(&["sim", "repin", path, "--from", "2", "--seeds", "2"]);

@@ -10,7 +10,8 @@ pub trait Event: Any + Debug + Send {
     fn kind(&self) -> &'static str;
 
     /// Adds the event's identifying ids and numbers to the trace hash. Must not add a value that can differ between two
-    /// runs of one seed, such as a memory address or a hash iteration order.
+    /// runs of one seed, such as a memory address or a hash iteration order, nor text that is written for people, such
+    /// as `Debug` or `Display` output: rewording it must not change the hash.
     fn digest(&self, into: &mut Digest);
 }
 

@@ -44,7 +44,8 @@ impl AsyncRuntime for RaftRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        task::spawn(future)
+        // openraft does not name its tasks. Their parents and the order of spawning tell them apart.
+        task::spawn("openraft", future)
     }
 
     fn sleep(duration: Duration) -> time::Sleep {

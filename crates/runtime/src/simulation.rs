@@ -43,7 +43,7 @@ pub use nodes::{
 };
 pub(crate) use random::program_draw;
 pub use random::{between, buggify, chance, count_fault, draw, end_buggify, prf};
-pub use run::{KeyMap, SimFailure, SimOptions, SimOutcome, run};
+pub use run::{SimFailure, SimOptions, SimOutcome, run};
 pub use trace::subscribe;
 
 /// The node that runs the scenario. It never crashes, its clock has no skew, and its incarnation is zero.

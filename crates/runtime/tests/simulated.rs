@@ -47,7 +47,7 @@ async fn echo() {
     let listener = Listener::bind("0.0.0.0:80").await.expect("the port is free");
     loop {
         let (mut stream, _) = listener.accept().await.expect("the node is running");
-        gregor_runtime::task::spawn(async move {
+        gregor_runtime::task::spawn("echo-connection", async move {
             let mut buffer = BytesMut::new();
             while let Ok(1..) = stream.read(&mut buffer).await {
                 let bytes = buffer.split().freeze();

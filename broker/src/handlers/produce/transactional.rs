@@ -75,7 +75,7 @@ impl TransactionalAppends {
         let batches = std::mem::take(&mut self.unverified);
         // A broker that does not know yet that it is the leader remembers nothing of the batches that it rejects, so
         // the producer's pipelined batches overtake their retries.
-        if buggify!("leader rejects the first batches of a transaction as if it were still a follower") {
+        if buggify!("not-leader-at-transaction-start") {
             time::sleep(Duration::from_millis(rand::range(1..300))).await;
             let not_leader = || Err(Rejection::Code(ErrorCode::NotLeaderOrFollower));
             return batches.iter().map(|batch| (batch.position, not_leader())).collect();

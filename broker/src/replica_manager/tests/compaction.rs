@@ -155,7 +155,7 @@ fn cleaner_task_compacts_log_in_background() {
         let (fixture, partition) = compacted(1).await;
         let before = partition.status().size;
         let (trigger, stop) = runtime::sync::shutdown();
-        let cleaner = task::spawn(fixture.partitions().clone().run_cleaner(stop));
+        let cleaner = task::spawn("log-cleaner", fixture.partitions().clone().run_cleaner(stop));
         time::sleep(Duration::from_secs(16)).await;
         assert!(partition.status().size * 3 < before);
         trigger.request();

@@ -175,7 +175,7 @@ impl Consumer {
     ) -> Result<(), CommitError> {
         let commit = self.shared.new_commit(offsets)?;
         let shared = self.shared.clone();
-        task::spawn(async move { callback(shared.commit_once(&commit).await) });
+        task::spawn("async-commit", async move { callback(shared.commit_once(&commit).await) });
         Ok(())
     }
 
@@ -214,7 +214,7 @@ pub(super) fn maybe_auto_commit(shared: &Arc<Shared>) -> Option<MonotonicMillis>
     };
     let commit = shared.new_commit(shared.consumed(None)).ok()?;
     let shared = shared.clone();
-    task::spawn(async move {
+    task::spawn("auto-commit", async move {
         let outcome = shared.commit_once(&commit).await;
         let mut state = shared.state.lock();
         let commits = &mut state.group().commits;

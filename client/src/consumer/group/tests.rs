@@ -189,7 +189,7 @@ fn member_commit_is_not_sent_after_leaving_group() {
         let (offsets, one) = (one.consumed(), Arc::new(one));
         // Enough errors to outlast the commit timeout.
         cluster.inject(api::OFFSET_COMMIT, [RequestFault::Reject(ErrorCode::CoordinatorLoadInProgress); 200]);
-        let committing = task::spawn({
+        let committing = task::spawn("commit", {
             let one = one.clone();
             async move { one.commit_offsets(offsets, LONG).await }
         });

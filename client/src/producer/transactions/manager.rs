@@ -359,7 +359,7 @@ impl TransactionManager {
             self.transaction.needs_epoch_bump |= has_late_request || batches == BatchProgress::NeedsEpochBump;
             if !self.transaction.is_started {
                 self.complete();
-            } else if !result.is_commit() && runtime::buggify!("producer aborts by bumping its epoch") {
+            } else if !result.is_commit() && runtime::buggify!("abort-by-epoch-bump") {
                 // InitProducerId aborts the open transaction too (KIP-360).
                 self.phase = Phase::AcquiringEpoch;
             } else {

@@ -73,7 +73,7 @@ fn apply_wakes_end_offset_watchers() {
         let mut machine = machine(&disk::SimDisk::new(1));
         let mut end = machine.applied().watch_end();
         let (sender, receiver) = oneshot::channel();
-        runtime::task::spawn(async move {
+        runtime::task::spawn("watcher", async move {
             let known = *end.wait_for(|end| *end > MetadataOffset(0)).await.unwrap();
             sender.send(known).unwrap();
         });

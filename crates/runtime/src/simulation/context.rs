@@ -78,8 +78,6 @@ pub(super) struct Simulation {
     pub(super) observe_network: bool,
     pub(super) counts: RefCell<RunCounters>,
     pub(super) buggify: Cell<bool>,
-    /// See [`super::SimOptions::stable_key`].
-    pub(super) stable_key: super::KeyMap,
     /// The injected message delays, by node, direction and kind of message.
     pub(super) holds: RefCell<BTreeMap<(super::NodeId, crate::hold::HoldPoint, i16), std::time::Duration>>,
     /// Whether the run has ended. Events from destructors that run afterwards are not recorded.
@@ -110,12 +108,11 @@ impl Simulation {
             net: RefCell::default(),
             effects: Cell::default(),
             ordinals: RefCell::default(),
-            trace: RefCell::new(Trace::new(keep, options.stable_key)),
+            trace: RefCell::new(Trace::new(keep)),
             subscribers: RefCell::default(),
             observe_network: options.observe_network,
             counts: RefCell::default(),
             buggify: Cell::new(options.buggify),
-            stable_key: options.stable_key,
             holds: RefCell::default(),
             ended: Cell::new(false),
             progress,

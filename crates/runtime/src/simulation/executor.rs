@@ -1,8 +1,8 @@
 //! The deterministic executor: one thread and one event queue, ordered by virtual time.
 //!
 //! A woken task is queued for the current time plus a scheduling latency, as on a host with busy cores. The latency is
-//! keyed by the task and the ordinal of its wake-up. A task's key derives from its parent's key, its type name and the
-//! number of tasks of that type that the parent has spawned. The interleaving therefore depends only on how tasks
+//! keyed by the task and the ordinal of its wake-up. A task's key derives from its parent's key, its name and the
+//! number of tasks of that name that the parent has spawned. The interleaving therefore depends only on how tasks
 //! interact: an additional task or draw does not affect unrelated tasks. Polling takes no virtual time.
 
 use super::{
@@ -403,7 +403,7 @@ impl<T> Future for Joined<T> {
     }
 }
 
-/// Spawns a task. `name` is the future's type name, which distinguishes the task from its parent's other children.
+/// Spawns a task. `name` distinguishes it from its parent's other children.
 pub(crate) fn spawn<T: Send + 'static>(
     process: ProcessId,
     name: &'static str,
@@ -413,7 +413,8 @@ pub(crate) fn spawn<T: Send + 'static>(
     let shared = Arc::new(Mutex::new(JoinState::Running(None)));
     let joined = Joined { future, completion: Completion(shared.clone()) };
     let id = sim(|sim| {
-        let (parent, child) = (sim.current.get().task, name_hash(&(sim.stable_key)(name)));
+        let parent = sim.current.get().task;
+        let child = name_hash(name);
         let ordinal = {
             let mut ordinals = sim.ordinals.borrow_mut();
             let ordinal = ordinals.entry((CHILD, parent, child)).or_default();

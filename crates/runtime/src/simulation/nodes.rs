@@ -10,7 +10,7 @@ use super::{
     random::{count_fault, prf},
 };
 use crate::observe::{NodeId, name_hash};
-use std::{any::type_name, cell::RefMut, future::Future, net::IpAddr, time::Duration};
+use std::{cell::RefMut, future::Future, net::IpAddr, time::Duration};
 
 pub(super) struct SimNode {
     pub(super) name: String,
@@ -96,7 +96,7 @@ where
     sim(|sim| {
         let process = start_incarnation(sim, node_id);
         sim.boot_network(node_id);
-        let _ = start_root_task(sim, process, TaskRole::Program, type_name::<F>(), Box::pin(program));
+        let _ = start_root_task(sim, process, TaskRole::Program, "main", Box::pin(program));
     });
 }
 
@@ -108,7 +108,7 @@ fn start_incarnation(sim: &Simulation, node_id: NodeId) -> ProcessId {
     ProcessId { node: node_id, incarnation: node.incarnation }
 }
 
-/// Starts a task that has no parent.
+/// Starts a task that has no parent. Its process keys it; `name` appears only in the report of a deadlock.
 pub(super) fn start_root_task(
     sim: &Simulation,
     process: ProcessId,

@@ -60,9 +60,9 @@ pub(crate) fn program_draw(process: ProcessId) -> u64 {
 /// Never. Returns `false` outside a simulation and in a run that does not enable buggify.
 pub fn buggify(name: &'static str) -> bool {
     const SITE: u64 = name_hash("buggify.site");
-    let enabled = try_sim(|sim| sim.buggify.get().then_some((sim.seed, sim.stable_key))).flatten();
-    let (Some(process), Some((seed, stable_key))) = (super::current_process(), enabled) else { return false };
-    let key = name_hash(&stable_key(name));
+    let enabled = try_sim(|sim| sim.buggify.get().then_some(sim.seed)).flatten();
+    let (Some(process), Some(seed)) = (super::current_process(), enabled) else { return false };
+    let key = name_hash(name);
     let active = prf(seed, &[SITE, key]).is_multiple_of(4);
     let process_key = u64::from(process.node.0) << 32 | u64::from(process.incarnation);
     let taken = active && draw("buggify", key, process_key).is_multiple_of(4);

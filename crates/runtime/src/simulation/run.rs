@@ -8,7 +8,7 @@ use super::{
 };
 use instrumentation::hooks::{self, SimulationHooks, set_mutant};
 use std::{
-    any::{Any, type_name},
+    any::Any,
     cell::RefCell,
     collections::BTreeMap,
     fmt,
@@ -25,9 +25,6 @@ use std::{
     time::Duration,
 };
 
-/// A function from a name to its key. See [`SimOptions::stable_key`].
-pub type KeyMap = fn(&str) -> std::borrow::Cow<'_, str>;
-
 /// The options of a simulation run. Only `buggify` and `mutant` affect the events in it.
 #[derive(Clone, Debug)]
 pub struct SimOptions {
@@ -43,9 +40,6 @@ pub struct SimOptions {
     pub watchdog_timeout: Duration,
     /// The maximum duration of the run in virtual time.
     pub time_limit: Option<Duration>,
-    /// Maps the name of a task, a `buggify!` site or an event kind to the key that enters random draws and the trace
-    /// hash. A name that maps to its former spelling leaves every seed's run unchanged.
-    pub stable_key: KeyMap,
 }
 
 impl Default for SimOptions {
@@ -58,7 +52,6 @@ impl Default for SimOptions {
             observe_network: false,
             watchdog_timeout: Duration::from_secs(60),
             time_limit: Some(Duration::from_secs(86_400)),
-            stable_key: |name| name.into(),
         }
     }
 }
@@ -154,8 +147,7 @@ where
         let scenario = scenario();
         Box::pin(async move { Box::new(scenario.await) as AnyOutput })
     });
-    run_erased(seed, options, type_name::<F>(), factory)
-        .map(|value| *value.downcast().expect("the value has the scenario's output type"))
+    run_erased(seed, options, factory).map(|value| *value.downcast().expect("the value has the scenario's output type"))
 }
 
 /// A scenario's type-erased output. Erasing the types lets the run loop be compiled once rather than once per scenario.
@@ -172,7 +164,7 @@ impl SimOutcome<AnyOutput> {
     }
 }
 
-fn run_erased(seed: u64, options: SimOptions, name: &'static str, factory: ScenarioFactory) -> SimOutcome<AnyOutput> {
+fn run_erased(seed: u64, options: SimOptions, factory: ScenarioFactory) -> SimOutcome<AnyOutput> {
     install_panic_hook();
     // Initializes the process's start time from the real clock, before a run could initialize it from a simulated one.
     let _ = crate::time::now();
@@ -183,7 +175,7 @@ fn run_erased(seed: u64, options: SimOptions, name: &'static str, factory: Scena
     let thread = std::thread::Builder::new().name(format!("seed-{seed}")).stack_size(16 << 20);
     let thread = thread.spawn(move || {
         // The receiver is dropped only if the watchdog has reported the run as stuck.
-        let _ = send.send(run_on_this_thread(seed, options, watched, name, factory));
+        let _ = send.send(run_on_this_thread(seed, options, watched, factory));
     });
     let thread = thread.expect("the simulation thread starts");
     let mut seen = u64::MAX;
@@ -221,13 +213,12 @@ fn run_on_this_thread(
     seed: u64,
     options: SimOptions,
     progress: Arc<RunProgress>,
-    name: &'static str,
     factory: ScenarioFactory,
 ) -> SimOutcome<AnyOutput> {
     // madsim's executor runs a single task that never yields: this crate's executor. madsim only provides the context
     // in which the C library's clock, entropy and threads depend on the seed.
     let executor = madsim::runtime::Runtime::with_seed_and_config(seed, madsim::Config::default());
-    executor.block_on(async move { in_context(seed, &options, progress, name, factory) })
+    executor.block_on(async move { in_context(seed, &options, progress, factory) })
 }
 
 /// Connects the `instrumentation` crate to the simulation on the calling thread.
@@ -243,7 +234,6 @@ fn in_context(
     seed: u64,
     options: &SimOptions,
     progress: Arc<RunProgress>,
-    name: &'static str,
     factory: ScenarioFactory,
 ) -> SimOutcome<AnyOutput> {
     static RUNS: AtomicU64 = AtomicU64::new(0);
@@ -253,7 +243,7 @@ fn in_context(
     set_sim(Some(sim.clone()));
     nodes::add_harness(&sim);
     let slot = Rc::new(RefCell::new(None));
-    let result = drive(&sim, name, {
+    let result = drive(&sim, {
         let slot = slot.clone();
         let entered = enter(ProcessId { node: HARNESS, incarnation: 0 });
         let scenario = catch_unwind(AssertUnwindSafe(factory)).map_err(|panic| panicked(&sim, &*panic));
@@ -287,9 +277,14 @@ fn in_context(
 }
 
 /// Runs the executor until the scenario completes or the run fails.
-fn drive(sim: &Simulation, name: &'static str, scenario: Result<TaskFuture, SimFailure>) -> Result<(), SimFailure> {
-    let _ =
-        nodes::start_root_task(sim, ProcessId { node: HARNESS, incarnation: 0 }, TaskRole::Scenario, name, scenario?);
+fn drive(sim: &Simulation, scenario: Result<TaskFuture, SimFailure>) -> Result<(), SimFailure> {
+    let _ = nodes::start_root_task(
+        sim,
+        ProcessId { node: HARNESS, incarnation: 0 },
+        TaskRole::Scenario,
+        "scenario",
+        scenario?,
+    );
     let ran = catch_unwind(AssertUnwindSafe(|| {
         loop {
             if !sim.step() {

@@ -10,7 +10,6 @@ pub(super) const CHECKPOINT_EVENTS: u64 = 1_024;
 
 pub(super) struct Trace {
     digest: Digest,
-    stable_key: super::KeyMap,
     pub(super) events: u64,
     pub(super) checkpoints: Vec<u128>,
     keep: Range<u64>,
@@ -18,8 +17,8 @@ pub(super) struct Trace {
 }
 
 impl Trace {
-    pub(super) fn new(keep: Range<u64>, stable_key: super::KeyMap) -> Self {
-        Self { digest: Digest::new(), stable_key, events: 0, checkpoints: Vec::new(), keep, lines: Vec::new() }
+    pub(super) fn new(keep: Range<u64>) -> Self {
+        Self { digest: Digest::new(), events: 0, checkpoints: Vec::new(), keep, lines: Vec::new() }
     }
 
     pub(super) fn hash(&self) -> u128 {
@@ -38,7 +37,7 @@ impl Trace {
         let ordinal = self.events;
         self.digest.u64(at);
         self.digest.u64(u64::from(node.0) << 32 | u64::from(incarnation));
-        self.digest.str(&(self.stable_key)(event.kind()));
+        self.digest.str(event.kind());
         event.digest(&mut self.digest);
         self.events += 1;
         if self.events.is_multiple_of(CHECKPOINT_EVENTS) {

@@ -17,7 +17,7 @@ fn stream_delivers_all_bytes_in_order() {
         echo_server().await;
         let (mut read, mut write) = connect().await.unwrap().into_split();
         let body: Vec<BodySlice> = (0..200u8).map(|byte| Bytes::from(vec![byte; 1_000]).into()).collect();
-        let sent = task::spawn(async move { write.send(b"header", &body).await });
+        let sent = task::spawn("sender", async move { write.send(b"header", &body).await });
         let mut buffer = BytesMut::new();
         while buffer.len() < 200_006 {
             assert_ne!(read.read(&mut buffer).await.unwrap(), 0);

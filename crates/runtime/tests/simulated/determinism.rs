@@ -36,7 +36,7 @@ async fn mixed_scenario(noise: bool) -> Vec<(u64, u64)> {
     let (send, mut receive) = mpsc::unbounded_channel();
     simulation::start(other, async move {
         if noise {
-            task::spawn(async {
+            task::spawn("noise", async {
                 loop {
                     time::sleep(ms(1 + rand::range(0..20))).await;
                     let _ = Stream::connect("server:81").await;
@@ -152,6 +152,39 @@ fn extra_task_does_not_affect_unrelated_tasks() {
     }
 }
 
+/// Defines one program, which starts a process and two tasks, under the given module and function names.
+macro_rules! program {
+    ($module:ident, $function:ident) => {
+        mod $module {
+            use super::*;
+
+            async fn $function() {
+                time::sleep(ms(rand::range(1..20))).await;
+                emit(|| Noted(rand::next()));
+            }
+
+            pub async fn scenario(task_name: &'static str) {
+                simulation::start(simulation::add_node("server", [10, 0, 0, 1].into()), $function());
+                task::spawn(task_name, $function());
+                task::spawn_critical(task_name, $function());
+                time::sleep(ms(1_000)).await;
+            }
+        }
+    };
+}
+
+program!(original, fetch);
+program!(renamed, replicate);
+
+#[test]
+fn hash_depends_on_task_names_but_not_on_function_or_module_names() {
+    for seed in 1..=20 {
+        let hash = run(seed, || original::scenario("fetcher")).hash;
+        assert_eq!(run(seed, || renamed::scenario("fetcher")).hash, hash, "seed {seed}");
+        assert_ne!(run(seed, || original::scenario("replicator")).hash, hash, "seed {seed}");
+    }
+}
+
 #[test]
 fn draws_are_keyed_by_purpose_and_entity() {
     let draws = |extra: bool| {
@@ -162,7 +195,7 @@ fn draws_are_keyed_by_purpose_and_entity() {
                 rand::next();
             }
             let draws: Vec<u64> = (0..4).map(|_| simulation::draw("purpose", 1, 2)).collect();
-            let task_draw = task::spawn(async { rand::next() }).await.unwrap();
+            let task_draw = task::spawn("draw", async { rand::next() }).await.unwrap();
             (draws, task_draw)
         })
         .result

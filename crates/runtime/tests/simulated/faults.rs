@@ -35,7 +35,7 @@ fn connect_succeeds_on_syn_retry_after_heal() {
     run(1, || async {
         let server = echo_server().await;
         block_both(HARNESS, server);
-        let connecting = gregor_runtime::task::spawn(timed(connect()));
+        let connecting = gregor_runtime::task::spawn("connect", timed(connect()));
         time::sleep(ms(5_000)).await;
         net::heal_all();
         let (stream, took) = connecting.await.unwrap();
@@ -112,7 +112,7 @@ fn send_window_stays_full_while_reverse_link_is_blocked() {
         let mut stream = connect().await.unwrap();
         net::block(server, HARNESS);
         let body = [BodySlice::Bytes(vec![0; 1 << 20].into())];
-        let sending = gregor_runtime::task::spawn(async move { stream.send(&[], &body).await });
+        let sending = gregor_runtime::task::spawn("sender", async move { stream.send(&[], &body).await });
         time::sleep(ms(10_000)).await;
         assert!(!sending.is_finished(), "data arrives, but acknowledgements do not");
         net::heal(server, HARNESS);

@@ -65,7 +65,7 @@ fn process_exits_with_destructors_when_program_returns() {
         let probe = drop_probe(&dropped, &disk);
         simulation::start(server, async move {
             let _listener = Listener::bind("0.0.0.0:80").await.unwrap();
-            task::spawn(async move {
+            task::spawn("probe", async move {
                 let _probe = probe;
                 pending::<()>().await
             });
@@ -95,7 +95,7 @@ fn node_has_no_further_effects_after_crashing_mid_poll() {
             file.append(b"before").unwrap();
             simulation::crash(server, CrashKind::Process);
             assert!(file.append(b"after").is_err());
-            task::spawn(async { panic!("a crashed node ran a new task") });
+            task::spawn("after-crash", async { panic!("a crashed node ran a new task") });
             time::sleep(ms(1)).await;
             panic!("a crashed node kept running");
         });
@@ -194,7 +194,7 @@ fn abort_drops_task_and_join_reports_cancellation() {
     run(1, || async {
         let dropped = Arc::new(AtomicU32::new(0));
         let probe = drop_probe(&dropped, &simulation::disk::SimDisk::new(1));
-        let handle = task::spawn(async move {
+        let handle = task::spawn("probe", async move {
             let _probe = probe;
             pending::<()>().await
         });
@@ -204,7 +204,7 @@ fn abort_drops_task_and_join_reports_cancellation() {
         let error = handle.await.unwrap_err();
         assert!(error.is_cancelled() && !error.is_panic());
         assert_eq!(dropped.load(Ordering::Relaxed), 1);
-        let finished = task::spawn(async { 7 });
+        let finished = task::spawn("finished", async { 7 });
         time::sleep(ms(1)).await;
         assert!(finished.is_finished());
         finished.abort();
@@ -236,8 +236,7 @@ fn deadlock_fails_run_and_lists_waiting_tasks() {
         receive.recv().await;
     });
     let Err(SimFailure::Deadlocked { waiting, .. }) = outcome.result else { panic!("{:?}", outcome.result) };
-    assert_eq!(waiting.len(), 1);
-    assert!(waiting[0].starts_with("harness in "), "{waiting:?}");
+    assert_eq!(waiting, ["harness in scenario"]);
 }
 
 #[test]
@@ -269,7 +268,7 @@ fn lock_panics_instead_of_hanging_when_held_across_await() {
         // The harness may hold a guard that is not `Send`; in a node's program this would not compile.
         let _guard = held.lock();
         let (done, finished) = oneshot::channel();
-        task::spawn(async move {
+        task::spawn("locker", async move {
             drop(lock.lock());
             let _ = done.send(());
         });
@@ -293,7 +292,7 @@ fn waiters_wake_in_same_order_with_same_seed() {
             let (notify, (send, receive)) = (Arc::new(Notify::new()), watch::channel(0));
             for number in 0..24 {
                 let (order, notify, mut receive) = (order.clone(), notify.clone(), receive.clone());
-                task::spawn(async move {
+                task::spawn("waiter", async move {
                     receive.changed().await.unwrap();
                     notify.notified().await;
                     order.lock().unwrap().push(number);
@@ -323,7 +322,8 @@ fn watch_keeps_latest_value_and_wakes_receivers() {
         send.send(2).unwrap();
         receive.changed().await.unwrap();
         assert_eq!(*receive.borrow(), 2);
-        let waiting = task::spawn(async move { receive.wait_for(|value| *value > 5).await.map(|value| *value) });
+        let waiting =
+            task::spawn("waiter", async move { receive.wait_for(|value| *value > 5).await.map(|value| *value) });
         assert!(!send.send_if_modified(|_| false));
         send.send_modify(|value| *value += 1);
         time::sleep(ms(1)).await;
@@ -342,7 +342,7 @@ fn watch_keeps_latest_value_and_wakes_receivers() {
 fn shutdown_reaches_current_and_future_listeners() {
     run(1, || async {
         let (trigger, first) = shutdown();
-        let waiting = task::spawn({
+        let waiting = task::spawn("waiter", {
             let first = first.clone();
             async move { first.requested().await }
         });

@@ -61,7 +61,7 @@ impl Log {
     /// point too high, or `flush.messages` or `flush.ms` is reached.
     pub fn is_flush_due(&self, now: WallMillis) -> bool {
         let unflushed = self.log_end_offset().0 - self.durability.recovery_point().0;
-        let early = runtime::buggify!("flush a log early");
+        let early = runtime::buggify!("early-log-flush");
         unflushed > 0
             && (self.active().base_offset > self.recovery_point()
                 || self.is_checkpoint_ahead()

@@ -171,7 +171,7 @@ fn commit_is_not_retried_after_partition_is_revoked() {
         // Enough errors to outlast the commit timeout.
         cluster.inject(api::OFFSET_COMMIT, [RequestFault::Reject(ErrorCode::StaleMemberEpoch); 200]);
         let (offsets, one) = (one.consumed(), Arc::new(one));
-        let committing = task::spawn({
+        let committing = task::spawn("commit", {
             let one = one.clone();
             async move { one.commit_offsets(offsets, LONG).await }
         });
@@ -190,7 +190,7 @@ fn commit_is_not_retried_after_partition_is_lost_and_assigned_again() {
         poll_until(&[&one], |read| read.len() == 5).await;
         cluster.inject(api::OFFSET_COMMIT, [RequestFault::Reject(ErrorCode::StaleMemberEpoch); 200]);
         let (offsets, one) = (one.consumed(), Arc::new(one));
-        let committing = task::spawn({
+        let committing = task::spawn("commit", {
             let one = one.clone();
             async move { one.commit_offsets(offsets, LONG).await }
         });

@@ -184,7 +184,7 @@ fn slow_append_blocks_whole_node() {
         let (send, receive) = crate::sync::oneshot::channel();
         let handle = disk.clone();
         start(node, async move {
-            let neighbour = crate::task::spawn(async move {
+            let neighbour = crate::task::spawn("neighbour", async move {
                 crate::time::sleep(Duration::from_millis(1)).await;
                 let _ = send.send(now_ns());
             });

@@ -1,0 +1,148 @@
+//! `gregor sim repin`: finds new seeds for the scenarios that no longer catch their pinned mutants.
+
+use super::{folder, hexadecimal, parallel};
+use crate::output::CliError;
+use runtime::{task::block_on_real, time};
+use sim::{
+    scenario::TimeSpan,
+    search::{
+        driver::{self, JobPlan},
+        repin::{self, PinFinding, PinSearch, RepinScheduler, SeedVerdict},
+        token::{ReplayToken, SimJob},
+    },
+};
+use std::{cell::RefCell, collections::BTreeSet, path::Path, process::ExitCode, rc::Rc, time::Duration};
+
+/// The directory of the built-in scenarios in the source tree.
+const SCENARIOS: &str = "scenarios";
+/// How long the search may be silent before it prints its progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The arguments of `gregor sim repin`.
+#[derive(clap::Args)]
+#[command(
+    after_help = "Examples:\n  gregor sim repin\n  gregor sim repin regressions --for 5m\n  gregor sim repin my.toml --from 3e9 --seeds 10000"
+)]
+pub struct RepinArgs {
+    /// Scenarios or scenario groups in the directory `scenarios`, or scenario files (default: the whole directory)
+    names: Vec<String>,
+    /// Maximum number of new seeds to try for each stale pin
+    #[arg(long, default_value_t = 1_000)]
+    seeds: u64,
+    /// First new seed, in hexadecimal
+    #[arg(long, default_value = "1", value_parser = hexadecimal)]
+    from: u64,
+    /// Time limit, after which no new seed is tried
+    #[arg(long = "for", value_name = "TIME", value_parser = TimeSpan::parse)]
+    lasts: Option<TimeSpan>,
+    /// Number of parallel processes (default: the number of CPU cores)
+    #[arg(long)]
+    jobs: Option<usize>,
+}
+
+impl RepinArgs {
+    /// Checks the pins, and writes each new seed to its file as soon as it is found. Fails if a pin remains stale.
+    pub fn run(self) -> Result<ExitCode, CliError> {
+        let mut scheduler = RepinScheduler::default();
+        for path in select_files(&self.names)? {
+            let scenario = driver::load_scenario(&path).map_err(CliError::usage)?;
+            scheduler.add(&path, &scenario, self.from..self.from.saturating_add(self.seeds));
+        }
+        let scheduler = Rc::new(RefCell::new(scheduler));
+        block_on_real(self.search(&scheduler))?;
+        Ok(print_summary(scheduler.borrow().pins()))
+    }
+
+    async fn search(&self, scheduler: &Rc<RefCell<RepinScheduler>>) -> std::io::Result<()> {
+        let deadline = self.lasts.map(|lasts| time::now() + lasts.0);
+        let jobs = std::iter::from_fn({
+            let scheduler = Rc::clone(scheduler);
+            move || scheduler.borrow_mut().next_job(deadline.is_none_or(|deadline| time::now() < deadline))
+        });
+        let mut printed_at = time::now();
+        driver::for_each_result(JobPlan::new(jobs, parallel(self.jobs)), async |progress, done| {
+            let finding = scheduler.borrow_mut().record(&done.job, &done.outcome);
+            if let Some(PinFinding { job, verdict: SeedVerdict::Repairs, .. }) = &finding {
+                save_seed(job).await.map_err(|error| std::io::Error::other(error.to_string()))?;
+            }
+            if finding.is_some() || printed_at.elapsed() >= PROGRESS_INTERVAL {
+                let scheduler = scheduler.borrow();
+                let decided = scheduler.pins().iter().filter(|pin| pin.verdict.is_some()).count();
+                let news = finding.map_or_else(|| format!("searching: {} runs so far", progress.done), describe);
+                println!("[{decided}/{}] {news}", scheduler.pins().len());
+                printed_at = time::now();
+            }
+            Ok(())
+        })
+        .await
+    }
+}
+
+/// Returns the paths of the named scenarios. The copies that are built into this binary may be out of date.
+fn select_files(names: &[String]) -> Result<BTreeSet<String>, CliError> {
+    let found = glob::glob(&format!("{SCENARIOS}/**/[!.]*.toml")).expect("the pattern is valid");
+    let all: BTreeSet<String> = found
+        .map(|path| Ok(path?.display().to_string()))
+        .collect::<Result<_, glob::GlobError>>()
+        .map_err(std::io::Error::from)?;
+    if all.is_empty() && names.is_empty() {
+        return Err(CliError::usage("no scenarios found: run this command at the root of gregor's source tree"));
+    }
+    if names.is_empty() {
+        return Ok(all);
+    }
+    let mut selected = BTreeSet::new();
+    for name in names {
+        let is_named = |path: &&String| {
+            path.starts_with(&format!("{SCENARIOS}/{name}/")) || path.ends_with(&format!("/{name}.toml"))
+        };
+        let paths = if name.ends_with(".toml") { vec![name] } else { all.iter().filter(is_named).collect() };
+        if paths.is_empty() {
+            return Err(CliError::usage(format!(
+                "there is no scenario '{name}' in ./{SCENARIOS}: write a scenario, a group or the path of a .toml file"
+            )));
+        }
+        selected.extend(paths.into_iter().cloned());
+    }
+    Ok(selected)
+}
+
+/// Adds a job's seed to its scenario file. The write is atomic, because other runs may be reading the file.
+async fn save_seed(job: &SimJob) -> Result<(), CliError> {
+    let text = driver::read_scenario_file(&job.source).map_err(CliError::new)?;
+    let text = repin::with_seed(&text, job.seed).map_err(CliError::new)?;
+    folder::write(Path::new(&job.source), text.as_bytes()).await
+}
+
+fn describe(PinFinding { mut job, verdict, invariant }: PinFinding) -> String {
+    let mutant = job.mutant.take().expect("a pin has a mutant");
+    let SimJob { source, seed, .. } = &job;
+    match verdict {
+        SeedVerdict::Holds => format!("ok       {source}: {mutant} is caught by {invariant} with seed {seed:#x}"),
+        SeedVerdict::Repairs => format!("repinned {source}: {mutant} is caught by {invariant} with seed {seed:#x}"),
+        SeedVerdict::FailsWithoutMutant => {
+            format!("FAIL     {invariant} without a mutant: gregor sim replay {}", ReplayToken::of(&job))
+        }
+    }
+}
+
+/// Prints the totals and what remains to be done, and returns the exit code.
+fn print_summary(pins: &[PinSearch]) -> ExitCode {
+    let with = |verdict: Option<SeedVerdict>| pins.iter().filter(move |pin| pin.verdict == verdict);
+    let holding = with(Some(SeedVerdict::Holds)).count();
+    let repaired = with(Some(SeedVerdict::Repairs)).count();
+    let left = pins.len() - holding - repaired;
+    println!("\npins: {holding} ok, {repaired} repinned, {left} not repaired");
+    if repaired > 0 {
+        println!("run `make bless` to rebuild and to record the expected output");
+    }
+    for PinSearch { source, .. } in with(Some(SeedVerdict::FailsWithoutMutant)) {
+        println!("\nFAIL {source} fails without a mutant: fix that failure first");
+    }
+    for PinSearch { source, mutant, runs, diverged_runs, untried, .. } in with(None) {
+        println!("\nSTALE {source}: none of {runs} seeds catches {mutant}, which changed a value in {diverged_runs}");
+        println!("     search on:   gregor sim repin {source} --from {:x}", untried.start);
+        println!("     or replace:  gregor sim sweep --mutant {mutant} --for 5m, then shrink and pin the failure");
+    }
+    if left == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
