@@ -52,4 +52,5 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       # The runner has Python, Java, Maven, Go, Node.js and OpenSSL.
       - run: sudo apt-get update && sudo apt-get install -y kcat
-      - run: make interop
+      # The checks with network namespaces need root.
+      - run: sudo --preserve-env env "PATH=$PATH" make interop

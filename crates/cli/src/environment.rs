@@ -70,7 +70,6 @@ const OWN_VARIABLES: &[&str] = &[
     "GREGOR_LOG",
     "GREGOR_LOG_FORMAT",
     "GREGOR_PASSWORD_FILE",
-    "GREGOR_PGO_FLAG",
 ];
 
 /// Returns whether this is a `GREGOR_*` variable that has no effect.

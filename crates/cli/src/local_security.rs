@@ -181,7 +181,7 @@ impl LocalSecurity {
         properties
     }
 
-    /// Returns the users for [`crate::node::Node::format`], which are none unless the mechanism is SCRAM.
+    /// Returns the users for [`node::Node::format`], which are none unless the mechanism is SCRAM.
     ///
     /// # Errors
     /// A password file cannot be read.

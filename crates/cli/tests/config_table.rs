@@ -11,8 +11,16 @@ use std::{
 
 /// The crates that read configs. [`EXCLUDED_PATHS`] has the paths in them that are not searched, mostly because they
 /// only list keys.
-const READERS: &[&str] =
-    &["broker", "controller", "crates/storage", "crates/cli", "crates/metadata", "crates/requests", "crates/security"];
+const READERS: &[&str] = &[
+    "broker",
+    "controller",
+    "crates/storage",
+    "crates/cli",
+    "crates/node",
+    "crates/metadata",
+    "crates/requests",
+    "crates/security",
+];
 const EXCLUDED_PATHS: &[&str] = &[
     "crates/metadata/src/config/keys",
     "crates/metadata/src/config/dynamic.rs",

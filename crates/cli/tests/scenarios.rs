@@ -3,7 +3,11 @@
 
 #![cfg(feature = "simulation")]
 
-use sim::{run, run::RunOptions, scenario::Scenario, search::token::SCENARIOS};
+use sim::{
+    run::{self, RunOptions},
+    scenario::Scenario,
+    search::token::SCENARIOS,
+};
 use std::{
     collections::BTreeMap,
     num::NonZero,

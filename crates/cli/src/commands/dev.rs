@@ -3,10 +3,11 @@
 
 use crate::{
     local_security::{LocalSecurity, SecurityFlags},
-    node::{Node, NodeSignals, random_cluster_id},
+    node_process::{self, NodeSignals},
     output::CliError,
 };
 use metadata::config::{Properties, PropertyOrigin};
+use node::random_cluster_id;
 use runtime::{disk::Disk, task::block_on_real};
 use std::{path::Path, process::ExitCode};
 use storage::directory::MetaProperties;
@@ -26,7 +27,7 @@ pub fn run(flags: SecurityFlags) -> Result<ExitCode, CliError> {
     let security = LocalSecurity::new(flags, &std::path::absolute(&folder)?);
     security.prepare("localhost:9092")?;
     set_defaults(&mut properties, [9092, 9093], &data, &security)?;
-    let node = Node::new(properties)?;
+    let node = node_process::configure(&properties)?;
     block_on_real(async {
         let existing = MetaProperties::read(&Disk::real(Path::new(&data))?)?;
         let cluster_id = existing.map_or_else(random_cluster_id, |meta| meta.cluster_id);
@@ -35,7 +36,10 @@ pub fn run(flags: SecurityFlags) -> Result<ExitCode, CliError> {
         println!("  kafka  localhost:9092      http  http://localhost:9644");
         println!("  data   ./{folder}   stop  Ctrl-C");
         print!("{}", security.instructions());
-        node.serve(NodeSignals::install()?, |_| println!("ready in {} ms", started_at.elapsed().as_millis())).await
+        node_process::serve(&node, NodeSignals::install()?, || {
+            println!("ready in {} ms", started_at.elapsed().as_millis())
+        })
+        .await
     })?;
     Ok(ExitCode::SUCCESS)
 }

@@ -7,7 +7,7 @@ use super::SERVER_LOG_FILTER;
 use crate::{
     environment,
     logging::{LogFormat, LogOptions, announce},
-    node::{Node, NodeSignals, restart_process},
+    node_process::{self, NodeSignals, restart_process},
     output::CliError,
     properties,
 };
@@ -66,8 +66,8 @@ impl ServerArgs {
         let properties = loaded?;
         log_unused_config(&properties);
         let is_advertised = properties.get("advertised.listeners").is_some();
-        let node = Node::new(properties)?;
-        let address = node.client_address();
+        let node = node_process::configure(&properties)?;
+        let address = node.config().client_address();
         if let Some(address) =
             address.filter(|address| self.container && !is_advertised && address.starts_with("localhost:"))
         {
@@ -77,17 +77,19 @@ impl ServerArgs {
                 &format!("advertising {address}, which only clients on this host can reach; {advice}"),
             );
         }
-        let directories = node.directories();
+        let directories = node.config().directories();
         let served = block_on_real(async {
             let signals = NodeSignals::install()?;
             if self.container {
                 let cluster_id = variable("CLUSTER_ID").filter(|id| !id.is_empty());
                 node.format(cluster_id.as_deref().unwrap_or(environment::CLUSTER_ID), true, &[]).await?;
             }
-            node.serve(signals, |node| {
-                let clients =
-                    node.client_address().map_or(String::new(), |address| format!(", serving clients at {address}"));
-                announce(Level::INFO, &format!("node {} is ready{clients}", node.id));
+            node_process::serve(&node, signals, || {
+                let clients = node
+                    .config()
+                    .client_address()
+                    .map_or(String::new(), |address| format!(", serving clients at {address}"));
+                announce(Level::INFO, &format!("node {} is ready{clients}", node.config().id));
             })
             .await
         });

@@ -1,10 +1,11 @@
 //! `gregor storage`: generates cluster IDs and formats log directories, like `kafka-storage`.
 
 use crate::{
-    node::{Node, random_cluster_id},
+    node_process::{self, format_error},
     output::{self, CliError, OutputFormat},
 };
 use clap::Subcommand;
+use node::{Node, random_cluster_id};
 use runtime::{disk::Disk, task::block_on_real};
 use std::{
     path::{Path, PathBuf},
@@ -62,12 +63,12 @@ pub fn read_directories(node: &Node) -> Result<Vec<(PathBuf, Option<MetaProperti
         let meta = if directory.is_dir() { MetaProperties::read(&Disk::real(&directory)?)? } else { None };
         Ok((directory, meta))
     };
-    node.directories().into_iter().map(read).collect()
+    node.config().directories().into_iter().map(read).collect()
 }
 
 /// Prints a row for each directory. Returns whether all of them are formatted.
 fn info(config: &Path, output: OutputFormat) -> Result<bool, CliError> {
-    let directories = read_directories(&Node::new(super::server::load(config)?)?)?;
+    let directories = read_directories(&node_process::configure(&super::server::load(config)?)?)?;
     let row = |(directory, meta): &(PathBuf, Option<MetaProperties>)| {
         let meta = meta.as_ref();
         vec![
@@ -88,8 +89,10 @@ impl StorageArgs {
         match self.command {
             Command::RandomUuid => println!("{}", random_cluster_id()),
             Command::Format { cluster_id, config, ignore_formatted, add_scram } => {
-                let node = Node::new(super::server::load(&config)?)?;
-                for directory in block_on_real(node.format(&cluster_id, ignore_formatted, &add_scram))? {
+                let node = node_process::configure(&super::server::load(&config)?)?;
+                for directory in
+                    block_on_real(node.format(&cluster_id, ignore_formatted, &add_scram)).map_err(format_error)?
+                {
                     println!("formatted {} for cluster {cluster_id}", directory.display());
                 }
             }

@@ -5,8 +5,7 @@ use super::{folder, sweep};
 use crate::output::CliError;
 use runtime::time;
 use sim::search::{
-    driver,
-    driver::{JobPlan, JobProgress, JobResult},
+    driver::{self, JobPlan, JobProgress, JobResult},
     guide::SearchGuide,
     token::{SWARM, SimJob},
 };
