@@ -37,7 +37,13 @@ pub(super) struct TlsReadHalf(Arc<Session>, Option<io::Error>);
 pub(super) struct TlsWriteHalf(Arc<Session>);
 
 /// The TCP connection below a TLS session.
-struct Socket(RealReadHalf, RealWriteHalf);
+struct Socket {
+    read: RealReadHalf,
+    write: RealWriteHalf,
+    /// The wait for the task's next time slice. Records without data, such as key updates, cost work but never complete
+    /// a read of the session, so the socket itself must yield.
+    yielding: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+}
 
 /// Completes the server side of a handshake, and returns the halves with the client's certificate, if it sent one.
 pub(super) async fn accept(
@@ -45,7 +51,7 @@ pub(super) async fn accept(
     config: Arc<ServerConfig>,
 ) -> io::Result<(TlsReadHalf, TlsWriteHalf, Option<CertificateDer<'static>>)> {
     let socket = read.0.clone();
-    let hello = LazyConfigAcceptor::new(Acceptor::default(), Socket(read, write)).await?;
+    let hello = LazyConfigAcceptor::new(Acceptor::default(), Socket { read, write, yielding: None }).await?;
     // The key exchange and the signature cost as much as hundreds of requests, and any peer can cause them.
     crate::task::yield_to_cheap_work().await;
     let stream = hello.into_stream(config).await?;
@@ -62,7 +68,7 @@ pub(super) async fn connect(
     let name =
         ServerName::try_from(host.to_owned()).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
     let socket = read.0.clone();
-    Ok(split(TlsConnector::from(config).connect(name, Socket(read, write)).await?.into(), socket))
+    Ok(split(TlsConnector::from(config).connect(name, Socket { read, write, yielding: None }).await?.into(), socket))
 }
 
 fn split(stream: TlsStream<Socket>, socket: Arc<TcpStream>) -> (TlsReadHalf, TlsWriteHalf) {
@@ -209,8 +215,19 @@ impl Drop for TlsWriteHalf {
 }
 
 impl AsyncRead for Socket {
-    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let socket = &self.0.0;
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.yielding.is_none() && crate::task::is_time_slice_expired() {
+            self.yielding = Some(Box::pin(crate::task::yield_if_time_slice_expired()));
+        }
+        if let Some(yielding) = &mut self.yielding {
+            ready!(yielding.as_mut().poll(context));
+            self.yielding = None;
+        }
+        let socket = &self.read.0;
         loop {
             ready!(socket.poll_read_ready(context))?;
             match socket.try_read(buffer.initialize_unfilled()) {
@@ -231,7 +248,7 @@ impl AsyncWrite for Socket {
         context: &mut Context<'_>,
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let socket = &self.0.0;
+        let socket = &self.read.0;
         loop {
             ready!(socket.poll_write_ready(context))?;
             match socket.try_write_vectored(pieces) {
@@ -250,6 +267,34 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(self.1.shutdown())
+        Poll::Ready(self.write.shutdown())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        net::real::{self, RealListener},
+        task,
+    };
+    use std::pin::pin;
+    use tokio::io::AsyncReadExt;
+
+    #[test]
+    fn socket_below_session_yields_after_time_slice_although_it_has_data() {
+        task::block_on_real(async {
+            let listener = RealListener::bind("127.0.0.1:0").await.unwrap();
+            let (_read, mut peer) = real::connect(&listener.local_address().to_string()).await.unwrap();
+            let (read, write, _) = listener.accept().await.unwrap();
+            let mut socket = Socket { read, write, yielding: None };
+            peer.send(&[1, 2], &[]).await.unwrap();
+            assert_eq!(socket.read_u8().await.unwrap(), 1);
+
+            while !task::is_time_slice_expired() {}
+            let mut second = pin!(socket.read_u8());
+            assert!(poll_fn(|context| Poll::Ready(second.as_mut().poll(context))).await.is_pending());
+            assert_eq!(second.await.unwrap(), 2);
+        });
     }
 }
