@@ -7,7 +7,7 @@
 use protocol::{error_code::ErrorCode, ids::BrokerId, internal::MetadataPosition};
 
 /// The file in each log directory that records the broker's position in the metadata log.
-pub(crate) const METADATA_CHECKPOINT: &str = "metadata-checkpoint";
+pub const METADATA_CHECKPOINT: &str = "metadata-checkpoint";
 
 /// A fatal error, as returned by [`Broker::failed`](crate::Broker::failed). The message states what an operator can do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

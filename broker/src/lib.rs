@@ -28,7 +28,7 @@ mod metadata_cache;
 mod server;
 
 pub use config::{BrokerConfig, ListenerConfig, ServerConfig};
-pub use failure::BrokerFailure;
+pub use failure::{BrokerFailure, METADATA_CHECKPOINT};
 pub use replica_manager::LogDirLoadError;
 
 use controller_link::ControllerLink;

@@ -103,6 +103,8 @@ pub struct LocalVoter {
     log: LogStore,
     applied: AppliedMetadata,
     mismatches: Lock<BTreeMap<BrokerId, PeerMismatch>>,
+    /// Limits the warning about a second quorum to one line.
+    second_quorum_warning: std::sync::Once,
     /// The controller's current participation in the quorum.
     pub participation: watch::Sender<Participation>,
     /// The failure reason, once the controller must stop.
@@ -150,6 +152,7 @@ impl LocalVoter {
             log,
             applied,
             mismatches: Lock::new(RANK, BTreeMap::new()),
+            second_quorum_warning: std::sync::Once::new(),
             participation: watch::channel(if is_voting { Participation::Voting } else { Participation::Discovering }).0,
             failure: watch::channel(None).0,
             stop: shutdown().0,
@@ -235,6 +238,12 @@ impl LocalVoter {
             return Ok(());
         };
         if !self.voters.0.contains(&peer.node_id) {
+            if mismatch == PeerMismatch::History {
+                self.second_quorum_warning.call_once(|| {
+                    let advice = "set the same controller.quorum.voters on every node";
+                    tracing::error!(voters = %peer.voters, "another quorum has this cluster's id: {advice}");
+                });
+            }
             return Err(mismatch);
         }
         let (is_new, diverged) = {

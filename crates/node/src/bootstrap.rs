@@ -9,6 +9,8 @@ use runtime::disk::Disk;
 use security::sasl::scram;
 use std::{collections::BTreeMap, io, path::Path};
 
+/// The subdirectory of the metadata directory that holds the metadata log.
+pub(super) const METADATA_LOG: &str = "__cluster_metadata-0";
 /// The file in the metadata directory. Each line is one metadata record in Base64.
 const FILE: &str = "bootstrap.users";
 
@@ -60,7 +62,7 @@ pub(super) async fn write(disk: &Disk, users: &[Record]) -> Result<(), NodeError
 
 /// Makes the metadata log private to its owner, because it holds SCRAM credentials and the cluster secret.
 pub(super) fn protect_log(disk: &Disk) {
-    if let Err(error) = disk.make_directory_private("__cluster_metadata-0") {
+    if let Err(error) = disk.make_directory_private(METADATA_LOG) {
         tracing::warn!(directory = disk.root(), %error, "cannot restrict the permissions of the metadata log");
     }
 }

@@ -139,6 +139,11 @@ impl NodeConfig {
         !self.controller_listeners.is_empty()
     }
 
+    /// Returns whether the node is the only voter, although its configuration is that of a dynamic quorum (KIP-853).
+    pub(crate) fn is_standalone(&self) -> bool {
+        self.voters.keys().eq([&self.id]) && !self.properties.list("controller.quorum.bootstrap.servers").is_empty()
+    }
+
     pub(crate) fn controller(&self, cluster_id: &str) -> Option<ControllerConfig> {
         let ((_, bind), others) = self.controller_listeners.split_first()?;
         Some(ControllerConfig {
@@ -217,14 +222,18 @@ fn endpoints(key: &str, text: &str) -> Result<Vec<Endpoint>, NodeError> {
 fn voters(text: Option<&str>, id: BrokerId, local: Option<&Endpoint>) -> Result<BTreeMap<BrokerId, String>, NodeError> {
     let key = "controller.quorum.voters";
     match (text, local) {
-        (Some(text), _) => text
-            .split(',')
-            .map(|part| {
+        (Some(text), _) => {
+            let mut voters = BTreeMap::new();
+            for part in text.split(',') {
                 let bad = || invalid(key, &format!("has '{part}': write it as 1@host:9093"));
                 let (id, address) = part.trim().split_once('@').ok_or_else(bad)?;
-                Ok((BrokerId(id.parse().map_err(|_| bad())?), address.to_string()))
-            })
-            .collect(),
+                let earlier = voters.insert(BrokerId(id.parse().map_err(|_| bad())?), address.to_string());
+                if earlier.is_some_and(|earlier| earlier != address) {
+                    return Err(invalid(key, &format!("has the id {id} twice: write each controller's own node.id")));
+                }
+            }
+            Ok(voters)
+        }
         (None, Some(local)) => {
             let host = if is_wildcard(&local.host) { "localhost" } else { &local.host };
             Ok(BTreeMap::from([(id, host_and_port(host, local.port))]))
@@ -298,6 +307,9 @@ mod tests {
             ("a", "a:9093", true),
             ("", "a:19093 advertised.listeners=PLAINTEXT://a:1,CONTROLLER://a:19093", true),
             ("", "a:9093,b:9093 controller.quorum.voters=1@a:9093,2@b:9093", true),
+            ("", "a:9093 controller.quorum.voters=1@a:9093", true),
+            ("", "a:9093 controller.quorum.voters=1@b:9093", false),
+            ("127.0.0.2", "127.0.0.1:9093 advertised.listeners=PLAINTEXT://a:1,CONTROLLER://:9093", false),
             ("", "a:9093", false),
             ("", "a:9093 controller.quorum.voters=", false),
             ("", "a:9093 advertised.listeners=PLAINTEXT://a:1", false),
@@ -311,8 +323,14 @@ mod tests {
             let listeners = format!("listeners=PLAINTEXT://:9092,CONTROLLER://{bind}:9093");
             let failure = node_with(&format!("{listeners} controller.quorum.bootstrap.servers={servers}")).err();
             assert_eq!(failure.is_none(), is_accepted, "{bind} {servers}: {failure:?}");
-            assert!(failure.is_none_or(|failure| failure.starts_with("controller.quorum.voters is missing")));
+            assert!(failure.is_none_or(|failure| failure.starts_with("controller.quorum.bootstrap.servers has")));
         }
+    }
+
+    #[test]
+    fn voters_with_same_id_do_not_collapse_into_one() {
+        let failure = node_with("controller.quorum.voters=1@a:9093,1@b:9093").expect_err("the ids repeat");
+        assert!(failure.contains("has the id 1 twice"), "{failure}");
     }
 
     #[test]

@@ -1,12 +1,18 @@
 //! Formats a node's directories, and checks at startup that they belong to it (`Formatter`, `MetaPropertiesEnsemble`).
 
-use crate::{Node, NodeError, bootstrap};
+use crate::{
+    Node, NodeError,
+    bootstrap::{self, METADATA_LOG},
+};
 use protocol::ids::{ClusterUuid, DirectoryId};
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
 };
-use storage::{LogError, directory::MetaProperties};
+use storage::{
+    LogError,
+    directory::{MetaProperties, SubdirectoryKind},
+};
 
 impl Node {
     /// Checks all directories, then writes `meta.properties` into the unformatted ones and returns them. A new cluster
@@ -54,12 +60,33 @@ impl Node {
                         return Err(NodeError::AlreadyFormatted(directory));
                     }
                 }
-                Ok(None) if !unformatted.contains(&directory) => unformatted.push(directory),
+                Ok(None) if !unformatted.contains(&directory) => {
+                    self.check_no_unknown_logs(&directory)?;
+                    unformatted.push(directory);
+                }
                 Ok(None) if ignore_formatted => {}
                 Ok(None) => return Err(NodeError::DuplicateDirectory(directory)),
             }
         }
         Ok(unformatted)
+    }
+
+    /// Refuses partition logs that gregor did not write, such as Kafka's after its `meta.properties` was deleted. Its
+    /// own have a metadata checkpoint, which keeps the broker from joining a cluster that does not know them.
+    fn check_no_unknown_logs(&self, directory: &PathBuf) -> Result<(), NodeError> {
+        let disk = &self.disks[directory];
+        if !self.config.log_directories.contains(directory)
+            || !disk.exists("")
+            || disk.exists(broker::METADATA_CHECKPOINT)
+        {
+            return Ok(());
+        }
+        let entries = storage::directory::list(disk)
+            .map_err(|source| NodeError::Directory { directory: directory.clone(), source })?;
+        match entries.into_iter().find(|(name, kind)| name != METADATA_LOG && *kind != SubdirectoryKind::Other) {
+            Some((log, _)) => Err(NodeError::UnknownLogs { directory: directory.clone(), log }),
+            None => Ok(()),
+        }
     }
 
     /// Returns the cluster id that the directories were formatted with.
@@ -193,6 +220,20 @@ mod tests {
         assert_refused("__cluster_metadata-0/quorum-state", "");
         assert_refused("__cluster_metadata-0/partition.metadata", "");
         assert_refused("bootstrap.checkpoint", "");
+    }
+
+    #[test]
+    fn format_refuses_partition_logs_unless_gregor_wrote_them() {
+        let root = tempfile::tempdir().unwrap();
+        write(&root.path().join("data/orders-0/00000000000000000000.log"), "");
+        let before = tree(root.path());
+        let node = node(root.path(), ROLES[0]);
+        let error = block_on_real(node.format(CLUSTER, true, &[])).unwrap_err();
+        assert!(matches!(&error, NodeError::UnknownLogs { log, .. } if log == "orders-0"), "{error}");
+        assert_eq!(tree(root.path()), before);
+
+        write(&root.path().join("data").join(broker::METADATA_CHECKPOINT), "");
+        assert_eq!(block_on_real(node.format(CLUSTER, true, &[])).unwrap().len(), 2);
     }
 
     #[test]

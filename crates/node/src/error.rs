@@ -24,6 +24,11 @@ pub enum NodeError {
     Unformatted(PathBuf),
     #[error("{0} is already formatted: use --ignore-formatted to skip it")]
     AlreadyFormatted(PathBuf),
+    #[error(
+        "{directory} has no meta.properties but contains {log}, which the broker would delete as a stray partition: use \
+         an empty directory"
+    )]
+    UnknownLogs { directory: PathBuf, log: String },
     #[error("{0} is listed twice in log.dirs: remove the duplicate")]
     DuplicateDirectory(PathBuf),
     #[error("{directory} belongs to cluster {found}, not to {expected}")]

@@ -59,6 +59,10 @@ impl Node {
     /// A directory is unformatted, belongs to another node or cluster, or is unreadable and indispensable.
     pub fn roles(&self) -> Result<NodeRoles, NodeError> {
         let cluster_id = self.cluster_id()?;
+        // Several nodes may advertise one DNS name, which the configuration of a single node does not show.
+        if self.config.is_standalone() {
+            tracing::warn!("this node is the only controller: to have several, list them in controller.quorum.voters");
+        }
         let metadata_disk = &self.disks[&self.config.metadata_directory];
         let mut controller = self.config.controller(&cluster_id);
         if let Some(controller) = &mut controller {

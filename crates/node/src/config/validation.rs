@@ -107,19 +107,19 @@ impl ParsedConfig<'_> {
         Ok(())
     }
 
-    /// A controller without a voter list elects itself. If its bootstrap servers (KIP-853) name another controller, it
+    /// A controller that is the only voter elects itself. If its bootstrap servers (KIP-853) name another controller, it
     /// would start a second cluster with the same id.
     fn check_bootstrap_servers(&self) -> Result<(), NodeError> {
-        if self.explicit(VOTERS).is_some_and(|voters| !voters.is_empty()) {
+        let Some(own_address) = self.voters.get(&self.id).filter(|_| self.voters.len() == 1) else { return Ok(()) };
+        let mut servers = self.properties.list(BOOTSTRAP_SERVERS).into_iter();
+        let Some(other) = servers.find(|server| *server != own_address && !self.is_own_controller(server)) else {
             return Ok(());
-        }
-        let servers = self.properties.list(BOOTSTRAP_SERVERS);
-        let Some(other) = servers.iter().find(|server| !self.is_own_controller(server)) else { return Ok(()) };
+        };
         let reason = format!(
-            "is missing, and {other} in {BOOTSTRAP_SERVERS} is not a listener of this controller: write \
-             {VOTERS}=ID@HOST:PORT,.. with every controller"
+            "has {other}, which is not a listener of this controller: list all controllers in {VOTERS} on every node, \
+             {other} included, or remove {BOOTSTRAP_SERVERS} if this is the only controller"
         );
-        Err(invalid(VOTERS, &reason))
+        Err(invalid(BOOTSTRAP_SERVERS, &reason))
     }
 
     /// Returns whether `host:port` is one of this node's controller listeners, as far as that is certain without DNS.
@@ -133,7 +133,7 @@ impl ParsedConfig<'_> {
                 || (is_wildcard(&own.host) && is_this_host)
                 || (is_localhost(&own.host) && is_localhost(host))
         };
-        let mut endpoints = self.listeners.iter().chain(self.advertised);
+        let mut endpoints = self.listeners.iter().chain(self.advertised.iter().filter(|it| !is_wildcard(&it.host)));
         endpoints.any(|own| self.is_controller_listener(own) && port.parse() == Ok(own.port) && has_host(own))
     }
 
