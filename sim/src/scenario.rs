@@ -527,6 +527,8 @@ mod tests {
                 .expect_err("the fault is unknown")
                 .contains("power-loss")
         );
-        assert!(Scenario::parse(&FILE.replace("60s", "60 seconds")).is_err());
+        assert!(
+            Scenario::parse(&FILE.replace("60s", "60 ticks")).expect_err("the unit is unknown").contains("60 ticks")
+        );
     }
 }

@@ -5,7 +5,9 @@
 //!
 //! ```no_run
 //! # use client::{cluster::{Cluster, ClusterOptions}, producer::{Producer, ProducerOptions, ProducerRecord}};
-//! sim::service::check(sim::service::THREE_BROKERS, 1..=10, |bootstrap| async move {
+//! use gregor_sim::service;
+//!
+//! service::check(service::THREE_BROKERS, 1..=10, |bootstrap| async move {
 //!     let producer = Producer::new(Cluster::new(ClusterOptions::new(bootstrap)), ProducerOptions::default());
 //!     let result = producer.send("orders", None, ProducerRecord::value("paid")).await;
 //!     result.map(drop).map_err(|error| format!("an order was lost: {error}"))

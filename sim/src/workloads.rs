@@ -255,6 +255,13 @@ async fn create(admin: &Admin, topic: &TopicSpec) {
 /// Creates the scenario's topics and the application's ACLs, retrying until the cluster is up.
 pub async fn create_topics(cluster: Cluster, scenario: &Scenario) {
     let admin = Admin::new(cluster, ADMIN_TIMEOUT);
+    // A topic with fewer replicas than brokers would be placed only on the brokers, and racks, that registered first.
+    let brokers = scenario.cluster.brokers;
+    if scenario.topics.iter().any(|topic| i32::from(topic.replicas) < brokers) {
+        while !admin.describe_cluster().await.is_ok_and(|cluster| cluster.brokers.len() >= brokers as usize) {
+            time::sleep(Duration::from_millis(50)).await;
+        }
+    }
     for topic in &scenario.topics {
         create(&admin, topic).await;
     }

@@ -247,7 +247,7 @@ fn broker_starts_on_slow_link() {
         let mut cluster = QuorumCluster::start(&[101], &[]).await;
         write_large_metadata(&Cluster::connect(1).await, 60).await;
         cluster.limit_link(101, 2, 400_000);
-        cluster.boot(2, 1);
+        cluster.boot(2, 2);
         Cluster::connect(2).await;
     });
 }

@@ -19,6 +19,9 @@ const SECTOR: u64 = 512;
 /// magic.
 const HEADER_BYTES: u64 = 17;
 
+/// The number of places in a segment that a fault tries, if its corruption would have no effect at the first.
+const PLACES_MAX: u64 = 8;
+
 /// The byte position of the leader epoch in a batch.
 const EPOCH_AT: u64 = 12;
 
@@ -122,7 +125,8 @@ impl SimCluster {
             .ok_or("the fault budget allows no segment on this broker to be corrupted")?;
         let bytes = disk.written(path).filter(|bytes| !bytes.is_empty()).ok_or("the segment is empty")?;
         let at = (pick / all.len() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16;
-        let (position, corruption) = corruption(&bytes, at).ok_or("the corruption would have no detectable effect")?;
+        let detectable = (at..at + PLACES_MAX).find_map(|at| corruption(&bytes, at));
+        let (position, corruption) = detectable.ok_or("the corruption would have no detectable effect")?;
         if matches!(corruption, FileCorruption::FlipBit { position, bit } if is_undetectable(disk, path, &bytes, position, bit))
         {
             return Err("the batch would move within a gap, and its gap index entry is not durable");

@@ -38,7 +38,7 @@ async fn check_placement(bootstrap: Vec<String>) -> Result<(), String> {
 
 #[test]
 fn replicas_span_both_sides_only_when_brokers_have_racks() {
-    service::check(&format!("{SCENARIO}{RACKS}"), 1..=3, check_placement);
+    service::check(&format!("{SCENARIO}{RACKS}"), 1..=10, check_placement);
 
     let without_racks = service::run(SCENARIO, 1, check_placement).expect("the scenario is valid");
     let failure = without_racks.failure.expect("some partition has both replicas on one side");
