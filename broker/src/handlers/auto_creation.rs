@@ -122,7 +122,7 @@ async fn request(services: &Services, client: Option<&RequestContext>, names: &[
                     ErrorCode::None | ErrorCode::TopicAlreadyExists => {}
                     error => {
                         let message = topic.error_message.clone().unwrap_or_else(|| text(""));
-                        tracing::warn!(topic = topic.name.as_str(), %error, %message, "automatic topic creation failed");
+                        tracing::warn!(topic = topic.name.as_str(), %error, reason = %message, "automatic topic creation failed");
                         all_exist = false;
                     }
                 }

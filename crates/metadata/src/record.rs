@@ -346,8 +346,7 @@ records! {
         /// The replicas that are removed when the reassignment completes.
         removing_replicas: Option<Vec<BrokerId>>,
     }
-    /// A dynamic config was set or deleted. Some resources require a later level
-    /// ([`ConfigResource::metadata_version`]).
+    /// A dynamic config was set or deleted.
     9 / 0 since 30 Config {
         /// The resource that the config applies to.
         resource: ConfigResource,

@@ -1,6 +1,6 @@
 //! Pure. Parses ISO 8601 timestamps and durations, in the subset that Kafka's tools accept.
 
-use jiff::{fmt::strtime, tz::Offset};
+use jiff::{civil, fmt::strtime, tz::Offset};
 use metadata::config::duration;
 use protocol::ids::WallMillis;
 
@@ -18,9 +18,12 @@ pub fn time(text: &str) -> Result<WallMillis, String> {
     let mut formats = FORMATS.iter().flat_map(|format| OFFSETS.map(|offset| format!("{format}{offset}")));
     let found = formats.find_map(|format| {
         let parsed = strtime::parse(format, at).ok()?;
-        parsed.offset().unwrap_or(Offset::UTC).to_timestamp(parsed.to_datetime().ok()?).ok()
+        // A `Timestamp` ends a day before the year 10000, and scripts use the last day of 9999 for "the end".
+        let local = parsed.to_datetime().ok()?.duration_since(civil::date(1970, 1, 1).into());
+        let utc = local - parsed.offset().unwrap_or(Offset::UTC).duration_since(Offset::UTC);
+        i64::try_from(utc.as_millis()).ok()
     });
-    found.map(|time| WallMillis(time.as_millisecond())).ok_or_else(|| {
+    found.map(WallMillis).ok_or_else(|| {
         format!(
             "invalid time '{text}': expected a value such as 2026-11-29T08:30:00.000, in UTC or with an \
              offset such as +01:00"
@@ -50,6 +53,7 @@ mod tests {
         assert_eq!(at("1970-01-02T01:00:00.5+0100"), Ok(86_400_500));
         assert_eq!(at("1970-01-01T23:00:00-01"), Ok(86_400_000));
         assert_eq!(at("1970-01-02T00:00"), Ok(86_400_000));
+        assert_eq!(at("9999-12-31T23:59:59.000"), Ok(253_402_300_799_000));
         assert_eq!(at("1970-01-02"), Ok(86_400_000));
         assert_eq!(at("1970-1-2T0:00:00"), Ok(86_400_000));
         for invalid in ["", "yesterday", "1970-02-30", "1970-01-02T25:00:00", "12:00"] {

@@ -10,7 +10,8 @@ use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
 pub const METADATA_VERSION: &str = "metadata.version";
 /// The levels of [`METADATA_VERSION`] that this build supports, as a broker or a controller. The numbers are Kafka's,
 /// so that its tools can name them (30 is 4.3-IV0, 31 is 4.4-IV0). [`crate::record`] lists the records that each level
-/// adds.
+/// adds. A node also refuses a log that has been upgraded but still has records of a level below the minimum, so raise
+/// the minimum only past levels that no release has written.
 pub const METADATA_VERSION_RANGE: FeatureRange = FeatureRange { min: 30, max: 31 };
 /// The level that adds ACLs, SCRAM users, client quotas and the cluster secret.
 pub const SECURITY_SINCE: i16 = 31;

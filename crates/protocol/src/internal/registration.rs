@@ -17,7 +17,7 @@ const HEARTBEAT_AGE_TAG: i32 = 20_000;
 pub struct MetadataPosition {
     /// The offset after the last applied record.
     pub offset: MetadataOffset,
-    /// The term in which the last applied record was written, or `None` below `metadata.version` 28.
+    /// The term in which the last applied record was written, or `None` before the first term.
     pub term_id: Option<TermId>,
 }
 

@@ -104,6 +104,7 @@ impl TransactionShard {
 
 /// Returns a new producer id with its first epoch. No simulated run is long enough to exhaust the epochs from 0.
 #[instrumentation::mutate]
+#[allow(clippy::ifs_same_cond, reason = "without the simulator, each `buggify!` is `false`")]
 fn initial_epoch(id: ProducerId) -> ProducerIdAndEpoch {
     if buggify!("start-in-last-producer-epoch") {
         ProducerIdAndEpoch { id, epoch: PRODUCER_EPOCH_MAX }
