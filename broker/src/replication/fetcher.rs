@@ -11,6 +11,7 @@
 
 mod batching;
 mod producers;
+mod request;
 
 use super::session::{FetchRequestData, FetchSessionHandler};
 use super::truncation;
@@ -27,12 +28,13 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use protocol::messages::{
     FetchRequest, FetchResponse, ListOffsetsRequest, StrBytes,
-    fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState},
+    fetch_request::ReplicaState,
     fetch_response::PartitionData,
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
     topic_name,
 };
 use protocol::record_batch::BatchHeader;
+use request::{forgotten, topics};
 use runtime::sync::{Lock, Notify};
 use runtime::time::{self, Instant};
 use runtime::{buggify, rand, reachable, sometimes};
@@ -545,6 +547,8 @@ fn process_partition(partition: &Arc<Partition>, sent: &FollowerPosition, data: 
             truncation::truncation_for(to, Offset(data.log_start_offset))
         });
         copied.map_err(|error| error.error_code())
+    } else if truncation::has_unverifiable_tail(sent, Offset(data.log_start_offset)) {
+        partition.truncate(sent, |_| Truncation::RestartAt(sent.fetch_offset)).map_err(|error| error.error_code())
     } else {
         let leader_data = leader_data(data);
         if let Some(base_offset) = enclosing_batch(partition, sent, leader_data.records) {
@@ -565,35 +569,4 @@ fn is_new(partition: &Partition, leader_epoch: LeaderEpoch) -> bool {
 
 fn backoff(failures: u32, max: Duration) -> Duration {
     (BACKOFF_MIN * 2u32.saturating_pow(failures.min(16))).min(max)
-}
-
-fn topics(named: &[(TopicPartition, FollowerPosition)], partition_bytes_max: i32) -> Vec<FetchTopic> {
-    let mut topics: Vec<FetchTopic> = Vec::new();
-    for (tp, position) in named {
-        let partition = FetchPartition::default()
-            .with_partition(tp.partition.0)
-            .with_current_leader_epoch(position.leader_epoch.0)
-            .with_fetch_offset(position.fetch_offset.0)
-            .with_last_fetched_epoch(position.last_fetched_epoch.unwrap_or(LeaderEpoch::UNKNOWN).0)
-            .with_log_start_offset(position.log_start_offset.0)
-            .with_partition_max_bytes(partition_bytes_max)
-            .with_high_watermark(position.high_watermark.0);
-        match topics.last_mut().filter(|topic| topic.topic_id == tp.topic_id.0) {
-            Some(topic) => topic.partitions.push(partition),
-            None => topics.push(FetchTopic::default().with_topic_id(tp.topic_id.0).with_partitions(vec![partition])),
-        }
-    }
-    topics
-}
-
-fn forgotten(forgotten: &[TopicPartition]) -> Vec<ForgottenTopic> {
-    let mut topics: Vec<ForgottenTopic> = Vec::new();
-    for tp in forgotten {
-        match topics.last_mut().filter(|topic| topic.topic_id == tp.topic_id.0) {
-            Some(topic) => topic.partitions.push(tp.partition.0),
-            None => topics
-                .push(ForgottenTopic::default().with_topic_id(tp.topic_id.0).with_partitions(vec![tp.partition.0])),
-        }
-    }
-    topics
 }

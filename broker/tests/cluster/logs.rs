@@ -15,7 +15,10 @@ use protocol::{
         topic_name,
     },
 };
-use runtime::{simulation::disk::FileCorruption, time};
+use runtime::{
+    simulation::{self, disk::FileCorruption},
+    time,
+};
 use std::{collections::BTreeMap, time::Duration};
 
 fn admin(nodes: i32) -> Admin {
@@ -194,6 +197,48 @@ fn describe_producers_returns_active_producers() {
         assert_eq!((producer.coordinator_epoch, producer.current_txn_start_offset), (-1, -1));
         let unknown = &response.topics[1].partitions[0];
         assert_eq!(ErrorCode::from_wire(unknown.error_code), ErrorCode::UnknownTopicOrPartition);
+    });
+}
+
+#[test]
+fn former_leader_forgets_uncommitted_batch_when_its_log_ends_at_new_leaders_log_start() {
+    run(27, || async {
+        let mut cluster = Cluster::start(3);
+        cluster.await_brokers().await;
+        let connection = Cluster::connect(1).await;
+        create_topic(&connection, "orders", 1, 2, &[("flush.messages", "1")]).await;
+        let to_first = connect_to_leader(&connection, "orders").await;
+        assert_eq!(produce(&to_first, "orders", 0, batch(&["a"]), -1).await.error_code, 0);
+        let replicas = metadata(&to_first, &["orders"]).await.topics[0].partitions[0].replica_nodes.clone();
+        let [first, second] = [0, 1].map(|at| replicas[at].0);
+        let to_second = Cluster::connect(second).await;
+
+        // The paused follower's last fetch may return offset 1, but not offset 2.
+        simulation::pause(cluster.host(second));
+        let retried = batch_of(&["c"], ProducerId(7), ProducerEpoch(0), Sequence(0));
+        for (records, offset) in [(batch(&["b"]), 1), (retried.clone(), 2)] {
+            assert_eq!(produce(&to_first, "orders", 0, records, 1).await.base_offset, offset);
+            time::sleep(Duration::from_millis(100)).await;
+        }
+        cluster.power_off(first);
+        simulation::resume(cluster.host(second));
+        eventually("another record at offset 2", async || {
+            produce(&to_second, "orders", 0, batch(&["d"]), -1).await.base_offset == 2
+        })
+        .await;
+        assert_eq!(delete(&to_second, "orders", 3).await, ErrorCode::None);
+
+        cluster.boot(first);
+        eventually("a full ISR", async || {
+            metadata(&to_second, &["orders"]).await.topics[0].partitions[0].isr_nodes.len() == 2
+        })
+        .await;
+        time::sleep(Duration::from_secs(1)).await;
+        cluster.stop(second).await;
+        let to_first = Cluster::connect(first).await;
+        eventually("a failover", async || leader(&to_first, "orders", 0).await == first).await;
+        let response = produce(&to_first, "orders", 0, retried, -1).await;
+        assert_eq!((response.error_code, response.base_offset), (0, 3), "the retry is no duplicate");
     });
 }
 

@@ -174,6 +174,11 @@ impl Cluster {
         eventually("the node to stop", async || !simulation::is_running(node)).await;
     }
 
+    /// Returns the simulator's id of a node's host.
+    pub fn host(&self, id: i32) -> NodeId {
+        self.hosts[&id].node
+    }
+
     /// Simulates a power loss on a node and all its disks.
     pub fn power_off(&mut self, id: i32) {
         let host = self.hosts.get_mut(&id).unwrap();
