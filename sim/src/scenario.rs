@@ -430,6 +430,9 @@ impl Scenario {
             for condition in step.when.iter().chain(&step.until) {
                 StepCondition::parse(condition)?;
             }
+            if step.every.is_some_and(|every| every.0.is_zero()) {
+                return Err("'every' is zero: write an interval such as \"10s\"".into());
+            }
             if step.until.is_some() && step.fault.is_none() {
                 return Err("'until' requires 'fault'".into());
             }

@@ -19,9 +19,6 @@ const SECTOR: u64 = 512;
 /// magic.
 const HEADER_BYTES: u64 = 17;
 
-/// The number of places in a segment that a fault tries, if its corruption would have no effect at the first.
-const PLACES_MAX: u64 = 8;
-
 /// The byte position of the leader epoch in a batch.
 const EPOCH_AT: u64 = 12;
 
@@ -106,8 +103,8 @@ impl SimCluster {
         })
     }
 
-    /// Corrupts the segment that `pick` selects. `corruption` receives the file's contents and a random number, and
-    /// returns the position of the first changed byte and the corruption to apply.
+    /// Corrupts the segment that `pick` selects, or the next one on which that has an effect. `corruption` receives the
+    /// file's contents and a random number, and returns the position of the first changed byte and the corruption.
     fn corrupt(
         &mut self,
         id: i32,
@@ -120,13 +117,17 @@ impl SimCluster {
         has_own_disks.then_some(()).ok_or("the node has no log disks that belong to it")?;
         let disks = &self.hosts[&id].log_disks;
         let all: Vec<Candidate> = disks.iter().flat_map(|disk| self.segments(id, disk, kind)).collect();
-        let Candidate { disk, name, tp, path } = all
-            .get(pick as usize % all.len().max(1))
-            .ok_or("the fault budget allows no segment on this broker to be corrupted")?;
-        let bytes = disk.written(path).filter(|bytes| !bytes.is_empty()).ok_or("the segment is empty")?;
+        if all.is_empty() {
+            return Err("the fault budget allows no segment on this broker to be corrupted");
+        }
         let at = (pick / all.len() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16;
-        let detectable = (at..at + PLACES_MAX).find_map(|at| corruption(&bytes, at));
-        let (position, corruption) = detectable.ok_or("the corruption would have no detectable effect")?;
+        let mut in_turn = all.iter().cycle().skip(pick as usize % all.len()).take(all.len());
+        let found = in_turn.find_map(|segment| {
+            let bytes = segment.disk.written(&segment.path).filter(|bytes| !bytes.is_empty())?;
+            Some((segment, corruption(&bytes, at)?, bytes))
+        });
+        let (Candidate { disk, name, tp, path }, (position, corruption), bytes) =
+            found.ok_or("the corruption would have no detectable effect")?;
         if matches!(corruption, FileCorruption::FlipBit { position, bit } if is_undetectable(disk, path, &bytes, position, bit))
         {
             return Err("the batch would move within a gap, and its gap index entry is not durable");
