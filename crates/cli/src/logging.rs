@@ -91,6 +91,7 @@ impl LogOptions {
                     .with(RateLimit::default())
                     .init();
                 log_panics();
+                crate::output::exit_on_broken_pipe();
             }
         }
     }

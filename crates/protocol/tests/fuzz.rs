@@ -2,7 +2,7 @@
 //! input. No parser may panic, or allocate according to a declared size instead of the bytes received.
 //!
 //! The seed and the number of cases are fixed, so a failure prints its case and reproduces on every run. The open-ended
-//! fuzz targets are in `fuzz/` at the repository root.
+//! fuzz targets are in `tests/fuzz/` at the repository root.
 #![allow(clippy::disallowed_methods, reason = "reads fixture files outside the simulator")]
 
 extern crate gregor_protocol as protocol;
