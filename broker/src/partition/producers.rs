@@ -66,6 +66,8 @@ impl Partition {
         }
         let durable = replica.log.seed_producers(producers).inspect_err(|error| self.fail(&mut replica, error))?;
         replica.producers_seeded = Some(replica.truncations);
+        // The state is this leader's, so a restart inside a batch may keep it even after an unclean election.
+        replica.agreed_epoch = Some(position.leader_epoch);
         runtime::sometimes!(!durable.is_done(), "empty log was seeded with the producer state of deleted records");
         Ok((!durable.is_done()).then(|| self.spawn_sync(&mut replica, durable)))
     }

@@ -179,7 +179,7 @@ impl Partition {
     pub fn skip_deleted_gap(&self, position: &FollowerPosition, leader_start: Offset) -> Result<bool, LogError> {
         let mut replica = self.replica.lock();
         let is_behind = replica.log.first_gap().is_some_and(|gap| gap.to <= leader_start);
-        if !is_current(&replica, position) || !is_behind || leader_start > replica.state.log_end_offset() {
+        if !is_current(&replica, position) || !is_behind || leader_start >= replica.state.log_end_offset() {
             return Ok(false);
         }
         replica.log.set_log_start_offset(leader_start).inspect_err(|error| self.fail(&mut replica, error))?;
@@ -203,18 +203,8 @@ impl Partition {
             return Ok(ReplicationResult::default());
         }
         let truncation = decide(&TruncationView { log_end_offset: fetch_offset(&replica), log: &replica.log });
-        let removed_from = match truncation {
-            Truncation::To(offset) => Some(offset),
-            // Records that the leader has deleted are not quarantined. Later records exist only if this log has a gap.
-            Truncation::RestartAt(offset) => Some(offset),
-            Truncation::None => None,
-        };
-        // An empty log's high watermark is its start offset, and the log restarts below it if the leader's log starts
-        // inside a batch.
         let has_records = replica.log.size() > 0;
-        let may_be_acknowledged =
-            |from: &Offset| has_records && (*from < replica.state.high_watermark() || self.may_be_last_copy(&replica));
-        if let Some(from) = removed_from.filter(may_be_acknowledged)
+        if let Some(from) = self.quarantine_offset(&replica, truncation)
             && self.start_quarantine(&mut replica, from)
         {
             return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() });
@@ -224,6 +214,8 @@ impl Partition {
             replica.check_not_frozen()?;
             replica.truncations += 1;
         }
+        // Skipping a deleted gap raises the high watermark over batches that no leader has compared with its own.
+        let is_verified = replica.agreed_epoch.is_some() || replica.log.gaps().iter().all(|gap| gap.is_accepted);
         let done = match truncation {
             Truncation::None => return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() }),
             Truncation::To(offset) => {
@@ -232,7 +224,9 @@ impl Partition {
             // The replica may be elected before the leader sends its producer state, so keep the state of committed
             // batches. After an unclean election that is unsafe: the leader may have had other batches at these
             // offsets.
-            Truncation::RestartAt(offset) if offset <= high_watermark && !self.may_be_last_copy(&replica) => {
+            Truncation::RestartAt(offset)
+                if offset <= high_watermark && is_verified && !self.may_be_last_copy(&replica) =>
+            {
                 let producers = replica.log.producers().below(offset);
                 replica.log.truncate_fully_with_producers(producers)
             }
@@ -259,6 +253,22 @@ impl Partition {
         replica.wake_all_fetches();
         let pending_sync = (!durable.is_done()).then(|| self.spawn_sync(&mut replica, durable));
         Ok(ReplicationResult { is_current: true, flush: None, pending_sync })
+    }
+
+    /// Returns the offset from which a truncation removes records, if they may have been acknowledged.
+    fn quarantine_offset(&self, replica: &super::Replica, truncation: Truncation) -> Option<Offset> {
+        let (from, is_past_gap) = match truncation {
+            Truncation::To(offset) => (offset, false),
+            // Records that the leader has deleted are not quarantined. Later records exist only if this log has a gap,
+            // at which the high watermark stops although they may be committed.
+            Truncation::RestartAt(offset) => (offset, replica.log.is_missing_records()),
+            Truncation::None => return None,
+        };
+        let may_be_acknowledged =
+            is_past_gap || from < replica.state.high_watermark() || self.may_be_last_copy(replica);
+        // An empty log's high watermark is its start offset, and the log restarts below it if the leader's log starts
+        // inside a batch.
+        (replica.log.size() > 0 && may_be_acknowledged).then_some(from)
     }
 }
 

@@ -346,7 +346,14 @@ impl PartitionState {
         }
         if let Some(last_fetched_epoch) = position.last_fetched_epoch {
             let end = epoch_end(last_fetched_epoch).ok_or(if is_leader { out_of_range } else { not_available })?;
-            if end.leader_epoch < last_fetched_epoch || end.end_offset < offset {
+            // The epochs below the log start offset are forgotten, so any log that ends there seems to match. Outside
+            // the ISR it may end in other batches, and its producer state would take their retries for duplicates and
+            // lack transaction markers. The follower therefore restarts its log. Kafka has no such rule.
+            let is_unverifiable = offset == log_start_offset
+                && offset > Offset::ZERO
+                && last_fetched_epoch < self.leader_epoch
+                && matches!(reader, FetchOrigin::Follower(fetch) if !self.maximal_isr().contains(&fetch.follower));
+            if is_unverifiable || end.leader_epoch < last_fetched_epoch || end.end_offset < offset {
                 return Ok(FetchPlan::Diverges(end));
             }
         }

@@ -547,8 +547,6 @@ fn process_partition(partition: &Arc<Partition>, sent: &FollowerPosition, data: 
             truncation::truncation_for(to, Offset(data.log_start_offset))
         });
         copied.map_err(|error| error.error_code())
-    } else if truncation::has_unverifiable_tail(sent, Offset(data.log_start_offset)) {
-        partition.truncate(sent, |_| Truncation::RestartAt(sent.fetch_offset)).map_err(|error| error.error_code())
     } else {
         let leader_data = leader_data(data);
         if let Some(base_offset) = enclosing_batch(partition, sent, leader_data.records) {

@@ -13,7 +13,7 @@
 //! - `broker/src/partition/quarantine.rs` first copies records that may have been acknowledged.
 //! - `crates/storage/src/log/truncation.rs` truncates the files.
 
-use crate::partition::state::{EpochEnd, FollowerPosition, Truncation};
+use crate::partition::state::{EpochEnd, Truncation};
 use protocol::ids::Offset;
 
 /// Returns the truncation offset for the diverging epoch `leader` of a fetch response
@@ -39,18 +39,6 @@ pub fn truncation_for(to: Offset, leader_start: Offset) -> Truncation {
     } else {
         Truncation::To(to)
     }
-}
-
-/// Returns whether the log must restart at `leader_start` although the leader reported no divergence.
-///
-/// A leader forgets the epochs below its log start offset, so it accepts any log that ends exactly there. If the last
-/// batches are from an earlier leader and not known to be committed, this leader may have had others in their place.
-/// The follower's producer state would then lack their transaction markers for good. Kafka has no such rule.
-#[instrumentation::mutate]
-pub fn has_unverifiable_tail(position: &FollowerPosition, leader_start: Offset) -> bool {
-    position.fetch_offset == leader_start
-        && position.high_watermark < position.fetch_offset
-        && position.last_fetched_epoch.is_some_and(|last| last < position.leader_epoch)
 }
 
 /// Returns the truncation after a fetch from the local log end failed with `OFFSET_OUT_OF_RANGE`. The leader's log
@@ -90,25 +78,6 @@ mod tests {
 
         fn common_prefix(&self, other: &Self) -> usize {
             self.0.iter().zip(&other.0).take_while(|(left, right)| left == right).count()
-        }
-    }
-
-    #[test]
-    fn tail_is_unverifiable_when_uncommitted_batches_of_earlier_leader_end_at_leader_log_start() {
-        let deposed = FollowerPosition {
-            leader_epoch: LeaderEpoch(1),
-            fetch_offset: Offset(56),
-            last_fetched_epoch: Some(LeaderEpoch(0)),
-            log_start_offset: Offset(38),
-            high_watermark: Offset(52),
-        };
-        assert!(has_unverifiable_tail(&deposed, Offset(56)));
-        assert!(!has_unverifiable_tail(&deposed, Offset(55)), "the leader can compare the epoch of offset 55");
-        for verified in [
-            FollowerPosition { high_watermark: Offset(56), ..deposed },
-            FollowerPosition { last_fetched_epoch: Some(LeaderEpoch(1)), ..deposed },
-        ] {
-            assert!(!has_unverifiable_tail(&verified, Offset(56)), "{verified:?}");
         }
     }
 

@@ -72,7 +72,7 @@ impl Node {
     }
 
     /// Refuses partition logs that gregor did not write, such as Kafka's after its `meta.properties` was deleted. Its
-    /// own have a metadata checkpoint, which keeps the broker from joining a cluster that does not know them.
+    /// own are beside a metadata checkpoint.
     fn check_no_unknown_logs(&self, directory: &PathBuf) -> Result<(), NodeError> {
         let disk = &self.disks[directory];
         if !self.config.log_directories.contains(directory)
