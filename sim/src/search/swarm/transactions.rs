@@ -137,7 +137,9 @@ fn add_workloads(draws: &KeyedRng, scenario: &mut Scenario) {
 /// Adds a topic with small segments that is replicated like the first one.
 fn add_topic(draws: &KeyedRng, scenario: &mut Scenario, name: &str, is_compacted: bool) {
     let key = |part: &str| format!("{name}-{part}");
-    let mut configs = vec![("segment.bytes", draws.log_between(&key("segment"), 0, 1_024, 16_384).to_string())];
+    // A pipeline repeats a rejected transaction for ever, so a segment of its output must hold its largest batch.
+    let bytes_min = if name == INVOICES { 2_048 } else { 1_024 };
+    let mut configs = vec![("segment.bytes", draws.log_between(&key("segment"), 0, bytes_min, 16_384).to_string())];
     if is_compacted {
         configs.extend([
             ("cleanup.policy", "compact".to_owned()),
