@@ -54,6 +54,9 @@ impl ControllerConfig {
     /// `inter.broker.listener.name`, `controller.listener.names`, `controller.quorum.election.timeout.ms` if it is set,
     /// `controller.quorum.fetch.timeout.ms`, `socket.request.max.bytes`, `connections.max.idle.ms`,
     /// `auto.leader.rebalance.enable`, `leader.imbalance.check.interval.seconds`.
+    ///
+    /// Without `gregor.fast.failover.enable`, the fetch timeout determines when a follower starts an election, as in
+    /// Kafka's `FollowerState`.
     pub fn new(
         node_id: BrokerId,
         cluster_id: impl Into<String>,
@@ -71,7 +74,10 @@ impl ControllerConfig {
         let bytes = |name: &str| usize::try_from(properties.unsigned(name)).unwrap_or(usize::MAX);
         let snapshot_bytes = bytes("metadata.log.max.record.bytes.between.snapshots");
         let mut quorum = QuorumOptions { snapshot_bytes, ..QuorumOptions::default() };
-        if properties.get("controller.quorum.election.timeout.ms").is_some() {
+        if !properties.has_fast_failover() {
+            // A follower waits for the leader's lease and then for its own timeout, each up to one election timeout.
+            quorum = quorum.with_election_timeout(millis("controller.quorum.fetch.timeout.ms") / 2);
+        } else if properties.get("controller.quorum.election.timeout.ms").is_some() {
             quorum = quorum.with_election_timeout(millis("controller.quorum.election.timeout.ms"));
         }
         Self {
@@ -127,6 +133,16 @@ mod tests {
         assert_eq!(config.balance_interval, None);
         assert_eq!(config.quorum.election_timeout_min, Duration::from_secs(1));
         assert_eq!(config.quorum.election_timeout_max, Duration::from_secs(2));
+    }
+
+    #[test]
+    fn follower_waits_for_fetch_timeout_when_fast_failover_is_disabled() {
+        let properties = Properties::new()
+            .with("gregor.fast.failover.enable", "false")
+            .and_then(|all| all.with("controller.quorum.election.timeout.ms", "1000"))
+            .and_then(|all| all.with("controller.quorum.fetch.timeout.ms", "6000"))
+            .unwrap();
+        assert_eq!(config(properties).quorum.election_timeout_max * 2, Duration::from_secs(6));
     }
 
     #[test]

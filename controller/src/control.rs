@@ -86,7 +86,7 @@ pub struct ControllerState {
 impl ControllerState {
     /// Creates an inactive controller without broker sessions.
     pub fn new(config: ControllerStateConfig) -> Self {
-        let sessions = BrokerSessions::new(config.session_timeout_ms);
+        let sessions = BrokerSessions::new(config.session_timeout_ms, config.properties.has_fast_failover());
         Self {
             config,
             sessions,

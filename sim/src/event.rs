@@ -10,11 +10,11 @@ pub use history::event::{
     BadBatch, ClientEvent, CommitValue, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName,
     RawReply, RawRequest, RecordKey, RecordTag, TransactionAction, TransactionEvent, TransactionName,
 };
+pub use scenario::Budget;
 pub use tenant::{TenantApi, TenantEvent, TenantReply, TenantRequest};
 
 use protocol::ids::{Offset, TopicPartition};
 use runtime::observe::{Digest, Event};
-use serde::{Deserialize, Serialize};
 
 /// The lowest node id of a client.
 pub const FIRST_CLIENT: i32 = 1001;
@@ -26,21 +26,9 @@ pub enum Impairment {
     Nodes(Vec<i32>),
     /// The link between two nodes is impaired. Excluding either node is enough to work around it.
     Link(i32, i32),
-}
-
-/// The fault budget: whether faults must leave enough replicas intact for the cluster's durability guarantees.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Budget {
-    /// Enough replicas stay intact: no acknowledged record may be lost, and the cluster recovers without an operator.
-    #[default]
-    Within,
-    /// As `Within`, but at the end as many nodes as the cluster can tolerate are permanently lost. No acknowledged
-    /// record may be lost, and the remaining nodes must recover without an operator.
-    Edge,
-    /// Faults are unlimited: acknowledged records may be lost and partitions may need an operator, but the cluster must
-    /// never serve incorrect data.
-    Beyond,
+    /// The listed nodes are cut off from the others, but still answer clients. A client may get all its metadata from
+    /// them, and so never see a failover.
+    Stale(Vec<i32>),
 }
 
 /// An event of the simulated cluster: a fault, an operator action, or a node lifecycle change.
@@ -178,7 +166,7 @@ impl Event for ClusterEvent {
                 into.u64(u64::from(*id));
                 into.str(kind);
                 match impairs {
-                    Impairment::Nodes(nodes) => {
+                    Impairment::Nodes(nodes) | Impairment::Stale(nodes) => {
                         into.u64(nodes.len() as u64);
                         nodes.iter().for_each(|id| into.i64(i64::from(*id)));
                     }

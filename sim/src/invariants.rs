@@ -4,11 +4,12 @@
 
 use crate::{
     event::{
-        Budget, ClusterEvent,
+        ClusterEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
     ledger::Ledger,
 };
+use history::outcomes::RecordRemoval;
 use std::fmt;
 
 mod clients;
@@ -21,7 +22,7 @@ mod security;
 mod storage;
 mod transactions;
 
-/// A property of the cluster that holds in every run within the fault budget.
+/// A property of the cluster that holds in every run, for as long as the durability guarantee that it relies on holds.
 pub trait Invariant {
     /// Returns the invariant's file name, which identifies it in reports and mutants.
     fn name(&self) -> &'static str;
@@ -62,17 +63,6 @@ pub trait Invariant {
     fn at_end(&mut self, _ledger: &mut Ledger, _end: &RunEnd) -> Result<(), String> {
         Ok(())
     }
-}
-
-/// The records that brokers may remove from a log without that showing in the client history.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RecordRemoval {
-    /// No records are removed.
-    None,
-    /// Log compaction removes records that have a later record with the same key.
-    Compaction,
-    /// Retention or DeleteRecords may remove any record.
-    Deletion,
 }
 
 /// The final state of a run, as passed to [`Invariant::at_end`].
@@ -131,6 +121,8 @@ pub struct InvariantChecker {
     /// The ledger, which reports and the fault budget also read.
     pub ledger: Ledger,
     invariants: Vec<Box<dyn Invariant>>,
+    /// What each of the invariants relies on.
+    reliances: Vec<Reliance>,
     checks: DispatchTable,
     prechecks: DispatchTable,
     /// The first violation, if any.
@@ -177,9 +169,9 @@ const NEEDS_FULL_LOG: [&str; 6] = [
     "pipeline_is_exactly_once",
 ];
 
-/// The invariants that hold even beyond the fault budget: data may be lost, but the data that is served must be
-/// correct.
-const BEYOND_BUDGET: [&str; 36] = [
+/// The invariants that hold even for a partition without its durability guarantee: data may be lost, but the data that
+/// is served must be correct.
+const UNCONDITIONAL: [&str; 35] = [
     "access_needs_permission",
     "denials_are_justified",
     "only_dead_brokers_unregister",
@@ -194,7 +186,6 @@ const BEYOND_BUDGET: [&str; 36] = [
     "committed_copies_survive",
     "truncated_data_is_quarantined",
     "leader_has_directory",
-    "flushed_before_visible",
     "metadata_prefixes_agree",
     "epochs_advance",
     "one_broker_epoch",
@@ -217,6 +208,54 @@ const BEYOND_BUDGET: [&str; 36] = [
     "failure_is_final",
     "settles",
 ];
+
+/// The durability guarantee that an invariant relies on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reliance {
+    None,
+    /// That of the partition which it checks. It gets no event of a partition without the guarantee, and leaves such a
+    /// partition out of the checks that another event triggers.
+    Partition,
+    /// That of the partition, and that of `__consumer_offsets`.
+    Offsets,
+    /// That of all partitions: a transaction spans several, its coordinator's and its group's.
+    AllPartitions,
+}
+
+impl Reliance {
+    /// Returns the reliance of each invariant.
+    fn of_each(invariants: &[Box<dyn Invariant>]) -> Vec<Self> {
+        let names = |group: Vec<Box<dyn Invariant>>| group.iter().map(|one| one.name()).collect::<Vec<_>>();
+        let (of_transactions, of_groups) = (names(transactions::all()), names(groups::all()));
+        let of_one = |name| match name {
+            _ if UNCONDITIONAL.contains(&name) => Self::None,
+            _ if of_transactions.contains(&name) || name == "stable_offsets_are_decided" => Self::AllPartitions,
+            _ if of_groups.contains(&name) => Self::Offsets,
+            _ => Self::Partition,
+        };
+        invariants.iter().map(|invariant| of_one(invariant.name())).collect()
+    }
+
+    /// Returns whether the guarantee holds for an event, or without one for the checks at the end of the run.
+    fn holds(self, ledger: &Ledger, event: Option<AnyEvent<'_>>) -> bool {
+        if ledger.is_all_durable() {
+            return true;
+        }
+        let partition = || match event? {
+            AnyEvent::Client(event) => {
+                let (topic, partition) = event.topic_partition();
+                ledger.current_partition(topic, partition).map(|tp| tp.by_id())
+            }
+            event => event.replica_partition(),
+        };
+        match self {
+            Self::None => true,
+            Self::Partition => partition().is_none_or(|tp| ledger.is_durable(tp)),
+            Self::Offsets => ledger.are_offsets_durable() && Self::Partition.holds(ledger, event),
+            Self::AllPartitions => false,
+        }
+    }
+}
 
 /// The invariants that a quorum restore inherently violates: metadata offsets and broker epochs are reused, and the
 /// restored ISRs are stale until a broker reports the restore. Every invariant about logs, leaders and clients still
@@ -253,14 +292,20 @@ impl InvariantChecker {
         };
         let (checks, prechecks) =
             (table(|invariant| invariant.check_kinds()), table(|invariant| invariant.precheck_kinds()));
-        Self { ledger: Ledger::default(), invariants, checks, prechecks, violation: None }
+        let reliances = Reliance::of_each(&invariants);
+        Self { ledger: Ledger::default(), invariants, reliances, checks, prechecks, violation: None }
     }
 
     /// Disables the invariants for which the predicate returns false.
     fn retain(&mut self, is_kept: impl Fn(&dyn Invariant) -> bool) {
         let invariants = std::mem::take(&mut self.invariants).into_iter().filter(|invariant| is_kept(&**invariant));
-        let Self { invariants, checks, prechecks, .. } = Self::of(invariants);
-        (self.invariants, self.checks, self.prechecks) = (invariants, checks, prechecks);
+        *self =
+            Self { ledger: std::mem::take(&mut self.ledger), violation: self.violation.take(), ..Self::of(invariants) };
+    }
+
+    /// Disables the invariants that rely on the durability of committed records.
+    pub fn permit_loss(&mut self) {
+        self.retain(|invariant| UNCONDITIONAL.contains(&invariant.name()));
     }
 
     /// Disables all invariants. Events still update the ledger.
@@ -274,19 +319,21 @@ impl InvariantChecker {
         if self.violation.is_some() {
             return;
         }
-        if let AnyEvent::Simulator(ClusterEvent::Built { budget: Budget::Beyond, .. }) = observed.event {
-            self.retain(|invariant| BEYOND_BUDGET.contains(&invariant.name()));
-        }
         if let AnyEvent::Simulator(ClusterEvent::QuorumRestored { .. }) = observed.event {
             self.retain(|invariant| !VIOLATED_BY_RESTORE.contains(&invariant.name()));
         }
         let kind = observed.event.kind().index();
-        let run_precheck = |at: &usize| Some((*at, self.invariants[*at].precheck(&self.ledger, observed).err()?));
-        let mut violated = self.prechecks[kind].iter().find_map(run_precheck);
+        let applies = |at: usize, ledger: &Ledger| self.reliances[at].holds(ledger, Some(observed.event));
+        let mut violated = self.prechecks[kind].iter().find_map(|at| {
+            let result = applies(*at, &self.ledger).then(|| self.invariants[*at].precheck(&self.ledger, observed));
+            Some((*at, result?.err()?))
+        });
         if violated.is_none() {
             self.ledger.apply(observed);
-            let run_check = |at: &usize| Some((*at, self.invariants[*at].check(&mut self.ledger, observed).err()?));
-            violated = self.checks[kind].iter().find_map(run_check);
+            violated = self.checks[kind].iter().find_map(|at| {
+                let result = applies(*at, &self.ledger).then(|| self.invariants[*at].check(&mut self.ledger, observed));
+                Some((*at, result?.err()?))
+            });
         }
         self.violation = violated.map(|(at, message)| {
             violation(&*self.invariants[at], &message, &self.ledger, (observed.at, observed.ordinal))
@@ -295,8 +342,9 @@ impl InvariantChecker {
 
     /// Runs the end-of-run check of every invariant.
     pub fn end(&mut self, end: &RunEnd) {
-        for invariant in &mut self.invariants {
+        for (invariant, reliance) in self.invariants.iter_mut().zip(&self.reliances) {
             if self.violation.is_none()
+                && reliance.holds(&self.ledger, None)
                 && let Err(message) = invariant.at_end(&mut self.ledger, end)
             {
                 let when = (self.ledger.now, 0);
@@ -316,7 +364,7 @@ fn violation(invariant: &dyn Invariant, message: &str, ledger: &Ledger, (at, ord
 #[cfg(test)]
 mod tests {
     use super::{fixture::named_partition, *};
-    use crate::event::{ClientEvent, RecordTag};
+    use crate::event::{Budget, ClientEvent, RecordTag};
     use protocol::ids::{BrokerId, Offset};
 
     #[test]

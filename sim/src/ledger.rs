@@ -9,11 +9,11 @@ use crate::{
         observed::{AnyEvent, ObservedEvent},
     },
     ledger::sorted_map::SortedMap,
-    operations::AdminOperation,
 };
 use broker::event::ReplicaEvent;
 use history::transactions::TransactionHistory;
 use metadata::{
+    config::Properties,
     delta,
     image::{Image, PartitionImage},
     record::{ConfigResource, Record},
@@ -21,6 +21,7 @@ use metadata::{
 use protocol::ids::{
     BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, MetadataOffset, Offset, PartitionIndex, TopicId, TopicPartition,
 };
+use scenario::AdminOperation;
 use std::collections::{BTreeMap, BTreeSet};
 
 mod access;
@@ -33,10 +34,12 @@ mod compaction;
 mod coordinators;
 mod disks;
 mod groups;
+mod guarantees;
 mod logs;
 mod quorum;
 mod reads;
 mod sent;
+mod setup;
 pub mod sorted_map;
 mod transactions;
 
@@ -133,13 +136,20 @@ pub struct Ledger {
     pub budget: Budget,
     /// The server properties that the scenario sets on any node.
     pub server_properties: BTreeSet<String>,
+    /// The server properties of each controller, which decide whether it elects leaders uncleanly.
+    pub controller_properties: Vec<Properties>,
+    /// How much longer than with short timeouts a client may have to wait for a failover, in nanoseconds.
+    pub failover_allowance: u64,
+    /// The partitions that have lost their durability guarantee.
+    unguaranteed: BTreeSet<TopicPartition>,
     /// The virtual time of the latest event, in nanoseconds.
     pub now: u64,
     /// The lowest `min.insync.replicas` ever configured for each topic that was created with that config.
     pub lowest_configured_min_isr: BTreeMap<TopicId, usize>,
     /// The lowest replication factor that each partition has had.
     lowest_replica_count: BTreeMap<TopicPartition, usize>,
-    /// The partitions for which an unclean election was requested by an operator and has not happened yet.
+    /// The partitions for which an operator requested, or the configuration permits, an unclean election whose new
+    /// leader has not started yet.
     unclean_requests: BTreeSet<TopicPartition>,
     /// The topics that also receive untagged records, or `None` if a program under test may write to any topic.
     pub untagged_topics: Option<BTreeSet<String>>,
@@ -157,8 +167,8 @@ pub struct Ledger {
     pub catching_up: BTreeSet<BrokerId>,
     /// The number of faults started, by kind.
     pub faults: BTreeMap<&'static str, u64>,
-    /// The number of times that a partition's leadership moved to a different broker.
-    pub leader_changes: u64,
+    /// For each topic, the number of times that the leadership of a partition moved to a different broker.
+    pub leader_changes: BTreeMap<TopicId, u64>,
     last_leader: BTreeMap<TopicPartition, BrokerId>,
     /// `min(min.insync.replicas, replicas)` of each partition, as last reported by its leader.
     pub min_isr: BTreeMap<TopicPartition, usize>,
@@ -212,7 +222,10 @@ impl Ledger {
             AnyEvent::Replica(event) => self.replica_event(observed.broker, event),
             AnyEvent::Coordinator(event) => self.coordinator_event(observed.broker, event),
             AnyEvent::Controller(event) => self.controller_event(observed.broker, event),
-            AnyEvent::Simulator(event) => self.world_event(event),
+            AnyEvent::Simulator(event) => {
+                self.check_guarantees(event);
+                self.world_event(event);
+            }
             AnyEvent::Client(event) => {
                 self.sent.observe(event);
                 self.reads.client_event(event);
@@ -465,6 +478,7 @@ impl Ledger {
             let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
             self.partition_changed(tp);
         }
+        self.check_guarantees_after(record, &before);
         if let Record::Topic { name, topic_id } = record {
             self.names.entry(name.to_string()).or_default().push(*topic_id);
         }
@@ -519,7 +533,7 @@ impl Ledger {
         }
         if let Some(leader) = leader {
             let last = self.last_leader.insert(tp, leader);
-            self.leader_changes += u64::from(last.is_some_and(|last| last != leader));
+            *self.leader_changes.entry(tp.topic_id).or_default() += u64::from(last.is_some_and(|last| last != leader));
         }
         for member in isr.into_iter().filter(|member| self.is_current(*member)).collect::<Vec<_>>() {
             let replica = self.replica_mut(member, tp);

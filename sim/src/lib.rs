@@ -8,13 +8,15 @@ pub mod access;
 pub mod event;
 pub mod invariants;
 pub mod ledger;
+pub mod loading;
 pub mod mutants;
 pub mod operations;
 pub mod recording;
 pub mod report;
 pub mod run;
-pub mod scenario;
 pub mod search;
 pub mod service;
 pub mod workloads;
 pub mod world;
+
+pub use scenario;

@@ -29,6 +29,12 @@ pub struct Mutant {
 }
 
 impl Mutant {
+    /// Returns whether a run of this scenario can execute the mutated code.
+    pub fn is_reachable_in(&self, scenario: &scenario::Scenario) -> bool {
+        (scenario.has_transactions() || !self.needs_transactions())
+            && (scenario.cluster.secured || !self.needs_security())
+    }
+
     /// Returns whether only transactions execute the mutated code.
     pub fn needs_transactions(&self) -> bool {
         transactions::ALL.iter().any(|mutant| mutant.name == self.name)

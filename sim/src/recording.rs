@@ -4,7 +4,7 @@
 //! Recording does not change a run: this module draws no random numbers, never waits and emits no events. A recorded
 //! run has the same trace hash as an unrecorded one. Its entries come from events, network bytes and log lines.
 
-pub mod delivery;
+pub mod causes;
 pub mod event_text;
 pub mod liveness;
 pub mod logs;
@@ -289,7 +289,7 @@ impl Recording {
             ClusterEvent::Built { .. } => {}
             ClusterEvent::FaultBegan { id, kind, what, impairs } => {
                 let nodes = match impairs {
-                    Impairment::Nodes(nodes) => nodes.clone(),
+                    Impairment::Nodes(nodes) | Impairment::Stale(nodes) => nodes.clone(),
                     Impairment::Link(one, other) => vec![*one, *other],
                 };
                 self.add(

@@ -1,53 +1,173 @@
-//! Pure. The HTML report of a recorded run: one self-contained file that shows a lane per node, messages, faults, and a
-//! track per partition.
+//! Pure. The HTML report of a recorded run, as one self-contained file.
+//!
+//! The first screen has the verdict, its cause, the outcomes and a chart of the records. Below it are a lane for each
+//! node and client, and the event log. This module converts the run to JSON, and the scripts in `report/` draw it. All
+//! times in the JSON are microseconds since the start of the timeline, so those of the setup are negative.
 
 pub mod event_log;
 pub mod summary;
 
 use crate::{
     event::FIRST_CLIENT,
-    recording::{ProcessState, RecordedEvent, RecordingEntry, RunPhase},
+    invariants, mutants,
+    recording::{RecordedEvent, RecordingEntry, RunPhase},
     report::summary::RunSummary,
+    run::{Finding, RunFailure, RunOutcome},
 };
+use history::outcomes::OutcomeName;
+use scenario::{Bounds, Scenario, TopicSpec};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 const PAGE: &str = include_str!("report/report.html");
-/// The placeholder in the page that the data replaces.
-const DATA: &str = "\"DATA\"";
-
-/// Converts nanoseconds to the whole microseconds that the page uses.
-fn micros(at: u64) -> u64 {
-    at / 1_000
-}
+const STYLE: &str = include_str!("report/report.css");
+/// The scripts, each of which uses only the earlier ones.
+const SCRIPTS: [&str; 4] = [
+    include_str!("report/plot.js"),
+    include_str!("report/records.js"),
+    include_str!("report/timeline.js"),
+    include_str!("report/report.js"),
+];
 
 /// Renders the report.
-pub fn html(summary: &RunSummary, entries: &[RecordingEntry]) -> String {
+pub fn html(summary: &RunSummary, scenario: &Scenario, outcome: &RunOutcome) -> String {
     // A `<` in a string could close the script element that contains the data.
-    let data = data(summary, entries).to_string().replace('<', "\\u003c");
-    PAGE.replacen(DATA, &data, 1)
+    let data = data(summary, scenario, outcome).to_string().replace('<', "\\u003c");
+    // The data is last, because its text could contain a placeholder.
+    PAGE.replacen("/* STYLE */", STYLE, 1).replacen("/* SCRIPT */", &SCRIPTS.concat(), 1).replacen("\"DATA\"", &data, 1)
 }
 
-/// Returns the run as the JSON that the page reads. Frequent entries are arrays, to keep the file small.
-fn data(summary: &RunSummary, entries: &[RecordingEntry]) -> Value {
+fn micros(seconds: f64) -> i64 {
+    (seconds * 1e6).round() as i64
+}
+
+fn data(summary: &RunSummary, scenario: &Scenario, outcome: &RunOutcome) -> Value {
+    let RunSummary { token, source, title, seed, variant, mutant, code_version, hash, .. } = summary;
+    let times = |seconds: &[f64]| seconds.iter().copied().map(micros).collect::<Vec<_>>();
+    let records = &outcome.record_times;
+    let topics: BTreeMap<_, _> = scenario.topics.iter().map(|topic| (&topic.name, settings(scenario, topic))).collect();
+    json!({
+        "token": token, "source": source, "title": title, "seed": seed, "variant": variant,
+        "code_version": code_version, "hash": hash,
+        "mutant": mutant.as_deref().map(|name| json!({ "name": name, "about": describe_mutant(name) })),
+        "cluster": scenario.cluster.describe(), "topics": topics,
+        "verdict": outcome.verdict(),
+        "failure": outcome.failure.as_ref().map(failure),
+        "outcomes": outcomes(scenario, outcome),
+        "findings": outcome.findings.iter().map(finding).collect::<Vec<_>>(),
+        "omitted_steps": outcome.omitted_steps,
+        "records": {
+            "acknowledged": times(&records.acknowledged), "consumed": times(&records.consumed),
+            "lost": times(&records.lost),
+        },
+        "timeline": timeline(scenario, &outcome.recorded, micros(outcome.setup_seconds)),
+    })
+}
+
+fn describe_mutant(name: &str) -> Option<String> {
+    let automatic = || {
+        let mutant = mutants::auto::find(name)?;
+        Some(format!("{}:{} is changed ({}): {}", mutant.file, mutant.line, mutant.change, mutant.code))
+    };
+    mutants::find(name).map(|mutant| mutant.about.to_owned()).or_else(automatic)
+}
+
+/// Returns the settings that decide whether a topic loses records.
+fn settings(scenario: &Scenario, topic: &TopicSpec) -> Vec<String> {
+    let configs = topic.configs();
+    let setting = |name: &str, default: &str| {
+        let value = configs.get(name).or(scenario.cluster.properties.get(name));
+        format!("{name}={}", value.map_or(default, String::as_str))
+    };
+    let producers = scenario.workloads.iter().filter(|load| load.kind.produces() && load.topic == topic.name);
+    let acks: BTreeSet<&str> =
+        producers.map(|load| load.properties.get("acks").map_or("all", String::as_str)).collect();
+    let mut settings: Vec<String> = acks.into_iter().map(|acks| format!("acks={acks}")).collect();
+    settings.extend([
+        format!("replicas={}", scenario.replicas(topic)),
+        setting("min.insync.replicas", "1"),
+        setting("unclean.leader.election.enable", "false"),
+    ]);
+    settings
+}
+
+fn failure(RunFailure { kind, name, what, at_seconds, .. }: &RunFailure) -> Value {
+    let invariant = invariants::all().into_iter().find(|invariant| invariant.name() == name.as_str());
+    let description = invariant.map(|invariant| invariant.description());
+    // The page shows the description separately, and without the number that precedes it.
+    let what = description.and_then(|text| what.strip_suffix(&format!(" (invariant {text})"))).unwrap_or(what);
+    let guarantee = description.map(|text| text.split_once(": ").map_or(text, |(_, statement)| statement));
+    json!({ "kind": kind, "name": name, "what": what, "at": micros(*at_seconds), "guarantee": guarantee })
+}
+
+fn finding(Finding { outcome, summary, cause, partition, node, from_seconds, at_seconds }: &Finding) -> Value {
+    json!({
+        "outcome": outcome, "summary": summary, "cause": cause, "partition": partition, "node": node,
+        "from": micros(*from_seconds), "at": micros(*at_seconds),
+    })
+}
+
+/// Returns the outcomes that the scenario has the clients for. A value is null if the run ended too early.
+fn outcomes(scenario: &Scenario, outcome: &RunOutcome) -> Vec<Value> {
+    let entry = |name: OutcomeName| {
+        let expected = Some(scenario.expectation(name)).filter(|bounds| *bounds != Bounds::ANY);
+        json!({
+            "name": name,
+            "value": outcome.outcomes.get(name).map(|value| name.format(value)),
+            "expected": expected.map(|bounds| bounds.describe(name)),
+            "missed": outcome.missed.iter().any(|missed| missed.name == name),
+        })
+    };
+    OutcomeName::ALL.into_iter().filter(|name| scenario.measures(*name)).map(entry).collect()
+}
+
+/// Describes the lane of a node or a client. `fetches` is whether the host has sent a Fetch request.
+fn host(scenario: &Scenario, id: i32, fetches: bool) -> Value {
+    let cluster = &scenario.cluster;
+    let lane = |kind: &str, name: String, details: Vec<Option<String>>| {
+        let details: Vec<String> = details.into_iter().flatten().collect();
+        json!({ "id": id, "kind": kind, "name": name, "detail": details.join(", ") })
+    };
+    if id < FIRST_CLIENT {
+        let rack = cluster.rack_of(id).map(|rack| format!("rack {rack}"));
+        let also_controller = cluster.initial_voters().contains(&id).then(|| "controller".to_owned());
+        return match id <= cluster.brokers {
+            true => lane("node", format!("broker {id}"), vec![also_controller, rack]),
+            false => lane("node", format!("controller {id}"), vec![rack]),
+        };
+    }
+    let number = (id - FIRST_CLIENT) as usize;
+    let Some(index) = number.checked_sub(1) else { return lane("tool", "topic creation".into(), Vec::new()) };
+    let Some(role) = scenario.clients().nth(index).map(|load| load.kind.role()) else {
+        return lane("tool", if fetches { "final read" } else { "operator" }.into(), Vec::new());
+    };
+    let ordinal = scenario.clients().take(number).filter(|load| load.kind.role() == role).count();
+    // Faults and selectors count through all clients.
+    lane("client", format!("{role} {ordinal}"), vec![Some(format!("client {number}"))])
+}
+
+/// Returns a recording as `timeline.js` reads it. Frequent entries are arrays, to keep the file small.
+fn timeline(scenario: &Scenario, entries: &[RecordingEntry], setup_micros: i64) -> Value {
+    let clock = |nanos: u64| ((nanos + 500) / 1_000) as i64 - setup_micros;
     let mut apis: Vec<&str> = Vec::new();
     let (mut messages, mut events, mut logs, mut states, mut processes, mut phases) =
-        (Vec::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        (Vec::new(), Vec::<Value>::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new());
     let mut watermarks: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
     let mut faults: BTreeMap<u32, Value> = BTreeMap::new();
-    let mut violation = Value::Null;
-    let mut ids = BTreeSet::new();
+    let mut fetches: BTreeMap<i32, bool> = BTreeMap::new();
+    let mut violating_event = None;
     for entry in entries {
-        let (at, node) = (micros(entry.at), entry.node);
+        let (at, node) = (clock(entry.at), entry.node);
+        fetches.entry(node).or_default();
         match &entry.what {
             RecordedEvent::Message { to, api, version, request, bytes, arrives } => {
-                ids.extend([node, *to]);
+                fetches.entry(*to).or_default();
+                *fetches.entry(node).or_default() |= api == "Fetch";
                 let index = apis.iter().position(|known| known == api).unwrap_or_else(|| {
                     apis.push(api);
                     apis.len() - 1
                 });
-                let arrives = arrives.map_or(-1, |at| micros(at) as i64);
-                messages.push(json!([at, node, to, index, version, u8::from(*request), bytes, arrives]));
+                messages.push(json!([at, node, to, index, version, u8::from(*request), bytes, arrives.map(clock)]));
             }
             RecordedEvent::Fault { id, fault, description, nodes } => {
                 let fault =
@@ -59,62 +179,72 @@ fn data(summary: &RunSummary, entries: &[RecordingEntry]) -> Value {
                     fault["to"] = at.into();
                 }
             }
-            RecordedEvent::Process { state } => {
-                ids.insert(node);
-                processes.push(json!([at, node, state, u8::from(*state == ProcessState::Started)]));
-            }
+            RecordedEvent::Process { state } => processes.push(json!([at, node, state])),
             RecordedEvent::Committed { partition, leader, leader_epoch, isr } => {
                 states.push(json!([at, partition, leader, leader_epoch, isr]));
             }
-            RecordedEvent::HighWatermark { partition, leading, high_watermark, log_end_offset, .. } => {
-                let watermark = json!([at, node, u8::from(*leading), high_watermark, log_end_offset]);
-                watermarks.entry(partition).or_default().push(watermark);
+            RecordedEvent::HighWatermark { partition, high_watermark, log_end_offset, .. } => {
+                watermarks.entry(partition).or_default().push(json!([at, node, high_watermark, log_end_offset]));
             }
             RecordedEvent::Observed { event, partition, description, notable } => {
                 events.push(json!([at, node, event, partition, description, u8::from(*notable)]));
             }
             RecordedEvent::Log { level, target, message } => logs.push(json!([at, node, level, target, message])),
             RecordedEvent::Phase { phase } => phases.push(json!([at, phase_label(*phase)])),
-            RecordedEvent::Violation { invariant, message } => {
-                violation = json!({ "at": at, "invariant": invariant, "message": message });
-            }
+            // An invariant checks an event just after it is recorded.
+            RecordedEvent::Violation { .. } => violating_event = events.last().filter(|last| last[0] == at).cloned(),
         }
     }
-    let (clients, nodes): (Vec<i32>, Vec<i32>) =
-        ids.into_iter().filter(|id| *id > 0).partition(|id| *id >= FIRST_CLIENT);
+    let hosts = fetches.into_iter().filter(|(id, _)| *id > 0).map(|(id, fetches)| host(scenario, id, fetches));
     json!({
-        "summary": summary, "nodes": nodes, "clients": clients, "apis": apis, "messages": messages, "events": events,
-        "logs": logs, "partition_states": states, "processes": processes, "phases": phases, "watermarks": watermarks,
-        "faults": faults.into_values().collect::<Vec<_>>(), "violation": violation,
-        "end": entries.last().map_or(0, |entry| micros(entry.at)),
+        "start": clock(0), "end": clock(entries.last().map_or(0, |entry| entry.at)),
+        "hosts": hosts.collect::<Vec<_>>(), "apis": apis, "messages": messages, "events": events, "logs": logs,
+        "partition_states": states, "processes": processes, "phases": phases, "watermarks": watermarks,
+        "faults": faults.into_values().collect::<Vec<_>>(), "violating_event": violating_event,
     })
 }
 
-/// Returns the label of a phase. The page finds the start of the timeline by its label.
 fn phase_label(phase: RunPhase) -> &'static str {
     match phase {
         RunPhase::Timeline => "the timeline begins",
         RunPhase::Healed => "all faults have ended",
-        RunPhase::Settled => "every partition has recovered",
+        RunPhase::Settled => "the cluster has recovered",
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use history::outcomes::Outcomes;
 
-    #[test]
-    fn report_embeds_escaped_data_and_has_no_external_resources() {
-        let what =
-            RecordedEvent::Violation { invariant: "acked_records_are_durable".into(), message: "</script><b>".into() };
-        let page = html(&RunSummary::default(), &[RecordingEntry { at: 3_000, node: 0, what }]);
-        assert!(!page.contains(DATA) && page.contains("\"invariant\":\"acked_records_are_durable\""));
-        assert!(!page.contains("</script><b>"), "recorded text must not close the script element");
-        assert!(!page.contains("http://") && !page.contains("https://") && !page.contains("src="));
+    fn scenario() -> Scenario {
+        let text = r#"
+            title = "A report"
+            duration = "10s"
+            cluster = { racks = ["a", "b"], combined = false }
+            topic = [{ name = "orders" }]
+            workload = [
+                { kind = "group", topic = "orders" },
+                { kind = "produce", topic = "orders", clients = 2, properties = { acks = 1 } },
+            ]
+        "#;
+        Scenario::parse(text).unwrap()
     }
 
     #[test]
-    fn report_data_includes_fault_end_and_message_arrival() {
+    fn report_embeds_escaped_data_and_has_no_external_resources() {
+        let failure = RunFailure { what: "</script><b> /* SCRIPT */".into(), ..RunFailure::default() };
+        let outcome = RunOutcome { failure: Some(failure), ..RunOutcome::default() };
+        let page = html(&RunSummary::default(), &scenario(), &outcome);
+        assert!(!page.contains("\"DATA\"") && !page.contains("/* STYLE */"));
+        assert!(page.contains("\\u003c/script>\\u003cb> /* SCRIPT */") && !page.contains("</script><b>"));
+        for forbidden in ["http://", "https://", "src=", "url(", "innerHTML"] {
+            assert!(!page.contains(forbidden), "{forbidden}");
+        }
+    }
+
+    #[test]
+    fn timeline_counts_from_end_of_setup_and_includes_fault_end_and_message_arrival() {
         let fault = RecordedEvent::Fault { id: 4, fault: "kill".into(), description: "kill 1".into(), nodes: vec![1] };
         let message = |arrives| RecordedEvent::Message {
             to: 2,
@@ -125,14 +255,39 @@ mod tests {
             arrives,
         };
         let entries = [
-            RecordingEntry { at: 1_000, node: 0, what: fault },
-            RecordingEntry { at: 2_000, node: 1, what: message(Some(5_000)) },
-            RecordingEntry { at: 3_000, node: 1_001, what: message(None) },
+            RecordingEntry { at: 1_000, node: 1, what: message(Some(5_000)) },
+            RecordingEntry { at: 3_000, node: 0, what: fault },
+            RecordingEntry { at: 4_000, node: 1_005, what: message(None) },
             RecordingEntry { at: 9_000, node: 0, what: RecordedEvent::FaultEnd { id: 4, fault: "kill".into() } },
         ];
-        let data = data(&RunSummary::default(), &entries);
-        assert_eq!((&data["faults"][0]["from"], &data["faults"][0]["to"]), (&json!(1), &json!(9)));
-        assert_eq!(data["messages"], json!([[2, 1, 2, 0, 17, 1, 9, 5], [3, 1_001, 2, 0, 17, 1, 9, -1]]));
-        assert_eq!((&data["nodes"], &data["clients"]), (&json!([1, 2]), &json!([1_001])));
+        let data = timeline(&scenario(), &entries, 2);
+        assert_eq!((&data["faults"][0]["from"], &data["faults"][0]["to"]), (&json!(1), &json!(7)));
+        assert_eq!(data["messages"], json!([[-1, 1, 2, 0, 17, 1, 9, 3], [2, 1_005, 2, 0, 17, 1, 9, null]]));
+        assert_eq!(data["hosts"][2]["name"], "final read");
+    }
+
+    #[test]
+    fn hosts_are_named_by_role() {
+        let name = |id| host(&scenario(), id, false)["name"].clone();
+        let names = ["broker 2", "controller 101", "topic creation", "consumer 1", "producer 2", "operator"];
+        assert_eq!([2, 101, 1_001, 1_002, 1_004, 1_005].map(name), names.map(Value::from));
+        assert_eq!(host(&scenario(), 2, false)["detail"], "rack b");
+    }
+
+    #[test]
+    fn outcomes_have_their_expectations_and_settings() {
+        let outcomes = Outcomes { lost: Some(271), ..Outcomes::default() };
+        let outcome =
+            RunOutcome { outcomes, missed: scenario().missed_expectations(&outcomes), ..RunOutcome::default() };
+        let data = data(&RunSummary::default(), &scenario(), &outcome);
+        assert_eq!(data["outcomes"][1], json!({ "name": "lost", "value": "271", "expected": "0", "missed": true }));
+        assert_eq!(data["topics"]["orders"][0], "acks=1");
+    }
+
+    #[test]
+    fn violation_states_its_guarantee_and_its_mutant() {
+        let violation = RunFailure { name: "acked_records_are_durable".into(), ..RunFailure::default() };
+        assert_eq!(failure(&violation)["guarantee"], "a record acknowledged with acks=all is never lost");
+        assert!(describe_mutant("ack-after-stepdown").unwrap().contains("steps down"));
     }
 }

@@ -15,22 +15,24 @@
 //! ```
 
 use crate::{
+    loading,
     run::{self, RunOptions, RunOutcome},
-    scenario::Scenario,
     workloads::ProgramUnderTest,
 };
+use scenario::ScenarioFile;
 
 /// A starter scenario: three brokers, the topic `orders`, and two leader failures.
 pub const THREE_BROKERS: &str = r#"
 title = "The leader crashes, and then the new leader loses power"
-lasts = "20s"
+duration = "20s"
 timeline = [
-  { at = "2s", fault = "kill", node = "leader of orders-0", lasts = "4s" },
-  { at = "8s", fault = "power-loss", node = "leader of orders-0", lasts = "4s" },
+  { at = "2s", fault = "kill", node = "leader of orders-0", duration = "4s" },
+  { at = "8s", fault = "power-loss", node = "leader of orders-0", duration = "4s" },
 ]
 [[topic]]
 name = "orders"
 partitions = 3
+min_insync_replicas = 2
 "#;
 
 /// Runs a program once in a simulated scenario. The program starts with the timeline, receives the bootstrap addresses,
@@ -46,7 +48,8 @@ pub fn run<F>(
 where
     F: Future<Output = Result<(), String>> + Send + 'static,
 {
-    let scenario = Scenario::parse(scenario)?;
+    let scenario =
+        loading::load_text("", scenario).and_then(ScenarioFile::into_single).map_err(|error| error.to_string())?;
     let service: ProgramUnderTest = Box::new(move |bootstrap| Box::pin(program(bootstrap)));
     Ok(run::run_with(&scenario, seed, RunOptions::default(), Some(service)))
 }
@@ -72,7 +75,7 @@ pub fn check<F>(
             let event_log = outcome.event_log.join("\n");
             panic!(
                 "seed {seed}: {}: {}\nat {:.3} s virtual\n{event_log}",
-                failure.invariant, failure.what, failure.at_seconds
+                failure.name, failure.what, failure.at_seconds
             );
         }
     }
@@ -109,12 +112,12 @@ mod tests {
         let outcome =
             run(THREE_BROKERS, 1, |_| async { Err("the order failed".to_owned()) }).expect("the scenario is valid");
         let failure = outcome.failure.expect("the run fails");
-        assert_eq!((failure.invariant.as_str(), failure.what.as_str()), ("service", "the order failed"));
+        assert_eq!((failure.name.as_str(), failure.what.as_str()), ("service", "the order failed"));
     }
 
     #[test]
     fn run_fails_when_program_does_not_finish() {
         let outcome = run(THREE_BROKERS, 1, |_| std::future::pending()).expect("the scenario is valid");
-        assert_eq!(outcome.failure.expect("the run fails").invariant, "settles");
+        assert_eq!(outcome.failure.expect("the run fails").name, "settles");
     }
 }

@@ -2,20 +2,20 @@
 //! runs on a separate host. Its operations and their outcomes are recorded in the client history.
 
 use crate::{
-    access::{ADMIN, APPLICATION},
+    access::{ADMIN, APPLICATION, allow, client_address},
     event::{ClusterEvent, TransactionAction},
-    operations::AdminOperation,
-    scenario::{Isolation, Scenario, TopicSpec, Workload, WorkloadKind},
+    operations,
     world::{SimCluster, WorkloadClient},
 };
 use client::{
-    ClientError, PartitionName,
+    PartitionName,
     admin::{Admin, NewTopic},
     cluster::{Cluster, ClusterOptions},
-    consumer::{ConsumerOptions, GroupOptions, IsolationLevel},
+    consumer::{ConsumerOptions, GroupOptions, IsolationLevel, OffsetResetStrategy},
 };
 use history::clients::{PendingOperations, emit_polled, emit_transaction, on_poll_error, with_topic_id};
 use protocol::{
+    acl::{AclBinding, AclOperation, ResourceType, WILDCARD},
     error_code::ErrorCode,
     ids::{BrokerId, PartitionIndex},
 };
@@ -25,7 +25,9 @@ use runtime::{
     sync::{self, Lock, Shutdown, ShutdownTrigger, oneshot},
     time,
 };
+use scenario::{AdminOperation, ClientOptions, Scenario, TopicSpec, Workload, WorkloadKind};
 use std::{
+    collections::BTreeMap,
     net::IpAddr,
     pin::Pin,
     sync::{
@@ -46,13 +48,17 @@ mod quotas;
 mod raw;
 mod recreate;
 mod reread;
+mod setup;
 mod tenant;
 mod transactions;
 
 pub use login::login;
+pub use setup::{SetupError, create_topics, prepare};
 
 const TICK_NS: u64 = 100_000_000;
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The `metadata.max.age.ms` of the simulator's own clients.
+const ADMIN_METADATA_AGE: Duration = Duration::from_secs(5);
 /// The maximum time for a request to reach a node once all links are healthy.
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(1);
 /// How long after the network has healed a request may still arrive, even though its connection is closed.
@@ -85,6 +91,9 @@ impl ClientHosts for SimCluster {
 
 /// The handle to a scenario's running clients.
 pub struct RunningClients {
+    begin: ShutdownTrigger,
+    /// The groups that must commit their first offsets before the timeline starts.
+    steady_groups: Vec<member::SharedProgress>,
     stop: ShutdownTrigger,
     operators: ShutdownTrigger,
     pipelines: ShutdownTrigger,
@@ -106,6 +115,19 @@ pub struct RunningClients {
 }
 
 impl RunningClients {
+    /// Waits until each group without churn has all its members and has committed an offset for every partition, as a
+    /// group that has been running for a while.
+    pub async fn groups_ready(&self) {
+        while !self.steady_groups.iter().all(|group| group.is_ready()) {
+            time::sleep(Duration::from_nanos(TICK_NS)).await;
+        }
+    }
+
+    /// Signals the start of the timeline, for which all other clients wait.
+    pub fn begin(&self) {
+        self.begin.request();
+    }
+
     /// Signals that the faults have ended: admin clients stop, and group members no longer leave their group.
     pub fn stop_operators(&self) {
         self.operators.request();
@@ -193,88 +215,24 @@ fn numbered(clients: &[(Arc<AtomicU32>, String)]) -> Vec<(u32, &str)> {
     clients.iter().map(|(number, topic)| (number.load(Ordering::Relaxed), topic.as_str())).collect()
 }
 
-/// Creates the topics, and waits until every partition has a leader and all replicas in the ISR.
-///
-/// # Errors
-/// Fails if the topics do not exist or are not healthy by `deadline`.
-pub async fn prepare(world: &mut SimCluster, scenario: &Scenario, deadline: u64) -> Result<(), String> {
-    let wanted = scenario.clone();
-    let done = run_client(world, |cluster| async move {
-        create_topics(cluster, &wanted).await;
-        Ok(())
-    });
-    finish(done, deadline, "the topics were not created").await?;
-    let shared = world.shared();
-    loop {
-        let healthy = {
-            let ledger = &shared.borrow().checker.ledger;
-            let image = &ledger.image;
-            // A broker denies the application's requests until it has the ACLs.
-            let has_acls = |id| !scenario.cluster.secured || ledger.has_all_metadata(BrokerId(id));
-            world.nodes().into_iter().all(has_acls)
-                && scenario.topics.iter().all(|topic| {
-                    image.topic_by_name(&topic.name).is_some_and(|found| {
-                        found.partition_count() == topic.partitions as usize
-                            && found
-                                .partitions()
-                                .all(|(_, state)| state.isr.len() == topic.replicas as usize && state.leader.is_some())
-                    })
-                })
-        };
-        if healthy {
-            return Ok(());
-        }
-        if now_ns() >= deadline {
-            return Err("the topics did not get a leader and a full ISR for every partition".into());
-        }
-        sleep_until_ns(now_ns() + TICK_NS).await;
-    }
+/// The signals that the clients of a run wait for.
+#[derive(Clone)]
+struct Signals {
+    /// The timeline has started.
+    begun: Shutdown,
+    /// The faults have ended.
+    healed: Shutdown,
+    /// This client is to finish.
+    stopping: Shutdown,
 }
 
-/// Creates a topic, retrying until the cluster is up.
-async fn create(admin: &Admin, topic: &TopicSpec) {
-    let mut configs = topic.configs.clone();
-    if topic.min_insync_replicas > 0 {
-        configs.insert("min.insync.replicas".into(), topic.min_insync_replicas.to_string());
-    }
-    let wanted = NewTopic { configs, ..NewTopic::new(&topic.name, topic.partitions, topic.replicas) };
-    loop {
-        let outcomes = admin.create_topics(std::slice::from_ref(&wanted), false).await.unwrap_or_default();
-        // An earlier attempt may have created the topic although its response was lost.
-        let created = |outcome: &Result<_, ClientError>| match outcome {
-            Ok(_) => true,
-            Err(error) => error.code() == Some(ErrorCode::TopicAlreadyExists),
-        };
-        if outcomes.values().any(created) {
-            return;
-        }
-        time::sleep(Duration::from_millis(200)).await;
-    }
-}
-
-/// Creates the scenario's topics and the application's ACLs, retrying until the cluster is up.
-pub async fn create_topics(cluster: Cluster, scenario: &Scenario) {
-    let admin = Admin::new(cluster, ADMIN_TIMEOUT);
-    // A topic with fewer replicas than brokers would be placed only on the brokers, and racks, that registered first.
-    let brokers = scenario.cluster.brokers;
-    if scenario.topics.iter().any(|topic| i32::from(topic.replicas) < brokers) {
-        while !admin.describe_cluster().await.is_ok_and(|cluster| cluster.brokers.len() >= brokers as usize) {
-            time::sleep(Duration::from_millis(50)).await;
-        }
-    }
-    for topic in &scenario.topics {
-        create(&admin, topic).await;
-    }
-    while scenario.cluster.secured && admin.create_acls(&scenario.application_acls()).await.is_err() {
-        time::sleep(Duration::from_millis(200)).await;
-    }
-}
-
-/// Starts the clients of all of the scenario's workloads.
+/// Starts the clients of all of the scenario's workloads. Most of them wait for [`RunningClients::begin`].
 pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClients {
-    let [(stop, stopping), (operators, healed), (pipelines, input_done), (groups, writes_done)] =
+    let [(begin, begun), (stop, stopping), (operators, healed), (pipelines, input_done), (groups, writes_done)] =
         std::array::from_fn(|_| sync::shutdown());
     let mut running = RunningClients {
+        begin,
+        steady_groups: Vec::new(),
         stop,
         operators,
         pipelines,
@@ -289,13 +247,17 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
         transactors: Vec::new(),
     };
     let numbers = Arc::new(AtomicU32::new(1));
+    let (mut progresses, mut positions) = (BTreeMap::new(), 0..);
     for (index, workload) in scenario.workloads.iter().enumerate() {
-        let topic = scenario.topic(&workload.topic).expect("the scenario was validated");
         let is_admin = workload.kind.is_operator() || workload.kind == WorkloadKind::Raw;
         let user = scenario.cluster.secured.then_some(if is_admin { ADMIN } else { APPLICATION });
         let cluster = login::options(hosts.bootstrap(), user);
-        let progress = member::new_progress(&topic.name, cluster.clone());
-        for client in 0..workload.clients {
+        let progress = progresses.entry((workload.group(), &workload.topic));
+        let progress = progress.or_insert_with(|| member::new_progress(scenario, workload, cluster.clone()));
+        if member::is_steady(workload) {
+            running.steady_groups.push(progress.clone());
+        }
+        for (client, position) in (0..workload.clients).zip(&mut positions) {
             // Clients with one transactional id could fence each other for ever, so only the first outlasts the faults.
             let is_rival = workload.transactions.shares_id && client > 0;
             let (stopping, completions) = match workload.kind {
@@ -307,34 +269,10 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
             };
             let (done, is_done) = oneshot::channel();
             completions.push(is_done);
-            let spec = ClientSpec {
-                workload: workload.clone(),
-                topic: topic.clone(),
-                transactional: transactions::TransactionalClient::new(scenario, index, client),
-                progress: progress.clone(),
-                brokers: scenario.cluster.brokers,
-                tenants: scenario.cluster.secured.then(|| scenario.tenant_addresses()),
-                pending: PendingOperations::default(),
-                instance: Arc::default(),
-                healed: healed.clone(),
-                stopping: stopping.clone(),
-            };
+            let signals = Signals { begun: begun.clone(), healed: healed.clone(), stopping: stopping.clone() };
+            let spec = ClientSpec::new(scenario, (index, client, position), progress.clone(), signals);
             let current = running.track(workload, is_rival);
-            let (numbers, cluster) = (numbers.clone(), cluster.clone());
-            // Shared by all of the client's processes: the one that finishes reports completion, a killed one does not.
-            let done = Arc::new(Lock::new(DONE_RANK, Some(done)));
-            let may_be_killed = !workload.kind.is_operator();
-            hosts.run(WorkloadClient::new(may_be_killed, spec.pending.clone(), move || {
-                let (spec, done, cluster) = (spec.clone(), done.clone(), cluster.clone());
-                let number = numbers.fetch_add(1, Ordering::Relaxed);
-                current.store(number, Ordering::Relaxed);
-                Box::pin(async move {
-                    let metadata_age_max = spec.workload.metadata_age.unwrap_or(Workload::METADATA_AGE).0;
-                    spec.run(Cluster::new(ClusterOptions { metadata_age_max, ..cluster }), number).await;
-                    // The receiver is dropped if an invariant was violated.
-                    done.lock().take().map(|done| done.send(()).ok());
-                })
-            }));
+            hosts.run(spec.into_client(cluster.clone(), (numbers.clone(), current), done));
         }
     }
     running
@@ -344,6 +282,9 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
 #[derive(Clone)]
 struct ClientSpec {
     workload: Workload,
+    options: ClientOptions,
+    /// The group options, which only a member uses.
+    group: GroupOptions,
     topic: TopicSpec,
     transactional: transactions::TransactionalClient,
     progress: member::SharedProgress,
@@ -352,61 +293,115 @@ struct ClientSpec {
     tenants: Option<Vec<IpAddr>>,
     pending: PendingOperations,
     instance: member::SharedInstanceId,
-    /// Signalled when the faults have ended.
-    healed: Shutdown,
-    stopping: Shutdown,
+    signals: Signals,
 }
 
 impl ClientSpec {
+    /// Describes a client by the index of its workload, its index in that workload, and its index among all clients.
+    fn new(
+        scenario: &Scenario,
+        (index, client, position): (usize, i32, usize),
+        progress: member::SharedProgress,
+        signals: Signals,
+    ) -> Self {
+        let workload = &scenario.workloads[index];
+        let options = workload.options(scenario.cluster.defaults);
+        let rack = scenario.cluster.nth_rack(position).map(|rack| rack.as_str().into());
+        // Client 0 creates the topics.
+        let tenants = (1..).zip(scenario.clients()).filter(|(_, workload)| workload.kind == WorkloadKind::Tenant);
+        Self {
+            workload: workload.clone(),
+            group: GroupOptions { rack, ..options.group(&workload.group(), position as i32 + 1) },
+            options,
+            topic: setup::resolved(scenario, scenario.topic(&workload.topic).expect("the scenario was validated")),
+            transactional: transactions::TransactionalClient::new(scenario, index, client),
+            progress,
+            brokers: scenario.cluster.brokers,
+            tenants: scenario.cluster.secured.then(|| tenants.map(|(number, _)| client_address(number)).collect()),
+            pending: PendingOperations::default(),
+            instance: Arc::default(),
+            signals,
+        }
+    }
+
+    /// Returns the client. Each of its processes takes the next of `numbers`, and stores it in `current`.
+    fn into_client(
+        self,
+        cluster: ClusterOptions,
+        (numbers, current): (Arc<AtomicU32>, Arc<AtomicU32>),
+        done: oneshot::Sender<()>,
+    ) -> WorkloadClient {
+        // Shared by all of the client's processes: the one that finishes reports completion, a killed one does not.
+        let done = Arc::new(Lock::new(DONE_RANK, Some(done)));
+        WorkloadClient::new(!self.workload.kind.is_operator(), self.pending.clone(), move || {
+            let (spec, done, cluster) = (self.clone(), done.clone(), cluster.clone());
+            let number = numbers.fetch_add(1, Ordering::Relaxed);
+            current.store(number, Ordering::Relaxed);
+            Box::pin(async move {
+                if !member::is_steady(&spec.workload) && !spec.signals.begun.is_requested() {
+                    spec.signals.begun.requested().await;
+                }
+                spec.run(Cluster::new(spec.options.cluster(cluster)), number).await;
+                // The receiver is dropped if an invariant was violated.
+                done.lock().take().map(|done| done.send(()).ok());
+            })
+        })
+    }
+
     /// Runs the workload. `number` is the process's unique writer or reader id.
-    async fn run(self, cluster: Cluster, number: u32) {
-        let Self { workload, topic, transactional, progress, brokers, tenants, pending, instance, healed, stopping } =
-            self;
-        let partitions = topic.partitions;
+    async fn run(&self, cluster: Cluster, number: u32) {
+        let Self { workload, topic, tenants, .. } = self;
+        let (partitions, stopping) = (topic.partitions, self.signals.stopping.clone());
         match workload.kind {
-            WorkloadKind::Produce => produce::run(cluster, &workload, partitions, (number, pending), stopping).await,
-            WorkloadKind::Recreate => recreate::run(cluster, &workload, &topic, stopping).await,
-            WorkloadKind::Consume => consume::run(cluster, &workload, partitions, number, stopping).await,
-            WorkloadKind::Group => {
-                let identity = member::MemberIdentity { number, instance, pending };
-                member::run(cluster, &workload, progress, identity, (healed, stopping)).await;
+            WorkloadKind::Produce => produce::run(cluster, self, number).await,
+            WorkloadKind::Recreate => recreate::run(cluster, self).await,
+            WorkloadKind::Consume => consume::run(cluster, self, number).await,
+            WorkloadKind::Group => member::run(cluster, self, number).await,
+            WorkloadKind::Transact | WorkloadKind::Pipeline => Box::pin(transactions::run(cluster, self, number)).await,
+            WorkloadKind::Reread => reread::run(cluster, self, number).await,
+            WorkloadKind::Raw => raw::run(cluster, workload, partitions, tenants.is_some(), stopping).await,
+            WorkloadKind::Tenant => Box::pin(tenant::run(cluster, workload, partitions, number, stopping)).await,
+            WorkloadKind::Acls => {
+                acls::run(cluster, &topic.name, tenants.as_deref().unwrap_or_default(), stopping).await
             }
-            WorkloadKind::Transact | WorkloadKind::Pipeline => {
-                Box::pin(transactional.run(cluster, &workload, (number, pending), (healed, stopping))).await;
-            }
-            WorkloadKind::Reread => reread::run(cluster, &workload, partitions, number, stopping).await,
-            WorkloadKind::Raw => raw::run(cluster, &workload, partitions, tenants.is_some(), stopping).await,
-            WorkloadKind::Tenant => Box::pin(tenant::run(cluster, &workload, partitions, number, stopping)).await,
-            WorkloadKind::Acls => acls::run(cluster, &topic.name, &tenants.unwrap_or_default(), stopping).await,
-            WorkloadKind::Quotas => quotas::run(cluster, &workload, stopping).await,
+            WorkloadKind::Quotas => quotas::run(cluster, workload, stopping).await,
             WorkloadKind::Reassign
             | WorkloadKind::Reconfigure
             | WorkloadKind::DeleteRecords
             | WorkloadKind::Grow
-            | WorkloadKind::Throttle => {
-                operate::run(cluster, workload.kind, &topic, brokers, stopping).await;
-            }
+            | WorkloadKind::Throttle => operate::run(cluster, workload.kind, topic, self.brokers, stopping).await,
         }
+    }
+
+    /// Returns the options of a consumer, and records in the history if it uses `read_committed`.
+    fn consumer_options(&self, reader: u32, group: Option<GroupOptions>) -> ConsumerOptions {
+        let mut options = self.options.consumer();
+        if options.isolation_level == IsolationLevel::ReadCommitted {
+            let group = group.as_ref().map(|group| group.group_id.clone());
+            emit_transaction(reader, TransactionAction::ReadsCommitted { reader, group });
+        }
+        if group.is_none() {
+            // Such a consumer reads from the beginning, also after retention has passed its position.
+            options.auto_offset_reset = Some(OffsetResetStrategy::Earliest);
+        }
+        ConsumerOptions { group, ..options }
     }
 }
 
-/// Emits the event of a single admin operation, and runs it on a new client host.
-pub fn operate(world: &mut SimCluster, operation: AdminOperation) {
+/// Emits the event of a single admin operation, and runs it on a new client host. The channel gets its result.
+pub fn operate(world: &mut SimCluster, operation: AdminOperation) -> oneshot::Receiver<Result<(), String>> {
     observe::emit(|| ClusterEvent::Operation { what: operation.to_string() });
-    let id = world.add_client();
-    let cluster = admin_options(world);
-    world.start_client(id, async move {
-        operation.execute(&Cluster::new(cluster)).await;
-    });
+    run_client(world, |cluster| async move { operations::execute(&operation, &cluster).await })
 }
 
 /// Starts the final read: produces a new record to every partition, then reads all partitions from the beginning.
-/// Partitions in `lost` get no new record, and are read as far as possible. The returned channel completes when
-/// everything has been read.
+/// Partitions in `lost` get no new record, and are read as far as possible. With `reads_committed`, a
+/// second read uses that isolation level. The returned channel completes when everything has been read.
 pub fn drain(
     world: &mut SimCluster,
     scenario: &Scenario,
-    lost: &[PartitionName],
+    lost: Vec<PartitionName>,
+    reads_committed: bool,
 ) -> oneshot::Receiver<Result<(), String>> {
     // An operator may have added partitions.
     let shared = world.shared();
@@ -415,8 +410,6 @@ pub fn drain(
         image.topic_by_name(&topic.name).map_or(0, |found| found.partition_count() as i32).max(topic.partitions)
     };
     let (names, partitions) = to_drain(scenario, partitions_of);
-    let lost = lost.to_vec();
-    let reads_committed = scenario.has_transactions() && shared.borrow().checker.ledger.guarantees_transactions();
     run_client(world, move |cluster| drain::run(cluster, names, partitions, lost, reads_committed))
 }
 
@@ -453,15 +446,18 @@ pub fn probe_brokers(world: &mut SimCluster) -> impl Future<Output = Result<(), 
 ///
 /// # Errors
 /// Fails if retention cannot be disabled or a record cannot be produced. Reads are retried indefinitely.
-pub async fn drain_with(cluster: Cluster, scenario: &Scenario) -> Result<(), String> {
+pub async fn drain_with(cluster: Cluster, scenario: &Scenario, lost: Vec<PartitionName>) -> Result<(), String> {
     let (names, partitions) = to_drain(scenario, |topic| topic.partitions);
-    drain::run(cluster, names, partitions, Vec::new(), scenario.has_transactions()).await
+    drain::run(cluster, names, partitions, lost, scenario.has_transactions()).await
 }
 
 /// Returns the topics that have retention configured, and all partitions that must exist at the end of the run.
 fn to_drain(scenario: &Scenario, partitions_of: impl Fn(&TopicSpec) -> i32) -> (Vec<String>, Vec<PartitionName>) {
     let topics = &scenario.topics;
-    let has_retention = |topic: &&TopicSpec| topic.configs.keys().any(|key| key.starts_with("retention."));
+    let is_limit = |key: &String| key.starts_with("log.retention.") && key != "log.retention.check.interval.ms";
+    let is_inherited = scenario.cluster.property_names().iter().any(is_limit);
+    let has_retention =
+        |topic: &&TopicSpec| is_inherited || topic.properties.keys().any(|key| key.starts_with("retention."));
     let names = topics.iter().filter(has_retention).map(|topic| topic.name.clone()).collect();
     let of_topic = |topic: &TopicSpec| {
         let count = partitions_of(topic);
@@ -489,28 +485,7 @@ where
     result
 }
 
-async fn finish(done: oneshot::Receiver<Result<(), String>>, deadline: u64, error: &str) -> Result<(), String> {
-    runtime::select! {
-        result = done => result.unwrap_or_else(|_| Err(error.into())),
-        () = sleep_until_ns(deadline) => Err(error.into()),
-    }
-}
-
 fn admin_options(world: &SimCluster) -> ClusterOptions {
     let options = login::options(world.bootstrap(), world.is_secured().then_some(ADMIN));
-    ClusterOptions { metadata_age_max: Workload::METADATA_AGE.0, ..options }
-}
-
-/// Returns the configuration of a workload's consumer, and records in the history if it uses `read_committed`.
-fn consumer_options(workload: &Workload, reader: u32, group: Option<GroupOptions>) -> ConsumerOptions {
-    let isolation_level = match workload.isolation {
-        Isolation::ReadUncommitted => IsolationLevel::ReadUncommitted,
-        Isolation::ReadCommitted => {
-            let group = group.as_ref().map(|group| group.group_id.clone());
-            emit_transaction(reader, TransactionAction::ReadsCommitted { reader, group });
-            IsolationLevel::ReadCommitted
-        }
-    };
-    let fetch_min_bytes = workload.fetch_min_bytes.unwrap_or(1);
-    ConsumerOptions { isolation_level, fetch_min_bytes, group, ..ConsumerOptions::default() }
+    ClusterOptions { metadata_age_max: ADMIN_METADATA_AGE, ..options }
 }

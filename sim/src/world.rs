@@ -7,16 +7,13 @@ use crate::{
     event::{ClusterEvent, FIRST_CLIENT},
     ledger::Ledger,
     recording::Recorder,
-    world::{
-        nodes::{CLIENT_PORT, NodeSetup, node_address},
-        spec::ClusterSpec,
-    },
+    world::nodes::{CLIENT_PORT, NodeSetup, node_address},
 };
 use metadata::config::Properties;
 use node::{Node, NodeError};
 use protocol::{
     api::ApiKey,
-    ids::{BrokerId, ClusterUuid, PartitionIndex},
+    ids::{BrokerId, ClusterUuid},
 };
 use runtime::{
     disk::Disk,
@@ -25,6 +22,7 @@ use runtime::{
     simulation::{self, CrashKind, NodeId, disk, net},
     sync,
 };
+use scenario::{ClusterSpec, Scenario};
 use std::{
     cell::{Ref, RefCell},
     collections::{BTreeMap, BTreeSet},
@@ -49,12 +47,12 @@ mod maintenance;
 mod node_loss;
 pub mod nodes;
 mod quorum;
+mod selection;
 mod shared;
-pub mod spec;
 
 pub use client_process::{ClientProgram, WorkloadClient};
 pub use disks::DiskSelector;
-pub use quorum::{QuorumBackup, VERSION_LIMIT};
+pub use quorum::QuorumBackup;
 pub use shared::RunObservers;
 
 /// The simulated host of a broker, a controller, or both.
@@ -83,6 +81,10 @@ struct Host {
 #[derive(Default)]
 pub struct SimCluster {
     cluster: ClusterSpec,
+    /// Whether the simulated operator kills a node that is slow to stop, and replaces a failed disk before a start.
+    has_operator: bool,
+    /// The group of the selector `group coordinator`.
+    first_group: Option<String>,
     hosts: BTreeMap<i32, Host>,
     clients: BTreeMap<i32, NodeId>,
     /// The clients whose processes may be killed and restarted.
@@ -111,24 +113,21 @@ pub struct SimCluster {
 
 impl SimCluster {
     /// Creates the scenario's hosts without starting them. Events are passed to `recorder`, if there is one.
-    ///
-    /// Only the `untagged_topics` may hold records without a tag.
-    pub fn new(spec: &ClusterSpec, untagged_topics: BTreeSet<String>, recorder: Option<Recorder>) -> Self {
-        let mut world = Self { cluster: spec.clone(), ..Self::default() };
+    pub fn new(scenario: &Scenario, recorder: Option<Recorder>) -> Self {
+        let (cluster, first_group) = (scenario.cluster.clone(), scenario.first_group());
+        let mut world = Self { cluster, has_operator: scenario.stress, first_group, ..Self::default() };
         world.shared.borrow_mut().recorder = recorder;
+        let voters = world.cluster.initial_voters();
+        for id in world.cluster.nodes() {
+            world.add_host(id, id <= world.cluster.brokers, voters.contains(&id));
+        }
         {
             let ledger = &mut world.shared.borrow_mut().checker.ledger;
-            ledger.untagged_topics = Some(untagged_topics);
-            ledger.server_properties = spec.property_names();
-            ledger.access.allows_unprotected = spec.allows_unprotected();
-        }
-        let voters = world.cluster.initial_voters();
-        let brokers = 1..=world.cluster.brokers;
-        for id in brokers.clone().chain(voters.clone()).collect::<BTreeSet<_>>() {
-            world.add_host(id, brokers.contains(&id), voters.contains(&id));
+            ledger.configure(scenario);
+            ledger.controller_properties = voters.iter().map(|id| world.properties[id].clone()).collect();
         }
         world.subscribe();
-        let (controllers, budget) = (world.cluster.controllers, world.cluster.budget);
+        let (controllers, budget) = (voters.len() as i32, scenario.budget());
         let lags = world.properties.values().map(|properties| properties.unsigned("replica.lag.time.max.ms"));
         let replica_lag_ms = lags.max().expect("the cluster has at least one node");
         observe::emit(|| ClusterEvent::Built { controllers, budget, replica_lag_ms });
@@ -155,7 +154,7 @@ impl SimCluster {
             restarts: Arc::default(),
         };
         self.hosts.insert(id, host);
-        self.properties.insert(id, self.cluster.server_properties(id).expect("the scenario was validated"));
+        self.properties.insert(id, nodes::server_properties(&self.cluster, id).expect("the scenario was validated"));
         self.register(node, id);
         self.set_links(id);
     }
@@ -300,6 +299,11 @@ impl SimCluster {
         self.ledger().may_crash(BrokerId(id), power, &self.disks.at_risk())
     }
 
+    /// Returns whether the operator may kill a node whose graceful shutdown takes longer than planned.
+    pub fn may_interrupt_shutdown(&self, id: i32) -> bool {
+        self.has_operator && self.may_crash(id, false)
+    }
+
     /// Crashes a node, or returns why not: the fault budget forbids it, or the node is down.
     pub fn crash_within_budget(&mut self, id: i32, power: bool) -> Result<(), &'static str> {
         if !self.may_crash(id, power) {
@@ -358,53 +362,6 @@ impl SimCluster {
         target.other.filter(|peer| *peer != target.node).unwrap_or_else(next)
     }
 
-    /// Resolves a scenario's node selector to node ids. A selector is an id, `all`, `leader of TOPIC-PARTITION`,
-    /// `active controller`, `majority of controllers`, `transaction coordinator` (the one that wrote last), `replica N
-    /// of TOPIC-PARTITION` (in assignment order; 1 is the preferred leader), or `client N` (in workload order, from
-    /// 1).
-    ///
-    /// # Errors
-    /// Fails if the selector currently matches no node.
-    pub fn resolve(&self, selector: &str) -> Result<Vec<i32>, String> {
-        if let Ok(id) = selector.parse() {
-            return if self.hosts.contains_key(&id) { Ok(vec![id]) } else { Err(format!("node {id} does not exist")) };
-        }
-        if let Some(number) = selector.strip_prefix("client ") {
-            let id = number.parse().ok().and_then(|number: i32| FIRST_CLIENT.checked_add(number));
-            let known = id.filter(|id| self.clients.contains_key(id));
-            return known.map(|id| vec![id]).ok_or_else(|| format!("{selector} does not exist"));
-        }
-        let shared = self.shared.borrow();
-        match selector {
-            "all" => Ok(self.nodes()),
-            "active controller" => {
-                let active = shared.timeline.active_controller();
-                active.map(|id| vec![id]).ok_or_else(|| "no controller is active".into())
-            }
-            "transaction coordinator" => {
-                let last = shared.checker.ledger.transactions.last_writer;
-                last.map(|id| vec![id.0]).ok_or_else(|| "no transaction coordinator has written a record".into())
-            }
-            "majority of controllers" => {
-                let all = self.hosts.iter().filter(|(_, host)| host.is_controller);
-                let all: Vec<i32> = all.map(|(id, _)| *id).collect();
-                Ok(all[..all.len() / 2 + 1].to_vec())
-            }
-            _ => {
-                let named = selector.split_once(" of ").and_then(|(which, place)| {
-                    let (topic, partition) = place.rsplit_once('-')?;
-                    let topic = shared.checker.ledger.image.topic_by_name(topic)?;
-                    let state = topic.partition(PartitionIndex(partition.parse().ok()?))?;
-                    match which.strip_prefix("replica ") {
-                        Some(number) => state.replicas.get(number.parse::<usize>().ok()?.checked_sub(1)?).copied(),
-                        None => state.leader.filter(|_| which == "leader"),
-                    }
-                });
-                named.map(|id| vec![id.0]).ok_or_else(|| format!("'{selector}' currently matches no node"))
-            }
-        }
-    }
-
     /// Allocates the id of the next fault.
     pub fn next_fault_id(&mut self) -> u32 {
         self.faults_started += 1;
@@ -430,7 +387,7 @@ impl SimCluster {
             metadata_directory: host.metadata_disk.root(),
             log_directories: host.log_disks.iter().map(disk::SimDisk::root).collect(),
         };
-        let config = self.cluster.node_config(id, self.properties[&id].clone(), &setup);
+        let config = nodes::node_config(&self.cluster, id, self.properties[&id].clone(), &setup);
         Node::new(config.expect("the scenario was validated"), |directory| {
             let mut disks = host.log_disks.iter().chain([&host.metadata_disk]);
             let disk = disks.find(|disk| Path::new(&disk.root()) == directory);

@@ -6,6 +6,7 @@
 //! `broker/src/replication.rs` lists the steps of a leader failover.
 
 mod elections;
+mod last_known_leader;
 mod lost;
 mod reassignment;
 mod recovery;
@@ -195,6 +196,9 @@ impl<'a> ChangeBuilder<'a> {
             && (self.acceptable)(*only)
         {
             return ElectionResult::Unclean(*only);
+        }
+        if let Some(leader) = self.choose_without_logs(elr) {
+            return ElectionResult::Unclean(leader);
         }
         // An adding replica may still be empty, so it is the last choice.
         let may_lead = replicas.iter().copied().filter(|replica| (self.acceptable)(*replica));

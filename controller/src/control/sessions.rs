@@ -7,6 +7,7 @@
 //! incarnation. A connect timeout is not evidence, because the network may be partitioned. If this controller has never
 //! reached the address, refused connections count only after the broker has had [`RECONNECT_MS`] to send a heartbeat.
 //! A broker that has not sent this controller a heartbeat yet also gets time for one ([`FAILOVER_MS`]).
+//! With `gregor.fast.failover.enable=false` there are no probes, and only the session timeout counts, as in Kafka.
 //!
 //! All times are on the controller's monotonic clock. Sessions do not survive a controller failover: a new active
 //! controller restarts every session and probes every broker immediately (`BrokerHeartbeatTracker`,
@@ -99,6 +100,8 @@ struct Session {
 #[derive(Debug)]
 pub struct BrokerSessions {
     timeout_ms: u64,
+    /// Whether a broken heartbeat connection leads to a probe.
+    may_probe: bool,
     by_broker: BTreeMap<BrokerId, Session>,
     /// The next offset of the image that the sessions were last reconciled with.
     image_offset: MetadataOffset,
@@ -106,9 +109,10 @@ pub struct BrokerSessions {
 
 #[instrumentation::mutate]
 impl BrokerSessions {
-    /// Creates a tracker without sessions. `timeout_ms` is `broker.session.timeout.ms`.
-    pub fn new(timeout_ms: u64) -> Self {
-        Self { timeout_ms, by_broker: BTreeMap::new(), image_offset: MetadataOffset(0) }
+    /// Creates a tracker without sessions. `timeout_ms` is `broker.session.timeout.ms`, and `may_probe` is
+    /// `gregor.fast.failover.enable`.
+    pub fn new(timeout_ms: u64, may_probe: bool) -> Self {
+        Self { timeout_ms, may_probe, by_broker: BTreeMap::new(), image_offset: MetadataOffset(0) }
     }
 
     /// Restarts the session of every registered broker, and returns a probe for each.
@@ -168,11 +172,11 @@ impl BrokerSessions {
         }
     }
 
-    /// Handles a broken heartbeat connection. Returns a probe unless the broker is already suspected or its session has
-    /// ended.
+    /// Handles a broken heartbeat connection. Returns a probe unless probes are disabled, the broker is already
+    /// suspected or its session has ended.
     pub fn connection_broken(&mut self, broker_id: BrokerId) -> Option<SessionEffect> {
         let session = self.by_broker.get_mut(&broker_id)?;
-        if session.dead || session.suspicion != Suspicion::None {
+        if !self.may_probe || session.dead || session.suspicion != Suspicion::None {
             return None;
         }
         session.suspicion = Suspicion::Probing { refusals: 0 };

@@ -1,5 +1,8 @@
 //! A cluster of real node processes on this host. Each node has a subdirectory with its properties, log and pid file.
 
+#[cfg(feature = "simulation")]
+mod proxied;
+
 use crate::{
     commands::server,
     local_security::{LocalSecurity, SecurityFlags},
@@ -17,6 +20,7 @@ use runtime::{
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use serde::{Deserialize, Serialize};
 use std::{
+    ffi::OsString,
     fmt,
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
@@ -32,9 +36,6 @@ const STATE_FILE: &str = "cluster.json";
 const START_SECONDS_MAX: u64 = 30;
 const STOP_SECONDS_MAX: u64 = 30;
 
-/// The distance from a node's advertised ports to its listening ports when it runs behind a proxy.
-#[cfg(feature = "simulation")]
-const PROXY_PORT_OFFSET: u16 = 100;
 /// The id of the first dedicated controller, as in the simulator.
 const FIRST_CONTROLLER_ID: i32 = 101;
 
@@ -97,36 +98,60 @@ impl LocalNode {
         self.roles != ProcessRoles::Broker
     }
 
+    /// Asks this controller, not through the proxy, which controller is active. Returns `None` if it is unreachable or
+    /// does not know.
+    pub async fn known_controller(&self) -> Option<i32> {
+        let address = format!("127.0.0.1:{}", self.controller_port + self.behind);
+        let connection = client::Connection::connect(&address, options()).await.ok()?;
+        let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLER_ENDPOINTS);
+        Some(connection.call(&request).await.ok()?.controller_id.0).filter(|id| *id >= 0)
+    }
+
+    /// Returns the properties of a node of `gregor cluster start`.
     fn properties(&self, cluster: &LocalCluster) -> String {
-        let Self { id, kafka_port, replication_port, http_port, behind, .. } = self;
-        let voter = |node: &LocalNode| format!("{}@127.0.0.1:{}", node.id, node.controller_port);
-        let voters: Vec<_> = cluster.controllers().map(voter).collect();
         let replicas = cluster.brokers().count().min(3);
         let min_isr = if replicas > 2 { 2 } else { 1 };
-        let (mut listeners, protocol) = (Vec::new(), cluster.security.protocol().name());
+        format!(
+            "{}log.dirs={}\ngregor.http.listener=127.0.0.1:{}\n\
+             default.replication.factor={replicas}\nmin.insync.replicas={min_isr}\n\
+             transaction.state.log.replication.factor={replicas}\ntransaction.state.log.min.isr={min_isr}\n\
+             offsets.topic.replication.factor={replicas}\ngroup.initial.rebalance.delay.ms=0\n",
+            self.network_properties(cluster),
+            cluster.node_folder(self.id).join("data").display(),
+            self.http_port,
+        )
+    }
+
+    /// Returns the properties with the node's id, its roles, its listeners and the voters.
+    fn network_properties(&self, cluster: &LocalCluster) -> String {
+        let Self { id, kafka_port, replication_port, controller_port, behind, .. } = self;
+        let voter = |node: &LocalNode| format!("{}@127.0.0.1:{}", node.id, node.controller_port);
+        let voters: Vec<_> = cluster.controllers().map(voter).collect();
+        let (mut listeners, mut advertised, protocol) = (Vec::new(), Vec::new(), cluster.security.protocol().name());
         let mut text = format!("process.roles={}\nnode.id={id}\n", self.roles.name());
         if self.is_broker() {
             let replication = |port| format!("REPLICATION://127.0.0.1:{port}");
-            let advertised = replication(*replication_port);
-            text += &format!("advertised.listeners={protocol}://localhost:{kafka_port},{advertised}\n");
+            advertised.extend([format!("{protocol}://localhost:{kafka_port}"), replication(*replication_port)]);
             let client = format!("{protocol}://127.0.0.1:{}", kafka_port + behind);
             listeners.extend([client, replication(replication_port + behind)]);
         }
         if self.is_controller() {
-            listeners.push(format!("CONTROLLER://127.0.0.1:{}", self.controller_port + behind));
+            let controller = |port| format!("CONTROLLER://127.0.0.1:{port}");
+            listeners.push(controller(controller_port + behind));
+            // Kafka's quorum leader tells the other nodes this address, which must not lead past the proxy.
+            advertised.extend((*behind > 0).then(|| controller(*controller_port)));
+        }
+        if !advertised.is_empty() {
+            text += &format!("advertised.listeners={}\n", advertised.join(","));
         }
         text += &properties::format(&cluster.security().node_properties());
         text + &format!(
             "listeners={}\n\
              listener.security.protocol.map={protocol}:{protocol},REPLICATION:{protocol},CONTROLLER:PLAINTEXT\n\
              inter.broker.listener.name=REPLICATION\ncontroller.listener.names=CONTROLLER\n\
-             controller.quorum.voters={}\nlog.dirs={}\ngregor.http.listener=127.0.0.1:{http_port}\n\
-             default.replication.factor={replicas}\nmin.insync.replicas={min_isr}\n\
-             transaction.state.log.replication.factor={replicas}\ntransaction.state.log.min.isr={min_isr}\n\
-             offsets.topic.replication.factor={replicas}\ngroup.initial.rebalance.delay.ms=0\n",
+             controller.quorum.voters={}\n",
             listeners.join(","),
             voters.join(","),
-            cluster.node_folder(*id).join("data").display(),
         )
     }
 }
@@ -230,44 +255,34 @@ impl LocalCluster {
             cluster.security().prepare(&cluster.bootstrap().join(","))?;
             return Ok(cluster);
         }
-        Self::create(folder, size, base_port, 0, "", security).await
+        Self::create(folder, size, base_port, security).await
     }
 
-    /// Creates a cluster whose nodes listen behind a proxy, in an empty directory. `properties` override the generated
-    /// ones.
-    ///
-    /// # Errors
-    /// The directory cannot be written.
-    #[cfg(feature = "simulation")]
-    pub async fn create_behind_proxy(
-        folder: &Path,
-        size: ClusterSize,
-        base_port: u16,
-        properties: &std::collections::BTreeMap<String, String>,
-    ) -> Result<Self, CliError> {
-        let overrides: String = properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
-        Self::create(folder, size, base_port, PROXY_PORT_OFFSET, &overrides, SecurityFlags::default()).await
-    }
-
-    /// Writes the files of a new cluster. The lines of `extra` are appended to each node's properties.
+    /// Writes the files of a new cluster.
     async fn create(
         folder: &Path,
         size: ClusterSize,
         base_port: u16,
-        behind: u16,
-        extra: &str,
         security: SecurityFlags,
     ) -> Result<Self, CliError> {
-        let mut nodes = size.nodes(base_port).map_err(|_| CliError::usage("the highest port would exceed 65535"))?;
-        nodes.iter_mut().for_each(|node| node.behind = behind);
-        let cluster = Self { cluster_id: random_cluster_id(), nodes, security, folder: canonical(folder)? };
+        let cluster = Self::new(folder, size, base_port, security)?;
         cluster.security().prepare(&cluster.bootstrap().join(","))?;
-        for node in &cluster.nodes {
-            let text = node.properties(&cluster) + extra;
-            Disk::real(cluster.node_folder(node.id))?.write_atomically("server.properties", text.as_bytes()).await?;
-        }
-        Disk::real(folder)?.write_atomically(STATE_FILE, &serde_json::to_vec_pretty(&cluster)?).await?;
+        cluster.write_files(|node| node.properties(&cluster)).await?;
         Ok(cluster)
+    }
+
+    fn new(folder: &Path, size: ClusterSize, base_port: u16, security: SecurityFlags) -> Result<Self, CliError> {
+        let nodes = size.nodes(base_port).map_err(|_| CliError::usage("the highest port would exceed 65535"))?;
+        Ok(Self { cluster_id: random_cluster_id(), nodes, security, folder: canonical(folder)? })
+    }
+
+    /// Writes the state file, and each node's `server.properties` with the text that `properties_of` returns.
+    async fn write_files(&self, properties_of: impl Fn(&LocalNode) -> String) -> Result<(), CliError> {
+        for node in &self.nodes {
+            let text = properties_of(node);
+            Disk::real(self.node_folder(node.id))?.write_atomically("server.properties", text.as_bytes()).await?;
+        }
+        Ok(Disk::real(&self.folder)?.write_atomically(STATE_FILE, &serde_json::to_vec_pretty(self)?).await?)
     }
 
     /// Counts the brokers and the dedicated controllers.
@@ -286,7 +301,8 @@ impl LocalCluster {
         self.nodes.iter().filter(|node| node.is_controller())
     }
 
-    fn node_folder(&self, id: i32) -> PathBuf {
+    /// Returns the directory with a node's `server.properties`, `server.log` and data.
+    pub fn node_folder(&self, id: i32) -> PathBuf {
         self.folder.join(format!("node-{id}"))
     }
 
@@ -337,8 +353,7 @@ impl LocalCluster {
         if self.pid(id).is_some() {
             return Ok(());
         }
-        let folder = self.node_folder(id);
-        let config = folder.join("server.properties");
+        let config = self.node_folder(id).join("server.properties");
         let users = self.security().scram_users()?;
         if !users.is_empty() {
             // In this process, because every user of the host can read a command line.
@@ -353,13 +368,24 @@ impl LocalCluster {
         if !formatted.success() {
             return Err(CliError::new(format!("the directories of node {id} could not be formatted")));
         }
-        // The shell opens the log for appending and exits, so the node is orphaned and outlives this process. In its own
-        // process group, the node gets no signals from the terminal.
-        let script = "exec nohup \"$0\" server --config \"$1\" >>\"$2\" 2>&1 </dev/null & echo $! >\"$3\"";
+        self.launch(id, &[program.into(), "server".into(), "--config".into()])
+    }
+
+    /// Runs a program with these arguments, followed by the path of the node's properties, as the node's process.
+    ///
+    /// # Errors
+    /// The process cannot be started.
+    pub fn launch(&self, id: i32, command: &[OsString]) -> Result<(), CliError> {
+        let folder = self.node_folder(id);
+        // The shell opens the log for appending and exits, so the node is orphaned and outlives this process. In its
+        // own process group, the node gets no signals from the terminal.
+        let script = "pid=$1; shift; exec nohup \"$@\" >>\"$0\" 2>&1 </dev/null & echo $! >\"$pid\"";
         let started = Command::new("sh")
             .process_group(0)
             .args(["-c", script])
-            .args([program.as_path(), &config, &folder.join("server.log"), &folder.join("pid")])
+            .args([folder.join("server.log"), folder.join("pid")])
+            .args(command)
+            .arg(folder.join("server.properties"))
             .stdin(Stdio::null())
             .status()?;
         if started.success() { Ok(()) } else { Err(CliError::new(format!("node {id} could not be started"))) }
@@ -406,15 +432,8 @@ impl LocalCluster {
     /// Returns the id of the active controller, as reported by the first reachable controller that knows it.
     pub async fn active_controller(&self) -> Option<i32> {
         for node in self.controllers() {
-            let address = format!("127.0.0.1:{}", node.controller_port + node.behind);
-            let Ok(connection) = client::Connection::connect(&address, options()).await else {
-                continue;
-            };
-            let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLER_ENDPOINTS);
-            if let Ok(response) = connection.call(&request).await
-                && response.controller_id.0 >= 0
-            {
-                return Some(response.controller_id.0);
+            if let Some(id) = node.known_controller().await {
+                return Some(id);
             }
         }
         None

@@ -34,6 +34,9 @@ mod mutation;
 mod process;
 #[path = "cluster/readme.rs"]
 mod readme;
+#[cfg(feature = "simulation")]
+#[path = "cluster/scenarios.rs"]
+mod scenarios;
 #[path = "cluster/security.rs"]
 mod security;
 #[path = "cluster/transactions.rs"]
@@ -145,48 +148,6 @@ fn cluster_loses_no_acknowledged_records_when_leaders_are_killed() {
     let count = |field: &str| report[field].as_u64().unwrap_or_else(|| panic!("{field}: {output}"));
     assert!(count("faults_injected") > 0 && count("acknowledged") > 0, "{output}");
     assert_eq!(count("lost") + count("duplicated") + count("reordered"), 0, "{output}");
-}
-
-#[cfg(feature = "simulation")]
-const SCENARIO: &str = r#"
-title = "A leader is killed and its successor is isolated"
-lasts = "9s"
-timeline = [
-  { at = "1s", fault = "kill", node = "leader of orders-0", lasts = "1s" },
-  { when = "leader_epoch(orders-0) >= 1", after = "2s", fault = "isolate", node = "leader of orders-0", lasts = "1s" },
-]
-[[topic]]
-name = "orders"
-[[workload]]
-kind = "produce"
-topic = "orders"
-[[workload]]
-kind = "consume"
-topic = "orders"
-"#;
-
-#[cfg(feature = "simulation")]
-#[test]
-fn cluster_run_executes_scenario_on_real_processes() {
-    let temporary = TempDir::new().expect("the directory is created");
-    let file = temporary.path().join("scenario.toml");
-    let run = |scenario: &str| {
-        std::fs::write(&file, scenario).expect("the file is written");
-        let port = free_ports(3).to_string();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
-        let out = command.args(["cluster", "run", "--base-port", &port]).arg(&file).output().expect("the binary runs");
-        (out.status.code(), String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned())
-    };
-    let (code, output) = run(SCENARIO);
-    assert_eq!(code, Some(0), "{output}");
-    for expected in
-        ["FAULT       kill", "FAULT       isolate", "SETTLED", "the client history satisfies all invariants"]
-    {
-        assert!(output.contains(expected), "{expected}: {output}");
-    }
-    let (code, output) = run(&SCENARIO.replace("\"kill\"", "\"clock-jump\""));
-    assert_eq!(code, Some(2), "{output}");
-    assert!(output.contains("'clock-jump' is not supported on real processes"), "{output}");
 }
 
 #[test]

@@ -27,7 +27,7 @@ fn scenarios_pass_and_event_logs_match_snapshots() {
             let scenario = Scenario::parse(text).expect("a checked-in scenario is valid");
             let seed = scenario.seeds[0];
             let outcome = run::run(&scenario, seed, RunOptions::default());
-            assert!(outcome.failure.is_none(), "{name}: {:?}", outcome.failure);
+            assert!(outcome.failure.is_none(), "{name}: {}", outcome.verdict());
             let event_log = format!("{name}  seed {seed}\n{}", outcome.event_log.join("\n"));
             event_logs.lock().expect("the lock is not poisoned").insert(name, event_log);
         }

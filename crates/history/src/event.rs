@@ -216,6 +216,8 @@ impl ClientEvent {
     pub const DRAIN: u32 = u32::MAX;
     /// The reader id of the final read with `read_committed`, which follows the drain if the run has transactions.
     pub const COMMITTED_DRAIN: u32 = u32::MAX - 1;
+    /// The first reader id of consumers that read a topic again and again. Each pass gets a new one.
+    pub const FIRST_REREADER: u32 = 1_000;
     /// The first reader id of consumer group members, which start from their group's committed offsets.
     pub const FIRST_MEMBER: u32 = 1 << 24;
     /// The number of reader ids reserved per group member: each incarnation gets a new one.

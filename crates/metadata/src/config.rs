@@ -9,6 +9,7 @@ pub mod describe;
 pub mod duration;
 pub mod dynamic;
 pub mod effective;
+pub mod file;
 pub mod group;
 pub mod keys;
 pub mod limits;

@@ -3,7 +3,7 @@
 use crate::event::{ClientEvent, ClusterEvent, MemberEvent, TenantEvent, TransactionEvent};
 use broker::event::ReplicaEvent;
 use controller::event::ControllerEvent;
-use protocol::ids::BrokerId;
+use protocol::ids::{BrokerId, TopicPartition};
 use storage::event::LogEvent;
 
 /// A reference to an event of any type that invariants check.
@@ -104,6 +104,49 @@ impl std::ops::BitOr for EventKinds {
 }
 
 impl AnyEvent<'_> {
+    /// Returns the partition that an event of a log or a replica concerns.
+    pub fn replica_partition(&self) -> Option<TopicPartition> {
+        match self {
+            Self::Log(
+                LogEvent::Opened { partition, .. }
+                | LogEvent::Missing { partition, .. }
+                | LogEvent::Recovered { partition, .. }
+                | LogEvent::Appended { partition, .. }
+                | LogEvent::Truncated { partition, .. }
+                | LogEvent::Emptying { partition, .. }
+                | LogEvent::Restarted { partition, .. }
+                | LogEvent::Synced { partition, .. }
+                | LogEvent::Failed { partition, .. }
+                | LogEvent::StartAdvanced { partition, .. }
+                | LogEvent::Cleaned { partition, .. }
+                | LogEvent::Deleted { partition, .. }
+                | LogEvent::Epochs { partition, .. },
+            )
+            | Self::Replica(
+                ReplicaEvent::BecameLeader { partition, .. }
+                | ReplicaEvent::BecameFollower { partition, .. }
+                | ReplicaEvent::HighWatermark { partition, .. }
+                | ReplicaEvent::FollowerFetched { partition, .. }
+                | ReplicaEvent::IsrProposed { partition, .. }
+                | ReplicaEvent::IsrCommitted { partition, .. }
+                | ReplicaEvent::ProduceDelayed { partition, .. }
+                | ReplicaEvent::ProduceDelayEnded { partition, .. }
+                | ReplicaEvent::Acknowledged { partition, .. }
+                | ReplicaEvent::OutOfRange { partition, .. }
+                | ReplicaEvent::ReadCommitted { partition, .. }
+                | ReplicaEvent::Diverged { partition, .. }
+                | ReplicaEvent::Quarantined { partition, .. }
+                | ReplicaEvent::CorruptionFound { partition, .. }
+                | ReplicaEvent::CorruptBatch { partition, .. }
+                | ReplicaEvent::CoordinatorLoaded { partition, .. }
+                | ReplicaEvent::GroupsWritten { partition, .. }
+                | ReplicaEvent::GroupOffsets { partition, .. }
+                | ReplicaEvent::Stopped { partition, .. },
+            ) => Some(*partition),
+            _ => None,
+        }
+    }
+
     /// Returns the kind of this event.
     pub fn kind(&self) -> EventKinds {
         match self {

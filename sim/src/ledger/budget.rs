@@ -2,7 +2,7 @@
 
 use super::Ledger;
 use crate::event::Budget;
-use metadata::{image::PartitionImage, record::ConfigResource};
+use metadata::{config::ElectionConfig, image::PartitionImage, record::ConfigResource};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
@@ -27,14 +27,33 @@ impl Ledger {
     /// `at_risk` lists the brokers that may crash at any time, each with whether that crash may lose future writes.
     pub fn may_crash(&self, broker: BrokerId, power: bool, at_risk: &BTreeMap<BrokerId, bool>) -> bool {
         let Some(node) = self.nodes.get(&broker).filter(|_| self.budget != Budget::Beyond) else { return true };
-        node.replicas.iter().all(|(partition, own)| {
-            let others = self.others(broker, *partition, at_risk);
-            let lossy = (power && (own.log_end_offset > own.synced || at_risk.get(&broker) == Some(&true)))
-                || own.lost_data
-                || self.corruption.contains_key(&(broker, *partition))
-                || others.lossy;
-            !lossy || 1 + others.unclean < self.guaranteed_copies(*partition)
-        })
+        node.replicas.keys().all(|tp| self.tolerates_crash(broker, *tp, power, at_risk))
+    }
+
+    /// The rule of [`Self::may_crash`] for one partition, whatever the budget.
+    pub(super) fn tolerates_crash(
+        &self,
+        broker: BrokerId,
+        tp: TopicPartition,
+        power: bool,
+        at_risk: &BTreeMap<BrokerId, bool>,
+    ) -> bool {
+        let Some(own) = self.replica(broker, tp) else { return true };
+        let lossy = (power && (own.log_end_offset > own.synced || at_risk.get(&broker) == Some(&true)))
+            || own.lost_data
+            || self.corruption.contains_key(&(broker, tp))
+            || self.others(broker, tp, at_risk).lossy;
+        !lossy || self.tolerates_lost_replica(broker, tp, at_risk)
+    }
+
+    /// Returns whether a partition keeps its guarantee if its replica on `broker` loses data.
+    pub(super) fn tolerates_lost_replica(
+        &self,
+        broker: BrokerId,
+        tp: TopicPartition,
+        at_risk: &BTreeMap<BrokerId, bool>,
+    ) -> bool {
+        1 + self.others(broker, tp, at_risk).unclean < self.guaranteed_copies(tp)
     }
 
     /// Returns whether `broker` may lose all its data, which adds one replica with data loss to each of its partitions.
@@ -50,9 +69,8 @@ impl Ledger {
         partitions: impl IntoIterator<Item = &'a TopicPartition>,
         at_risk: &BTreeMap<BrokerId, bool>,
     ) -> bool {
-        let is_allowed =
-            |partition| 1 + self.others(broker, partition, at_risk).unclean < self.guaranteed_copies(partition);
-        self.budget == Budget::Beyond || partitions.into_iter().all(|partition| is_allowed(*partition))
+        self.budget == Budget::Beyond
+            || partitions.into_iter().all(|tp| self.tolerates_lost_replica(broker, *tp, at_risk))
     }
 
     /// Returns whether the cluster can permanently lose `broker` in addition to the brokers in `gone`: the acknowledged
@@ -111,15 +129,29 @@ impl Ledger {
         self.configured_min_isr(tp).or_else(|| self.min_isr.get(&tp).copied())
     }
 
+    /// Returns the number of in-sync replicas that a partition needs for an `acks=all` write.
+    pub fn effective_min_isr(&self, tp: TopicPartition) -> usize {
+        let (Some(topic), Some(state)) = (self.image.topic(tp.topic_id), self.image.partition(tp)) else { return 1 };
+        let of_controller =
+            |properties| ElectionConfig::resolve(&self.image, properties, &topic.name).min_insync_replicas;
+        self.controller_properties.iter().map(of_controller).max().unwrap_or(1).min(state.replicas.len())
+    }
+
     /// Returns whether a replica may be corrupted. It then counts as having lost data, and the ISR must contain another
     /// replica that is intact.
     pub fn may_corrupt(&self, broker: BrokerId, partition: TopicPartition, at_risk: &BTreeMap<BrokerId, bool>) -> bool {
-        if self.budget == Budget::Beyond {
-            return self.replica(broker, partition).is_some();
-        }
-        self.has_intact_isr_peer(broker, partition)
-            && self.replica(broker, partition).is_some()
-            && 1 + self.others(broker, partition, at_risk).unclean < self.guaranteed_copies(partition)
+        self.replica(broker, partition).is_some()
+            && (self.budget == Budget::Beyond || self.tolerates_corruption(broker, partition, at_risk))
+    }
+
+    /// The rule of [`Self::may_corrupt`], whatever the budget.
+    pub(super) fn tolerates_corruption(
+        &self,
+        broker: BrokerId,
+        tp: TopicPartition,
+        at_risk: &BTreeMap<BrokerId, bool>,
+    ) -> bool {
+        self.has_intact_isr_peer(broker, tp) && self.tolerates_lost_replica(broker, tp, at_risk)
     }
 
     /// Returns whether the ISR contains another replica that has lost no data.
@@ -173,9 +205,7 @@ impl Ledger {
     /// Returns whether the partition's leader has a corrupt batch that no other replica can replace.
     pub fn has_permanent_loss(&self, tp: TopicPartition) -> bool {
         let Some(leader) = self.image.partition(tp).and_then(|state| state.leader) else { return false };
-        self.budget == Budget::Beyond
-            && self.first_corrupt_offset(leader, tp).is_some()
-            && !self.has_intact_isr_peer(leader, tp)
+        !self.is_durable(tp) && self.first_corrupt_offset(leader, tp).is_some() && !self.has_intact_isr_peer(leader, tp)
     }
 
     /// Returns the number of replicas that an acknowledged record is guaranteed to have reached.

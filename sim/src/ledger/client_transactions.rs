@@ -2,20 +2,17 @@
 //! offsets the brokers have removed.
 
 use super::Ledger;
-use crate::event::{Budget, NamedPartition, PartitionName, observed::AnyEvent};
+use crate::event::{NamedPartition, PartitionName, observed::AnyEvent};
 use broker::event::ReplicaEvent;
 use groups::record::Record;
 use history::transactions::{IsRemoved, TransactionHistory};
-use protocol::ids::{Offset, TopicPartition};
+use protocol::ids::Offset;
 
 impl Ledger {
     /// Returns whether the guarantees of transactions apply. One lost marker or coordinator record can tear a
     /// transaction, or leave it open for ever.
     pub fn guarantees_transactions(&self) -> bool {
-        let mut partitions = (self.image.topics()).flat_map(|topic| {
-            topic.partitions().map(|(partition, _)| TopicPartition { topic_id: topic.id, partition })
-        });
-        self.budget != Budget::Beyond && !partitions.any(|tp| self.has_permanent_loss(tp))
+        self.is_all_durable()
     }
 
     /// Runs the checks of the transaction history that need the whole run.

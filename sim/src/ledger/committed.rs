@@ -1,7 +1,6 @@
 //! Pure. The committed log of each partition, and the records that an unclean leader election discards from it.
 
 use super::{Batch, Batches, Ledger, PartitionTransactions, Replica};
-use crate::event::Budget;
 use metadata::record::LeaderRecoveryState;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use storage::event::BatchKind;
@@ -40,7 +39,7 @@ impl Ledger {
 
     /// Commits the leader's batches below `to`, its new high watermark.
     pub(super) fn commit(&mut self, leader: BrokerId, partition: TopicPartition, to: Offset) {
-        if self.budget == Budget::Beyond {
+        if !self.is_durable(partition) {
             self.discard_lost_batches(leader, partition);
         }
         let committed = self.committed.entry(partition).or_default();
@@ -58,7 +57,7 @@ impl Ledger {
         self.transactions.apply_committed(partition, committed);
     }
 
-    /// Discards committed batches that no replica has any more. Beyond the fault budget every copy of a record may be
+    /// Discards committed batches that no replica has any more. Without the durability guarantee every copy of a record may be
     /// destroyed, and the records that the leader writes in its place then count as committed.
     fn discard_lost_batches(&mut self, leader: BrokerId, tp: TopicPartition) {
         let copies = || self.nodes.values().filter_map(|node| node.replicas.get(&tp));
@@ -103,7 +102,7 @@ impl Ledger {
         }
     }
 
-    /// Truncates the committed log after an unclean election that an operator requested. From the offset at which the
+    /// Truncates the committed log after an unclean election that was requested or permitted. From the offset at which the
     /// new leader's log diverges, the records that it commits replace the old ones.
     pub(super) fn accept_unclean_data_loss(&mut self, leader: BrokerId, tp: TopicPartition) {
         let state = self.image.partition(tp).map(|state| state.leader_recovery_state);
@@ -127,18 +126,21 @@ impl Ledger {
 mod tests {
     use super::*;
     use crate::{
-        event::ClusterEvent,
+        event::{Budget, ClusterEvent},
         invariants::fixture::{Fixture, NoInvariant, orders},
     };
     use storage::event::AppendOrigin;
 
     #[test]
-    fn committed_log_replaces_lost_records_only_beyond_fault_budget() {
+    fn committed_log_replaces_lost_records_only_without_durability_guarantee() {
         let crc_at_1 = |budget, other_copy: bool| {
             let fixture = Fixture::new(NoInvariant).cluster();
             let fixture = fixture.inject(ClusterEvent::Built { controllers: 3, budget, replica_lag_ms: 2_000 });
             let append = |fixture: Fixture<_>, at| fixture.append(1, at, 0, at as u32, AppendOrigin::Leader);
             let mut fixture = (0..3).fold(fixture, append).high_watermark(1, 0, 3, &[1, 2, 3], &[1, 2, 3]);
+            fixture = fixture.append(3, 0, 0, 0, AppendOrigin::Follower);
+            fixture = fixture.inject(ClusterEvent::Crashed { broker: 3, power: false });
+            fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: true });
             if other_copy {
                 fixture =
                     (0..3).fold(fixture, |fixture, at| fixture.append(2, at, 0, at as u32, AppendOrigin::Follower));

@@ -43,8 +43,8 @@ impl ReadProgress {
 pub struct GroupReads {
     groups: BTreeMap<u32, String>,
     read: BTreeMap<String, BTreeMap<NamedPartition, ReadProgress>>,
-    /// The groups whose members commit before they process, and may therefore skip records.
-    at_most_once: BTreeSet<String>,
+    /// The groups that may skip records: they commit before they process, or reset their positions to the end.
+    skipping: BTreeSet<String>,
 }
 
 impl GroupReads {
@@ -53,7 +53,7 @@ impl GroupReads {
         self.groups.entry(member.reader).or_insert_with(|| member.group.clone());
         self.read.entry(member.group.clone()).or_default();
         if *action == MemberAction::CommitsFirst {
-            self.at_most_once.insert(member.group.clone());
+            self.skipping.insert(member.group.clone());
         }
     }
 
@@ -75,10 +75,15 @@ impl Ledger {
         self.is_removed(tp, offset) || self.is_skipped(tp.by_id(), offset)
     }
 
-    /// Returns the offset below which a group has read every available record of a partition. Returns `None` for an
-    /// at-most-once group, which may skip records.
+    /// Records that a group's `auto.offset.reset` may make it skip records.
+    pub(super) fn allow_skipping(&mut self, group: String) {
+        self.reads.skipping.insert(group);
+    }
+
+    /// Returns the offset below which a group has read every available record of a partition. Returns `None` if the
+    /// group may skip records, or the partition may have lost some.
     pub fn group_read_offset(&mut self, group: &str, tp: &NamedPartition) -> Option<Offset> {
-        if self.reads.at_most_once.contains(group) {
+        if self.reads.skipping.contains(group) || !self.is_durable(tp.by_id()) {
             return None;
         }
         let mut read = self.reads.read.get_mut(group)?.remove(tp).unwrap_or_default();
@@ -103,6 +108,9 @@ impl Ledger {
         let read = self.reads.read.get(group).into_iter().flat_map(BTreeMap::keys);
         let known = read.filter(|tp| tp.topic == name.topic && tp.partition == name.partition).cloned();
         let all: BTreeSet<NamedPartition> = known.chain(self.current_partition(&name.topic, name.partition)).collect();
+        if !all.iter().all(|tp| self.is_durable(tp.by_id())) {
+            return None;
+        }
         let mut highest = all.iter().filter_map(|tp| self.group_read_offset(group, tp)).max()?;
         // A member may resume in one of these topics from a position in another.
         for tp in all.iter().cycle().take(all.len() * (all.len() - 1)) {

@@ -1,39 +1,47 @@
 //! Pure. The summary of a run, written to `run.json` in the run's directory.
 
+use crate::{
+    run::{Finding, RunFailure, RunOutcome},
+    search::token::{CODE_VERSION, ReplayToken, SimJob},
+};
+use history::outcomes::Outcomes;
+use scenario::Variant;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, hash::Hasher};
 
-/// The contents of `run.json`: how to replay the run, how it failed if it did, and its statistics.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+/// The contents of `run.json`: how to replay the run, its result, and its statistics.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RunSummary {
     /// The argument to pass to `gregor sim replay`.
     pub token: String,
-    /// The source of the scenario: `swarm`, the name of a built-in scenario, or a file path.
+    /// Where the scenario came from: `swarm`, the name of a built-in scenario, or a file. A replay does not read it.
     pub source: String,
     /// The scenario's title, which states the property that it tests.
     pub title: String,
-    /// The seed, in hexadecimal.
-    pub seed: String,
+    /// The seed.
+    pub seed: u64,
+    /// The combination of the file's matrix, such as `producer.acks=1`.
+    pub variant: Option<String>,
     /// The mutant that was enabled, if any.
     pub mutant: Option<String>,
     /// The digest of the source code that ran.
     pub code_version: String,
-    /// The cause of the failure: the name of the violated invariant, or `expectation`, `panic`, `deadlock` or `stuck`.
-    pub invariant: Option<String>,
-    /// The one-line description of the violated invariant.
-    pub invariant_description: Option<String>,
-    /// The failure message; for a violation, the two observations that contradict each other.
-    pub message: Option<String>,
-    /// The time of the failure, in virtual seconds since the start of the run.
-    pub at_seconds: Option<f64>,
+    /// The [`digest`] of the copy of the scenario in the run's directory.
+    pub scenario_digest: String,
     /// The trace hash over all events.
     pub hash: String,
+    /// The result in one sentence.
+    pub verdict: String,
+    /// The failure, if the run failed.
+    pub failure: Option<RunFailure>,
+    /// What the clients experienced.
+    pub outcomes: Outcomes,
+    /// The causes of the outcomes that are not zero.
+    pub findings: Vec<Finding>,
     /// The number of events in the trace.
     pub events: u64,
     /// The duration of the run, in virtual seconds.
     pub virtual_seconds: f64,
-    /// The number of partition leader changes.
-    pub leader_changes: u64,
     /// The client history, summarized as counts of operation outcomes.
     pub history: String,
     /// The number of injected faults, by kind.
@@ -43,30 +51,34 @@ pub struct RunSummary {
 }
 
 impl RunSummary {
-    /// Summarizes a job that this binary ran. `title` is the title of its scenario.
-    pub fn of(job: &crate::search::token::SimJob, title: &str, outcome: &crate::run::RunOutcome) -> Self {
-        let failure = outcome.failure.as_ref();
-        let name = failure.map(|failure| failure.invariant.clone());
-        let all = crate::invariants::all();
-        let violated = all.iter().find(|invariant| Some(invariant.name()) == name.as_deref());
+    /// Summarizes a job that this binary ran. The digest of the scenario is empty until a copy is written.
+    pub fn of(job: &SimJob, variant: &Variant, outcome: &RunOutcome) -> Self {
         Self {
-            token: crate::search::token::ReplayToken::of(job).to_string(),
+            token: ReplayToken::of(job).to_string(),
             source: job.source.clone(),
-            title: title.into(),
-            seed: format!("{:x}", job.seed),
+            title: variant.scenario.title.clone(),
+            seed: job.seed,
+            variant: variant.name.clone(),
             mutant: job.mutant.clone(),
-            code_version: crate::search::token::CODE_VERSION.into(),
-            invariant_description: violated.map(|invariant| invariant.description().to_owned()),
-            invariant: name,
-            message: failure.map(|failure| failure.what.clone()),
-            at_seconds: failure.map(|failure| failure.at_seconds),
+            code_version: CODE_VERSION.into(),
+            scenario_digest: String::new(),
             hash: outcome.hash.clone(),
+            verdict: outcome.verdict(),
+            failure: outcome.failure.clone(),
+            outcomes: outcome.outcomes,
+            findings: outcome.findings.clone(),
             events: outcome.events,
             virtual_seconds: outcome.virtual_seconds,
-            leader_changes: outcome.leader_changes,
             history: outcome.history.clone(),
             faults: outcome.faults.clone(),
             reached: outcome.reached.clone(),
         }
     }
+}
+
+/// Returns a digest that shows whether a text was edited. It ignores the kind of line ending, which Git may convert.
+pub fn digest(text: &str) -> String {
+    let mut hasher = fnv::FnvHasher::default();
+    hasher.write(text.replace("\r\n", "\n").as_bytes());
+    format!("{:016x}", hasher.finish())
 }

@@ -1,24 +1,25 @@
 //! The liveness checks at the end of a run: the cluster must recover without help, the clients that survived the faults
-//! must make progress, one more node is killed if the cluster can spare one, and a final drain reads every record. No
-//! stuck node or client is restarted or replaced before it has been checked.
+//! must make progress, and a final drain reads every record. No stuck node or client is restarted or replaced before it
+//! has been checked. With `stress`, an operator elects leaders uncleanly where data was lost, one more node is killed if
+//! the cluster can spare one, and all nodes are shut down.
 
 use super::*;
-use crate::{
-    ledger::Ledger,
-    recording::liveness::ClientLiveness,
-    scenario::{Isolation, Workload, WorkloadKind},
-    workloads::RunningClients,
-};
-use broker::group_coordinator::{OFFSETS_TOPIC, partition_for};
-use metadata::record::ConfigResource;
-use protocol::ids::Offset;
+use crate::{ledger::Ledger, recording::liveness::ClientLiveness};
+use client::{IsolationLevel, PartitionName};
+use history::stats::HistoryStats;
+use metadata::{image::PartitionImage, record::ConfigResource};
+use protocol::ids::{BrokerId, Offset, TopicPartition};
 use runtime::observe::emit;
+use scenario::{AdminOperation, Workload, WorkloadKind};
+use std::collections::BTreeSet;
 
 /// How long a client may take to make progress once the cluster has recovered. It exceeds the sum of a session timeout,
 /// a rebalance and the longest retry backoff.
 const PROGRESS_TIMEOUT_NS: u64 = 40_000_000_000;
-/// How long the operator waits before electing leaders uncleanly, in runs beyond the fault budget.
+/// How long the operator waits before electing leaders uncleanly.
 const OPERATOR_DELAY_NS: u64 = 5_000_000_000;
+/// How long a partition may stay without a leader in an otherwise healthy cluster before it counts as offline.
+const OFFLINE_AFTER_NS: u64 = 15_000_000_000;
 /// How long after the network has healed a request may still arrive from a sender that has exited.
 pub(crate) const MAX_REQUEST_DELAY_NS: u64 = 11_000_000_000;
 /// How long clients may take to stop once the cluster has recovered. It exceeds every producer timeout.
@@ -34,6 +35,14 @@ const NODE_STOP_TIMEOUT_NS: u64 = 90_000_000_000;
 /// Why the liveness checks ended early: the reason for a liveness failure, or `None` for an invariant violation.
 type AbortReason = Option<String>;
 
+/// A partition that does not serve clients after all faults have ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct OfflinePartition {
+    pub tp: TopicPartition,
+    pub name: PartitionName,
+    pub reason: String,
+}
+
 impl Runner {
     pub(super) async fn end(&mut self, mut running: RunningClients) -> RunEnd {
         match self.check_liveness(&mut running).await {
@@ -45,11 +54,14 @@ impl Runner {
     }
 
     async fn check_liveness(&mut self, running: &mut RunningClients) -> Result<(), AbortReason> {
-        let operator_delay = match self.scenario.cluster.budget {
-            Budget::Within | Budget::Edge => 0,
-            Budget::Beyond => OPERATOR_DELAY_NS,
+        // Without a loss of data, the cluster must recover on its own.
+        let has_lost_data = |ledger: &Ledger| {
+            let mut replicas = ledger.nodes.values().flat_map(|node| node.replicas.values());
+            self.scenario.generated.is_some() || !ledger.is_all_durable() || replicas.any(|replica| replica.lost_data)
         };
-        self.await_recovery(operator_delay).await?;
+        let has_operator =
+            self.scenario.stress && self.scenario.budget() == Budget::Beyond && has_lost_data(&self.cluster.ledger());
+        self.await_recovery(if has_operator { OPERATOR_DELAY_NS } else { 0 }).await?;
         let violated = self.cluster.violated();
         runtime::select! {
             () = violated.notified() => return Err(None),
@@ -58,7 +70,7 @@ impl Runner {
                 return Err(Some("an admin operation did not complete".into()));
             }
         }
-        if self.scenario.cluster.budget == Budget::Edge && self.scenario.changes_replicas() {
+        if self.scenario.budget() == Budget::Edge && self.scenario.changes_replicas() {
             // Nodes are removed only now, because an in-flight request, such as a reassignment, may need them.
             let arrived = sleep_until_ns(now_ns() + MAX_REQUEST_DELAY_NS);
             runtime::select! {
@@ -68,7 +80,8 @@ impl Runner {
         }
         self.await_recovery(0).await?;
         self.await_progress(running, "").await?;
-        let Some(spare) = self.cluster.spare_node() else { return Ok(()) };
+        self.leader_changes = Some(self.count_leader_changes());
+        let Some(spare) = self.cluster.spare_node().filter(|_| self.scenario.stress) else { return Ok(()) };
         emit(|| ClusterEvent::Operation { what: format!("kill {spare}") });
         let was_required = self.is_required_by_min_isr(spare);
         self.cluster.crash(spare, false);
@@ -91,7 +104,7 @@ impl Runner {
 
     /// Waits until the cluster has recovered.
     async fn await_recovery(&mut self, operator_delay: u64) -> Result<(), AbortReason> {
-        let settles_within = self.scenario.expect.settles_within.unwrap_or(SETTLES_WITHIN).nanos();
+        let settles_within = self.scenario.settles_within().as_nanos() as u64;
         let (began_at, mut operator_acted) = (now_ns(), operator_delay == 0);
         let mut checks_throttles_at = Some(began_at + settles_within / 3);
         while let Some(why) = self.unhealthy_reason() {
@@ -104,6 +117,10 @@ impl Runner {
             }
             self.tick_or_fail(began_at + operator_delay + settles_within, || why).await?;
         }
+        let deadline = now_ns() + OFFLINE_AFTER_NS;
+        while now_ns() < deadline && self.cluster.ledger().image.partitions().any(|(_, state)| state.leader.is_none()) {
+            self.tick_or_fail(u64::MAX, String::new).await?;
+        }
         Ok(())
     }
 
@@ -114,7 +131,8 @@ impl Runner {
         self.cluster.shared().borrow_mut().liveness.begin();
         let (began_at, written) = (now_ns(), self.committed_ends());
         while let Some(why) = self.stalled_client(running, &written).or_else(|| self.stalled_transaction(running)) {
-            self.tick_or_fail(began_at + PROGRESS_TIMEOUT_NS, || format!("{why}{suffix}")).await?;
+            self.tick_or_fail(began_at + PROGRESS_TIMEOUT_NS + self.allowance_ns(), || format!("{why}{suffix}"))
+                .await?;
         }
         let serving = workloads::probe_brokers(&mut self.cluster);
         let violated = self.cluster.violated();
@@ -143,8 +161,8 @@ impl Runner {
     }
 
     /// Describes a client that makes no progress, if there is one. On a topic without a live producer, consumers must
-    /// read everything that was written. The clients of a topic are not checked while one of its partitions has
-    /// permanently lost data, because requests that wait for that partition may block the others.
+    /// read everything that was written. The clients of a topic are not checked while one of its partitions is
+    /// offline, because requests that wait for that partition may block the others.
     fn stalled_client(&self, running: &RunningClients, written: &BTreeMap<TopicPartition, Offset>) -> Option<String> {
         let shared = self.cluster.shared();
         let shared = shared.borrow();
@@ -157,7 +175,8 @@ impl Runner {
             })
             .collect::<Vec<_>>()
         };
-        let is_checked = |topic: &str| partitions(topic).iter().all(|(tp, _)| !ledger.has_permanent_loss(*tp));
+        let offline = self.offline_partitions();
+        let is_checked = |topic: &str| offline.iter().all(|partition| *partition.name.topic != *topic);
         let writers: Vec<_> = running.writers().into_iter().filter(|(_, topic)| is_checked(topic)).collect();
         for (writer, topic) in &writers {
             if let Some((_, name)) = partitions(topic).into_iter().find(|(tp, _)| !survivors.has_written(*writer, *tp))
@@ -171,9 +190,9 @@ impl Runner {
         let is_written = |topic: &str| writers.iter().any(|(_, written)| *written == topic);
         let recreates = |load: &Workload, topic: &str| load.kind == WorkloadKind::Recreate && load.topic == topic;
         let is_recreated = |topic: &str| self.scenario.workloads.iter().any(|load| recreates(load, topic));
-        // Beyond the fault budget a consumer may have read records that were then lost, and it stalls until its
-        // position is reset.
-        let readers = running.readers().into_iter().filter(|_| ledger.budget != Budget::Beyond);
+        // A consumer may have read records that were then lost, and it stalls until its position is reset.
+        let is_durable = |topic: &str| partitions(topic).iter().all(|(tp, _)| ledger.is_durable(*tp));
+        let readers = running.readers().into_iter().filter(|(_, topic)| is_durable(topic));
         // After a data loss, a transaction may hold back `read_committed` consumers for ever.
         let may_hang = self.scenario.has_transactions() && !ledger.guarantees_transactions();
         let readers = readers.filter(|(reader, _)| !may_hang || !ledger.client_transactions.is_read_committed(*reader));
@@ -189,8 +208,12 @@ impl Runner {
             }
         }
         for load in self.scenario.workloads.iter().filter(|load| load.kind == WorkloadKind::Group) {
-            let is_held_back = may_hang && load.isolation == Isolation::ReadCommitted;
-            if is_held_back || !is_written(&load.topic) || has_lost_coordinator(ledger, &load.group()) {
+            let options = load.options(self.scenario.cluster.defaults).consumer();
+            let is_held_back = may_hang && options.isolation_level == IsolationLevel::ReadCommitted;
+            let may_lack_position = options.auto_offset_reset.is_none() && !ledger.is_all_durable();
+            let coordinator = ledger.offsets_partition(&load.group());
+            let has_coordinator = offline.iter().all(|partition| Some(partition.tp) != coordinator);
+            if is_held_back || may_lack_position || !is_written(&load.topic) || !has_coordinator {
                 continue;
             }
             let mut all = partitions(&load.topic).into_iter();
@@ -212,7 +235,7 @@ impl Runner {
     fn stalled_transaction(&self, running: &RunningClients) -> Option<String> {
         let shared = self.cluster.shared();
         let shared = shared.borrow();
-        if !self.scenario.has_transactions() || !shared.checker.ledger.guarantees_transactions() {
+        if !self.expects_transactions_to_end() {
             return None;
         }
         let transactors = running.transactors();
@@ -226,27 +249,40 @@ impl Runner {
         Some(format!("group {stalled} has committed no new transaction"))
     }
 
+    /// Returns whether the run has transactions, and no lost or offline partition can keep one open, as in Kafka.
+    fn expects_transactions_to_end(&self) -> bool {
+        self.scenario.has_transactions()
+            && self.cluster.ledger().guarantees_transactions()
+            && self.offline_partitions().is_empty()
+    }
+
     async fn drain_all(&mut self, running: RunningClients) -> RunEnd {
         let violated = self.cluster.violated();
         let pipelines_ns = if self.scenario.has_transactions() { PIPELINE_STOP_TIMEOUT_NS } else { 0 };
         runtime::select! {
             () = violated.notified() => return RunEnd::default(),
             stopped = running.stop() => self.program_error = stopped.err(),
-            () = sleep_until_ns(now_ns() + CLIENT_STOP_TIMEOUT_NS + pipelines_ns) => {
+            () = sleep_until_ns(now_ns() + CLIENT_STOP_TIMEOUT_NS + pipelines_ns + self.allowance_ns()) => {
                 return RunEnd { unsettled: Some("the clients did not stop in time".into()), drained: false };
             }
         }
         if let Err(unsettled) = self.await_transactions().await {
             return RunEnd { unsettled, drained: false };
         }
-        let lost = self.lost_partitions();
-        let mut reading = workloads::drain(&mut self.cluster, &self.scenario, &lost);
+        let offline = self.offline_partitions();
+        let names: Vec<PartitionName> = offline.iter().map(|partition| partition.name.clone()).collect();
+        let reads_committed = self.expects_transactions_to_end();
+        let mut reading = workloads::drain(&mut self.cluster, &self.scenario, names, reads_committed);
         let (mut read, mut since) = (0, now_ns());
         loop {
             runtime::select! {
                 () = violated.notified() => return RunEnd::default(),
                 ended = &mut reading => return match ended {
-                    Ok(Ok(())) => self.stop_all_nodes(lost.is_empty()).await,
+                    Ok(Ok(())) => {
+                        let drained = offline.is_empty();
+                        self.offline = Some(offline);
+                        if self.scenario.stress { self.stop_all_nodes(drained).await } else { RunEnd { unsettled: None, drained } }
+                    }
                     Ok(Err(why)) => RunEnd { unsettled: Some(why), drained: false },
                     // The drain task panicked, which fails the run.
                     Err(_) => RunEnd::default(),
@@ -259,9 +295,9 @@ impl Runner {
             let drained = drained + polled;
             if drained > read {
                 (read, since) = (drained, now_ns());
-            } else if now_ns() >= since + DRAIN_STALL_TIMEOUT_NS {
-                // The stall is a failure only if the set of lost partitions is the same as when the drain started.
-                let is_unchanged = self.lost_partitions() == lost;
+            } else if now_ns() >= since + DRAIN_STALL_TIMEOUT_NS + self.allowance_ns() {
+                // The stall is a failure only if the set of offline partitions is the same as when the drain started.
+                let is_unchanged = self.offline_partitions() == offline;
                 let unsettled = is_unchanged.then(|| "the final drain makes no progress".to_owned());
                 return RunEnd { unsettled, drained: false };
             }
@@ -269,12 +305,13 @@ impl Runner {
     }
 
     /// Waits until the coordinators have ended the transactions that the clients left behind, including those that a
-    /// late request begins. Beyond the fault budget a lost marker or decision may leave one open, as in Kafka.
+    /// late request begins.
     async fn await_transactions(&mut self) -> Result<(), AbortReason> {
-        if !self.scenario.has_transactions() || self.scenario.cluster.budget == Budget::Beyond {
+        if !self.expects_transactions_to_end() {
             return Ok(());
         }
-        let (arrived_at, deadline) = (now_ns() + MAX_REQUEST_DELAY_NS, now_ns() + CLIENT_STOP_TIMEOUT_NS);
+        let (arrived_at, deadline) =
+            (now_ns() + MAX_REQUEST_DELAY_NS, now_ns() + CLIENT_STOP_TIMEOUT_NS + self.allowance_ns());
         while now_ns() < arrived_at || self.cluster.ledger().has_transactions_in_progress() {
             self.tick_or_fail(deadline, || "a transaction is still in progress".to_owned()).await?;
         }
@@ -284,12 +321,7 @@ impl Runner {
     /// Shuts down the nodes one at a time. This is the last check of the run.
     async fn stop_all_nodes(&mut self, drained: bool) -> RunEnd {
         emit(|| ClusterEvent::Operation { what: "stop every node in turn".into() });
-        {
-            let shared = self.cluster.shared();
-            let mut shared = shared.borrow_mut();
-            self.leader_changes = Some(shared.checker.ledger.leader_changes);
-            shared.timeline.end();
-        }
+        self.cluster.shared().borrow_mut().timeline.end();
         for id in self.cluster.nodes() {
             let began_at = now_ns();
             self.cluster.reap_exited();
@@ -353,13 +385,17 @@ impl Runner {
                 let remains = |id: &&BrokerId| !self.cluster.is_lost(id.0);
                 let replicas: BTreeSet<_> = state.replicas.iter().filter(remains).collect();
                 if state.leader.is_none() {
+                    if self.may_stay_offline(&ledger, state) {
+                        continue;
+                    }
                     return Some(format!("{}-{partition} has no leader", topic.name));
                 }
                 let tp = TopicPartition { topic_id: topic.id, partition };
                 if isr != replicas && !ledger.has_permanent_loss(tp) {
                     return Some(format!("{}-{partition} has ISR {isr:?} but replicas {replicas:?}", topic.name));
                 }
-                if state.is_reassigning() && !ledger.has_permanent_loss(tp) {
+                let is_stuck = ledger.has_permanent_loss(tp) || replicas.len() < state.replicas.len();
+                if state.is_reassigning() && !(is_stuck && self.scenario.budget() == Budget::Beyond) {
                     return Some(format!("the reassignment of {}-{partition} has not completed", topic.name));
                 }
             }
@@ -378,20 +414,36 @@ impl Runner {
         behind.map(|id| format!("node {id} has not caught up with the metadata log"))
     }
 
-    /// Returns the partitions with corrupt data that no other replica can replace.
-    fn lost_partitions(&self) -> Vec<PartitionName> {
-        let ledger = self.cluster.ledger();
-        let topics =
-            ledger.image.topics().flat_map(|topic| topic.partitions().map(move |(partition, _)| (topic, partition)));
-        let is_lost = |topic_id, partition| ledger.has_permanent_loss(TopicPartition { topic_id, partition });
-        let lost = topics.filter(|(topic, partition)| is_lost(topic.id, *partition));
-        lost.map(|(topic, partition)| PartitionName::new(&topic.name, partition)).collect()
+    /// Returns whether a partition without a leader needs an unclean election, for which the run has no operator.
+    fn may_stay_offline(&self, ledger: &Ledger, state: &PartitionImage) -> bool {
+        let may_lead = |id: &BrokerId| !self.cluster.is_lost(id.0) && ledger.image.is_online(state, *id);
+        let is_gone = || state.replicas.iter().all(|id| self.cluster.is_lost(id.0));
+        (!self.scenario.stress || is_gone()) && !state.isr.iter().chain(&state.elr).any(may_lead)
     }
-}
 
-/// Returns whether the group's `__consumer_offsets` partition has permanently lost data.
-fn has_lost_coordinator(ledger: &Ledger, group: &str) -> bool {
-    let Some(topic) = ledger.image.topic_by_name(OFFSETS_TOPIC) else { return false };
-    let partition = partition_for(group, topic.partition_count());
-    ledger.has_permanent_loss(TopicPartition { topic_id: topic.id, partition })
+    /// Returns the partitions that accept no `acks=all` write, or cannot be read to their end.
+    fn offline_partitions(&self) -> Vec<OfflinePartition> {
+        let ledger = self.cluster.ledger();
+        let describe = |(tp, state): (TopicPartition, &PartitionImage)| {
+            let is_lost = |id: &&BrokerId| self.cluster.is_lost(id.0);
+            let remaining = state.replicas.len() - state.replicas.iter().filter(is_lost).count();
+            let reason = if remaining == 0 {
+                "All its replicas were on nodes that are lost.".to_owned()
+            } else if state.leader.is_none() && self.may_stay_offline(&ledger, state) {
+                "No replica is known to have all committed records, so the controller waits for an operator to request \
+                 an unclean election."
+                    .to_owned()
+            } else if ledger.has_permanent_loss(tp) {
+                "Its leader has a corrupt batch that no other replica can replace.".to_owned()
+            } else if remaining < state.replicas.len() && remaining < ledger.effective_min_isr(tp) {
+                let needed = ledger.effective_min_isr(tp);
+                format!("Only {remaining} of its replicas remain, but min.insync.replicas requires {needed}.")
+            } else {
+                return None;
+            };
+            let name = PartitionName::new(&ledger.image.topic(tp.topic_id)?.name, tp.partition);
+            Some(OfflinePartition { tp, name, reason })
+        };
+        ledger.image.partitions().filter_map(describe).collect()
+    }
 }

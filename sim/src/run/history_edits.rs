@@ -23,10 +23,14 @@ mod transactions;
 
 const SCENARIO: &str = r#"
 title = "The leader crashes and restarts"
-lasts = "9s"
-timeline = [{ at = "3s", fault = "kill", node = "leader of orders-0", lasts = "3s" }]
+duration = "9s"
+stress = true
+timeline = [{ at = "3s", fault = "kill", node = "leader of orders-0", duration = "3s" }]
+[cluster]
+defaults = "short"
 [[topic]]
 name = "orders"
+min_insync_replicas = 2
 [[workload]]
 kind = "produce"
 topic = "orders"
@@ -87,7 +91,7 @@ fn clean_history(scenario: &str) -> History {
         let history = Arc::clone(&history);
         move || {
             simulation::subscribe(Box::new(move |envelope, event| history.lock().extend(to_entry(envelope, event))));
-            play(scenario, None, false, None)
+            play(scenario, None, (false, Arc::default()), None)
         }
     });
     assert!(run.result.is_ok_and(|outcome| outcome.failure.is_none()), "the unedited run must pass");
@@ -103,7 +107,7 @@ fn just_true_lists_only_conditions_that_became_true_during_run() {
     // There has been no election since the start, so there is no leader epoch to wait for.
     let [condition] = &*conditions[&0] else { panic!("{conditions:?}") };
     assert!(condition.starts_with("high_watermark(orders-0) >= "), "{condition}");
-    assert!(StepCondition::parse(condition).is_ok() && !condition.ends_with(" 0"), "{condition}");
+    assert!(scenario::condition::StepCondition::parse(condition).is_ok() && !condition.ends_with(" 0"), "{condition}");
 }
 
 /// Returns the name of the first invariant that a history violates.

@@ -88,7 +88,9 @@ fn required() -> BTreeSet<String> {
     let is_required = |site: &Site| EXEMPT.iter().all(|(name, _)| *name != site.name);
     let points =
         sites().into_iter().filter(|site| is_point(site) && is_required(site)).map(|site| site.name.to_string());
-    points.chain(faults::all().iter().map(|kind| fault_point(kind.name))).collect()
+    // Generated scenarios lose nodes through their fault budget, and not in a step.
+    let drawn = faults::all().iter().filter(|kind| kind.name != faults::node_loss::KIND.name);
+    points.chain(drawn.map(|kind| fault_point(kind.name))).collect()
 }
 
 #[cfg(test)]

@@ -82,10 +82,10 @@ fn mutate(child: &mut Scenario, other: &Scenario, rng: &mut SplitMix64) {
     match rng.below(7) {
         0 if steps > 1 => drop(child.timeline.remove(index)),
         1 if steps > 0 => {
-            let duplicate = rescheduled(&child.timeline[index], child.lasts, rng);
+            let duplicate = rescheduled(&child.timeline[index], child.duration, rng);
             child.timeline.push(duplicate);
         }
-        2 if steps > 0 => child.timeline[index] = rescheduled(&child.timeline[index], child.lasts, rng),
+        2 if steps > 0 => child.timeline[index] = rescheduled(&child.timeline[index], child.duration, rng),
         3 if steps > 0 => {
             let names = ["leader of orders-0", "active controller"];
             let target = rng.below(names.len() + child.cluster.brokers as usize);
@@ -96,11 +96,11 @@ fn mutate(child: &mut Scenario, other: &Scenario, rng: &mut SplitMix64) {
         }
         4 if steps > 0 => {
             let (per_cent, step) = (25 + rng.below(376) as u32, &mut child.timeline[index]);
-            step.lasts = step.lasts.map(|lasts| TimeSpan(millis(lasts.0 * per_cent / 100)));
+            step.duration = step.duration.map(|lasts| TimeSpan(millis(lasts.0 * per_cent / 100)));
         }
         // Crossover: from a random time on, use the other scenario's steps.
         5 => {
-            let from = TimeSpan(child.lasts.0 * rng.below(100) as u32 / 100);
+            let from = TimeSpan(child.duration.0 * rng.below(100) as u32 / 100);
             child.timeline.retain(|step| step.at.is_none_or(|at| at < from));
             child.timeline.extend(other.timeline.iter().filter(|step| step.at.is_some_and(|at| at >= from)).cloned());
         }

@@ -4,13 +4,22 @@
 //! the mutant and passes without it. The pin that has used the least CPU time runs next, so a pin that few seeds catch
 //! does not hold up the others.
 
-use super::{driver::PROCESS_FAILURE, token::SimJob};
-use crate::{run::RunOutcome, scenario::Scenario};
+use super::token::SimJob;
+use crate::{
+    run::{FailureKind, RunFailure, RunOutcome},
+    scenario::Scenario,
+};
 use serde::Deserialize;
 use std::{
     collections::{BTreeMap, VecDeque},
     ops::Range,
 };
+
+/// Returns the failure with which a run catches its mutant: a violation or a missed expectation. A step that did not
+/// happen, or a process that died, says nothing about the mutant.
+pub fn catching_failure(outcome: &RunOutcome) -> Option<&RunFailure> {
+    outcome.failure.as_ref().filter(|failure| matches!(failure.kind, FailureKind::Violation | FailureKind::Expectation))
+}
 
 /// What the search has learned about one seed of a pin.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,8 +28,8 @@ pub struct PinFinding {
     pub job: SimJob,
     /// What the seed means for the pin.
     pub verdict: SeedVerdict,
-    /// The violated invariant.
-    pub invariant: String,
+    /// The name of the failure, as in [`RunFailure::name`].
+    pub failure: String,
 }
 
 /// The meaning of a seed whose run fails with the pinned mutant.
@@ -53,7 +62,7 @@ pub struct PinSearch {
     own_seeds: Vec<u64>,
     started: usize,
     cpu_seconds: f64,
-    /// The violated invariant of each seed that awaits its run without the mutant.
+    /// The name of the failure of each seed that awaits its run without the mutant.
     unverified: BTreeMap<u64, String>,
 }
 
@@ -76,8 +85,8 @@ impl PinSearch {
     fn verify(&mut self, seed: u64, outcome: &RunOutcome) -> Option<PinFinding> {
         let caught_by = self.unverified.remove(&seed)?;
         let is_own = self.own_seeds.contains(&seed);
-        let (verdict, invariant) = match &outcome.failure {
-            Some(failure) => (SeedVerdict::FailsWithoutMutant, failure.invariant.clone()),
+        let (verdict, failure) = match &outcome.failure {
+            Some(failure) => (SeedVerdict::FailsWithoutMutant, failure.name.clone()),
             None if is_own => (SeedVerdict::Holds, caught_by),
             None => (SeedVerdict::Repairs, caught_by),
         };
@@ -85,7 +94,7 @@ impl PinSearch {
         if is_own || verdict == SeedVerdict::Repairs {
             self.verdict = Some(verdict);
         }
-        Some(PinFinding { job: self.job(seed), verdict, invariant })
+        Some(PinFinding { job: self.job(seed), verdict, failure })
     }
 }
 
@@ -144,9 +153,8 @@ impl RepinScheduler {
         pin.runs += 1;
         pin.diverged_runs += usize::from(outcome.diverged > 0);
         pin.cpu_seconds += outcome.cpu_seconds;
-        // A process that the host killed says nothing about the mutant.
-        if let Some(failure) = outcome.failure.as_ref().filter(|failure| failure.invariant != PROCESS_FAILURE) {
-            pin.unverified.insert(job.seed, failure.invariant.clone());
+        if let Some(failure) = catching_failure(outcome) {
+            pin.unverified.insert(job.seed, failure.name.clone());
             self.verifications.push_back(SimJob { mutant: None, ..job.clone() });
         }
         None
@@ -159,24 +167,26 @@ impl RepinScheduler {
 /// catch other mutants.
 ///
 /// # Errors
-/// Returns a message if the text is not a valid scenario.
+/// Returns a message if the text is not TOML, or its seeds are not numbers.
 pub fn with_seed(text: &str, seed: u64) -> Result<String, String> {
     #[derive(Deserialize)]
     struct Positions {
         seeds: Option<toml::Spanned<Vec<toml::Spanned<u64>>>>,
+        #[serde(default)]
+        pins: Vec<String>,
     }
-    let scenario = Scenario::parse(text)?;
-    let mut seeds = scenario.seeds_or_default();
+    let positions: Positions = toml::from_str(text).map_err(|error| error.to_string())?;
+    let stated = positions.seeds.iter().flat_map(|list| list.get_ref()).map(|seed| *seed.get_ref()).collect();
+    let mut seeds = Scenario { seeds: stated, ..Scenario::default() }.seeds_or_default();
     if seeds.contains(&seed) {
         return Ok(text.to_owned());
     }
     seeds.push(seed);
-    let positions: Positions = toml::from_str(text).map_err(|error| error.to_string())?;
     let Some(list) = positions.seeds else { return Ok(format!("seeds = {seeds:?}\n{text}")) };
     let mut text = text.to_owned();
     match list.get_ref().as_slice() {
         [] => text.replace_range(list.span(), &format!("{seeds:?}")),
-        [only] if scenario.pins.len() == 1 => text.replace_range(only.span(), &seed.to_string()),
+        [only] if positions.pins.len() == 1 => text.replace_range(only.span(), &seed.to_string()),
         [.., last] => text.insert_str(last.span().end, &format!(", {seed}")),
     }
     Ok(text)
@@ -185,11 +195,10 @@ pub fn with_seed(text: &str, seed: u64) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::{SeedVerdict::*, *};
-    use crate::run::RunFailure;
 
     fn file(seeds: &str, pins: usize) -> String {
         let pins: Vec<_> = crate::mutants::all().take(pins).map(|mutant| mutant.name).collect();
-        format!("{seeds}title = 'seeds = [7]' # Why.\npins = {pins:?}\nlasts = '1s'\n[[topic]]\nname = 'orders'\n")
+        format!("{seeds}title = 'seeds = [7]' # Why.\npins = {pins:?}\nduration = '1s'\n[[topic]]\nname = 'orders'\n")
     }
 
     /// Returns a scheduler whose scenarios each have one pin and seed 7, and may try seeds 1 to 9.
@@ -219,6 +228,16 @@ mod tests {
     #[test]
     fn pin_tries_no_new_seed_when_own_seed_catches() {
         assert_eq!(search(&["a"], |job| job.mutant.is_some()), ("a7+ a7".into(), vec![(7, Holds)]));
+    }
+
+    #[test]
+    fn mutant_is_caught_by_violation_or_expectation_but_not_by_omitted_step() {
+        let catches = |kind| {
+            let failure = Some(RunFailure { kind, ..RunFailure::default() });
+            catching_failure(&RunOutcome { failure, ..RunOutcome::default() }).is_some()
+        };
+        let kinds = [FailureKind::Violation, FailureKind::Expectation, FailureKind::Scenario];
+        assert_eq!(kinds.map(catches), [true, true, false]);
     }
 
     #[test]

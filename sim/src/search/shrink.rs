@@ -5,10 +5,8 @@
 //! The seed never changes. Every random draw is keyed by its purpose, so removing one element does not change the other
 //! draws.
 
-use crate::{
-    scenario::{Scenario, TimeSpan, TimelineStep, WorkloadKind},
-    world::{faults, spec::ClusterSpec},
-};
+use crate::world::faults;
+use scenario::{ClientSplit, ClusterSpec, Scenario, TimeSpan, TimelineStep, WorkloadKind};
 use std::time::Duration;
 
 /// The lower bound for shortening a fault's duration.
@@ -19,6 +17,11 @@ const DURATION_MIN: Duration = Duration::from_millis(100);
 type Pass = fn(&Scenario) -> Vec<Scenario>;
 
 const PASSES: &[Pass] = &[shorter, fewer_steps, fewer_clients, smaller_cluster, weaker, shorter_gaps];
+
+/// Returns the candidates of a pass that are valid scenarios.
+fn valid_candidates(pass: usize, base: &Scenario) -> Vec<Scenario> {
+    PASSES[pass](base).into_iter().filter(|candidate| candidate.check().is_ok()).collect()
+}
 
 /// The state of a minimization. The caller takes candidates, runs them, and reports which of them failed.
 #[derive(Clone, Debug)]
@@ -36,7 +39,7 @@ pub struct Shrinker {
 impl Shrinker {
     /// Starts minimizing a scenario that is known to fail.
     pub fn new(scenario: Scenario) -> Self {
-        let pending = PASSES[0](&scenario);
+        let pending = valid_candidates(0, &scenario);
         Self { best: scenario, evaluated: 0, pass: 0, found: false, pending }
     }
 
@@ -51,7 +54,7 @@ impl Shrinker {
                 }
                 self.pass = 0;
             }
-            self.pending = PASSES[self.pass](&self.best);
+            self.pending = valid_candidates(self.pass, &self.best);
         }
         self.pending.drain(..count.min(self.pending.len())).collect()
     }
@@ -62,7 +65,7 @@ impl Shrinker {
         self.evaluated += candidates.len() as u32;
         if let Some(smaller) = candidates.into_iter().zip(fails).find_map(|(one, fails)| fails.then_some(one)) {
             self.found = true;
-            self.pending = PASSES[self.pass](&smaller);
+            self.pending = valid_candidates(self.pass, &smaller);
             self.best = smaller;
         }
     }
@@ -71,11 +74,11 @@ impl Shrinker {
 /// Shortens the run, and drops the steps that would start after its new end.
 fn shorter(base: &Scenario) -> Vec<Scenario> {
     let shortened = |per_cent: u32| {
-        let lasts = TimeSpan((base.lasts.0 * per_cent / 100).max(Duration::from_secs(1)));
+        let lasts = TimeSpan((base.duration.0 * per_cent / 100).max(Duration::from_secs(1)));
         let timeline = base.timeline.iter().filter(|step| step.at.is_none_or(|at| at < lasts)).cloned().collect();
-        Scenario { lasts, timeline, ..base.clone() }
+        Scenario { duration: lasts, timeline, ..base.clone() }
     };
-    [25, 50, 75, 90].map(shortened).into_iter().filter(|one| one.lasts < base.lasts).collect()
+    [25, 50, 75, 90].map(shortened).into_iter().filter(|one| one.duration < base.duration).collect()
 }
 
 /// Removes chunks of the timeline: halves, then quarters, down to single steps.
@@ -145,7 +148,7 @@ fn smaller_cluster(base: &Scenario) -> Vec<Scenario> {
         });
     }
     with(&|one| one.cluster.properties.clear());
-    with(&|one| one.topics.iter_mut().for_each(|topic| topic.configs.clear()));
+    with(&|one| one.topics.iter_mut().for_each(|topic| topic.properties.clear()));
     with(&|one| one.workloads.iter_mut().for_each(|workload| workload.keys = None));
     with(&|one| one.topics.iter_mut().for_each(|topic| topic.partitions = 1));
     with(&|one| one.cluster.brokers = one.cluster.brokers.min(3));
@@ -188,19 +191,23 @@ fn weaker(base: &Scenario) -> Vec<Scenario> {
         };
         let kind = step.fault.as_deref();
         if let Some((_, milder)) = MILDER.iter().find(|(worse, _)| kind == Some(worse)) {
-            with(&|step| step.fault = Some((*milder).into()));
+            with(&|step| {
+                (step.fault, step.clients) = (Some((*milder).into()), ClientSplit::All);
+                step.set_amount(None);
+            });
         }
         with(&|step| step.other = None);
         if step.node.as_deref() == Some("all") {
             with(&|step| step.node = Some(format!("leader of {}-0", base.topics[0].name)));
         }
-        if let Some(lasts) = step.lasts {
-            with(&|step| step.lasts = Some(TimeSpan(rounded(lasts.0 / 4).max(DURATION_MIN).min(lasts.0))));
-            with(&|step| step.lasts = Some(TimeSpan(rounded(lasts.0 / 2).max(DURATION_MIN).min(lasts.0))));
+        if let Some(lasts) = step.duration {
+            with(&|step| step.duration = Some(TimeSpan(rounded(lasts.0 / 4).max(DURATION_MIN).min(lasts.0))));
+            with(&|step| step.duration = Some(TimeSpan(rounded(lasts.0 / 2).max(DURATION_MIN).min(lasts.0))));
         }
         let least = kind.and_then(faults::find).and_then(|kind| kind.strength).map(|(least, _)| least);
-        if let (Some(strength), Some(least)) = (step.strength, least) {
-            with(&|step| step.strength = Some((strength / 2).max(least).min(strength)));
+        if let Some((amount, least)) = step.amount().zip(least).filter(|(amount, least)| amount.unsigned_abs() > *least)
+        {
+            with(&|step| step.set_amount(Some(amount.signum() * (amount.abs() / 2).max(least as i64))));
         }
     }
     candidates
@@ -238,7 +245,7 @@ fn shorter_gaps(base: &Scenario) -> Vec<Scenario> {
         for later in &mut one.timeline[at..] {
             later.at = later.at.map(|at| TimeSpan(at.0.saturating_sub(sooner)));
         }
-        one.lasts = TimeSpan(one.lasts.0.saturating_sub(sooner).max(Duration::from_secs(1)));
+        one.duration = TimeSpan(one.duration.0.saturating_sub(sooner).max(Duration::from_secs(1)));
         candidates.push(one);
     }
     candidates
@@ -275,7 +282,11 @@ mod tests {
         let small = shrunk(busy.expect("some seed generates a matching scenario"), fails).best;
         assert_eq!((faults_of(&small), small.workloads.len()), (vec!["loss"], 1));
         assert_eq!((small.workloads[0].clients, small.topics.len(), small.cluster.brokers), (1, 1, 3));
-        assert!(small.cluster.properties.is_empty() && small.lasts <= TimeSpan::millis(2_000), "{}", small.to_toml());
+        assert!(
+            small.cluster.properties.is_empty() && small.duration <= TimeSpan::millis(2_000),
+            "{}",
+            small.to_toml()
+        );
     }
 
     #[test]

@@ -6,28 +6,24 @@
 //! Each enabled kind draws a score for each step, and the highest score wins, so a new kind of fault changes only the
 //! steps that it wins. One seed in eight instead varies a built-in scenario (`sim/src/search/swarm/variation.rs`).
 
-use crate::{
-    event::Budget,
-    scenario::{
-        Acks, DeliverySemantics, Expect, RebalanceMode, Scenario, TimeSpan, TimelineStep, TopicSpec, Workload,
-        WorkloadKind,
-    },
-    world::{
-        faults::{self, hold},
-        spec::ClusterSpec,
-    },
-};
+use crate::world::faults::{self, FaultKind, hold};
 use draws::KeyedRng;
-use std::collections::BTreeMap;
+use scenario::{
+    Budget, ClientSplit, ClusterSpec, Defaults, DeliverySemantics, Generated, PropertyMap, Scenario, TimeSpan,
+    TimelineStep, TopicSpec, Workload, WorkloadKind, fault::Parameter,
+};
 
 mod changes;
 mod clients;
 mod conditional;
 mod draws;
+mod given;
 mod security;
 mod sparse;
 mod transactions;
 mod variation;
+
+pub use given::faults_over;
 
 /// The duration of the fault injection phase, in milliseconds.
 const DURATION_MS: u64 = 45_000;
@@ -73,8 +69,62 @@ pub fn scenario(seed: u64) -> Scenario {
     if !is_varied {
         transactions::add(&draws, &mut scenario);
         security::add(&draws, &mut scenario);
+        scenario.workloads.iter_mut().for_each(|workload| workload.churn = workload.kind == WorkloadKind::Group);
     }
+    finish(&draws, scenario)
+}
+
+/// Removes what the generators copied to places where it has no meaning, and chooses the side of the clients in each
+/// isolation. Mostly half of them are cut off too, because only then can the others be required to make progress.
+fn finish(draws: &KeyedRng, mut scenario: Scenario) -> Scenario {
+    scenario.workloads.iter_mut().for_each(Workload::retain_used_properties);
+    let nodes = scenario.cluster.nodes();
+    scenario.cluster.node_properties.retain(|id, _| nodes.iter().any(|node| node.to_string() == *id));
+    let clients = if draws.chance("clients-reach-isolated", 0, 15) { ClientSplit::All } else { ClientSplit::Half };
+    let isolations = scenario.timeline.iter_mut().filter(|step| step.fault.as_deref() == Some("isolate"));
+    isolations.for_each(|step| step.clients = clients);
     scenario
+}
+
+/// Returns an empty generated scenario with short timeouts.
+fn generated(title: String, seed: u64, budget: Budget) -> Scenario {
+    Scenario {
+        title,
+        seeds: vec![seed],
+        duration: TimeSpan::millis(DURATION_MS),
+        stress: true,
+        generated: Some(Generated { budget }),
+        cluster: ClusterSpec { defaults: Defaults::Short, ..ClusterSpec::default() },
+        ..Scenario::default()
+    }
+}
+
+/// Returns a step with its fault's parameter set to a drawn magnitude. A clock goes backwards if that is odd.
+fn with_strength(mut step: TimelineStep, strength: Option<u64>) -> TimelineStep {
+    let is_signed =
+        matches!(step.fault_spec().and_then(|spec| spec.parameter), Some((Parameter::By | Parameter::Drift, _)));
+    step.set_amount(
+        strength.map(|magnitude| if is_signed && magnitude % 2 == 1 { -(magnitude as i64) } else { magnitude as i64 }),
+    );
+    step
+}
+
+/// Draws the magnitude of a fault's parameter, if it has one.
+fn draw_strength(draws: &KeyedRng, key: &str, nth: u64, kind: &FaultKind) -> Option<u64> {
+    kind.strength.map(|(least, most)| draws.log_between(key, nth, least, most))
+}
+
+/// Chooses eager rebalances, cooperative ones (KIP-429), the consumer protocol (KIP-848), or a mix of the last two.
+fn draw_rebalance_protocol(draws: &KeyedRng, key: &str, mut workload: Workload) -> Workload {
+    match draws.draw(key, 0) % 4 {
+        0 => {}
+        2 => workload.properties.set("group.protocol", "consumer"),
+        cooperative => {
+            workload.properties.set("partition.assignment.strategy", "cooperative-sticky");
+            workload.mixed_protocols = cooperative == 3;
+        }
+    }
+    workload
 }
 
 fn drawn(draws: &KeyedRng) -> Scenario {
@@ -89,23 +139,10 @@ fn drawn(draws: &KeyedRng) -> Scenario {
         _ => (3, 2),
     };
     let mut workloads = vec![Workload {
-        kind: WorkloadKind::Produce,
-        topic: "orders".into(),
         clients: draws.between("clients", 0, 1, 3) as i32,
         rate_per_s: draws.log_between("rate", 0, 5, 60) as u32,
-        acks: Acks::All,
         waits: draws.chance("waits", 0, 50),
-        idempotent: true,
-        gives_up: None,
-        records: None,
-        keys: None,
-        assigning: RebalanceMode::default(),
-        delivers: DeliverySemantics::default(),
-        metadata_age: None,
-        fetch_min_bytes: None,
-        pattern: None,
-        isolation: Default::default(),
-        transactions: Default::default(),
+        ..Workload::new(WorkloadKind::Produce, "orders")
     }];
     if draws.chance("consume", 0, 50) {
         workloads.push(Workload { kind: WorkloadKind::Consume, clients: 1, ..workloads[0].clone() });
@@ -117,9 +154,12 @@ fn drawn(draws: &KeyedRng) -> Scenario {
     workloads.extend(weak_producer(draws, &workloads[0]));
     workloads.extend(operators(draws, &workloads[0]));
     let nodes = Topology::draw(draws, &workloads);
-    let (replicas, min_insync_replicas) = (replicas.min(nodes.brokers as i16), min_insync_replicas.min(nodes.brokers));
-    let configs = compaction(draws, &mut workloads).unwrap_or_else(|| retention(draws));
-    let mut topics = vec![TopicSpec { name: "orders".into(), partitions, replicas, min_insync_replicas, configs }];
+    let mut topics = vec![TopicSpec {
+        replicas: Some(replicas.min(nodes.brokers as i16)),
+        min_insync_replicas: Some(min_insync_replicas.min(nodes.brokers)),
+        properties: compaction(draws, &mut workloads).unwrap_or_else(|| retention(draws)),
+        ..TopicSpec::new("orders", partitions)
+    }];
     if draws.chance("recreate", 0, 20) {
         topics.push(TopicSpec { name: "fleeting".into(), partitions: 1, ..topics[0].clone() });
         workloads.push(Workload {
@@ -129,29 +169,29 @@ fn drawn(draws: &KeyedRng) -> Scenario {
             ..workloads[0].clone()
         });
     }
+    let budget = match (draws.chance("beyond", 0, 25), draws.chance("edge", 0, 15)) {
+        (true, _) => Budget::Beyond,
+        (false, true) => Budget::Edge,
+        (false, false) => Budget::Within,
+    };
     Scenario {
-        title: format!("swarm scenario for seed {seed:x}"),
-        seeds: vec![seed],
-        pins: Vec::new(),
-        lasts: TimeSpan::millis(DURATION_MS),
         cluster: cluster(draws, nodes, &workloads),
         timeline: timeline(draws, nodes.brokers, has_group(&workloads)),
         topics,
         workloads,
-        expect: Expect::default(),
+        ..generated(format!("swarm scenario for seed {seed:x}"), seed, budget)
     }
 }
 
 /// Returns, for some seeds, a non-idempotent producer with acks=0, acks=1, or acks=all and a short delivery timeout.
 fn weak_producer(draws: &KeyedRng, template: &Workload) -> Option<Workload> {
-    // With acks=all and a short delivery timeout, the producer also sees rejected records.
-    let gives_up = Some(TimeSpan::millis(draws.log_between("gives-up", 0, 500, 5_000)));
-    let (acks, gives_up) = match draws.draw("acks", 0) % 4 {
-        0 => (Acks::Zero, None),
-        1 => (Acks::One, None),
-        _ => (Acks::All, gives_up),
-    };
-    let workload = Workload { clients: 1, acks, idempotent: false, gives_up, ..template.clone() };
+    let mut workload = Workload { clients: 1, ..template.clone() };
+    workload.properties.set("enable.idempotence", false);
+    match draws.draw("acks", 0) % 4 {
+        acks @ (0 | 1) => workload.properties.set("acks", acks),
+        // With acks=all and a short delivery timeout, the producer also sees rejected records.
+        _ => workload.properties.set("delivery.timeout.ms", draws.log_between("gives-up", 0, 500, 5_000)),
+    }
     draws.chance("mixed-acks", 0, 30).then_some(workload)
 }
 
@@ -165,12 +205,11 @@ fn partitions(draws: &KeyedRng) -> i32 {
 
 /// Returns the consumer group workload, if the seed has one.
 fn group(draws: &KeyedRng, template: &Workload) -> Option<Workload> {
-    let assigning = RebalanceMode::ALL[draws.draw("assigning", 0) as usize % RebalanceMode::ALL.len()];
     let clients = draws.between("members", 0, 1, 4) as i32;
     let delivers =
         if draws.chance("delivers", 0, 25) { DeliverySemantics::AtMostOnce } else { DeliverySemantics::AtLeastOnce };
-    let members = Workload { kind: WorkloadKind::Group, clients, assigning, delivers, ..template.clone() };
-    draws.chance("group", 0, GROUP_PERCENT).then_some(members)
+    let members = Workload { kind: WorkloadKind::Group, clients, delivers, ..template.clone() };
+    draws.chance("group", 0, GROUP_PERCENT).then(|| draw_rebalance_protocol(draws, "assigning", members))
 }
 
 /// Returns the admin workloads for the topic, each of which runs on a separate host.
@@ -190,48 +229,21 @@ fn operators(draws: &KeyedRng, template: &Workload) -> Vec<Workload> {
 /// write a total of 500 records per second with replication factor 3, and the faults that the seed draws.
 pub fn benchmark(seed: u64) -> Scenario {
     const BROKERS: i32 = 5;
-    let produce = Workload {
-        kind: WorkloadKind::Produce,
-        topic: "orders".into(),
-        clients: 6,
-        rate_per_s: 83,
-        acks: Acks::All,
-        waits: false,
-        idempotent: true,
-        gives_up: None,
-        records: None,
-        keys: None,
-        assigning: RebalanceMode::default(),
-        delivers: DeliverySemantics::default(),
-        metadata_age: None,
-        fetch_min_bytes: None,
-        pattern: None,
-        isolation: Default::default(),
-        transactions: Default::default(),
-    };
-    let orders = TopicSpec {
-        name: "orders".into(),
-        partitions: 6,
-        replicas: 3,
-        min_insync_replicas: 2,
-        configs: BTreeMap::new(),
-    };
-    Scenario {
-        title: format!("500 records per second under the swarm's faults for seed {seed:x}"),
-        seeds: vec![seed],
-        pins: Vec::new(),
-        lasts: TimeSpan::millis(DURATION_MS),
-        cluster: ClusterSpec { brokers: BROKERS, combined: false, ..ClusterSpec::default() },
+    let produce = Workload { clients: 6, rate_per_s: 83, ..Workload::new(WorkloadKind::Produce, "orders") };
+    let title = format!("500 records per second under the swarm's faults for seed {seed:x}");
+    let mut scenario = Scenario {
         timeline: timeline(&KeyedRng { seed }, BROKERS, false),
-        topics: vec![orders],
+        topics: vec![TopicSpec { min_insync_replicas: Some(2), ..TopicSpec::new("orders", 6) }],
         workloads: vec![produce],
-        expect: Expect::default(),
-    }
+        ..generated(title, seed, Budget::Within)
+    };
+    (scenario.cluster.brokers, scenario.cluster.combined) = (BROKERS, false);
+    finish(&KeyedRng { seed }, scenario)
 }
 
 /// Returns the topic configs for log compaction if the seed enables it, and limits the workloads to a small set of
 /// keys. Compaction is never combined with a DeleteRecords workload, because a compacted topic rejects that request.
-fn compaction(draws: &KeyedRng, workloads: &mut [Workload]) -> Option<BTreeMap<String, String>> {
+fn compaction(draws: &KeyedRng, workloads: &mut [Workload]) -> Option<PropertyMap> {
     let is_on = draws.chance("compaction", 0, 20);
     if !is_on || workloads.iter().any(|workload| workload.kind == WorkloadKind::DeleteRecords) {
         return None;
@@ -245,13 +257,13 @@ fn compaction(draws: &KeyedRng, workloads: &mut [Workload]) -> Option<BTreeMap<S
         ("delete.retention.ms", draws.log_between("delete-retention", 0, 15_000, 60_000).to_string()),
         ("file.delete.delay.ms", "1000".to_string()),
     ];
-    Some(configs.map(|(key, value)| (key.to_string(), value)).into())
+    Some(configs.into_iter().collect())
 }
 
 /// Returns the topic's retention configs, if the seed enables retention: a time limit of a few seconds, or a size limit
 /// of a few segments.
-fn retention(draws: &KeyedRng) -> BTreeMap<String, String> {
-    let mut configs = BTreeMap::new();
+fn retention(draws: &KeyedRng) -> PropertyMap {
+    let mut configs = PropertyMap::new();
     let mut set = |key: &str, value: u64| configs.insert(key.to_string(), value.to_string());
     match draws.draw("retention", 0) % 8 {
         0 => drop(set("retention.ms", draws.log_between("retention-ms", 0, 1_000, 10_000))),
@@ -308,7 +320,7 @@ fn cluster(draws: &KeyedRng, nodes: Topology, workloads: &[Workload]) -> Cluster
     let records_per_s: u64 = producing.map(|workload| workload.clients as u64 * u64::from(workload.rate_per_s)).sum();
     let round_trip_us = 2 * longest + 5_000;
     let fetch_least = (4 * records_per_s * RECORD_BYTES * round_trip_us / 1_000_000).max(512);
-    let mut properties = BTreeMap::new();
+    let mut properties = PropertyMap::new();
     let mut set = |name: &str, value: u64| properties.insert(name.to_string(), value.to_string());
     set("log.segment.bytes", draws.log_between("segment", 0, 2_048, 65_536));
     set("replica.lag.time.max.ms", draws.between("lag", 0, 1_000, 5_000));
@@ -322,15 +334,17 @@ fn cluster(draws: &KeyedRng, nodes: Topology, workloads: &[Workload]) -> Cluster
     if draws.chance("offsets-retention", 0, 50) {
         set("offsets.retention.minutes", 1);
     }
-    // Fewer invariants apply when the faults exceed what the cluster can tolerate.
-    let budget = match (draws.chance("beyond", 0, 25), draws.chance("edge", 0, 15)) {
-        (true, _) => Budget::Beyond,
-        (false, true) => Budget::Edge,
-        (false, false) => Budget::Within,
-    };
     let Topology { brokers, controllers, combined } = nodes;
     let delay_us = (longest / 10, longest);
-    ClusterSpec { brokers, controllers, combined, budget, delay_us, properties, ..ClusterSpec::default() }
+    ClusterSpec {
+        brokers,
+        controllers,
+        combined,
+        defaults: Defaults::Short,
+        delay_us,
+        properties,
+        ..ClusterSpec::default()
+    }
 }
 
 fn has_group(workloads: &[Workload]) -> bool {
@@ -339,9 +353,9 @@ fn has_group(workloads: &[Workload]) -> bool {
 
 fn timeline(draws: &KeyedRng, brokers: i32, has_group: bool) -> Vec<TimelineStep> {
     let any_broker = |what, step| draws.between(what, step, 1, brokers as u64).to_string();
-    // Client crashes and late requests are drawn separately.
-    let kinds =
-        faults::all().iter().filter(|kind| ![faults::client_kill::KIND.name, hold::LATE.name].contains(&kind.name));
+    // Client crashes and late requests are drawn separately, and only the fault budget `edge` loses nodes.
+    let others = [faults::client_kill::KIND.name, hold::LATE.name, faults::node_loss::KIND.name];
+    let kinds = faults::all().iter().filter(|kind| !others.contains(&kind.name));
     let kinds = kinds.filter(|kind| !changes::draws(kind.name));
     let mut on: Vec<_> = kinds.filter(|kind| draws.chance(kind.name, ON, 50)).collect();
     // A run without a leader failover tests little.
@@ -374,19 +388,19 @@ fn timeline(draws: &KeyedRng, brokers: i32, has_group: bool) -> Vec<TimelineStep
             5 if ALL_NODE_FAULTS.contains(&kind.name) && draws.chance("all-nodes", step, 50) => "all".to_string(),
             _ => any_broker("node", step),
         };
-        steps.push(TimelineStep {
+        let drawn = TimelineStep {
             at: Some(TimeSpan::millis(at)),
             fault: Some(kind.name.into()),
             node: Some(node.clone()),
             other: Some(any_broker("other", step)),
-            lasts: Some(TimeSpan::millis(lasts)),
-            strength: kind.strength.map(|(least, most)| draws.log_between("strength", step, least, most)),
+            duration: Some(TimeSpan::millis(lasts)),
             api: kind
                 .name
                 .starts_with("hold-")
                 .then(|| hold::APIS[draws.draw("api", step) as usize % hold::APIS.len()].into()),
             ..TimelineStep::default()
-        });
+        };
+        steps.push(with_strength(drawn, draw_strength(draws, "strength", step, kind)));
         steps.extend(follow_ups(draws, step, (kind.name, &node), (at, lasts), brokers));
         // Half of the time, the next fault may overlap this one.
         at += if draws.chance("overlap", step, 50) { 0 } else { lasts };
@@ -407,7 +421,7 @@ fn follow_ups(
         at: Some(TimeSpan::millis(at)),
         fault: Some(kind.into()),
         node: Some(node),
-        lasts: Some(TimeSpan::millis(lasts)),
+        duration: Some(TimeSpan::millis(lasts)),
         ..TimelineStep::default()
     };
     let mut steps = Vec::new();
@@ -425,7 +439,7 @@ fn follow_ups(
             let what = FAILOVER_FAULTS.get(by).unwrap_or(&"lost-files");
             let lasts = draws.log_between("corrupt-read-lasts", nth, 100, 3_000);
             let strength = Some(draws.draw("corrupt-read-strength", nth) >> 24);
-            steps.push(TimelineStep { strength, ..fault(begins, what, node.clone(), lasts) });
+            steps.push(with_strength(fault(begins, what, node.clone(), lasts), strength));
         }
     }
     if FAILOVER_FAULTS.contains(&kind) && draws.chance("successor", step, 20) {
@@ -465,7 +479,7 @@ mod tests {
 
     #[test]
     fn coordinator_selector_matches_offsets_partition_of_group() {
-        let partitions = crate::world::nodes::OFFSETS_PARTITIONS.parse().expect("the partition count is a number");
+        let partitions = benchmark(1).cluster.longest("offsets.topic.num.partitions") as _;
         let at = broker::group_coordinator::partition_for(&benchmark(1).workloads[0].group(), partitions);
         assert_eq!(COORDINATOR, format!("leader of __consumer_offsets-{}", at.0));
     }

@@ -11,7 +11,7 @@ pub const SCENARIOS: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/scena
 /// The inputs of one run, excluding the code version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SimJob {
-    /// `swarm`, the name of a built-in scenario, or the path of a `.toml` file.
+    /// `swarm`, or a [`ScenarioSource`] as text.
     pub source: String,
     /// The seed of all random draws in the run.
     pub seed: u64,
@@ -21,6 +21,37 @@ pub struct SimJob {
 
 /// The source name of scenarios that are generated from their seed.
 pub const SWARM: &str = "swarm";
+
+/// The prefix of a source whose timeline is replaced with random faults.
+const SWEEP_PREFIX: &str = "sweep:";
+
+/// The parts of a [`SimJob::source`]: `orders.toml`, `orders.toml#2` or `sweep:orders.toml#2`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScenarioSource<'a> {
+    /// The name of a built-in scenario, or the path of a `.toml` file.
+    pub name: &'a str,
+    /// The number of a combination of the scenario's matrix, counted from 1.
+    pub variant: Option<usize>,
+    /// Whether faults that are generated from the seed replace the scenario's timeline.
+    pub has_random_faults: bool,
+}
+
+impl<'a> ScenarioSource<'a> {
+    /// Splits a source into its parts.
+    pub fn parse(source: &'a str) -> Self {
+        let rest = source.strip_prefix(SWEEP_PREFIX).unwrap_or(source);
+        let numbered = rest.rsplit_once('#').and_then(|(name, number)| Some((name, Some(number.parse().ok()?))));
+        let (name, variant) = numbered.unwrap_or((rest, None));
+        Self { name, variant, has_random_faults: rest.len() < source.len() }
+    }
+}
+
+impl fmt::Display for ScenarioSource<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", if self.has_random_faults { SWEEP_PREFIX } else { "" }, self.name)?;
+        self.variant.map_or(Ok(()), |number| write!(f, "#{number}"))
+    }
+}
 
 /// Identifies a run exactly: its inputs and the code version that produced it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +104,7 @@ pub fn builtin_scenario(name: &str) -> Result<(&'static str, &'static str), Stri
     let found: Vec<_> = SCENARIOS.iter().filter(matching).collect();
     match found[..] {
         [one] => Ok(*one),
-        [] => Err(format!("there is no scenario '{name}'; `gregor sim list` shows the available scenarios")),
+        [] => Err(format!("there is no scenario '{name}': write a .toml file, or a name from `gregor sim list`")),
         _ => {
             let names: Vec<_> = found.iter().map(|(full, _)| *full).collect();
             Err(format!("scenario name '{name}' is ambiguous: write {}", names.join(" or ")))
@@ -96,9 +127,22 @@ mod tests {
     }
 
     #[test]
-    fn builtin_scenarios_all_parse() {
+    fn source_round_trips_also_inside_token() {
+        for (text, name, variant, has_random_faults) in [
+            ("a/b.toml", "a/b.toml", None, false),
+            ("a#1.toml", "a#1.toml", None, false),
+            ("sweep:a#1.toml#12", "a#1.toml", Some(12), true),
+        ] {
+            let source = ScenarioSource { name, variant, has_random_faults };
+            assert_eq!((ScenarioSource::parse(text), source.to_string().as_str()), (source, text));
+            assert_eq!(ReplayToken::parse(&format!("{text}:1@ab")).unwrap().job.source, text);
+        }
+    }
+
+    #[test]
+    fn builtin_scenarios_all_load() {
         for (name, text) in SCENARIOS {
-            crate::scenario::Scenario::parse(text).unwrap_or_else(|error| panic!("{name}: {error}"));
+            crate::loading::load_text(name, text).unwrap_or_else(|error| panic!("{error}"));
         }
     }
 }

@@ -1,14 +1,13 @@
 //! A standalone consumer that reads all partitions of a topic from the beginning and then tails them.
 
-use super::{consumer_options, emit_polled, on_poll_error};
-use crate::scenario::Workload;
+use super::{ClientSpec, emit_polled, on_poll_error};
 use client::{PartitionName, cluster::Cluster, consumer::Consumer};
 use protocol::ids::PartitionIndex;
-use runtime::sync::Shutdown;
 use std::time::Duration;
 
-pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, reader: u32, stopping: Shutdown) {
-    let consumer = Consumer::new(cluster.clone(), consumer_options(workload, reader, None));
+pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, reader: u32) {
+    let (workload, partitions, stopping) = (&spec.workload, spec.topic.partitions, &spec.signals.stopping);
+    let consumer = Consumer::new(cluster.clone(), spec.consumer_options(reader, None));
     let mut assigned = 0;
     while !stopping.is_requested() {
         // An operator may have added partitions.

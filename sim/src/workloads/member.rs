@@ -1,20 +1,17 @@
-//! Consumer group members that cause frequent rebalances. They poll, commit offsets in one of three modes, leave
-//! gracefully or crash, occasionally exceed the poll interval, and rejoin as new dynamic members or as static members.
+//! Consumer group members. A steady member stays in its group, and commits as its properties say.
 //!
-//! Once the cluster has recovered, they stay in the group until they have read all records.
+//! With churn, members cause frequent rebalances. They commit offsets in one of three modes, leave gracefully or crash,
+//! occasionally exceed the poll interval, and rejoin as new dynamic members or as static members. Once the faults have
+//! ended, they stay too. All members finish by reading all records.
 
-use super::{PendingOperations, consumer_options, emit_polled, on_poll_error, with_topic_id};
-use crate::{
-    event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition},
-    scenario::{DeliverySemantics, RebalanceMode, Workload},
-};
+use super::{ClientSpec, Signals, emit_polled, on_poll_error, with_topic_id};
+use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition};
 use client::{
     PartitionName,
     cluster::{Cluster, ClusterOptions},
     consumer::{
-        Assignor, ClassicProtocol, Consumer, ConsumerError, ConsumerOptions, ConsumerProtocol, GroupError,
-        GroupOptions, GroupProtocol, InstanceId, OffsetAndMetadata, OffsetResetStrategy, RebalanceListener,
-        group::ListenerFuture,
+        Consumer, ConsumerError, ConsumerProtocol, GroupError, GroupOptions, GroupProtocol, InstanceId,
+        OffsetAndMetadata, RebalanceListener, group::ListenerFuture,
     },
 };
 use protocol::{
@@ -26,6 +23,7 @@ use runtime::{
     sync::{Lock, Shutdown},
     time,
 };
+use scenario::{DeliverySemantics, Scenario, Workload, WorkloadKind};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
@@ -45,16 +43,14 @@ const SHORT_LIVED_EVERY: u64 = 3;
 const REJOIN_DELAY_MS: std::ops::Range<u64> = 0..3_000;
 /// The timeout of one poll.
 const POLL_TIMEOUT: Duration = Duration::from_millis(300);
-/// The `session.timeout.ms` of members that use the classic protocol.
-const SESSION_TIMEOUT: Duration = Duration::from_secs(4);
-/// The `heartbeat.interval.ms` of members that use the classic protocol.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(700);
-/// The `max.poll.interval.ms`: a member that does not poll for longer leaves the group.
-pub(super) const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
-/// How long a stalled member stops polling. It exceeds all of the timeouts above.
+/// How long a stalled member stops polling. It exceeds the short timeouts of gregor's own tests.
 const STALL: Duration = Duration::from_secs(7);
 /// The timeout for committing offsets and closing the consumer. Lookups use a fifth of it.
 const API_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a steady member waits for a commit: Java's `default.api.timeout.ms`.
+const STEADY_COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The `auto.commit.interval.ms` of a member with churn whose properties turn auto-commit off.
+const AUTO_COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a member keeps trying to read after the producers have stopped. Records that are corrupt on their only
 /// replica can never be read.
 const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(40);
@@ -88,6 +84,8 @@ enum CommitMode {
 pub(super) struct GroupProgress {
     /// The highest position reached in each partition that was assigned to any member.
     read: Lock<BTreeMap<NamedPartition, Offset>>,
+    /// The steady members that have not joined yet, and the partitions for which none has committed yet.
+    awaited: Lock<(i32, BTreeSet<PartitionName>)>,
     /// The workload's topic. A pattern subscription may match others as well.
     topic: String,
     /// The bootstrap addresses and the login of the members.
@@ -97,12 +95,29 @@ pub(super) struct GroupProgress {
 /// The group's progress, shared by all of its members.
 pub(super) type SharedProgress = Arc<GroupProgress>;
 
-/// Returns the progress of a group that has not read anything yet.
-pub(super) fn new_progress(topic: &str, cluster: ClusterOptions) -> SharedProgress {
-    Arc::new(GroupProgress { read: Lock::new(RANK, BTreeMap::new()), topic: topic.to_owned(), cluster })
+/// Returns whether the workload's clients are group members that stay.
+pub(super) fn is_steady(workload: &Workload) -> bool {
+    workload.kind == WorkloadKind::Group && !workload.churn
+}
+
+/// Returns the progress of a workload's group, which has not read anything yet.
+pub(super) fn new_progress(scenario: &Scenario, workload: &Workload, cluster: ClusterOptions) -> SharedProgress {
+    let topic = workload.topic.clone();
+    let is_member = |other: &&Workload| is_steady(other) && other.group() == workload.group() && other.topic == topic;
+    let members = scenario.clients().filter(is_member).count() as i32;
+    let count = scenario.topic(&topic).map_or(0, |topic| topic.partitions);
+    let partitions = (0..count).map(|index| PartitionName::new(&topic, PartitionIndex(index))).collect();
+    let (read, awaited) = (Lock::new(RANK, BTreeMap::new()), Lock::new(RANK, (members, partitions)));
+    Arc::new(GroupProgress { read, awaited, topic, cluster })
 }
 
 impl GroupProgress {
+    /// Returns whether all steady members have joined, and have committed an offset for every partition.
+    pub(super) fn is_ready(&self) -> bool {
+        let (members, partitions) = &*self.awaited.lock();
+        *members <= 0 && partitions.is_empty()
+    }
+
     /// Returns the current partitions of the group's topics. It uses a separate client, because the members must
     /// discover added partitions without help. The result is empty if the cluster does not respond.
     async fn partitions(&self) -> Vec<NamedPartition> {
@@ -127,30 +142,14 @@ impl GroupProgress {
 /// The `group.instance.id` of a client, if it is a static member. All of the client's processes share it.
 pub(super) type SharedInstanceId = Arc<OnceLock<Option<InstanceId>>>;
 
-/// Identifies the successive group members of one client process.
-pub(super) struct MemberIdentity {
-    /// The unique number of the process.
-    pub number: u32,
-    /// The client's `group.instance.id`, if any.
-    pub instance: SharedInstanceId,
-    /// Tracks the current member, so that its end is recorded if the process is killed.
-    pub pending: PendingOperations,
-}
-
-/// Runs one member after another until the run stops. `healed` signals that the faults have ended: from then on, members
-/// stay in the group and no longer stall or crash.
-pub(super) async fn run(
-    cluster: Cluster,
-    workload: &Workload,
-    progress: SharedProgress,
-    MemberIdentity { number, instance, pending }: MemberIdentity,
-    (healed, stopping): (Shutdown, Shutdown),
-) {
-    let group = workload.group();
+/// Runs one member after another until the run stops. `number` is the unique number of the process.
+pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, number: u32) {
+    let (group, pending) = (spec.workload.group(), &spec.pending);
     let mut incarnation = 0;
-    // One in four clients is a static member.
+    // With churn, one in four clients is a static member.
     let name = || InstanceId::try_from(format!("instance-{number}").as_str()).expect("the instance id is valid");
-    let instance = instance.get_or_init(|| (rand::range(0..4) == 0).then(name)).clone();
+    let drawn = || (spec.workload.churn && rand::range(0..4) == 0).then(name);
+    let instance = spec.instance.get_or_init(|| spec.group.instance_id.clone().or_else(drawn)).clone();
     loop {
         let member = GroupMember {
             group: group.clone(),
@@ -158,8 +157,8 @@ pub(super) async fn run(
         };
         incarnation = (incarnation + 1) % ClientEvent::IDS_PER_MEMBER;
         pending.set_member(Some(&member));
-        let one = MemberProcess::new(&cluster, workload, progress.clone(), member, instance.clone());
-        let is_last = one.read(&healed, &stopping).await;
+        let one = MemberProcess::new(&cluster, spec, member, instance.clone());
+        let is_last = one.read(&spec.signals).await;
         pending.set_member(None);
         if is_last {
             return;
@@ -169,19 +168,11 @@ pub(super) async fn run(
 }
 
 /// Returns the protocol of a new member of the workload's group.
-pub(super) fn group_protocol(workload: &Workload) -> GroupProtocol {
-    let classic = |assignors: &[Assignor]| {
-        GroupProtocol::Classic(ClassicProtocol {
-            session_timeout: SESSION_TIMEOUT,
-            heartbeat_interval: HEARTBEAT_INTERVAL,
-            assignors: assignors.to_vec(),
-        })
-    };
-    match workload.assigning {
-        RebalanceMode::Eager => classic(&[Assignor::Range, Assignor::RoundRobin]),
-        RebalanceMode::Cooperative => classic(&[Assignor::CooperativeSticky]),
-        RebalanceMode::Mixed if rand::range(0..2) == 0 => classic(&[Assignor::CooperativeSticky]),
-        RebalanceMode::Coordinator | RebalanceMode::Mixed => GroupProtocol::Consumer(ConsumerProtocol::default()),
+pub(super) fn group_protocol(spec: &ClientSpec) -> GroupProtocol {
+    match spec.workload.mixed_protocols {
+        false => spec.group.protocol.clone(),
+        true if rand::range(0..2) == 0 => GroupProtocol::Classic(spec.options.classic_protocol()),
+        true => GroupProtocol::Consumer(ConsumerProtocol::default()),
     }
 }
 
@@ -193,43 +184,41 @@ struct MemberProcess {
     commits: CommitMode,
     delivers: DeliverySemantics,
     progress: SharedProgress,
-    /// Whether this is a static member of a classic group.
+    /// Whether this is a static member of a classic group with churn.
     is_static: bool,
+    /// Whether this steady member has been counted in [`GroupProgress::awaited`].
+    has_joined: bool,
 }
 
 /// Emits a member's events for the history, and acts as its rebalance listener.
 struct EventEmitter {
     member: GroupMember,
     attempts: AtomicU64,
+    has_churn: bool,
 }
 
 impl MemberProcess {
-    fn new(
-        cluster: &Cluster,
-        workload: &Workload,
-        progress: SharedProgress,
-        member: GroupMember,
-        instance: Option<InstanceId>,
-    ) -> Self {
-        let drawn = [CommitMode::Sync, CommitMode::Async, CommitMode::Auto][rand::range(0..3) as usize];
-        let delivers = workload.delivers;
-        let commits = if delivers == DeliverySemantics::AtMostOnce { CommitMode::Sync } else { drawn };
-        let protocol = group_protocol(workload);
-        let is_static = instance.is_some() && matches!(protocol, GroupProtocol::Classic(_));
+    fn new(cluster: &Cluster, spec: &ClientSpec, member: GroupMember, instance: Option<InstanceId>) -> Self {
+        let Workload { delivers, churn, .. } = spec.workload;
+        let workload = &spec.workload;
+        let preferred = match spec.group.auto_commit_interval {
+            _ if churn => [CommitMode::Sync, CommitMode::Async, CommitMode::Auto][rand::range(0..3) as usize],
+            Some(_) => CommitMode::Auto,
+            None => CommitMode::Sync,
+        };
+        let commits = if delivers == DeliverySemantics::AtMostOnce { CommitMode::Sync } else { preferred };
+        let protocol = group_protocol(spec);
+        let is_classic = matches!(protocol, GroupProtocol::Classic(_));
+        let is_static = churn && instance.is_some() && is_classic;
+        let interval = spec.group.auto_commit_interval.unwrap_or(AUTO_COMMIT_INTERVAL);
         let group = GroupOptions {
             protocol,
             instance_id: instance,
-            max_poll_interval: POLL_INTERVAL_MAX,
-            auto_commit_interval: (commits == CommitMode::Auto).then_some(Duration::from_secs(1)),
-            ..GroupOptions::new(&member.group)
+            auto_commit_interval: (commits == CommitMode::Auto).then_some(interval),
+            ..spec.group.clone()
         };
-        let is_classic = matches!(group.protocol, GroupProtocol::Classic(_));
-        let options = ConsumerOptions {
-            auto_offset_reset: Some(OffsetResetStrategy::Earliest),
-            ..consumer_options(workload, member.reader, Some(group))
-        };
-        let consumer = Arc::new(Consumer::new(cluster.clone(), options));
-        let events = Arc::new(EventEmitter { member, attempts: AtomicU64::new(0) });
+        let consumer = Arc::new(Consumer::new(cluster.clone(), spec.consumer_options(member.reader, Some(group))));
+        let events = Arc::new(EventEmitter { member, attempts: AtomicU64::new(0), has_churn: churn });
         consumer.set_rebalance_listener(events.clone()).expect("the consumer has a group");
         let subscribed = match &workload.pattern {
             None => consumer.subscribe([workload.topic.as_str()]),
@@ -240,11 +229,31 @@ impl MemberProcess {
         if delivers == DeliverySemantics::AtMostOnce {
             events.emit(|| MemberAction::CommitsFirst);
         }
-        Self { cluster: cluster.clone(), consumer, events, commits, delivers, progress, is_static }
+        let progress = spec.progress.clone();
+        Self { cluster: cluster.clone(), consumer, events, commits, delivers, progress, is_static, has_joined: false }
+    }
+
+    /// Before the timeline, commits offset 0 for the partitions that have no offset yet, as if the group had been
+    /// running for a while. Otherwise `auto.offset.reset` would decide what a failover costs.
+    async fn commit_first_offsets(&mut self) {
+        let assignment = self.consumer.assignment();
+        if self.consumer.membership().is_some_and(|now| now.generation.0 > 0) && !self.has_joined {
+            self.has_joined = true;
+            self.progress.awaited.lock().0 -= 1;
+        }
+        let is_awaited = |partition: &&PartitionName| self.progress.awaited.lock().1.contains(*partition);
+        let awaited: Vec<&PartitionName> = assignment.iter().filter(is_awaited).collect();
+        for partition in &awaited {
+            self.consumer.seek(partition, Offset::ZERO);
+        }
+        if !awaited.is_empty() && self.commit(CommitMode::Sync).await {
+            self.progress.awaited.lock().1.retain(|partition| !awaited.contains(&partition));
+        }
     }
 
     /// Polls until the member's lifetime expires or the run stops. Returns `true` if the run is stopping.
-    async fn read(mut self, healed: &Shutdown, stopping: &Shutdown) -> bool {
+    async fn read(mut self, Signals { begun, healed, stopping }: &Signals) -> bool {
+        let has_churn = self.events.has_churn;
         let lifetime = if rand::range(0..SHORT_LIVED_EVERY) == 0 { SHORT_LIFETIME_MS } else { LIFETIME_MS };
         let until = time::now() + Duration::from_millis(rand::range(lifetime));
         let (mut ends_at, mut rebalance_at, mut all) = (None, None, Vec::new());
@@ -257,7 +266,9 @@ impl MemberProcess {
                 if time::now() >= ends_at || self.has_read_everything(&all).await {
                     break;
                 }
-            } else if healed.is_requested() {
+            } else if !begun.is_requested() {
+                self.commit_first_offsets().await;
+            } else if healed.is_requested() || !has_churn {
                 if self.is_static && *rebalance_at.get_or_insert(time::now() + REBALANCE_AFTER) <= time::now() {
                     self.consumer.enforce_rebalance();
                     self.is_static = false;
@@ -270,36 +281,9 @@ impl MemberProcess {
                     () = time::sleep(STALL) => {}
                 }
             }
-            match self.consumer.poll(POLL_TIMEOUT).await {
-                Ok(records) => {
-                    let processed = self.count_to_process(records.len(), healed).await;
-                    records.iter().take(processed).for_each(|record| emit_polled(record, self.events.member.reader));
-                    self.update_progress();
-                    if processed > 0 && processed < records.len() {
-                        self.events.emit(|| MemberAction::Ended);
-                        return false;
-                    }
-                }
-                // A group error is fatal, as in an application. A delayed join from an earlier incarnation can fence
-                // this one.
-                Err(ConsumerError::Group(error)) => {
-                    // Under KIP-848, the instance id is released once the session of a crashed earlier incarnation
-                    // expires.
-                    let is_taken = matches!(
-                        error,
-                        GroupError::Fenced { .. } | GroupError::Rejected { code: ErrorCode::UnreleasedInstanceId, .. }
-                    );
-                    if !is_taken {
-                        self.events.emit(|| MemberAction::Rejected { error: error.to_string() });
-                    }
-                    time::sleep(POLL_TIMEOUT).await;
-                    self.events.emit(|| MemberAction::Ended);
-                    return false;
-                }
-                Err(error) => on_poll_error(&self.cluster, &self.consumer, &error).await,
-            }
-            if rand::range(0..COMMITS_EVERY) == 0 && self.delivers == DeliverySemantics::AtLeastOnce {
-                self.commit().await;
+            if !self.poll(healed).await {
+                self.events.emit(|| MemberAction::Ended);
+                return false;
             }
         }
         // If the consumer is not closed, the coordinator removes the member only when its session expires.
@@ -314,13 +298,51 @@ impl MemberProcess {
         is_last
     }
 
+    /// Polls, processes and commits once. Returns `false` if the member crashes or fails.
+    async fn poll(&self, healed: &Shutdown) -> bool {
+        let mut has_records = false;
+        match self.consumer.poll(POLL_TIMEOUT).await {
+            Ok(records) => {
+                let processed = self.count_to_process(records.len(), healed).await;
+                records.iter().take(processed).for_each(|record| emit_polled(record, self.events.member.reader));
+                self.update_progress();
+                if processed > 0 && processed < records.len() {
+                    return false;
+                }
+                has_records = processed > 0;
+            }
+            // A group error is fatal, as in an application. A delayed join from an earlier incarnation can fence this
+            // one.
+            Err(ConsumerError::Group(error)) => {
+                // Under KIP-848, the instance id is released once the session of a crashed earlier incarnation expires.
+                let is_taken = matches!(
+                    error,
+                    GroupError::Fenced { .. } | GroupError::Rejected { code: ErrorCode::UnreleasedInstanceId, .. }
+                );
+                if !is_taken {
+                    self.events.emit(|| MemberAction::Rejected { error: error.to_string() });
+                }
+                time::sleep(POLL_TIMEOUT).await;
+                return false;
+            }
+            Err(error) => on_poll_error(&self.cluster, &self.consumer, &error).await,
+        }
+        let is_due = if self.events.has_churn { rand::range(0..COMMITS_EVERY) == 0 } else { has_records };
+        if is_due && self.delivers == DeliverySemantics::AtLeastOnce {
+            self.commit(self.commits).await;
+        }
+        true
+    }
+
     /// Returns how many of the `read` polled records the member processes. An at-most-once member commits first, skips
-    /// all records unless the commit is acknowledged, and occasionally crashes partway through them.
+    /// all records unless the commit is acknowledged, and with churn occasionally crashes partway through them.
     async fn count_to_process(&self, read: usize, healed: &Shutdown) -> usize {
         match self.delivers {
             DeliverySemantics::AtLeastOnce => read,
-            DeliverySemantics::AtMostOnce if read == 0 || !self.commit().await => 0,
-            DeliverySemantics::AtMostOnce if !healed.is_requested() && rand::range(0..CRASHES_EVERY) == 0 => {
+            DeliverySemantics::AtMostOnce if read == 0 || !self.commit(self.commits).await => 0,
+            DeliverySemantics::AtMostOnce
+                if self.events.has_churn && !healed.is_requested() && rand::range(0..CRASHES_EVERY) == 0 =>
+            {
                 rand::range(0..read as u64) as usize
             }
             DeliverySemantics::AtMostOnce => read,
@@ -348,9 +370,9 @@ impl MemberProcess {
     }
 
     /// Commits the consumed offsets, unless auto-commit is on. Returns `true` only if a synchronous commit succeeded.
-    async fn commit(&self) -> bool {
+    async fn commit(&self, mode: CommitMode) -> bool {
         let consumed = self.consumer.consumed();
-        if consumed.is_empty() || self.commits == CommitMode::Auto {
+        if consumed.is_empty() || mode == CommitMode::Auto {
             return false;
         }
         let attempt = self.events.attempts.fetch_add(1, Ordering::Relaxed);
@@ -371,9 +393,10 @@ impl MemberProcess {
             let generation = generation_of(&consumer);
             events.emit(|| MemberAction::CommitAcknowledged { attempt, generation });
         };
-        match self.commits {
+        match mode {
             CommitMode::Sync => {
-                let is_done = self.consumer.commit_offsets(offsets, API_TIMEOUT).await.is_ok();
+                let timeout = if self.events.has_churn { API_TIMEOUT } else { STEADY_COMMIT_TIMEOUT };
+                let is_done = self.consumer.commit_offsets(offsets, timeout).await.is_ok();
                 if is_done {
                     acknowledged();
                 }
@@ -444,7 +467,7 @@ impl RebalanceListener for EventEmitter {
         partitions: &'a BTreeSet<PartitionName>,
     ) -> ListenerFuture<'a> {
         Box::pin(async move {
-            if rand::range(0..SLOW_REVOKE_EVERY) == 0 {
+            if self.has_churn && rand::range(0..SLOW_REVOKE_EVERY) == 0 {
                 time::sleep(Duration::from_millis(rand::range(SLOW_REVOKE_MS))).await;
             }
             self.emit_released(partitions, false);

@@ -2,14 +2,11 @@
 //! reassignments, elects leaders, alters configs, adds partitions or deletes records, one operation at a time with
 //! pauses in between.
 
-use crate::{
-    event::ClusterEvent,
-    operations::AdminOperation,
-    scenario::{TopicSpec, WorkloadKind},
-};
+use crate::{event::ClusterEvent, operations::execute};
 use client::{PartitionName, cluster::Cluster};
 use protocol::ids::{BrokerId, Offset, PartitionIndex};
 use runtime::{observe, rand, sync::Shutdown, time};
+use scenario::{AdminOperation, TopicSpec, WorkloadKind};
 use std::time::Duration;
 
 /// The pause between two operations, in milliseconds.
@@ -20,6 +17,7 @@ const ADDED_MAX: i32 = 4;
 const DELETE_STEP_MAX: u64 = 30;
 
 pub(super) async fn run(cluster: Cluster, kind: WorkloadKind, topic: &TopicSpec, brokers: i32, stopping: Shutdown) {
+    let replicas = topic.replicas.expect("the replication factor was resolved") as usize;
     let mut deleted = vec![0i64; topic.partitions as usize];
     let mut partitions = topic.partitions;
     loop {
@@ -30,13 +28,13 @@ pub(super) async fn run(cluster: Cluster, kind: WorkloadKind, topic: &TopicSpec,
         let partition = PartitionIndex(rand::range(0..topic.partitions as u64) as i32);
         let name = PartitionName::new(&topic.name, partition);
         let operation = match kind {
-            WorkloadKind::Reassign => reassign_or_elect(name, topic, brokers),
+            WorkloadKind::Reassign => reassign_or_elect(name, replicas, brokers),
             WorkloadKind::Throttle => {
                 let bytes_per_s = (rand::range(0..2) == 0).then(|| 1 << rand::range(8..16));
                 AdminOperation::Throttle(topic.name.clone(), bytes_per_s)
             }
             WorkloadKind::Reconfigure => {
-                let least = 1 + rand::range(0..topic.replicas as u64);
+                let least = 1 + rand::range(0..replicas as u64);
                 AdminOperation::Set(topic.name.clone(), vec![("min.insync.replicas".into(), least.to_string())])
             }
             WorkloadKind::Grow if partitions >= topic.partitions + ADDED_MAX => return,
@@ -51,10 +49,12 @@ pub(super) async fn run(cluster: Cluster, kind: WorkloadKind, topic: &TopicSpec,
             }
         };
         observe::emit(|| ClusterEvent::Operation { what: operation.to_string() });
-        operation.execute(&cluster).await;
+        // Timeouts and rejections are expected under faults. The invariants check the effects.
+        execute(&operation, &cluster).await.ok();
     }
     // Remove the throttle, so that it does not slow down replicas that are catching up.
-    while kind == WorkloadKind::Throttle && !AdminOperation::Throttle(topic.name.clone(), None).execute(&cluster).await
+    while kind == WorkloadKind::Throttle
+        && execute(&AdminOperation::Throttle(topic.name.clone(), None), &cluster).await.is_err()
     {
         time::sleep(Duration::from_millis(200)).await;
     }
@@ -62,7 +62,7 @@ pub(super) async fn run(cluster: Cluster, kind: WorkloadKind, topic: &TopicSpec,
 
 /// Returns a random operation: usually a reassignment to random brokers, mostly with the topic's original replication
 /// factor; sometimes a cancellation or a preferred leader election.
-fn reassign_or_elect(name: PartitionName, topic: &TopicSpec, brokers: i32) -> AdminOperation {
+fn reassign_or_elect(name: PartitionName, replicas: usize, brokers: i32) -> AdminOperation {
     match rand::range(0..10) {
         0 | 1 => return AdminOperation::Cancel(name),
         2 => return AdminOperation::Elect(name),
@@ -71,9 +71,9 @@ fn reassign_or_elect(name: PartitionName, topic: &TopicSpec, brokers: i32) -> Ad
     let mut left: Vec<BrokerId> = (1..=brokers).map(BrokerId).collect();
     let most = left.len();
     let wanted = match rand::range(0..6) {
-        0 => (topic.replicas as usize + 1).min(most),
-        1 => (topic.replicas as usize - 1).max(2),
-        _ => topic.replicas as usize,
+        0 => (replicas + 1).min(most),
+        1 => (replicas - 1).max(2),
+        _ => replicas,
     };
     let chosen = (0..wanted.min(most)).map(|_| left.swap_remove(rand::range(0..left.len() as u64) as usize));
     AdminOperation::Reassign(name, chosen.collect())

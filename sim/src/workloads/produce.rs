@@ -1,50 +1,23 @@
 //! A producer that writes tagged records to a topic's partitions round-robin at a fixed rate, and records the outcome
 //! of each send.
 
-use crate::{
-    event::{ClientEvent, NamedPartition, RecordKey, RecordTag},
-    scenario::{Acks, Workload},
-};
+use super::ClientSpec;
+use crate::event::{ClientEvent, NamedPartition, RecordKey, RecordTag};
 use client::{
     PartitionName,
     cluster::Cluster,
-    producer::{self, Producer, ProducerOptions},
+    producer::{self, Acks, Producer},
 };
 use history::clients::{PendingOperations, emit_failure, tagged_record, with_topic_id};
 use protocol::ids::PartitionIndex;
-use runtime::{observe, sync::Shutdown, task, time};
+use runtime::{observe, task, time};
 use std::time::Duration;
 
-/// The default `delivery.timeout.ms`. A send that has not completed by then has an unknown outcome.
-const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
-
-/// Returns the default producer configuration with the workload's timeouts.
-pub(super) fn timeouts(workload: &Workload) -> ProducerOptions {
-    let delivery_timeout = workload.gives_up.map_or(DELIVERY_TIMEOUT, |span| span.0);
-    let request_timeout = REQUEST_TIMEOUT.min(delivery_timeout);
-    ProducerOptions { delivery_timeout, request_timeout, ..ProducerOptions::default() }
-}
-
 /// Runs the producer. `writer` is the writer id in the tags of its records.
-pub(super) async fn run(
-    cluster: Cluster,
-    workload: &Workload,
-    partitions: i32,
-    (writer, pending): (u32, PendingOperations),
-    stopping: Shutdown,
-) {
-    let is_acks_all = workload.acks == Acks::All;
-    let safe = is_acks_all && workload.idempotent;
-    let options = ProducerOptions {
-        acks: match workload.acks {
-            Acks::All => producer::Acks::All,
-            Acks::One => producer::Acks::Leader,
-            Acks::Zero => producer::Acks::None,
-        },
-        idempotent: workload.idempotent,
-        ..timeouts(workload)
-    };
+pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, writer: u32) {
+    let ClientSpec { workload, pending, .. } = spec;
+    let (partitions, stopping, options) = (spec.topic.partitions, &spec.signals.stopping, spec.options.producer());
+    let (is_acks_all, safe) = (options.acks == Acks::All, options.idempotent);
     let producer = Producer::new(cluster.clone(), options);
     let pause = Duration::from_nanos(1_000_000_000 / u64::from(workload.rate_per_s.max(1)));
     for operation in 0..workload.records.unwrap_or(u64::MAX) {

@@ -3,15 +3,14 @@
 //! Each incarnation has a new topic id. This client's records have no tags: they exist to expose bugs that confuse
 //! incarnations with the same name. The records of other clients are checked by topic id.
 
-use super::{ADMIN_TIMEOUT, LATE_REQUEST_MAX, create};
-use crate::scenario::{TopicSpec, Workload};
+use super::{ADMIN_TIMEOUT, ClientSpec, LATE_REQUEST_MAX, setup};
 use client::{
     admin::Admin,
     cluster::Cluster,
     producer::{Producer, ProducerOptions, ProducerRecord},
 };
 use protocol::ids::PartitionIndex;
-use runtime::{sync::Shutdown, time};
+use runtime::time;
 use std::time::Duration;
 
 /// How long the client produces to each incarnation of the topic.
@@ -22,8 +21,10 @@ const PRODUCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// may still be in flight.
 const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(40);
 
-pub(super) async fn run(cluster: Cluster, workload: &Workload, topic: &TopicSpec, stopping: Shutdown) {
+pub(super) async fn run(cluster: Cluster, spec: &ClientSpec) {
+    let (workload, topic, stopping) = (&spec.workload, &spec.topic, &spec.signals.stopping);
     let admin = Admin::new(cluster.clone(), ADMIN_TIMEOUT);
+    let create = async || setup::create(&admin, topic).await.expect("the cluster has accepted this topic before");
     let pause = Duration::from_nanos(1_000_000_000 / u64::from(workload.rate_per_s.max(1)));
     let names = [topic.name.clone()];
     let mut deletion_may_arrive = false;
@@ -32,13 +33,12 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, topic: &TopicSpec
         let sent_at = time::now();
         let deleted = admin.delete_topics(&names).await;
         deletion_may_arrive |= deleted.is_err() || time::now() - sent_at > RETRY_BACKOFF_MIN;
-        create(&admin, topic).await;
+        create().await;
         // Use a new producer for each incarnation: one that has cached the old topic id would wait for that topic.
         let options = ProducerOptions {
             delivery_timeout: PRODUCE_TIMEOUT,
             request_timeout: PRODUCE_TIMEOUT,
-            idempotent: workload.idempotent,
-            ..ProducerOptions::default()
+            ..spec.options.producer()
         };
         let producer = Producer::new(cluster.clone(), options);
         let until = time::now() + TOPIC_LIFETIME;
@@ -57,5 +57,5 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, topic: &TopicSpec
     if deletion_may_arrive {
         time::sleep(LATE_REQUEST_MAX).await;
     }
-    create(&admin, topic).await;
+    create().await;
 }

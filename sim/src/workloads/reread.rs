@@ -1,26 +1,25 @@
 //! A consumer that repeatedly reads all partitions of a topic from the beginning to their end offsets, to exercise
 //! reads of old data.
 
-use super::{consumer_options, emit_polled, on_poll_error};
-use crate::scenario::Workload;
+use super::{ClientSpec, emit_polled, on_poll_error};
+use crate::event::ClientEvent;
 use client::{PartitionName, cluster::Cluster, consumer::Consumer};
 use protocol::ids::PartitionIndex;
-use runtime::{sync::Shutdown, time};
+use runtime::time;
 use std::time::Duration;
 
 /// The timeout for a poll and for an end offset lookup, and the pause between two passes.
 const TIMEOUT: Duration = Duration::from_millis(500);
-/// The distance between the reader ids of consecutive passes. It is far larger than any client's id.
-const READER_ID_STRIDE: u32 = 1_000;
 
-pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, reader: u32, stopping: Shutdown) {
-    for pass in 0.. {
+pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, reader: u32) {
+    let (workload, partitions, stopping) = (&spec.workload, spec.topic.partitions, &spec.signals.stopping);
+    for pass in 1.. {
         // An operator may have added partitions.
         let known = cluster.cached_topic(&workload.topic).map_or(0, |topic| topic.partitions.len() as i32);
         let all = (0..partitions.max(known)).map(|at| PartitionName::new(&workload.topic, PartitionIndex(at)));
         let all: Vec<PartitionName> = all.collect();
-        let reader = reader + pass * READER_ID_STRIDE;
-        let consumer = Consumer::new(cluster.clone(), consumer_options(workload, reader, None));
+        let reader = reader + pass * ClientEvent::FIRST_REREADER;
+        let consumer = Consumer::new(cluster.clone(), spec.consumer_options(reader, None));
         consumer.assign(all.iter().cloned());
         for partition in &all {
             consumer.seek_to_beginning(partition);

@@ -1,14 +1,12 @@
 //! Starts the [`transact`] and [`pipeline`] clients of a scenario.
 
-use super::{member, produce};
-use crate::scenario::{Scenario, TransactionProtocol, Workload, WorkloadKind};
+use super::{ClientSpec, Signals, member};
 use client::{GroupOptions, ProducerOptions, cluster::Cluster};
 use history::clients::{
-    PendingOperations, TransactionOptions, TransactionalProducer, pipeline, pipeline::PipelineOptions, transact,
-    transact::TransactOptions,
+    TransactionOptions, TransactionalProducer, pipeline, pipeline::PipelineOptions, transact, transact::TransactOptions,
 };
 use protocol::transaction::TransactionVersion;
-use runtime::sync::Shutdown;
+use scenario::{Scenario, TransactionProtocol, Workload, WorkloadKind};
 use std::time::Duration;
 
 /// The `max.block.ms`, after which the client calls an operation again.
@@ -47,56 +45,47 @@ impl TransactionalClient {
             topics.map(|topic| (topic.name.clone(), topic.partitions)).partition(|(name, _)| is_recreated(name));
         Self { transactional_id: format!("{kind}-{index}-{client}"), topics, recreated_topics }
     }
+}
 
-    /// Runs one process. `writer` is the writer id in the tags of its records.
-    pub(super) async fn run(
-        mut self,
-        cluster: Cluster,
-        workload: &Workload,
-        (writer, pending): (u32, PendingOperations),
-        (healed, stopping): (Shutdown, Shutdown),
-    ) {
-        let spec = &workload.transactions;
-        let options = TransactionOptions {
-            producer: ProducerOptions {
-                transactional_id: Some(self.transactional_id),
-                transaction_timeout: spec.timeout.0,
-                transaction_version_max: match spec.protocol {
-                    TransactionProtocol::Automatic => TransactionVersion::LATEST,
-                    TransactionProtocol::V1 => TransactionVersion::V1,
-                },
-                block_max: BLOCK_MAX,
-                ..produce::timeouts(workload)
+/// Runs one process of a client. `writer` is the writer id in the tags of its records.
+pub(super) async fn run(cluster: Cluster, client: &ClientSpec, writer: u32) {
+    let (mut this, workload) = (client.transactional.clone(), &client.workload);
+    let Signals { healed, stopping, .. } = client.signals.clone();
+    let spec = &workload.transactions;
+    let options = TransactionOptions {
+        producer: ProducerOptions {
+            transactional_id: Some(this.transactional_id),
+            transaction_version_max: match spec.protocol {
+                TransactionProtocol::Automatic => TransactionVersion::LATEST,
+                TransactionProtocol::V1 => TransactionVersion::V1,
             },
-            keys: workload.keys,
-            abort_percent: spec.abort_percent,
-            pause_percent: spec.pause_percent,
+            block_max: BLOCK_MAX,
+            ..client.options.producer()
+        },
+        keys: workload.keys,
+        abort_percent: spec.abort_percent,
+        pause_percent: spec.pause_percent,
+    };
+    let producer = TransactionalProducer::new(cluster, writer, options, client.pending.clone(), healed);
+    if workload.kind == WorkloadKind::Transact {
+        let options = TransactOptions {
+            topics: this.topics,
+            recreated_topics: this.recreated_topics,
+            rate_per_s: workload.rate_per_s,
+            records: workload.records,
+            records_max: TRANSACT_RECORDS_MAX,
+            offsets_percent: spec.offsets_percent,
+            stop_timeout: TRANSACT_STOP_TIMEOUT,
         };
-        let producer = TransactionalProducer::new(cluster, writer, options, pending, healed);
-        if workload.kind == WorkloadKind::Transact {
-            let options = TransactOptions {
-                topics: self.topics,
-                recreated_topics: self.recreated_topics,
-                rate_per_s: workload.rate_per_s,
-                records: workload.records,
-                records_max: TRANSACT_RECORDS_MAX,
-                offsets_percent: spec.offsets_percent,
-                stop_timeout: TRANSACT_STOP_TIMEOUT,
-            };
-            transact::run(producer, options, stopping).await;
-            return;
-        }
-        let options = PipelineOptions {
-            group: GroupOptions {
-                protocol: member::group_protocol(workload),
-                max_poll_interval: member::POLL_INTERVAL_MAX,
-                ..GroupOptions::new(&workload.group())
-            },
-            input: self.topics.remove(0),
-            outputs: self.topics,
-            records_max: PIPELINE_RECORDS_MAX,
-            stop_timeout: PIPELINE_STOP_TIMEOUT,
-        };
-        pipeline::run(producer, options, stopping).await;
+        transact::run(producer, options, stopping).await;
+        return;
     }
+    let options = PipelineOptions {
+        group: GroupOptions { protocol: member::group_protocol(client), ..client.group.clone() },
+        input: this.topics.remove(0),
+        outputs: this.topics,
+        records_max: PIPELINE_RECORDS_MAX,
+        stop_timeout: PIPELINE_STOP_TIMEOUT,
+    };
+    pipeline::run(producer, options, stopping).await;
 }

@@ -1,10 +1,11 @@
-//! Fault injection. Each kind of fault has one file and one entry in [`all`].
+//! Fault injection. Each kind of fault has one file, one entry in [`all`], and one in [`scenario::fault::ALL`].
 //!
 //! A fault begins, lasts for a while, and ends; both transitions act only on the [`SimCluster`]. The cluster handles
 //! overlapping faults: it reference-counts blocked links and tracks which nodes are down.
 
 use crate::{event::Impairment, world::SimCluster};
 use protocol::api::ApiKey;
+use scenario::ClientSplit;
 
 mod bridge;
 mod client_cut;
@@ -34,6 +35,7 @@ mod loss;
 mod lost_files;
 mod maintenance;
 mod narrow_link;
+pub mod node_loss;
 mod one_way_cut;
 mod partition;
 mod pause;
@@ -41,6 +43,7 @@ mod power_loss;
 mod quorum;
 mod reset;
 mod restart;
+pub mod rolling_restart;
 mod slow_cpu;
 mod slow_link;
 mod sync_fails;
@@ -52,13 +55,20 @@ pub struct FaultTarget {
     pub node: i32,
     /// The peer, for a fault between two nodes. If such a fault has none, it uses the next node.
     pub other: Option<i32>,
-    /// The fault's strength, in a unit that depends on its kind.
-    pub strength: Option<u64>,
+    /// The value of the fault's parameter, in the unit that [`scenario::fault::Parameter`] states.
+    pub amount: i64,
+    /// The clients that reach an isolated node.
+    pub clients: ClientSplit,
     /// The API, for faults that affect individual requests or responses.
     pub api: Option<ApiKey>,
 }
 
 impl FaultTarget {
+    /// Returns the value of a parameter that cannot be negative.
+    fn magnitude(&self) -> u64 {
+        self.amount.unsigned_abs()
+    }
+
     /// Returns the target's node id if the target is a client.
     fn client(&self, cluster: &SimCluster) -> Option<i32> {
         Some(self.node).filter(|id| cluster.is_client(*id))
@@ -76,10 +86,14 @@ pub enum EndResult {
     Done,
     /// The fault cannot end yet. The caller retries shortly.
     Pending,
+    /// The fault has ended without doing all of its work, for this reason.
+    Incomplete(&'static str),
 }
 
 /// One instance of a fault, with its state.
 pub trait Fault {
+    /// Takes the step's other nodes, if the fault affects them together. Each one that is left gets its own fault.
+    fn take_other_nodes(&mut self, _nodes: &mut Vec<i32>) {}
     /// Injects the fault.
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult;
     /// Heals the fault, or takes the next step towards healing it.
@@ -92,11 +106,9 @@ pub trait Fault {
 pub struct FaultKind {
     /// The name used in scenario files.
     pub name: &'static str,
-    /// A one-line description for users.
-    pub description: &'static str,
     /// Creates an instance for a target.
     pub create: fn(FaultTarget) -> Box<dyn Fault>,
-    /// The minimum and maximum strength that the swarm draws, or `None` if the fault has no strength.
+    /// The least and the greatest magnitude of the parameter that the swarm draws, if the fault has one.
     pub strength: Option<(u64, u64)>,
     /// The maximum duration that the swarm draws, in milliseconds.
     pub max_duration_ms: u64,
@@ -153,10 +165,27 @@ pub fn all() -> &'static [FaultKind] {
         maintenance::UPGRADE,
         quorum::VOTERS_CHANGED,
         quorum::RESTORE,
+        rolling_restart::KIND,
+        node_loss::KIND,
     ]
 }
 
 /// Looks up a kind of fault by name.
 pub fn find(name: &str) -> Option<&'static FaultKind> {
     all().iter().find(|kind| kind.name == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn every_fault_of_scenario_files_has_one_implementation_with_its_parameter() {
+        let named: BTreeMap<_, _> =
+            scenario::fault::ALL.iter().map(|spec| (spec.name, spec.parameter.is_some())).collect();
+        let built: BTreeMap<_, _> = all().iter().map(|kind| (kind.name, kind.strength.is_some())).collect();
+        assert_eq!((named.len(), built.len()), (scenario::fault::ALL.len(), all().len()));
+        assert_eq!(named, built);
+    }
 }

@@ -108,7 +108,7 @@ impl SimCluster {
 
     /// Prepares a broker's start while some of its log directories are offline: replaces their disks, as an operator
     /// would, so that no partition ever exists in two directories. Returns `false` if the start must wait until the
-    /// disks work again, because their data must not be lost or because any of them may fail.
+    /// disks work again, because there is no operator, their data must not be lost, or any of them may fail.
     pub(super) fn replace_failed_directories(&mut self, id: i32) -> bool {
         let Some(host) = self.hosts.get(&id).filter(|one| one.log_disks.len() > 1 && !one.running) else {
             return true;
@@ -121,7 +121,7 @@ impl SimCluster {
             return true;
         }
         let lost: Vec<_> = failed.iter().map(|number| (*number, self.partitions_on(id, *number))).collect();
-        if is_erratic || !lost.iter().all(|(_, lost)| self.may_lose(id, lost)) {
+        if is_erratic || !self.has_operator || !lost.iter().all(|(_, lost)| self.may_lose(id, lost)) {
             self.disks.defer_start(id);
             return false;
         }

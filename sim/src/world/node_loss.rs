@@ -1,10 +1,10 @@
-//! Permanent node loss, up to the limit of the fault budget.
+//! Permanent node loss.
 //!
 //! In a scenario at the edge of the fault budget, the run removes as many nodes as `Ledger::tolerates_loss_of` and the
 //! quorum allow once the faults end. The remaining nodes must recover without them.
 
 use super::SimCluster;
-use crate::event::ClusterEvent;
+use crate::event::{Budget, ClusterEvent};
 use protocol::ids::BrokerId;
 use runtime::{observe, simulation};
 
@@ -16,11 +16,33 @@ impl SimCluster {
         let first = simulation::draw("taken-away", 0, 0) as usize % nodes.len();
         for id in nodes[first..].iter().chain(&nodes[..first]).copied() {
             if self.tolerates_loss_of(id) {
-                self.crash(id, true);
-                self.lost.insert(BrokerId(id));
-                observe::emit(|| ClusterEvent::NodeLost { broker: id });
+                self.remove(id);
             }
         }
+    }
+
+    /// Permanently removes one node.
+    ///
+    /// # Errors
+    /// Fails if the node is already lost, if the cluster could never recover, or if the fault budget forbids it.
+    pub fn lose_node(&mut self, id: i32) -> Result<(), &'static str> {
+        if self.is_lost(id) {
+            return Err("the node is already lost");
+        }
+        if !self.has_quorum_without(id) || self.brokers().iter().all(|other| *other == id || self.is_lost(*other)) {
+            return Err("the cluster would have no quorum or no broker for ever: write 'power-loss' for an outage");
+        }
+        if self.ledger().budget != Budget::Beyond && !self.tolerates_loss_of(id) {
+            return Err("it would exceed the fault budget");
+        }
+        self.remove(id);
+        Ok(())
+    }
+
+    fn remove(&mut self, id: i32) {
+        self.crash(id, true);
+        self.lost.insert(BrokerId(id));
+        observe::emit(|| ClusterEvent::NodeLost { broker: id });
     }
 
     /// Returns whether a node is permanently lost.

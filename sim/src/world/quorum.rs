@@ -5,10 +5,8 @@ use crate::event::{ClusterEvent, DiskChange};
 use metadata::{config::PropertyOrigin, image::METADATA_VERSION_RANGE};
 use protocol::ids::{BrokerId, MetadataOffset};
 use runtime::{observe, simulation, simulation::disk::SimDisk};
+use scenario::VERSION_LIMIT;
 use std::collections::BTreeMap;
-
-/// The config that makes a node behave like an older build: it rejects records above this metadata version.
-pub const VERSION_LIMIT: &str = "gregor.metadata.version.max";
 
 /// A point-in-time copy of the metadata disks of all voters.
 pub struct QuorumBackup {

@@ -19,8 +19,10 @@ pub struct RunObservers {
     pub timeline: crate::recording::timeline::Timeline,
     /// The outcomes of client operations.
     pub history: history::stats::HistoryStats,
-    /// How many times consumer groups processed each produced record.
-    pub delivery: crate::recording::delivery::DeliveryStats,
+    /// What the clients experienced.
+    pub meter: history::outcomes::OutcomeMeter,
+    /// The events of the cluster that explain the outcomes.
+    pub causes: crate::recording::causes::Causes,
     /// The progress of clients after the faults have ended.
     pub liveness: crate::recording::liveness::ClientLiveness,
     /// The full event recording, if the run is recorded.
@@ -30,11 +32,10 @@ pub struct RunObservers {
 }
 
 impl RunObservers {
-    /// Returns the counts of the client history in one line. It mentions groups and transactions only if there are any.
+    /// Returns the counts of the client history in one line. It mentions transactions only if there are any.
     pub fn summary(&self) -> String {
         let transactions = self.checker.ledger.client_transactions.stats();
         let mut parts = vec![self.history.to_string()];
-        parts.extend((!self.delivery.is_empty()).then(|| self.delivery.to_string()));
         parts.extend((transactions.transactions > 0).then(|| transactions.to_string()));
         parts.join("  ")
     }
@@ -71,14 +72,20 @@ impl RunObservers {
         };
         let broker = BrokerId(self.ids.get(&envelope.node).copied().unwrap_or(-1));
         let observed = ObservedEvent { at: envelope.at, ordinal: envelope.ordinal, broker, event: fact };
-        if let AnyEvent::Client(event) = fact {
-            self.history.count(event);
+        match fact {
+            AnyEvent::Client(event) => {
+                self.history.count(event);
+                self.meter.observe_client(envelope.at, event);
+            }
+            AnyEvent::Member(event) => self.meter.observe_member(event),
+            AnyEvent::Transaction(event) => self.meter.observe_transaction(envelope.at, event),
+            _ => {}
         }
-        self.delivery.count(&fact);
         self.liveness.observe(&fact);
         let held = self.checker.violation.is_none();
         self.checker.observe(&observed);
         self.timeline.observe(&observed, &self.checker.ledger);
+        self.causes.observe(&observed, &self.checker.ledger);
         let violation = self.checker.violation.as_ref().filter(|_| held);
         if let Some(recorder) = &self.recorder {
             let mut recording = recorder.lock();

@@ -3,7 +3,10 @@
 
 use gregor_sim::{
     run::{RunOptions, RunOutcome, run},
-    scenario::{Scenario, TimeSpan, TimelineStep},
+    scenario::{
+        Scenario, TimeSpan, TimelineStep,
+        fault::{self, TargetKind},
+    },
     world::{
         faults,
         faults::{FaultKind, hold},
@@ -14,15 +17,18 @@ use gregor_sim::{
 /// segments matter.
 const SCENARIO: &str = r#"
 title = "One fault"
-lasts = "12s"
+duration = "12s"
+stress = true
 [cluster]
+defaults = "short"
 combined = false
 log_directories = 2
 [cluster.properties]
 "log.retention.check.interval.ms" = "500"
 [[topic]]
 name = "orders"
-[topic.configs]
+min_insync_replicas = 2
+[topic.properties]
 "segment.bytes" = "1024"
 "retention.ms" = "60000"
 [[workload]]
@@ -53,17 +59,21 @@ fn every_fault_kind_changes_node_or_client_events() {
         let is_for_controllers =
             ["replace-metadata-disk", "restore-metadata-disk", "voters-changed"].contains(&kind.name);
         let node = if is_for_controllers { "active controller" } else { "leader of orders-0" };
-        let step = TimelineStep {
+        let mut step = TimelineStep {
             at: Some(TimeSpan::millis(4_000)),
             fault: Some(kind.name.into()),
             node: Some(node.into()),
-            lasts: Some(TimeSpan::millis(3_000)),
-            // At full strength, packet loss makes a connection back off, as TCP does, for longer than the cluster may
-            // take to recover.
-            strength: kind.strength.map(|(least, most)| (most / 2).max(least)),
-            api: hold::needs_api(kind.name).then(|| hold::APIS[1].into()),
+            duration: Some(TimeSpan::millis(3_000)),
+            api: (fault::find(kind.name).expect("the fault exists").target == TargetKind::Messages)
+                .then(|| hold::APIS[1].into()),
             ..TimelineStep::default()
         };
+        // At full strength, packet loss makes a connection back off, as TCP does, for longer than the cluster may take
+        // to recover.
+        step.set_amount(kind.strength.map(|(least, most)| (most / 2).max(least) as i64));
+        if kind.name.starts_with("client-") && kind.strength.is_some() {
+            step.node = None;
+        }
         let (outcome, with) = node_events(&Scenario { timeline: vec![step], ..fault_free.clone() });
         assert_eq!(outcome.faults.get(kind.name), Some(&1), "{} did not start", kind.name);
         with == without

@@ -1,4 +1,4 @@
-//! Tests that simulated nodes honour `broker.rack`.
+//! Tests that simulated nodes honour their racks.
 
 use client::{
     admin::Admin,
@@ -10,19 +10,13 @@ use std::time::Duration;
 /// Four brokers, and a topic with two replicas.
 const SCENARIO: &str = r#"
 title = "Replica placement"
-lasts = "2s"
+duration = "2s"
 topic = [{ name = "orders", partitions = 12, replicas = 2 }]
 [cluster]
 brokers = 4
 "#;
 
-const RACKS: &str = r#"
-[cluster.node_properties]
-1."broker.rack" = "east"
-2."broker.rack" = "east"
-3."broker.rack" = "west"
-4."broker.rack" = "west"
-"#;
+const RACKS: &str = r#"racks = ["east", "west"]"#;
 
 async fn check_placement(bootstrap: Vec<String>) -> Result<(), String> {
     let admin = Admin::new(Cluster::new(ClusterOptions::new(bootstrap)), Duration::from_secs(10));
@@ -30,7 +24,7 @@ async fn check_placement(bootstrap: Vec<String>) -> Result<(), String> {
     let (_, topic) = topics.into_iter().next().expect("each topic has a result");
     let partitions = topic.expect("the topic exists").partitions;
     assert_eq!(partitions.len(), 12);
-    match partitions.iter().find(|partition| partition.replicas.iter().filter(|id| id.0 <= 2).count() != 1) {
+    match partitions.iter().find(|partition| partition.replicas.iter().filter(|id| id.0 % 2 == 1).count() != 1) {
         Some(partition) => Err(format!("{:?} are on one side", partition.replicas)),
         None => Ok(()),
     }

@@ -99,7 +99,7 @@ fn elect_one(
     let mut change = new_change(draft.election_config(name), state, &acceptable);
     let tp = TopicPartition { topic_id: topic.id, partition: index };
     change.election = election;
-    if election == Election::Unclean && state.isr.is_empty() {
+    if election == Election::Unclean && state.isr.is_empty() && change.config.compares_logs {
         change.election = match choose_now(&image, (tp, state), recoveries) {
             ElectionChoice::Leader(leader) => Election::Recovery(leader),
             ElectionChoice::AnyReplica => election,

@@ -21,13 +21,15 @@
 //!
 //! The other files involved:
 //!
+//! - `controller/src/control/partitions/last_known_leader.rs` has Kafka's rule, which
+//!   `gregor.unclean.recovery.enable=false` selects.
 //! - `broker/src/replication/log_info.rs` reports where each log ends, and `controller/src/control/recoveries.rs` holds
 //!   the reports.
 //! - `controller/src/control/partitions/elections.rs` handles an operator's ElectLeaders request.
 //! - `broker/src/partition/quarantine.rs` and `broker/src/replica_manager/removal.rs` preserve the records that the elected
 //!   leader may be missing.
 
-use super::{ChangeBuilder, Election, is_electable, push_change};
+use super::{ChangeBuilder, Election, is_electable, push_change, recompute};
 use crate::control::brokers::check_epoch;
 use crate::control::draft::MetadataDraft;
 use crate::control::recoveries::{PartitionReports, RecoveryTracker, ReplicaReport};
@@ -54,13 +56,18 @@ pub(in crate::control) fn recover(
     if let Err(code) = check_epoch(&image, request.broker_id, request.broker_epoch) {
         return ReplicaLogInfoResponse { error_code: code.code() };
     }
-    let mut strategies = BTreeMap::new();
+    let mut configs = BTreeMap::new();
     for tp in request.replicas.iter().map(|info| info.partition) {
         let Some(reports) = recoveries.get(&image, tp) else { continue };
         let (topic, state) =
             image.topic(tp.topic_id).zip(image.partition(tp)).expect("a partition with reports exists");
-        let strategy =
-            *strategies.entry(topic.id).or_insert_with(|| draft.election_config(&topic.name).unclean_recovery_strategy);
+        let config = *configs.entry(topic.id).or_insert_with(|| draft.election_config(&topic.name));
+        if !config.compares_logs {
+            // Unclean elections may have been enabled since the partition lost its leader.
+            push_change(draft, tp, state, &recompute(&image, state, config));
+            continue;
+        }
+        let strategy = config.unclean_recovery_strategy;
         let waits_for_all = strategy == RecoveryStrategy::Aggressive && recoveries.are_brokers_restarting(now);
         let strategy = if waits_for_all { RecoveryStrategy::Balanced } else { strategy };
         if let Some(leader) = choose_leader(&image, state, reports, strategy, now) {

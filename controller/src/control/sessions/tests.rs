@@ -55,6 +55,15 @@ fn fence_effect_repeats_while_broker_remains_unfenced() {
 }
 
 #[test]
+fn broker_is_fenced_only_by_session_timeout_when_fast_failover_is_disabled() {
+    let mut fixture = Fixture::with_brokers(&[("gregor.fast.failover.enable", "false")], 1);
+    assert_eq!(fixture.control.activate(&fixture.image, fixture.now), []);
+    assert_eq!(disconnect(&mut fixture, 1), None);
+    assert_eq!(fixture.wait(TIMEOUT - 1), []);
+    assert_eq!(fixture.wait(1), [fence(&fixture, 1, EXPIRED)]);
+}
+
+#[test]
 fn broker_is_fenced_after_two_refused_connections() {
     let mut fixture = Fixture::with_brokers(&[], 1);
     assert_eq!(disconnect(&mut fixture, 1), Some(probe(&fixture, 1)));
@@ -255,7 +264,7 @@ fn session_of_new_incarnation_ignores_probe_of_previous_one() {
 #[test]
 fn replaced_session_is_not_renewed_while_new_registration_is_pending() {
     let mut fixture = Fixture::with_brokers(&[], 1);
-    let (mut sessions, old) = (BrokerSessions::new(TIMEOUT), fixture.heartbeat_request(1));
+    let (mut sessions, old) = (BrokerSessions::new(TIMEOUT, true), fixture.heartbeat_request(1));
     sessions.applied(&fixture.image, fixture.now);
     fixture.restart(1, 2, None);
     for request in [&old, &fixture.heartbeat_request(1)] {

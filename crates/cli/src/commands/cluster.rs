@@ -80,10 +80,10 @@ enum Command {
         #[arg(long, conflicts_with = "node")]
         rolling: bool,
     },
-    /// Run a simulator scenario on real processes, and check the client history
+    /// Run a scenario on real processes of gregor or Apache Kafka, and measure its outcomes
     #[cfg(feature = "simulation")]
     Run(run::ClusterRunArgs),
-    /// Run a simulator scenario on real processes, and check the client history
+    /// Run a scenario on real processes of gregor or Apache Kafka, and measure its outcomes
     #[cfg(not(feature = "simulation"))]
     Run(crate::simulator::DelegatedArgs),
     /// Finalize a higher metadata.version on any cluster, once all of its nodes run the new build

@@ -7,14 +7,20 @@ use std::process::ExitCode;
 #[path = "sim/subcommands.rs"]
 mod subcommands;
 
-/// Simulate whole clusters deterministically from a seed: run scenarios, search for bugs, replay failures
+#[cfg(feature = "simulation")]
+pub use subcommands::results;
+
+/// Simulate whole clusters deterministically: see what failures cost, run scenarios in CI, search for bugs
 #[derive(clap::Args)]
-#[command(after_help = "Examples:\n  gregor sim run leader-power-loss --seeds 20\n  gregor sim sweep --seeds 200 \
-         --twice\n  gregor sim replay swarm:5bd1e9@3f2a9c1b\n\nExit codes:\n  0    all runs passed\n  1    a run \
-         failed\n  2    usage error\n  3    a run was not deterministic\n  4    the replay token is from another \
-         code version\n  5    the failure did not reproduce\n  6    a coverage point, mutant or canary was \
-         missed\n  7    the time limit expired before all seeds had run\n  8    internal error\n  125  inconclusive \
-         (with --bisect)")]
+#[command(
+    after_help = "Examples:\n  gregor sim check --config server.properties\n  gregor sim init\n  gregor sim run \
+         scenarios\n  gregor sim sweep scenarios/orders.toml\n  gregor sim replay gregor-runs/orders-1\n\nExit \
+         codes:\n  0    all runs passed\n  1    a run missed an expectation or did not run as written (FAIL), or \
+         found a bug in gregor (BUG)\n  2    the command line or a file is invalid\n  3    a run was not \
+         deterministic\n  5    there is no failure to shrink or pin, or it did not reproduce\n  6    a coverage \
+         point, mutant or canary was missed\n  7    the time limit expired before all seeds had run\n  8    a run's \
+         process died or reached its time limit (ERROR)\n  125  inconclusive (with --bisect)"
+)]
 pub struct SimArgs {
     #[cfg(feature = "simulation")]
     #[command(subcommand)]

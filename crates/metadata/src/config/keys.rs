@@ -161,12 +161,15 @@ impl ConfigKey {
     }
 }
 
-/// The broker keys for which gregor has a lower default, each with Kafka's default: to detect failed nodes sooner,
-/// and to give unauthenticated clients less memory.
+/// The broker keys for which gregor has another default, each with Kafka's: gregor detects failed nodes sooner, loses
+/// fewer records in an unclean election, and gives unauthenticated clients less memory. For a key that is specific to
+/// gregor, it is the value that selects Kafka's behaviour.
 const KAFKA_DEFAULTS: &[(&str, &str)] = &[
     ("broker.heartbeat.interval.ms", "2000"),
     ("broker.session.timeout.ms", "9000"),
     ("controller.quorum.election.timeout.ms", "1000"),
+    ("gregor.fast.failover.enable", "false"),
+    ("gregor.unclean.recovery.enable", "false"),
     ("sasl.server.max.receive.size", "524288"),
 ];
 

@@ -144,6 +144,16 @@ impl Properties {
         self.text("gregor.config.limits") == Some("kafka")
     }
 
+    /// Returns whether a failure is detected before Kafka's timeouts would expire (`gregor.fast.failover.enable`).
+    pub fn has_fast_failover(&self) -> bool {
+        self.boolean("gregor.fast.failover.enable")
+    }
+
+    /// Returns whether an unclean election compares the replicas' logs (`gregor.unclean.recovery.enable`).
+    pub fn has_unclean_recovery(&self) -> bool {
+        self.boolean("gregor.unclean.recovery.enable")
+    }
+
     /// Returns an iterator over the explicitly set keys, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Property)> {
         self.values.iter().map(|(name, property)| (name.as_str(), property))

@@ -128,37 +128,44 @@ pub enum RecoveryStrategy {
     Aggressive,
 }
 
-/// The topic configs that affect leader election.
+impl RecoveryStrategy {
+    fn from_reader(value: &Reader<'_>) -> Self {
+        match &*value.text("unclean.recovery.strategy").to_ascii_lowercase() {
+            _ if value.boolean("unclean.leader.election.enable") => Self::Aggressive,
+            "none" => Self::None,
+            "aggressive" => Self::Aggressive,
+            _ => Self::Balanced,
+        }
+    }
+}
+
+/// The configs that affect leader election in a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ElectionConfig {
     /// `min.insync.replicas` as configured, not capped at the replication factor.
     pub min_insync_replicas: usize,
     /// `unclean.recovery.strategy`, or `Aggressive` if `unclean.leader.election.enable` is true.
     pub unclean_recovery_strategy: RecoveryStrategy,
+    /// `gregor.unclean.recovery.enable`: whether an unclean election compares the replicas' logs.
+    pub compares_logs: bool,
 }
 
 impl ElectionConfig {
     /// Like [`TopicConfig::resolve`], but resolves only the election configs.
     pub fn resolve(image: &Image, properties: &Properties, topic: &str) -> Self {
-        Self::from_reader(&Reader { layers: &ConfigLayers::for_topic(image, properties, topic) })
+        let layers = ConfigLayers::for_topic(image, properties, topic);
+        let value = Reader { layers: &layers };
+        Self {
+            min_insync_replicas: value.unsigned("min.insync.replicas") as usize,
+            unclean_recovery_strategy: RecoveryStrategy::from_reader(&value),
+            compares_logs: properties.has_unclean_recovery(),
+        }
     }
 
     /// Returns the effective minimum ISR size for a partition with this many replicas: `min(min.insync.replicas,
     /// replicas)` (`ReplicationControlManager.getTopicEffectiveMinIsr`).
     pub fn effective_min_isr(self, replicas: usize) -> usize {
         self.min_insync_replicas.min(replicas)
-    }
-
-    fn from_reader(value: &Reader<'_>) -> Self {
-        Self {
-            min_insync_replicas: value.unsigned("min.insync.replicas") as usize,
-            unclean_recovery_strategy: match &*value.text("unclean.recovery.strategy").to_ascii_lowercase() {
-                _ if value.boolean("unclean.leader.election.enable") => RecoveryStrategy::Aggressive,
-                "none" => RecoveryStrategy::None,
-                "aggressive" => RecoveryStrategy::Aggressive,
-                _ => RecoveryStrategy::Balanced,
-            },
-        }
     }
 }
 
@@ -172,7 +179,6 @@ impl TopicConfig {
     fn from_layers(layers: &ConfigLayers<'_>) -> Self {
         let value = Reader { layers };
         let policies = value.text("cleanup.policy");
-        let ElectionConfig { min_insync_replicas, unclean_recovery_strategy } = ElectionConfig::from_reader(&value);
         let has = |policy: &str| parse_list(&policies).any(|item| item == policy);
         Self {
             cleanup_policy: CleanupPolicy { delete: has("delete"), compact: has("compact") },
@@ -194,7 +200,7 @@ impl TopicConfig {
             message_timestamp_type: timestamp_type(&value.text("message.timestamp.type")),
             min_cleanable_dirty_ratio: parse_double(&value.text("min.cleanable.dirty.ratio")).expect(VALIDATED),
             min_compaction_lag_ms: value.unsigned("min.compaction.lag.ms"),
-            min_insync_replicas,
+            min_insync_replicas: value.unsigned("min.insync.replicas") as usize,
             preallocate: value.boolean("preallocate"),
             producer_id_expiration_ms: effective::broker_long(layers, "producer.id.expiration.ms").unsigned_abs(),
             retention_bytes: u64::try_from(value.long("retention.bytes")).ok(),
@@ -203,7 +209,7 @@ impl TopicConfig {
             segment_index_bytes: value.unsigned("segment.index.bytes"),
             segment_jitter_ms: value.unsigned("segment.jitter.ms"),
             segment_ms: value.unsigned("segment.ms"),
-            unclean_recovery_strategy,
+            unclean_recovery_strategy: RecoveryStrategy::from_reader(&value),
         }
     }
 }

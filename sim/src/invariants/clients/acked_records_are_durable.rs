@@ -1,4 +1,4 @@
-//! Pure. Lost write: within the fault budget, the final drain reads every record that was acknowledged with acks=all
+//! Pure. Lost write: while its partition is durable, the final drain reads every record that was acknowledged with acks=all
 //! (Jepsen, `kafka.clj`; KIP-966 for the budget). The same check covers Jepsen's unseen records.
 
 use crate::{
@@ -29,7 +29,7 @@ impl Invariant for AckedRecordsAreDurable {
         let exists =
             |at: &NamedPartition| ledger.has_only_client_history() || ledger.image.partition(at.by_id()).is_some();
         let missing = missing.map(|(tag, sent)| (tag, &sent.to, sent.offset));
-        let missing = missing.filter(|(_, partition, _)| exists(partition));
+        let missing = missing.filter(|(_, partition, _)| exists(partition) && ledger.is_durable(partition.by_id()));
         // Records removed by deletion (`deletion_is_allowed`) or by compaction (`compaction_keeps_latest_value`) do not
         // count as lost.
         let mut lost = missing.filter(|(_, partition, offset)| match offset {

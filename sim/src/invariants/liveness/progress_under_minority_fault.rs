@@ -1,5 +1,5 @@
 //! Pure. Availability: while a partition and the controller quorum can tolerate the impaired nodes, the partition keeps
-//! acknowledging every acks=all producer, with no stall longer than ten seconds.
+//! acknowledging every acks=all producer, with no stall longer than ten seconds beyond the scenario's own timeouts.
 //!
 //! Progress is checked per producer and partition: acknowledgements from other partitions or to other producers do not
 //! count. A partition is exempt in these cases:
@@ -12,7 +12,8 @@
 //!   controller elects no new leader, as in Kafka.
 //! - A controller that is catching up after a disk loss or a voter change counts as impaired while any fault lasts,
 //!   because it may need every other voter to catch up.
-//! - The producer itself is under a fault.
+//! - It has lost its durability guarantee, and so may need an operator.
+//! - The producer itself is under a fault, or an isolated node may give it stale metadata.
 //! - The producers have a quota, or had one recently ([`CATCH_UP`]): removing it does not end a throttle time.
 //! - Its leader's process stopped recently ([`BACKOFF`]). After repeated failures a client backs off before it
 //!   reconnects and again before it retries, as Kafka's clients do. A leader that is up for less time may never receive
@@ -136,7 +137,9 @@ impl ProgressUnderMinorityFault {
         let mut impaired = Impaired { nodes: BTreeSet::new(), links: Vec::new() };
         for (_, impairs) in self.faults.values() {
             match impairs {
-                Impairment::Nodes(nodes) => impaired.nodes.extend(nodes.iter().copied().map(BrokerId)),
+                Impairment::Nodes(nodes) | Impairment::Stale(nodes) => {
+                    impaired.nodes.extend(nodes.iter().copied().map(BrokerId))
+                }
                 Impairment::Link(one, other) => impaired.links.push((BrokerId(*one), BrokerId(*other))),
             }
         }
@@ -146,7 +149,7 @@ impl ProgressUnderMinorityFault {
     /// Returns whether a partition is currently exempt from making progress.
     fn is_exempt(&self, ledger: &Ledger, tp: TopicPartition, impaired: &Impaired, now: u64) -> bool {
         // Deleted topics are exempt.
-        let Some(state) = ledger.image.partition(tp) else { return true };
+        let Some(state) = ledger.image.partition(tp).filter(|_| ledger.is_durable(tp)) else { return true };
         let replicas: BTreeSet<BrokerId> =
             state.replicas.iter().filter(|id| !state.adding_replicas.contains(id)).copied().collect();
         let catches_up = |id: &&BrokerId| !state.isr.contains(id) && self.may_catch_up(ledger, tp, state, **id, now);
@@ -162,6 +165,7 @@ impl ProgressUnderMinorityFault {
         !tolerance.tolerates(&excluded, &impaired.links)
             || awaits_recovery(ledger, state)
             || just_restarted
+            || self.faults.values().any(|(_, impairs)| matches!(impairs, Impairment::Stale(_)))
             || self.quota_at.is_some_and(|at| now <= at + CATCH_UP)
             || self.is_leader_stuck(tp, state, now)
             || self.has_stale_leader(ledger, tp, state, now)
@@ -230,7 +234,7 @@ impl ProgressUnderMinorityFault {
             let longest = stalls.entry(*tp).or_insert((since, *tag));
             *longest = (*longest).min((since, *tag));
         }
-        if stalls.values().all(|(since, _)| now <= since + STALL_MAX + self.extra_lag) {
+        if stalls.values().all(|(since, _)| now <= since + STALL_MAX + self.extra_lag + ledger.failover_allowance) {
             return Ok(());
         }
         // Also report the partitions that are past half of the limit, because their stalls have the same cause.

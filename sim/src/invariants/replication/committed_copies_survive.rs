@@ -12,11 +12,11 @@ use crate::{
     },
     invariants::Invariant,
     ledger::{Batch, Ledger},
-    operations::AdminOperation,
 };
 use broker::event::ReplicaEvent;
 use metadata::record::LeaderRecoveryState;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
+use scenario::AdminOperation;
 use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
@@ -50,8 +50,8 @@ pub struct CommittedCopiesSurvive {
     quarantined: BTreeMap<(BrokerId, TopicPartition), Offset>,
     /// Replicas whose disk has failed.
     failed: BTreeSet<(BrokerId, TopicPartition)>,
-    /// Replicas that an unclean election did not wait for, because their disk had failed or an operator had
-    /// unregistered their broker, and that have not rejoined the ISR since.
+    /// Replicas that an unclean election did not wait for, and that have not rejoined the ISR since: their disk had
+    /// failed, an operator had unregistered their broker, or the configuration waits for no replica.
     passed_over: BTreeSet<(BrokerId, TopicPartition)>,
 }
 
@@ -256,8 +256,10 @@ impl Invariant for CommittedCopiesSurvive {
                 if state == Some(LeaderRecoveryState::Recovering) {
                     self.reused_from.insert(*partition, *leader_epoch_start_offset);
                     self.passed_over.extend(self.failed.iter().filter(|(_, failed)| failed == partition));
-                    let unregistered = ledger.nodes.keys().filter(|id| ledger.image.broker(**id).is_none());
-                    self.passed_over.extend(unregistered.map(|id| (*id, *partition)));
+                    let waits_for_none = ledger.permits_unclean_election(*partition);
+                    let ignored =
+                        ledger.nodes.keys().filter(|id| waits_for_none || ledger.image.broker(**id).is_none());
+                    self.passed_over.extend(ignored.map(|id| (*id, *partition)));
                 }
                 // Records that the new leader deleted as a follower also count as deleted.
                 if let (Some(reused), Some(replica)) =

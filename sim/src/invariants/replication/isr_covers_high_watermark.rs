@@ -15,7 +15,9 @@ pub struct IsrCoversHighWatermark;
 
 impl IsrCoversHighWatermark {
     fn candidates(ledger: &mut Ledger, partition: TopicPartition) -> Result<(), String> {
-        let Some(state) = ledger.image.partition(partition) else { return Ok(()) };
+        let Some(state) = ledger.image.partition(partition).filter(|_| ledger.is_durable(partition)) else {
+            return Ok(());
+        };
         // A replica in an offline log directory cannot be elected, although the directory may return with its data.
         let members = state.isr.iter().chain(&state.elr).copied();
         let candidates: Vec<BrokerId> = members.filter(|member| ledger.image.is_online(state, *member)).collect();

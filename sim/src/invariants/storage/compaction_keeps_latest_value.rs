@@ -110,7 +110,7 @@ impl Invariant for CompactionKeepsLatestValue {
         // Deleted topics are exempt, even if a new topic has the same name.
         let exists =
             |name: &NamedPartition| ledger.has_only_client_history() || ledger.image.topic(name.topic_id).is_some();
-        let mut existing = self.partitions.iter().filter(|(name, _)| exists(name));
+        let mut existing = self.partitions.iter().filter(|(name, _)| exists(name) && ledger.is_durable(name.by_id()));
         existing.try_for_each(|(name, partition)| self.check_drained(ledger, name, partition))
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::{
     event::{
-        Budget, ClientEvent,
+        ClientEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
     invariants::Invariant,
@@ -61,8 +61,7 @@ impl Invariant for FlushedBeforeVisible {
         }
         let AnyEvent::Client(ClientEvent::Polled { from, offset, .. }) = observed.event else { return Ok(()) };
         let tp = from.by_id();
-        // Beyond the fault budget, faults may destroy flushed records, so the next leader may not have them.
-        if !self.flushing_topics.contains(&tp.topic_id) || ledger.budget == Budget::Beyond {
+        if !self.flushing_topics.contains(&tp.topic_id) {
             return Ok(());
         }
         let leader = match ledger.is_quorum_restored() {

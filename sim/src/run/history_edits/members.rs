@@ -11,14 +11,18 @@ use std::sync::Arc;
 
 const GROUP: &str = r#"
 title = "Two group members consume during coordinator failovers"
-lasts = "30s"
+duration = "30s"
+stress = true
 timeline = [
-  { at = "8s", fault = "kill", node = "leader of __consumer_offsets-0", lasts = "2s" },
-  { at = "16s", fault = "kill", node = "leader of __consumer_offsets-1", lasts = "2s" },
+  { at = "8s", fault = "kill", node = "leader of __consumer_offsets-0", duration = "2s" },
+  { at = "16s", fault = "kill", node = "leader of __consumer_offsets-1", duration = "2s" },
 ]
+[cluster]
+defaults = "short"
 [[topic]]
 name = "orders"
 partitions = 2
+min_insync_replicas = 2
 [[workload]]
 kind = "produce"
 topic = "orders"
@@ -26,6 +30,7 @@ topic = "orders"
 kind = "group"
 topic = "orders"
 clients = 2
+churn = true
 "#;
 
 /// Returns the result of `pick` for the last member event that it accepts.
@@ -226,7 +231,7 @@ const CONSUMER_PROTOCOL_EDITS: &[Edit] = &[
 
 #[test]
 fn invariants_detect_anomalies_injected_into_consumer_protocol_history() {
-    let consumer_protocol = GROUP.replace("clients = 2\n", "clients = 2\nassigning = \"coordinator\"\n");
+    let consumer_protocol = GROUP.replace("clients = 2\n", "clients = 2\nproperties.group.protocol = \"consumer\"\n");
     assert_edits_are_caught(&consumer_protocol, CONSUMER_PROTOCOL_EDITS);
 }
 

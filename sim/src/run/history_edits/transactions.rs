@@ -3,18 +3,26 @@
 use super::*;
 use crate::event::TransactionAction;
 use client::{ClientError, TransactionError, UnansweredRequests};
-use protocol::{error_code::ErrorCode, ids::ProducerEpoch};
+use protocol::{
+    error_code::ErrorCode,
+    ids::{PartitionIndex, ProducerEpoch},
+};
 
 /// The `transact` client is client 1, and the pipeline member is client 2.
 const TRANSACTIONS: &str = r#"
 title = "A pipeline processes transactions while a leader crashes and restarts"
-lasts = "12s"
-timeline = [{ at = "5s", fault = "kill", node = "leader of orders-0", lasts = "2s" }]
+duration = "12s"
+stress = true
+timeline = [{ at = "5s", fault = "kill", node = "leader of orders-0", duration = "2s" }]
+[cluster]
+defaults = "short"
 [[topic]]
 name = "orders"
 partitions = 2
+min_insync_replicas = 2
 [[topic]]
 name = "invoices"
+min_insync_replicas = 2
 [[workload]]
 kind = "transact"
 topic = "orders"

@@ -4,10 +4,10 @@
 //! Each change uses separate draw keys and is added to a scenario that is complete without it, so seeds that draw no
 //! change are unaffected.
 
-use super::KeyedRng;
+use super::{KeyedRng, draw_strength, with_strength};
 use crate::{
-    scenario::{Acks, Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind},
-    world::faults,
+    scenario::{Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind},
+    world::faults::{self, rolling_restart},
 };
 
 mod outages;
@@ -22,7 +22,10 @@ const METADATA_FAULTS: [&str; 2] = ["replace-metadata-disk", "restore-metadata-d
 
 /// Returns whether this module generates the given kind of fault, in which case the main timeline excludes it.
 pub fn draws(kind: &str) -> bool {
-    quorum::draws(kind) || MAINTENANCE_FAULTS.contains(&kind) || DIRECTORY_FAULTS.contains(&kind)
+    quorum::draws(kind)
+        || MAINTENANCE_FAULTS.contains(&kind)
+        || DIRECTORY_FAULTS.contains(&kind)
+        || kind == rolling_restart::KIND.name
 }
 
 /// Adds the operational changes that the seed selects.
@@ -34,6 +37,14 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     }
     if draws.chance("stop-all", 0, 8) {
         stop_all(draws, scenario);
+    }
+    if draws.chance("rolling-restart", 0, 4) {
+        let at = draws.between("rolling-restart-at", 0, 4_000, outages::START_MS_MAX);
+        let step = TimelineStep { node: None, duration: None, ..fault(rolling_restart::KIND.name, 0, at, 0) };
+        scenario.timeline.push(with_strength(step, draw_strength(draws, "rolling-delay", 0, &rolling_restart::KIND)));
+    }
+    if draws.chance("unclean-elections", 0, 3) {
+        scenario.topics[0].properties.set("unclean.leader.election.enable", true);
     }
     if draws.chance("flushes", 0, 8) {
         flushes(draws, scenario);
@@ -65,7 +76,7 @@ fn fault(kind: &str, node: i32, at: u64, lasts: u64) -> TimelineStep {
         at: Some(TimeSpan::millis(at)),
         fault: Some(kind.into()),
         node: Some(node.to_string()),
-        lasts: Some(TimeSpan::millis(lasts)),
+        duration: Some(TimeSpan::millis(lasts)),
         ..TimelineStep::default()
     }
 }
@@ -88,7 +99,7 @@ fn flushes(draws: &KeyedRng, scenario: &mut Scenario) {
 /// Sets the topic's `flush.messages` to 1 for the whole run, and adds a consumer that reads records as soon as they are
 /// visible.
 fn flushes_every_record(scenario: &mut Scenario) {
-    scenario.topics[0].configs.insert("flush.messages".into(), "1".into());
+    scenario.topics[0].properties.insert("flush.messages".into(), "1".into());
     let consumer = Workload { kind: WorkloadKind::Consume, clients: 1, ..scenario.workloads[0].clone() };
     scenario.workloads.push(consumer);
 }
@@ -98,8 +109,8 @@ fn flushes_every_record(scenario: &mut Scenario) {
 fn compacted_then_deleted(draws: &KeyedRng, scenario: &mut Scenario) {
     let topic = &mut scenario.topics[0];
     let compacts = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01"), ("segment.bytes", "1024")];
-    topic.configs.extend(compacts.map(|(key, value)| (key.to_string(), value.to_string())));
-    topic.configs.retain(|key, _| !key.starts_with("retention."));
+    topic.properties.extend(compacts.map(|(key, value)| (key.to_string(), value.to_string())));
+    topic.properties.retain(|key, _| !key.starts_with("retention."));
     let name = topic.name.clone();
     scenario.workloads.retain(|workload| workload.kind != WorkloadKind::DeleteRecords);
     scenario.workloads.iter_mut().for_each(|workload| workload.keys = workload.keys.or(Some(12)));
@@ -150,7 +161,7 @@ fn directories(draws: &KeyedRng, scenario: &mut Scenario) {
 /// Adds one to three faults of the given kinds, each on a random node.
 fn steps(draws: &KeyedRng, scenario: &mut Scenario, what: &str, kinds: &[&str]) {
     let key = |part: &str| format!("{what}-{part}");
-    let lasts_ms = scenario.lasts.0.as_millis() as u64;
+    let lasts_ms = scenario.duration.0.as_millis() as u64;
     for step in 0..draws.between(&key("count"), 0, 1, 3) {
         let name = kinds[draws.draw(&key("kind"), step) as usize % kinds.len()];
         let kind = faults::find(name).expect("the fault kind exists");
@@ -165,7 +176,7 @@ fn steps(draws: &KeyedRng, scenario: &mut Scenario, what: &str, kinds: &[&str]) 
             fault: Some(name.into()),
             node: Some(node("node")),
             other: Some(node("other")),
-            lasts: Some(TimeSpan::millis(draws.log_between(&key("lasts"), step, 200, kind.max_duration_ms))),
+            duration: Some(TimeSpan::millis(draws.log_between(&key("lasts"), step, 200, kind.max_duration_ms))),
             ..TimelineStep::default()
         });
     }
@@ -176,7 +187,7 @@ fn stop_all(draws: &KeyedRng, scenario: &mut Scenario) {
     let cluster = &scenario.cluster;
     let dedicated = if cluster.combined { 0 } else { cluster.controllers };
     let nodes: Vec<i32> = (1..=cluster.brokers).chain(101..101 + dedicated).collect();
-    let lasts_ms = scenario.lasts.0.as_millis() as u64;
+    let lasts_ms = scenario.duration.0.as_millis() as u64;
     let begins = draws.between("stop-all-at", 0, 4_000, lasts_ms.max(20_000) - 16_000);
     let pause = draws.log_between("stop-all-pause", 0, 50, 1_500);
     let first = draws.draw("stop-all-first", 0) as usize % nodes.len();
@@ -194,7 +205,7 @@ fn lowered_min_isr(draws: &KeyedRng, scenario: &mut Scenario) {
     (scenario.cluster.combined, scenario.cluster.brokers) = (false, scenario.cluster.brokers.max(2));
     scenario.cluster.properties.insert("replica.lag.time.max.ms".into(), "1000".into());
     let topic = &mut scenario.topics[0];
-    (topic.replicas, topic.min_insync_replicas) = (2, 2);
+    (topic.replicas, topic.min_insync_replicas) = (Some(2), Some(2));
     let (name, begins) = (topic.name.clone(), draws.between("lowered-at", 0, 4_000, outages::START_MS_MAX));
     let on_replica = |nth: u32, kind: &str, at| TimelineStep {
         node: Some(format!("replica {nth} of {name}-0")),
@@ -206,16 +217,16 @@ fn lowered_min_isr(draws: &KeyedRng, scenario: &mut Scenario) {
         on_replica(1, "isolate", begins + 3_000),
         operation(format!("set {name} min.insync.replicas=1"), lowered_at),
     ]);
-    let (kind, acks) = (WorkloadKind::Produce, Acks::One);
-    let writer =
-        Workload { kind, acks, topic: name.clone(), clients: 2, idempotent: false, ..scenario.workloads[0].clone() };
+    let mut writer =
+        Workload { kind: WorkloadKind::Produce, topic: name.clone(), clients: 2, ..scenario.workloads[0].clone() };
+    writer.properties.set("acks", 1);
     scenario.workloads.push(writer);
 }
 
 /// Simulates an incomplete rolling change of `min.insync.replicas`: nodes have different values, and no topic overrides
 /// them.
 fn uneven_min_isr(draws: &KeyedRng, scenario: &mut Scenario) {
-    scenario.topics.iter_mut().for_each(|topic| topic.min_insync_replicas = 0);
+    scenario.topics.iter_mut().for_each(|topic| topic.min_insync_replicas = None);
     let cluster = &scenario.cluster;
     let dedicated = if cluster.combined { 0 } else { cluster.controllers };
     for id in (1..=cluster.brokers).chain(101..101 + dedicated) {

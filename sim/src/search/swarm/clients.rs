@@ -4,7 +4,7 @@
 //! Every draw uses separate keys, and the steps are appended after those of the other faults, which are therefore
 //! unaffected.
 
-use super::{DURATION_MS, KeyedRng, QUIET_MS};
+use super::{DURATION_MS, KeyedRng, QUIET_MS, with_strength};
 use crate::{
     scenario::{Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind},
     world::faults::{client_kill, hold},
@@ -53,11 +53,11 @@ fn extra(draws: &KeyedRng, workloads: &[Workload]) -> Vec<Workload> {
 
 fn options(draws: &KeyedRng, nth: u64, workload: &mut Workload) {
     if draws.chance("metadata-age", nth, 60) {
-        workload.metadata_age = Some(TimeSpan::millis(draws.log_between("metadata-age-ms", nth, 1_000, 10_000)));
+        workload.properties.set("metadata.max.age.ms", draws.log_between("metadata-age-ms", nth, 1_000, 10_000));
     }
     let reads = matches!(workload.kind, WorkloadKind::Consume | WorkloadKind::Reread | WorkloadKind::Group);
     if reads && draws.chance("fetch-min-bytes", nth, 25) {
-        workload.fetch_min_bytes = Some(draws.log_between("fetch-min-bytes-are", nth, 100, 1 << 20) as i32);
+        workload.properties.set("fetch.min.bytes", draws.log_between("fetch-min-bytes-are", nth, 100, 1 << 20));
     }
     if workload.kind == WorkloadKind::Group && draws.chance("pattern", nth, 25) {
         workload.pattern = Some(format!("{}.*", &workload.topic[..workload.topic.len() / 2]));
@@ -70,7 +70,7 @@ fn kills(draws: &KeyedRng) -> Vec<TimelineStep> {
         if draws.chance("client-kills", 0, 35) { draws.between("client-kills-are", 0, 1, KILLS_MAX) } else { 0 };
     let (least, most) = client_kill::KIND.strength.expect("the fault has a strength, which selects the client");
     let kill = |nth| TimelineStep {
-        strength: Some(draws.between("client-kill-whom", nth, least, most)),
+        pick: Some(draws.between("client-kill-whom", nth, least, most) as i64),
         ..step(draws, "client-kill", nth, client_kill::KIND.name, client_kill::KIND.max_duration_ms)
     };
     (0..count).map(kill).collect()
@@ -90,12 +90,12 @@ fn holds(draws: &KeyedRng, scenario: &Scenario) -> Vec<TimelineStep> {
             (format!("client {}", client + 1), apis_of(clients[client]))
         };
         let fault = if draws.chance("late-requests", nth, 50) { hold::REQUESTS.name } else { hold::RESPONSES.name };
-        TimelineStep {
+        let held = TimelineStep {
             node: Some(node),
             api: Some(apis[draws.draw("late-api", nth) as usize % apis.len()].into()),
-            strength: Some(draws.log_between("late-by", nth, 50, HOLD_MS_MAX)),
             ..step(draws, "late", nth, fault, hold::REQUESTS.max_duration_ms)
-        }
+        };
+        with_strength(held, Some(draws.log_between("late-by", nth, 50, HOLD_MS_MAX)))
     };
     (0..count).map(hold).collect()
 }
@@ -136,7 +136,7 @@ fn step(draws: &KeyedRng, key: &str, nth: u64, fault: &str, lasts_ms_max: u64) -
     TimelineStep {
         at: Some(TimeSpan::millis(at)),
         fault: Some(fault.into()),
-        lasts: Some(TimeSpan::millis(lasts)),
+        duration: Some(TimeSpan::millis(lasts)),
         ..TimelineStep::default()
     }
 }

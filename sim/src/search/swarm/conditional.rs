@@ -2,7 +2,7 @@
 //! controllers are partitioned at the next ISR change, or a response is delayed until a leader is elected. Random start
 //! times alone rarely hit such windows.
 
-use super::{DURATION_MS, KeyedRng, QUIET_MS};
+use super::{DURATION_MS, KeyedRng, QUIET_MS, draw_strength, with_strength};
 use crate::{
     scenario::{TimeSpan, TimelineStep},
     world::faults::{self, hold},
@@ -47,7 +47,7 @@ fn step(draws: &KeyedRng, nth: u64, brokers: i32) -> TimelineStep {
         _ => any_broker("fact-node"),
     };
     let until = draws.chance("fact-until", nth, 50).then(|| CONDITIONS[pick("fact-ends", CONDITIONS.len())].to_owned());
-    TimelineStep {
+    let step = TimelineStep {
         at: Some(TimeSpan::millis(draws.between("fact-at", nth, QUIET_MS, DURATION_MS - QUIET_MS))),
         when: Some(CONDITIONS[pick("fact-begins", CONDITIONS.len())].to_owned()),
         after: draws
@@ -57,11 +57,11 @@ fn step(draws: &KeyedRng, nth: u64, brokers: i32) -> TimelineStep {
         fault: Some(kind.name.into()),
         node: Some(node),
         other: Some(any_broker("fact-other")),
-        lasts: Some(TimeSpan::millis(draws.log_between("fact-lasts", nth, 200, kind.max_duration_ms))),
-        strength: kind.strength.map(|(least, most)| draws.log_between("fact-strength", nth, least, most)),
+        duration: Some(TimeSpan::millis(draws.log_between("fact-lasts", nth, 200, kind.max_duration_ms))),
         api: kind.name.starts_with("hold-").then(|| hold::APIS[pick("fact-api", hold::APIS.len())].to_owned()),
         ..TimelineStep::default()
-    }
+    };
+    with_strength(step, draw_strength(draws, "fact-strength", nth, kind))
 }
 
 #[cfg(test)]

@@ -4,10 +4,7 @@
 //! Every draw uses separate keys, so other seeds are unaffected.
 
 use super::KeyedRng;
-use crate::{
-    scenario::{Scenario, TopicSpec, Workload, WorkloadKind},
-    world::spec::OPEN_PROPERTY,
-};
+use scenario::{OPEN_PROPERTY, Scenario, TopicSpec, Workload, WorkloadKind};
 
 /// The percentage of generated scenarios that are secured.
 const SECURED_PERCENT: u64 = 25;
@@ -30,7 +27,7 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
         scenario.cluster.properties.insert("connections.max.reauth.ms".into(), lifetime_ms.to_string());
     }
     let shared =
-        TopicSpec { name: SHARED.into(), partitions: 1, configs: Default::default(), ..scenario.topics[0].clone() };
+        TopicSpec { name: SHARED.into(), partitions: 1, properties: Default::default(), ..scenario.topics[0].clone() };
     scenario.topics.push(shared);
     let template = Workload { topic: SHARED.into(), keys: None, ..scenario.workloads[0].clone() };
     let workload = |kind, clients, rate_per_s| Workload { kind, clients, rate_per_s, ..template.clone() };

@@ -17,7 +17,7 @@ pub fn stretch(draws: &KeyedRng, scenario: &mut Scenario) {
 
 fn stretch_by(factor: u64, scenario: &mut Scenario) {
     let later = |span: &mut TimeSpan| *span = TimeSpan::millis(span.0.as_millis() as u64 * factor);
-    later(&mut scenario.lasts);
+    later(&mut scenario.duration);
     scenario.timeline.iter_mut().filter_map(|step: &mut TimelineStep| step.at.as_mut()).for_each(later);
     for workload in &mut scenario.workloads {
         workload.rate_per_s = (workload.rate_per_s / factor as u32).max(1);
@@ -32,14 +32,14 @@ mod tests {
     fn stretching_scales_duration_and_rates_and_keeps_all_steps() {
         let fits = |scenario: &Scenario| {
             scenario.workloads.iter().all(|workload| workload.rate_per_s <= 40)
-                && scenario.timeline.iter().all(|step| step.at < Some(scenario.lasts))
+                && scenario.timeline.iter().all(|step| step.at < Some(scenario.duration))
         };
         let dense = (1..100).map(super::super::scenario).find(fits).expect("many seeds have low rates");
         let mut sparse = dense.clone();
         stretch_by(40, &mut sparse);
-        assert_eq!(sparse.lasts.0, dense.lasts.0 * 40);
+        assert_eq!(sparse.duration.0, dense.duration.0 * 40);
         assert_eq!(sparse.timeline.len(), dense.timeline.len());
-        assert!(sparse.timeline.iter().all(|step| step.at.is_none_or(|at| at.0 < sparse.lasts.0)));
+        assert!(sparse.timeline.iter().all(|step| step.at.is_none_or(|at| at.0 < sparse.duration.0)));
         assert!(sparse.workloads.iter().all(|workload| workload.rate_per_s == 1));
     }
 }

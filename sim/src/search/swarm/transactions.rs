@@ -3,13 +3,10 @@
 //!
 //! Every draw uses separate keys, so seeds without transactions are unaffected.
 
-use super::{KeyedRng, QUIET_MS};
-use crate::{
-    scenario::{
-        Isolation, Scenario, TimeSpan, TimelineStep, TopicSpec, TransactionProtocol, TransactionSpec, Workload,
-        WorkloadKind,
-    },
-    world::faults::{self, hold},
+use super::{KeyedRng, QUIET_MS, draw_rebalance_protocol, draw_strength, with_strength};
+use crate::world::faults::{self, hold};
+use scenario::{
+    Scenario, TimeSpan, TimelineStep, TopicSpec, TransactionProtocol, TransactionSpec, Workload, WorkloadKind,
 };
 use transactions::metadata::TransactionState;
 
@@ -56,7 +53,7 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
         3..6 => expire_producers_early(draws, scenario),
         _ => {}
     }
-    let steps = Steps { draws, end_ms: scenario.lasts.0.as_millis() as u64 - QUIET_MS };
+    let steps = Steps { draws, end_ms: scenario.duration.0.as_millis() as u64 - QUIET_MS };
     let count = |key, most| 0..draws.between(key, 0, 0, most);
     let client =
         |key, nth| format!("client {}", draws.between(key, nth, *clients.start() as u64, *clients.end() as u64));
@@ -87,9 +84,13 @@ fn limit_ms_min(scenario: &Scenario) -> u64 {
 fn add_workloads(draws: &KeyedRng, scenario: &mut Scenario) {
     let template = Workload { waits: false, records: None, ..scenario.workloads[0].clone() };
     let timeout_ms_min = limit_ms_min(scenario);
+    let properties = |nth| {
+        let mut properties = template.properties.clone();
+        properties.set("transaction.timeout.ms", draws.log_between("transaction-timeout", nth, timeout_ms_min, 8_000));
+        properties
+    };
     let spec = |nth, topics| TransactionSpec {
         topics,
-        timeout: TimeSpan::millis(draws.log_between("transaction-timeout", nth, timeout_ms_min, 8_000)),
         protocol: if draws.chance("transaction-protocol", nth, 25) {
             TransactionProtocol::V1
         } else {
@@ -112,25 +113,31 @@ fn add_workloads(draws: &KeyedRng, scenario: &mut Scenario) {
             kind: WorkloadKind::Transact,
             clients: draws.between("transact-clients", 0, 1, 3) as i32,
             keys,
+            properties: properties(0),
             transactions: TransactionSpec { offsets_percent, ..spec(0, topics) },
             ..template.clone()
         };
         if draws.chance("shared-transactional-id", 0, 35) {
             let transactions = TransactionSpec { shares_id: true, ..spec(1, vec![PAYMENTS.to_owned()]) };
-            scenario.workloads.push(Workload { clients: 2, transactions, ..transact.clone() });
+            scenario.workloads.push(Workload {
+                clients: 2,
+                properties: properties(1),
+                transactions,
+                ..transact.clone()
+            });
         }
         scenario.workloads.push(transact);
     }
     if kinds >= 6 {
         add_topic(draws, scenario, INVOICES, false);
-        let assigning = super::RebalanceMode::ALL;
-        scenario.workloads.push(Workload {
+        let pipeline = Workload {
             kind: WorkloadKind::Pipeline,
             clients: draws.between("pipeline-clients", 0, 1, 3) as i32,
-            assigning: assigning[draws.draw("pipeline-assigning", 0) as usize % assigning.len()],
+            properties: properties(2),
             transactions: spec(2, vec![INVOICES.to_owned()]),
-            ..template
-        });
+            ..template.clone()
+        };
+        scenario.workloads.push(draw_rebalance_protocol(draws, "pipeline-assigning", pipeline));
     }
 }
 
@@ -151,7 +158,7 @@ fn add_topic(draws: &KeyedRng, scenario: &mut Scenario, name: &str, is_compacted
     scenario.topics.push(TopicSpec {
         name: name.into(),
         partitions: draws.between(&key("partitions"), 0, 1, 3) as i32,
-        configs: configs.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
+        properties: configs.into_iter().collect(),
         ..scenario.topics[0].clone()
     });
 }
@@ -161,13 +168,13 @@ fn add_readers(draws: &KeyedRng, scenario: &mut Scenario) {
     use WorkloadKind::{Consume, Group, Reread};
     for (nth, workload) in (0..).zip(&mut scenario.workloads) {
         if matches!(workload.kind, Consume | Reread | Group) && draws.chance("read-committed", nth, 70) {
-            workload.isolation = Isolation::ReadCommitted;
+            workload.properties.set("isolation.level", "read_committed");
         }
     }
     let topic = scenario.topics.last().expect("a topic was added").name.clone();
     let kind = if draws.chance("rereads-committed", 0, 30) { Reread } else { Consume };
-    let reader =
-        Workload { kind, topic, clients: 1, isolation: Isolation::ReadCommitted, ..scenario.workloads[0].clone() };
+    let mut reader = Workload { kind, topic, clients: 1, ..scenario.workloads[0].clone() };
+    reader.properties.set("isolation.level", "read_committed");
     scenario.workloads.push(reader);
 }
 
@@ -204,13 +211,13 @@ fn set_limits(draws: &KeyedRng, scenario: &mut Scenario) {
 fn start_below_version_2(draws: &KeyedRng, scenario: &mut Scenario) {
     set_property(scenario, "gregor.transaction.version.initial", draws.between("transaction-version-is", 0, 0, 1));
     if draws.chance("transaction-upgrade", 0, 75) {
-        let at = draws.between("transaction-upgrade-at", 0, QUIET_MS, scenario.lasts.0.as_millis() as u64 / 2);
+        let at = draws.between("transaction-upgrade-at", 0, QUIET_MS, scenario.duration.0.as_millis() as u64 / 2);
         let operation = Some("finalize transaction.version=2".to_owned());
         scenario.timeline.push(TimelineStep { at: Some(TimeSpan::millis(at)), operation, ..TimelineStep::default() });
         let steps = Steps { draws, end_ms: at };
         scenario.timeline.extend(draws.chance("upgrade-markers", 0, 50).then(|| TimelineStep {
             at: Some(TimeSpan::millis(at)),
-            lasts: Some(TimeSpan::millis(UPGRADE_MS)),
+            duration: Some(TimeSpan::millis(UPGRADE_MS)),
             ..steps.late("upgrade", 0, COORDINATOR.into(), &["WriteTxnMarkers"])
         }));
     }
@@ -223,7 +230,9 @@ fn expire_producers_early(draws: &KeyedRng, scenario: &mut Scenario) {
     set_property(scenario, "log.retention.check.interval.ms", 300);
     for workload in &mut scenario.workloads {
         workload.transactions.protocol = TransactionProtocol::Automatic;
-        workload.idempotent &= !matches!(workload.kind, WorkloadKind::Produce | WorkloadKind::Recreate);
+        if matches!(workload.kind, WorkloadKind::Produce | WorkloadKind::Recreate) {
+            workload.properties.set("enable.idempotence", false);
+        }
     }
 }
 
@@ -265,14 +274,14 @@ impl Steps<'_> {
     fn fault(&self, key: &str, nth: u64, kind: &str, node: String) -> TimelineStep {
         let (draws, key) = (self.draws, |part: &str| format!("{key}-{part}"));
         let kind = faults::find(kind).expect("the fault kind exists");
-        TimelineStep {
+        let step = TimelineStep {
             at: Some(TimeSpan::millis(draws.between(&key("at"), nth, QUIET_MS, self.end_ms))),
             fault: Some(kind.name.into()),
             node: Some(node),
-            lasts: Some(TimeSpan::millis(draws.between(&key("lasts"), nth, 200, kind.max_duration_ms))),
-            strength: kind.strength.map(|(least, most)| draws.log_between(&key("strength"), nth, least, most)),
+            duration: Some(TimeSpan::millis(draws.between(&key("lasts"), nth, 200, kind.max_duration_ms))),
             ..TimelineStep::default()
-        }
+        };
+        with_strength(step, draw_strength(draws, &key("strength"), nth, kind))
     }
 
     fn pick<T: Copy>(&self, key: &str, nth: u64, among: &[T]) -> T {

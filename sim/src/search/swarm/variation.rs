@@ -5,22 +5,24 @@
 //! repeats such a sequence, and the next bug is often close to the one that was fixed. The built-in scenarios therefore
 //! serve as a fuzzer's corpus.
 
-use super::{KeyedRng, has_group, timeline};
+use super::{KeyedRng, draw_strength, has_group, timeline, with_strength};
 use crate::{
-    scenario::{Expect, Scenario, TimeSpan, TimelineStep},
+    scenario::{Budget, Expect, Generated, Scenario, TimeSpan, TimelineStep},
     search::token::SCENARIOS,
     world::faults,
 };
+use history::outcomes::OutcomeName;
 use std::time::Duration;
 
-/// The name prefix of scenarios that were generated from a failing seed. They are excluded from the corpus.
-const GENERATED: &str = "regressions/";
+/// The folders that are not in the corpus: scenarios that were generated from a failing seed, and those with the
+/// timeouts of a production cluster.
+const EXCLUDED: [&str; 2] = ["regressions/", "outcomes/"];
 /// The maximum number of random steps that are added to a variation.
 const BORROWED_MAX: u64 = 3;
 
 /// Returns the variation that the seed selects.
 pub fn scenario(draws: &KeyedRng) -> Scenario {
-    let corpus = SCENARIOS.iter().filter(|(name, _)| !name.starts_with(GENERATED));
+    let corpus = SCENARIOS.iter().filter(|(name, _)| !EXCLUDED.iter().any(|folder| name.starts_with(folder)));
     // The scenario with the highest score gets the seed, so adding a scenario changes only the seeds that it wins.
     let most = corpus.max_by_key(|(name, _)| draws.draw(name, 0));
     let (name, text) = most.expect("the corpus is not empty");
@@ -32,8 +34,16 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
         let random = self::timeline(draws, base.cluster.brokers, has_group(&base.workloads));
         let first = draws.draw("borrow-first", 0) as usize % random.len().max(1);
         let count = draws.between("borrow-count", 0, 1, BORROWED_MAX) as usize;
-        timeline.extend(random.into_iter().skip(first).take(count).filter(|step| step.at < Some(base.lasts)));
+        timeline.extend(random.into_iter().skip(first).take(count).filter(|step| step.at < Some(base.duration)));
     }
+    // The random faults must not meet a lost node, so nodes are lost at the end instead.
+    let loses_node = |step: &TimelineStep| step.fault.as_deref() == Some(faults::node_loss::KIND.name);
+    timeline.retain(|step| !loses_node(step));
+    let budget = match base.timeline.iter().any(loses_node) {
+        true => Budget::Edge,
+        false if base.expectation(OutcomeName::Lost).max == Some(0) => Budget::Within,
+        false => Budget::Beyond,
+    };
     let mut workloads = base.workloads;
     for (nth, workload) in workloads.iter_mut().enumerate() {
         let rate = u64::from(workload.rate_per_s);
@@ -43,6 +53,7 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
         title: format!("swarm variation of {name} with seed {:x}", draws.seed),
         seeds: vec![draws.seed],
         pins: Vec::new(),
+        generated: Some(Generated { budget }),
         timeline,
         workloads,
         // The original's expectations need not hold for a variation. All invariants still apply.
@@ -63,16 +74,16 @@ fn vary(draws: &KeyedRng, nth: u64, step: &TimelineStep, base: &Scenario) -> Opt
     let shifted = |at: TimeSpan| TimeSpan((at.0 + later).saturating_sub(Duration::from_millis(shift_ms)));
     varied.at = step.at.map(shifted);
     varied.after = step.after.map(shifted);
-    if let Some(lasts) = step.lasts.filter(|_| draws.chance("other-length", nth, 50)) {
+    if let Some(lasts) = step.duration.filter(|_| draws.chance("other-length", nth, 50)) {
         let millis = lasts.0.as_millis() as u64;
-        varied.lasts = Some(TimeSpan::millis(draws.log_between("length", nth, (millis / 2).max(1), millis * 2)));
+        varied.duration = Some(TimeSpan::millis(draws.log_between("length", nth, (millis / 2).max(1), millis * 2)));
     }
     if step.fault.is_some() && draws.chance("other-node", nth, 8) {
         varied.node = Some(draws.between("other-node-is", nth, 1, base.cluster.brokers as u64).to_string());
     }
-    let strengths = step.fault.as_ref().and_then(|kind| faults::find(kind)).and_then(|kind| kind.strength);
-    if let Some((least, most)) = strengths.filter(|_| draws.chance("other-strength", nth, 30)) {
-        varied.strength = Some(draws.log_between("strength-is", nth, least, most));
+    let kind = step.fault.as_deref().and_then(faults::find).filter(|_| draws.chance("other-strength", nth, 30));
+    if let Some(strength) = kind.and_then(|kind| draw_strength(draws, "strength-is", nth, kind)) {
+        varied = with_strength(varied, Some(strength));
     }
     Some(varied)
 }
@@ -87,7 +98,7 @@ mod tests {
         let varied: BTreeSet<String> = (0..600).map(|seed| scenario(&KeyedRng { seed }).title).collect();
         for (name, _) in SCENARIOS {
             let is_varied = varied.iter().any(|title| title.contains(&format!(" {name} ")));
-            assert_eq!(is_varied, !name.starts_with(GENERATED), "{name}");
+            assert_eq!(is_varied, !EXCLUDED.iter().any(|folder| name.starts_with(folder)), "{name}");
         }
     }
 

@@ -6,7 +6,6 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `bridge` fault. The target node is the one that reaches both halves.
 pub const KIND: FaultKind = FaultKind {
     name: "bridge",
-    description: "two halves of the nodes cannot reach each other; one node reaches both",
     create: |target| Box::new(Bridge { node: target.node, cuts: Vec::new() }),
     strength: None,
     max_duration_ms: 12_000,

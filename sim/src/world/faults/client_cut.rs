@@ -6,7 +6,6 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `client-cut` fault, which blocks both directions.
 pub const KIND: FaultKind = FaultKind {
     name: "client-cut",
-    description: "clients cannot reach one node; traffic between nodes is unaffected",
     create: |target| Box::new(ClientCut { node: target.node, cuts: Vec::new() }),
     strength: None,
     max_duration_ms: 10_000,

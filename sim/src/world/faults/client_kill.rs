@@ -7,10 +7,9 @@ use crate::{
     world::SimCluster,
 };
 
-/// The `client-kill` fault. The strength selects the client unless the target is a client.
+/// The `client-kill` fault. `pick` selects the client unless the target is a client.
 pub const KIND: FaultKind = FaultKind {
     name: "client-kill",
-    description: "a client's host crashes, and a new process starts later; the strength selects the client",
     create: |target| Box::new(ClientKill { target, client: None }),
     strength: Some((1, 1 << 20)),
     max_duration_ms: 10_000,
@@ -23,7 +22,7 @@ struct ClientKill {
 
 impl Fault for ClientKill {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        self.client = cluster.kill_client(self.target.client(cluster), self.target.strength.unwrap_or(1));
+        self.client = cluster.kill_client(self.target.client(cluster), self.target.magnitude());
         match self.client {
             Some(client) => Ok(format!("client {} crashes", client - FIRST_CLIENT)),
             None => Err("no client is running"),

@@ -4,10 +4,9 @@
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 
-/// The `client-pause` fault. The strength selects the client unless the target is a client.
+/// The `client-pause` fault. `pick` selects the client unless the target is a client.
 pub const KIND: FaultKind = FaultKind {
     name: "client-pause",
-    description: "a client is paused and later resumes; the strength selects the client",
     create: |target| Box::new(ClientPause { target, client: None }),
     strength: Some((1, 1 << 20)),
     max_duration_ms: 15_000,
@@ -20,7 +19,7 @@ struct ClientPause {
 
 impl Fault for ClientPause {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        self.client = cluster.pause_client(self.target.client(cluster), self.target.strength.unwrap_or(1));
+        self.client = cluster.pause_client(self.target.client(cluster), self.target.magnitude());
         match self.client {
             Some(client) => Ok(format!("pause client {}", client - crate::event::FIRST_CLIENT)),
             None => Err("no client is running"),

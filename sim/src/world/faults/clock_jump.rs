@@ -6,32 +6,24 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `clock-jump` fault. The clock is set back to the correct time when the fault ends.
 pub const KIND: FaultKind = FaultKind {
     name: "clock-jump",
-    description: "a node's wall clock jumps; the strength is the jump in milliseconds, backwards if odd",
-    create: |target| Box::new(ClockJump { node: target.node, millis: target.strength.unwrap_or(60_000) }),
+    create: |target| Box::new(ClockJump { node: target.node, offset_ms: target.amount }),
     strength: Some((1_000, 3_600_000)),
     max_duration_ms: 25_000,
 };
 
 struct ClockJump {
     node: i32,
-    millis: u64,
-}
-
-impl ClockJump {
-    fn offset_ms(&self) -> i64 {
-        let millis = i64::try_from(self.millis).unwrap_or(i64::MAX);
-        if millis % 2 == 0 { millis } else { -millis }
-    }
+    offset_ms: i64,
 }
 
 impl Fault for ClockJump {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        cluster.skew(self.node, (self.offset_ms(), 0));
-        Ok(format!("the wall clock of {} jumps by {} ms", self.node, self.offset_ms()))
+        cluster.skew(self.node, (self.offset_ms, 0));
+        Ok(format!("the wall clock of {} jumps by {} ms", self.node, self.offset_ms))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
-        cluster.unskew(self.node, (self.offset_ms(), 0));
+        cluster.unskew(self.node, (self.offset_ms, 0));
         EndResult::Done
     }
 

@@ -1,6 +1,6 @@
 //! Clock skew and drift on one node: the wall clock jumps, and both clocks run too fast or too slowly.
 //!
-//! The strength is the drift in parts per million; odd values slow the clocks. The wall clock jumps by 12 ms per ppm.
+//! The wall clock jumps by 12 ms for each ppm of drift.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
@@ -11,34 +11,25 @@ const WALL_MS: i64 = 12;
 /// The `clock-skew` fault, with a default drift of 2 %.
 pub const KIND: FaultKind = FaultKind {
     name: "clock-skew",
-    description: "a node's clocks are offset and drift; the strength is the drift in parts per million, slow if odd",
-    create: |target| Box::new(ClockSkew { node: target.node, ppm: target.strength.unwrap_or(20_000) }),
+    create: |target| Box::new(ClockSkew { node: target.node, ppm: target.amount }),
     strength: Some((500, 50_000)),
     max_duration_ms: 25_000,
 };
 
 struct ClockSkew {
     node: i32,
-    ppm: u64,
-}
-
-impl ClockSkew {
-    fn rate(&self) -> i64 {
-        // Cap the drift at 50 %: a clock that stops or runs at double speed would be a different fault.
-        let ppm = self.ppm.min(500_000) as i64;
-        if ppm % 2 == 0 { ppm } else { -ppm }
-    }
+    ppm: i64,
 }
 
 impl Fault for ClockSkew {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        let rate = self.rate();
+        let rate = self.ppm;
         cluster.skew(self.node, (rate * WALL_MS, rate));
         Ok(format!("clocks of {} off by {rate} ppm", self.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
-        cluster.unskew(self.node, (self.rate() * WALL_MS, self.rate()));
+        cluster.unskew(self.node, (self.ppm * WALL_MS, self.ppm));
         EndResult::Done
     }
 

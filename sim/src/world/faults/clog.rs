@@ -4,13 +4,8 @@ use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 
 /// The `clog` fault, which affects one direction of a link.
-pub const KIND: FaultKind = FaultKind {
-    name: "clog",
-    description: "traffic from one node to another is buffered, and then arrives in one burst",
-    create: |target| Box::new(Clog { target }),
-    strength: None,
-    max_duration_ms: 5_000,
-};
+pub const KIND: FaultKind =
+    FaultKind { name: "clog", create: |target| Box::new(Clog { target }), strength: None, max_duration_ms: 5_000 };
 
 struct Clog {
     target: FaultTarget,

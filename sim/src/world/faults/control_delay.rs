@@ -9,9 +9,8 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `control-delay` fault, which delays both directions.
 pub const KIND: FaultKind = FaultKind {
     name: "control-delay",
-    description: "traffic between a broker and the controllers is delayed; the strength is the delay in milliseconds",
     create: |target| {
-        let delay_ms = target.strength.unwrap_or(1_000);
+        let delay_ms = target.magnitude();
         Box::new(ControlDelay { node: target.node, delay_ms, links: Vec::new() })
     },
     strength: Some((50, 2_500)),

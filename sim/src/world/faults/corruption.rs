@@ -1,7 +1,7 @@
 //! Data corruption in a closed segment, caused by a flipped bit or a misdirected write. The corruption is silent: the
 //! next read must detect it.
 //!
-//! Injected only within the fault budget: the replica counts as lost until it has been re-replicated.
+//! For the durability guarantee the replica counts as lost until it has been re-replicated.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
@@ -9,7 +9,6 @@ use crate::{event::Impairment, world::SimCluster};
 /// Flips one bit of a closed segment.
 pub const BIT_FLIP: FaultKind = FaultKind {
     name: "bit-flip",
-    description: "one bit of a closed segment flips on disk; the strength selects the bit",
     create: |target| Box::new(Corruption { target, corrupt: SimCluster::flip_bit }),
     strength: Some((1, 1 << 40)),
     max_duration_ms: 1_000,
@@ -18,8 +17,6 @@ pub const BIT_FLIP: FaultKind = FaultKind {
 /// Flips one bit of a batch header field that the CRC does not cover.
 pub const HEADER_FLIP: FaultKind = FaultKind {
     name: "header-flip",
-    description: "one bit of a batch's offset, length, leader epoch or version flips in a closed segment; the \
-         strength selects it",
     create: |target| Box::new(Corruption { target, corrupt: SimCluster::flip_header_bit }),
     strength: Some((1, 1 << 40)),
     max_duration_ms: 1_000,
@@ -28,7 +25,6 @@ pub const HEADER_FLIP: FaultKind = FaultKind {
 /// Overwrites one sector with the contents of another.
 pub const MISDIRECTED_WRITE: FaultKind = FaultKind {
     name: "misdirected-write",
-    description: "a sector of a closed segment is overwritten with another sector's bytes; the strength selects it",
     create: |target| Box::new(Corruption { target, corrupt: SimCluster::misdirect_write }),
     strength: Some((1, 1 << 40)),
     max_duration_ms: 1_000,
@@ -42,7 +38,7 @@ struct Corruption {
 
 impl Fault for Corruption {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        (self.corrupt)(cluster, self.target.node, self.target.strength.unwrap_or(1))
+        (self.corrupt)(cluster, self.target.node, self.target.magnitude())
     }
 
     fn end(&mut self, _cluster: &mut SimCluster) -> EndResult {

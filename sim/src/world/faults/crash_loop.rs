@@ -9,7 +9,6 @@ const EXTRA_KILLS: u32 = 3;
 /// The `crash-loop` fault. It ends early if another kill would exceed the fault budget.
 pub const KIND: FaultKind = FaultKind {
     name: "crash-loop",
-    description: "the process is killed, and killed three more times just after it restarts",
     create: |target| Box::new(CrashLoop { node: target.node, kills_left: EXTRA_KILLS, up: false }),
     strength: None,
     max_duration_ms: 3_000,

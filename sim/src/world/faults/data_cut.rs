@@ -9,7 +9,6 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `data-cut` fault, which blocks replication in both directions.
 pub const KIND: FaultKind = FaultKind {
     name: "data-cut",
-    description: "a broker and the other brokers cannot reach each other; the controllers reach all of them",
     create: |target| Box::new(DataCut { node: target.node, cuts: Vec::new() }),
     strength: None,
     max_duration_ms: 15_000,

@@ -8,7 +8,6 @@ use runtime::simulation::disk::DiskFaults;
 /// The `directory-offline` fault, which fails the broker's last log directory.
 pub const KIND: FaultKind = FaultKind {
     name: "directory-offline",
-    description: "every operation on one of several log directories fails with EIO, until the fault ends",
     create: |target| {
         Box::new(DiskErrors {
             node: target.node,

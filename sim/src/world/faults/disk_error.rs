@@ -11,9 +11,8 @@ use runtime::simulation::disk::DiskFaults;
 /// The `disk-error` fault, which affects the data disks.
 pub const KIND: FaultKind = FaultKind {
     name: "disk-error",
-    description: "reads and writes fail with EIO, some after a partial write; the strength is the rate per thousand",
     create: |target| {
-        let rate = target.strength.unwrap_or(20);
+        let rate = target.magnitude();
         Box::new(DiskErrors {
             node: target.node,
             selector: DiskSelector::Data,

@@ -7,7 +7,6 @@ use runtime::simulation::disk::DiskFaults;
 /// The `disk-full` fault, which affects all disks of a node.
 pub const KIND: FaultKind = FaultKind {
     name: "disk-full",
-    description: "writes fail with ENOSPC until the fault ends",
     create: |target| {
         Box::new(DiskErrors {
             node: target.node,

@@ -8,7 +8,6 @@ use runtime::simulation::disk::DiskFaults;
 /// The `disk-offline` fault, which affects the data disks.
 pub const KIND: FaultKind = FaultKind {
     name: "disk-offline",
-    description: "every operation on a node's data disk fails with EIO, until the fault ends",
     create: |target| {
         Box::new(DiskErrors {
             node: target.node,

@@ -1,6 +1,6 @@
 //! Disk loss: a broker's data disk is destroyed, and the broker restarts with an empty one.
 //!
-//! Injected only within the fault budget, where it counts as a power loss that no data survives (KIP-966, KIP-858).
+//! For the durability guarantee it counts as a power loss that no data survives (KIP-966, KIP-858).
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
@@ -8,7 +8,6 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `disk-replaced` fault. The node stays down until the fault ends.
 pub const KIND: FaultKind = FaultKind {
     name: "disk-replaced",
-    description: "the node loses power and its data disk; it restarts with an empty disk",
     create: |target| Box::new(DiskReplaced { node: target.node }),
     strength: None,
     max_duration_ms: 8_000,

@@ -7,8 +7,7 @@ use runtime::simulation::disk::DiskFaults;
 /// The `disk-slow` fault. Slow reads are a tenth as frequent as slow fsyncs.
 pub const KIND: FaultKind = FaultKind {
     name: "disk-slow",
-    description: "the disks are slow; the strength is the rate of slow syncs per thousand, and of slow reads per 10,000",
-    create: |target| Box::new(DiskSlow { node: target.node, per_thousand: target.strength.unwrap_or(100) }),
+    create: |target| Box::new(DiskSlow { node: target.node, per_thousand: target.magnitude() }),
     strength: Some((10, 500)),
     max_duration_ms: 15_000,
 };

@@ -7,7 +7,6 @@ use runtime::simulation::disk::DiskFaults;
 /// The `disk-stall` fault. Reads and writes are unaffected.
 pub const KIND: FaultKind = FaultKind {
     name: "disk-stall",
-    description: "every sync on the node blocks until the fault ends",
     create: |target| Box::new(DiskStall { node: target.node }),
     strength: None,
     max_duration_ms: 8_000,

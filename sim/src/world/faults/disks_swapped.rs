@@ -7,7 +7,6 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `disks-swapped` fault. The swap happens in `end`, after both brokers have stopped.
 pub const KIND: FaultKind = FaultKind {
     name: "disks-swapped",
-    description: "two brokers are stopped cleanly and started with each other's data disks, and then with their own",
     create: |target| Box::new(DisksSwapped { target, ticks: 0 }),
     strength: None,
     max_duration_ms: 4_000,
@@ -53,7 +52,7 @@ impl Fault for DisksSwapped {
                         cluster.start(id);
                     }
                 }
-                return EndResult::Done;
+                return EndResult::Incomplete("another step restarted a broker or emptied its disk");
             }
         }
         self.ticks += 1;

@@ -9,7 +9,6 @@ const TOGGLES: u32 = 15;
 /// The `flapping-link` fault. Each call to `end` toggles the link until no changes are left.
 pub const KIND: FaultKind = FaultKind {
     name: "flapping-link",
-    description: "the link between two nodes repeatedly goes down and comes back up",
     create: |target| Box::new(FlappingLink { target, is_cut: false, toggles_left: TOGGLES }),
     strength: None,
     max_duration_ms: 2_000,

@@ -9,7 +9,6 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `heartbeat-cut` fault. The target must be a broker.
 pub const KIND: FaultKind = FaultKind {
     name: "heartbeat-cut",
-    description: "traffic from a broker to the controllers is dropped; all other traffic is unaffected",
     create: |target| Box::new(HeartbeatCut { node: target.node, cuts: Vec::new() }),
     strength: None,
     max_duration_ms: 15_000,

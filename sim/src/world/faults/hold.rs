@@ -31,7 +31,6 @@ pub const OTHER_APIS: [&str; 8] = [
 /// The `hold-requests` fault, which delays outgoing requests.
 pub const REQUESTS: FaultKind = FaultKind {
     name: "hold-requests",
-    description: "requests of one API leave a node or client late; the strength is the delay in milliseconds",
     create: |target| Box::new(Hold { target, at: HoldPoint::Outbound }),
     strength: Some((50, 3_000)),
     max_duration_ms: 10_000,
@@ -40,7 +39,6 @@ pub const REQUESTS: FaultKind = FaultKind {
 /// The `hold-answers` fault, which delays incoming responses.
 pub const RESPONSES: FaultKind = FaultKind {
     name: "hold-answers",
-    description: "responses of one API reach a node or client late; the strength is the delay in milliseconds",
     create: |target| Box::new(Hold { target, at: HoldPoint::Inbound }),
     strength: Some((50, 3_000)),
     max_duration_ms: 10_000,
@@ -49,21 +47,10 @@ pub const RESPONSES: FaultKind = FaultKind {
 /// The `late-requests` fault, which delivers requests after their connection was closed.
 pub const LATE: FaultKind = FaultKind {
     name: "late-requests",
-    description: "some requests of one API arrive after their retry; the strength is the maximum delay in milliseconds",
     create: |target| Box::new(Hold { target, at: HoldPoint::Abandoned }),
     strength: Some((100, 8_000)),
     max_duration_ms: 20_000,
 };
-
-/// Returns whether a kind of fault affects the messages of one API.
-pub fn needs_api(kind: &str) -> bool {
-    [REQUESTS.name, RESPONSES.name, LATE.name].contains(&kind)
-}
-
-/// Looks up an API key by the API's name.
-pub fn key(name: &str) -> Option<ApiKey> {
-    api::API_TABLE.iter().find(|api| api.name == name).map(|api| api.key)
-}
 
 fn name(key: ApiKey) -> &'static str {
     api::find(key).map_or("unknown", |api| api.name)
@@ -82,7 +69,7 @@ impl Hold {
 
 impl Fault for Hold {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        let (api, delay_ms) = (self.api(), self.target.strength.unwrap_or(1_000));
+        let (api, delay_ms) = (self.api(), self.target.magnitude());
         cluster.hold(self.target.node, self.at, api, Some(delay_ms));
         let direction = match self.at {
             HoldPoint::Outbound => "requests",

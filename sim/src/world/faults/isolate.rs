@@ -1,34 +1,39 @@
-//! Network partition that isolates one node from all other nodes. Every second client is on the node's side of the
-//! partition and can reach only that node.
+//! Network partition that isolates some nodes from all other nodes. Clients reach both sides, or else every second
+//! client is on the side of the isolated nodes and reaches only them.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
+use scenario::ClientSplit;
 
-/// The `isolate` fault. Clients with even ids are isolated with the node.
+/// The `isolate` fault. The nodes of one step are on one side, and reach each other.
 pub const KIND: FaultKind = FaultKind {
     name: "isolate",
-    description: "one node and every second client are partitioned from all other nodes and clients",
-    create: |target| Box::new(Isolate { node: target.node, cuts: Vec::new() }),
+    create: |target| Box::new(Isolate { nodes: vec![target.node], clients: target.clients, cuts: Vec::new() }),
     strength: None,
     max_duration_ms: 25_000,
 };
 
 struct Isolate {
-    node: i32,
+    nodes: Vec<i32>,
+    clients: ClientSplit,
     cuts: Vec<(i32, i32)>,
 }
 
 impl Fault for Isolate {
+    fn take_other_nodes(&mut self, nodes: &mut Vec<i32>) {
+        self.nodes.append(nodes);
+    }
+
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        let inside = |id: i32| id == self.node || (cluster.is_client(id) && id % 2 == 0);
-        let hosts = cluster.all_ids();
+        let inside = |id: i32| self.nodes.contains(&id) || (cluster.is_client(id) && id % 2 == 0);
+        let hosts = if self.clients == ClientSplit::Half { cluster.all_ids() } else { cluster.nodes() };
         for a in &hosts {
             for b in hosts.iter().filter(|b| inside(*a) != inside(**b)) {
                 self.cuts.push((*a, *b));
             }
         }
         self.cuts.iter().for_each(|(from, to)| cluster.block(*from, *to));
-        Ok(format!("isolate {}", self.node))
+        Ok(format!("isolate {}", self.nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
@@ -37,7 +42,10 @@ impl Fault for Isolate {
     }
 
     fn impairs(&self, cluster: &SimCluster) -> Impairment {
-        // The isolated clients cannot make progress, regardless of the rest of the cluster.
-        Impairment::Nodes(cluster.clients().filter(|id| id % 2 == 0).chain([self.node]).collect())
+        let isolated_clients = cluster.clients().filter(|id| id % 2 == 0);
+        match self.clients {
+            ClientSplit::All => Impairment::Stale(self.nodes.clone()),
+            ClientSplit::Half => Impairment::Nodes(isolated_clients.chain(self.nodes.iter().copied()).collect()),
+        }
     }
 }

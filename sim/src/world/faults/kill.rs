@@ -6,7 +6,6 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `kill` fault. The node restarts when the fault ends.
 pub const KIND: FaultKind = FaultKind {
     name: "kill",
-    description: "the process is killed; the page cache survives",
     create: |target| Box::new(Crash { node: target.node, power: false }),
     strength: None,
     max_duration_ms: 6_000,

@@ -7,7 +7,6 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `loss` fault, which affects both directions.
 pub const KIND: FaultKind = FaultKind {
     name: "loss",
-    description: "packets between two nodes are lost and retransmitted; the strength is the loss in percent",
     create: |target| Box::new(Loss { target }),
     strength: Some((1, 40)),
     max_duration_ms: 15_000,
@@ -19,7 +18,7 @@ struct Loss {
 
 impl Fault for Loss {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        let (other, percent) = (cluster.peer(self.target), self.target.strength.unwrap_or(10));
+        let (other, percent) = (cluster.peer(self.target), self.target.magnitude());
         self.target.other = Some(other);
         cluster.drop_packets(self.target.node, other, Some(percent));
         cluster.drop_packets(other, self.target.node, Some(percent));

@@ -4,11 +4,10 @@
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{event::Impairment, world::SimCluster};
 
-/// The `lost-files` fault. The strength selects the affected files.
+/// The `lost-files` fault. `pick` selects the affected files.
 pub const KIND: FaultKind = FaultKind {
     name: "lost-files",
-    description: "the process is killed, and indexes, producer snapshots and checkpoints are deleted, truncated or corrupted",
-    create: |target| Box::new(LostFiles { node: target.node, pick: target.strength.unwrap_or(1) }),
+    create: |target| Box::new(LostFiles { node: target.node, pick: target.magnitude() }),
     strength: Some((1, 1 << 40)),
     max_duration_ms: 6_000,
 };

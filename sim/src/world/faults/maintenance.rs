@@ -1,6 +1,6 @@
 //! Planned maintenance: an operator shuts a node down cleanly, changes its disks, and restarts it.
 //!
-//! Applied only within the fault budget: data that is removed with a disk counts as lost (KIP-966), even after a clean
+//! For the durability guarantee, data that is removed with a disk counts as lost (KIP-966), even after a clean
 //! shutdown.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
@@ -10,7 +10,6 @@ use runtime::simulation::disk::SimDisk;
 /// Replaces the data disks with empty ones.
 pub const REPLACE_DISK: FaultKind = FaultKind {
     name: "stop-and-replace-disk",
-    description: "the node is stopped cleanly, and starts again with empty data disks",
     create: |target| Box::new(Maintenance::new(target, SimCluster::replace_disks)),
     strength: None,
     max_duration_ms: 6_000,
@@ -19,7 +18,6 @@ pub const REPLACE_DISK: FaultKind = FaultKind {
 /// Removes one log directory from the configuration.
 pub const REMOVE_DIRECTORY: FaultKind = FaultKind {
     name: "stop-and-remove-directory",
-    description: "the node is stopped cleanly, and starts again without one of its several log directories",
     create: |target| Box::new(Maintenance::new(target, SimCluster::remove_directory)),
     strength: None,
     max_duration_ms: 6_000,
@@ -28,7 +26,6 @@ pub const REMOVE_DIRECTORY: FaultKind = FaultKind {
 /// Backs up the data disks when the fault begins, and restores them when it ends.
 pub const RESTORE_DISK: FaultKind = FaultKind {
     name: "restore-disk",
-    description: "the node keeps running, is stopped cleanly, and restarts with its data disks restored from a backup",
     create: |target| {
         Box::new(Maintenance { backup: Backup::Partitions, ..Maintenance::new(target, SimCluster::restore_disks) })
     },
@@ -39,7 +36,6 @@ pub const RESTORE_DISK: FaultKind = FaultKind {
 /// Replaces a controller's metadata disk with an empty one.
 pub const REPLACE_METADATA_DISK: FaultKind = FaultKind {
     name: "replace-metadata-disk",
-    description: "a controller is stopped cleanly, and starts again with an empty metadata disk",
     create: |target| Box::new(Maintenance::new(target, |cluster, id| cluster.lose_metadata(id, None))),
     strength: None,
     max_duration_ms: 6_000,
@@ -48,7 +44,6 @@ pub const REPLACE_METADATA_DISK: FaultKind = FaultKind {
 /// Backs up a controller's metadata disk when the fault begins, and restores it when it ends.
 pub const RESTORE_METADATA_DISK: FaultKind = FaultKind {
     name: "restore-metadata-disk",
-    description: "a controller keeps running, is stopped cleanly, and restarts with its metadata restored from a backup",
     create: |target| {
         Box::new(Maintenance { backup: Backup::Metadata(None), ..Maintenance::new(target, |_, _| Ok(())) })
     },
@@ -59,7 +54,6 @@ pub const RESTORE_METADATA_DISK: FaultKind = FaultKind {
 /// Upgrades a node to the newest build.
 pub const UPGRADE: FaultKind = FaultKind {
     name: "upgrade",
-    description: "the node is stopped cleanly, and starts again without its gregor.metadata.version.max, as a newer build",
     create: |target| {
         Box::new(Maintenance::new(target, |cluster, id| {
             cluster.upgrade(id);
@@ -122,25 +116,28 @@ impl Fault for Maintenance {
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
         if !self.is_stopped {
             self.is_stopped = true;
-            return if cluster.stop(self.node) { EndResult::Pending } else { EndResult::Done };
+            return if cluster.stop(self.node) {
+                EndResult::Pending
+            } else {
+                EndResult::Incomplete("the node is down")
+            };
         }
         if cluster.is_up(self.node) {
-            return EndResult::Done; // another fault has already restarted the node
+            return EndResult::Incomplete("another step restarted the node");
         }
         if cluster.is_stopping(self.node) {
             self.ticks_left = self.ticks_left.saturating_sub(1);
-            if self.ticks_left > 0 || !cluster.may_crash(self.node, false) {
+            if self.ticks_left > 0 || !cluster.may_interrupt_shutdown(self.node) {
                 return EndResult::Pending;
             }
         }
         cluster.crash(self.node, false);
-        // If the fault budget forbids the step, the fault is only a restart.
-        let _ = match std::mem::replace(&mut self.backup, Backup::None) {
+        let worked = match std::mem::replace(&mut self.backup, Backup::None) {
             Backup::Metadata(copy) => cluster.lose_metadata(self.node, copy),
             Backup::None | Backup::Partitions => (self.work)(cluster, self.node),
         };
         cluster.start(self.node);
-        EndResult::Done
+        worked.map_or_else(EndResult::Incomplete, |()| EndResult::Done)
     }
 
     fn impairs(&self, _cluster: &SimCluster) -> Impairment {

@@ -6,7 +6,6 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `narrow-link` fault, which affects one direction of a link.
 pub const KIND: FaultKind = FaultKind {
     name: "narrow-link",
-    description: "bandwidth from one node to another is limited; the strength is the limit in KB per second",
     create: |target| Box::new(NarrowLink { target }),
     strength: Some((4, 500)),
     max_duration_ms: 15_000,
@@ -18,7 +17,7 @@ struct NarrowLink {
 
 impl Fault for NarrowLink {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        let (other, kilobytes) = (cluster.peer(self.target), self.target.strength.unwrap_or(20));
+        let (other, kilobytes) = (cluster.peer(self.target), self.target.magnitude());
         self.target.other = Some(other);
         cluster.limit_bandwidth(self.target.node, other, Some(kilobytes * 1_000));
         Ok(format!("{kilobytes} KB a second from {} to {other}", self.target.node))

@@ -6,7 +6,6 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `one-way-cut` fault, which blocks traffic from the target to its peer.
 pub const KIND: FaultKind = FaultKind {
     name: "one-way-cut",
-    description: "traffic from one node to another is dropped; the opposite direction is unaffected",
     create: |target| Box::new(OneWayCut { target }),
     strength: None,
     max_duration_ms: 25_000,

@@ -6,7 +6,6 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `partition` fault, between the target and its peer.
 pub const KIND: FaultKind = FaultKind {
     name: "partition",
-    description: "two nodes cannot reach each other",
     create: |target| Box::new(Partition { target }),
     strength: None,
     max_duration_ms: 25_000,

@@ -6,7 +6,6 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `pause` fault. The process resumes when the fault ends.
 pub const KIND: FaultKind = FaultKind {
     name: "pause",
-    description: "the process is paused, possibly for longer than its session timeout, and then resumes",
     create: |target| Box::new(Pause { node: target.node }),
     strength: None,
     max_duration_ms: 8_000,

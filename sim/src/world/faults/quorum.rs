@@ -10,7 +10,6 @@ use crate::{
 /// Changes `controller.quorum.voters` on all nodes.
 pub const VOTERS_CHANGED: FaultKind = FaultKind {
     name: "voters-changed",
-    description: "all nodes are stopped cleanly and restarted with one voter removed, or added back",
     create: |target| Box::new(VotersChanged { node: target.node, ticks_left: SHUTDOWN_TICKS }),
     strength: None,
     max_duration_ms: 4_000,
@@ -19,7 +18,6 @@ pub const VOTERS_CHANGED: FaultKind = FaultKind {
 /// Restores all controllers from a backup, which loses the metadata that was committed while the fault lasted.
 pub const RESTORE: FaultKind = FaultKind {
     name: "restore-quorum",
-    description: "all controllers keep running, are stopped, and restart from an earlier backup; other brokers stay up",
     create: |_| Box::new(Restore { backup: None, ticks_left: SHUTDOWN_TICKS }),
     strength: None,
     max_duration_ms: 12_000,
@@ -35,7 +33,9 @@ fn bring_down(cluster: &mut SimCluster, nodes: &[i32], ticks_left: &mut u32) -> 
     let stopping: Vec<i32> = nodes.iter().copied().filter(|id| cluster.is_stopping(*id)).collect();
     *ticks_left = ticks_left.saturating_sub(1);
     // Kill one node at a time, because each kill consumes fault budget.
-    if let Some(id) = stopping.iter().find(|id| *ticks_left == 0 && signalled == 0 && cluster.may_crash(**id, false)) {
+    if let Some(id) =
+        stopping.iter().find(|id| *ticks_left == 0 && signalled == 0 && cluster.may_interrupt_shutdown(**id))
+    {
         cluster.crash(*id, false);
     }
     if stopping.is_empty() {
@@ -67,11 +67,12 @@ impl Fault for VotersChanged {
         if !bring_down(cluster, &nodes, &mut self.ticks_left) {
             return EndResult::Pending;
         }
-        if cluster.may_change_voter(self.node) {
+        let may_change = cluster.may_change_voter(self.node);
+        if may_change {
             cluster.change_voter(self.node);
         }
         nodes.into_iter().for_each(|id| cluster.start(id));
-        EndResult::Done
+        if may_change { EndResult::Done } else { EndResult::Incomplete("a voter is catching up") }
     }
 
     fn impairs(&self, cluster: &SimCluster) -> Impairment {

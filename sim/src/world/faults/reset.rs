@@ -5,13 +5,8 @@ use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 
 /// The `reset` fault. It is instantaneous, so there is nothing to heal.
-pub const KIND: FaultKind = FaultKind {
-    name: "reset",
-    description: "all connections between two nodes are reset; new connections succeed",
-    create: |target| Box::new(Reset { target }),
-    strength: None,
-    max_duration_ms: 1_000,
-};
+pub const KIND: FaultKind =
+    FaultKind { name: "reset", create: |target| Box::new(Reset { target }), strength: None, max_duration_ms: 1_000 };
 
 struct Reset {
     target: FaultTarget,

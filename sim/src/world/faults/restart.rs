@@ -6,7 +6,6 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `restart` fault. A node that is still shutting down when the fault ends may be killed.
 pub const KIND: FaultKind = FaultKind {
     name: "restart",
-    description: "the node is shut down cleanly and restarted",
     create: |target| Box::new(Restart { node: target.node }),
     strength: None,
     max_duration_ms: 6_000,
@@ -25,8 +24,7 @@ impl Fault for Restart {
         if cluster.is_up(self.node) {
             return EndResult::Done; // another fault has already restarted the node
         }
-        // Kill a node that is still shutting down, if the fault budget allows it.
-        if cluster.is_stopping(self.node) && !cluster.may_crash(self.node, false) {
+        if cluster.is_stopping(self.node) && !cluster.may_interrupt_shutdown(self.node) {
             return EndResult::Pending;
         }
         cluster.crash(self.node, false);

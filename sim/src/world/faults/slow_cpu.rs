@@ -6,8 +6,7 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `slow-cpu` fault, with a default slowdown factor of 50.
 pub const KIND: FaultKind = FaultKind {
     name: "slow-cpu",
-    description: "a node is short of CPU; the strength multiplies the scheduling delay of each task",
-    create: |target| Box::new(SlowCpu { node: target.node, factor: target.strength.unwrap_or(50) }),
+    create: |target| Box::new(SlowCpu { node: target.node, factor: target.magnitude() }),
     strength: Some((2, 1_000)),
     max_duration_ms: 15_000,
 };

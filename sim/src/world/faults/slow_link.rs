@@ -6,7 +6,6 @@ use crate::{event::Impairment, world::SimCluster};
 /// The `slow-link` fault, which affects one direction of a link.
 pub const KIND: FaultKind = FaultKind {
     name: "slow-link",
-    description: "traffic from one node to another is delayed; the strength is the delay in milliseconds",
     create: |target| Box::new(SlowLink { target }),
     strength: Some((5, 1_500)),
     max_duration_ms: 15_000,
@@ -18,7 +17,7 @@ struct SlowLink {
 
 impl Fault for SlowLink {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        let (other, delay_ms) = (cluster.peer(self.target), self.target.strength.unwrap_or(200));
+        let (other, delay_ms) = (cluster.peer(self.target), self.target.magnitude());
         self.target.other = Some(other);
         cluster.delay_link(self.target.node, other, Some(delay_ms));
         Ok(format!("{delay_ms} ms from {} to {other}", self.target.node))

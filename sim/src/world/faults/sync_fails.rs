@@ -12,9 +12,8 @@ use runtime::simulation::disk::DiskFaults;
 /// The `sync-fails` fault. By default every fsync of the data disks fails.
 pub const KIND: FaultKind = FaultKind {
     name: "sync-fails",
-    description: "syncs fail with EIO and drop the dirty pages; the strength is the rate per thousand",
     create: |target| {
-        let rate = target.strength.unwrap_or(1000);
+        let rate = target.magnitude();
         Box::new(DiskErrors {
             node: target.node,
             selector: DiskSelector::Data,

@@ -1,108 +1,159 @@
 //! A TCP proxy that injects network faults between real nodes. All connections to a node pass through a port of this
 //! process, which forwards, blocks or delays the bytes depending on the sender and the receiver.
 //!
-//! The sender is identified by the process that owns the other end of the connection.
+//! The sender is identified by the process that owns the other end of the connection, so the nodes may be any program.
+//! While a node's own port refuses connections, the proxy closes its port too.
 
-use crate::local_cluster::LocalCluster;
+use crate::{local_cluster::LocalCluster, output::CliError};
 use bytes::BytesMut;
 use runtime::{
     net::{Listener, ReadHalf, Stream, WriteHalf},
-    sync::Lock,
-    task, time,
+    sync::{Lock, Notify},
+    task::{self, JoinHandle},
+    time,
 };
-use rustix::process::Pid;
-use std::{collections::BTreeMap, fs, io, process::Command, sync::Arc, time::Duration};
+use rustix::process::{Pid, getpid};
+use std::{collections::BTreeMap, fs, process::Command, sync::Arc, time::Duration};
 
-/// The sender ID of connections that no node owns, which are those of the clients in this process.
+/// The sender id of the clients, which run in this process.
 pub const CLIENTS: i32 = 0;
-/// How often a blocked link is polled.
+/// How often a blocked link, or the port of a node that is down, is polled.
 const TICK: Duration = Duration::from_millis(10);
+/// How often the owner of a socket is looked up. The kernel's table may skip an entry while other sockets close.
+const LOOKUPS_MAX: usize = 3;
 /// The lock rank. No other lock is acquired while this one is held.
 const RANK: u8 = 210;
 
-/// The active faults of each directed link. Blocks are counted, and each must be removed separately.
-#[derive(Default)]
-struct LinkFaults {
-    blocks: BTreeMap<(i32, i32), u32>,
-    delays: BTreeMap<(i32, i32), Vec<Duration>>,
+/// The direction from one node, or from [`CLIENTS`], to another.
+pub type Link = (i32, i32);
+
+/// What a fault does to the bytes on a link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LinkFault {
+    /// They are held until the fault ends, as TCP retransmits them after a network partition.
+    Block,
+    /// They arrive this much later. Of several delays, the longest applies.
+    Delay(Duration),
+}
+
+/// One advertised port of a node.
+struct Route {
+    node: i32,
+    port: u16,
+    /// The address on which the node listens.
+    target: String,
+    /// Notified when the target has refused a connection.
+    refused: Notify,
 }
 
 /// The fault-injecting proxy in front of all nodes of a local cluster.
 #[derive(Clone)]
 pub struct FaultProxy {
     cluster: Arc<LocalCluster>,
-    links: Arc<Lock<LinkFaults>>,
+    faults: Arc<Lock<BTreeMap<Link, Vec<LinkFault>>>>,
+}
+
+/// The tasks that listen on the proxy's ports.
+pub struct ProxyListeners(Vec<JoinHandle<()>>);
+
+impl ProxyListeners {
+    /// Closes the ports. Open connections last until one end closes them.
+    pub async fn close(self) {
+        for acceptor in self.0 {
+            acceptor.abort();
+            // The result is the cancellation.
+            let _ = acceptor.await;
+        }
+    }
 }
 
 impl FaultProxy {
+    /// Creates a proxy without faults.
+    pub fn new(cluster: &LocalCluster) -> Self {
+        Self { cluster: Arc::new(cluster.clone()), faults: Arc::new(Lock::new(RANK, BTreeMap::new())) }
+    }
+
     /// Listens on every port that the nodes advertise.
     ///
     /// # Errors
-    /// Fails if a port is in use.
-    pub async fn start(cluster: &LocalCluster) -> io::Result<Self> {
-        let proxy =
-            Self { cluster: Arc::new(cluster.clone()), links: Arc::new(Lock::new(RANK, LinkFaults::default())) };
-        for node in &cluster.nodes {
+    /// A port is in use.
+    pub async fn listen(&self) -> Result<ProxyListeners, CliError> {
+        let mut acceptors = Vec::new();
+        for node in &self.cluster.nodes {
             let ports = [node.kafka_port, node.replication_port, node.controller_port];
             for port in ports.into_iter().filter(|port| *port != 0) {
-                let listener = Listener::bind(&format!("127.0.0.1:{port}")).await?;
+                let listener = Listener::bind(&format!("127.0.0.1:{port}")).await.map_err(|error| {
+                    CliError::new(format!("cannot listen on port {port} ({error}): choose another --base-port"))
+                })?;
                 let target = format!("127.0.0.1:{}", port + node.behind);
-                task::spawn("proxy-acceptor", proxy.clone().serve(listener, target, node.id));
+                let route = Arc::new(Route { node: node.id, port, target, refused: Notify::new() });
+                acceptors.push(task::spawn("proxy-acceptor", self.clone().serve(listener, route)));
             }
         }
-        Ok(proxy)
+        Ok(ProxyListeners(acceptors))
     }
 
-    /// Blocks the traffic from one node to another until it is unblocked. [`CLIENTS`] stands for all clients.
-    pub fn block(&self, from: i32, to: i32) {
-        *self.links.lock().blocks.entry((from, to)).or_default() += 1;
+    /// Adds a fault to each link. Faults are counted, and each must be removed separately.
+    pub fn add(&self, links: &[Link], fault: LinkFault) {
+        let mut faults = self.faults.lock();
+        links.iter().for_each(|link| faults.entry(*link).or_default().push(fault));
     }
 
-    /// Removes one block from a link.
-    pub fn unblock(&self, from: i32, to: i32) {
-        let mut links = self.links.lock();
-        if let Some(blocks) = links.blocks.get_mut(&(from, to)) {
-            *blocks = blocks.saturating_sub(1);
+    /// Removes a fault that [`Self::add`] has added.
+    pub fn remove(&self, links: &[Link], fault: LinkFault) {
+        let mut faults = self.faults.lock();
+        for link in links {
+            let active = faults.entry(*link).or_default();
+            if let Some(index) = active.iter().position(|one| *one == fault) {
+                active.remove(index);
+            }
         }
     }
 
-    /// Adds a delay to a link, or with `None` removes the delay that was added last.
-    pub fn slow(&self, from: i32, to: i32, delay: Option<Duration>) {
-        let mut links = self.links.lock();
-        let delays = links.delays.entry((from, to)).or_default();
-        match delay {
-            Some(delay) => delays.push(delay),
-            None => drop(delays.pop()),
+    fn is_blocked(&self, link: Link) -> bool {
+        self.faults.lock().get(&link).is_some_and(|active| active.contains(&LinkFault::Block))
+    }
+
+    async fn unblocked(&self, link: Link) {
+        while self.is_blocked(link) {
+            time::sleep(TICK).await;
         }
     }
 
-    fn is_blocked(&self, link: (i32, i32)) -> bool {
-        self.links.lock().blocks.get(&link).is_some_and(|blocks| *blocks > 0)
+    fn delay(&self, link: Link) -> Option<Duration> {
+        let delay_of = |fault: &LinkFault| if let LinkFault::Delay(delay) = fault { Some(*delay) } else { None };
+        self.faults.lock().get(&link)?.iter().filter_map(delay_of).max()
     }
 
-    fn delay(&self, link: (i32, i32)) -> Duration {
-        self.links.lock().delays.get(&link).and_then(|delays| delays.iter().max().copied()).unwrap_or_default()
-    }
-
-    async fn serve(self, listener: Listener, target: String, to: i32) {
+    async fn serve(self, mut listener: Listener, route: Arc<Route>) {
         loop {
-            match listener.accept().await {
-                Ok((stream, peer)) => {
-                    drop(task::spawn("proxy-connection", self.clone().connect(stream, peer.port(), target.clone(), to)))
+            let accepted = runtime::select! {
+                accepted = listener.accept() => Some(accepted),
+                () = route.refused.notified() => None,
+            };
+            match accepted {
+                Some(Ok((stream, peer))) => {
+                    drop(task::spawn("proxy-connection", self.clone().connect(stream, peer.port(), route.clone())));
                 }
-                Err(_) => time::sleep(TICK).await,
+                Some(Err(_)) => time::sleep(TICK).await,
+                // The notification may be older than the node's restart.
+                None if Stream::connect(&route.target).await.is_ok() => {}
+                None => {
+                    drop(listener);
+                    listener = reopen(&route).await;
+                }
             }
         }
     }
 
     /// Proxies one accepted connection until it closes.
-    async fn connect(self, inbound: Stream, port: u16, target: String, to: i32) {
-        let from = self.port_owner(port);
-        while self.is_blocked((from, to)) || self.is_blocked((to, from)) {
-            time::sleep(TICK).await;
-        }
-        // The node is down. Closing the connection stands in for refusing it.
-        let Ok(outbound) = Stream::connect(&target).await else { return };
+    async fn connect(self, inbound: Stream, source_port: u16, route: Arc<Route>) {
+        let (proxy, ports, to) = (self.clone(), (source_port, route.port), route.node);
+        // A connection of an unknown sender would bypass the faults, so it is closed.
+        let Ok(Some(from)) = task::blocking(move || proxy.sender(ports)).await else { return };
+        self.unblocked((from, to)).await;
+        self.unblocked((to, from)).await;
+        let Ok(outbound) = Stream::connect(&route.target).await else { return route.refused.notify_one() };
         let ((inbound_read, inbound_write), (outbound_read, outbound_write)) =
             (inbound.into_split(), outbound.into_split());
         let requests = task::spawn("proxy-requests", self.clone().forward(inbound_read, outbound_write, (from, to)));
@@ -111,54 +162,68 @@ impl FaultProxy {
         requests.abort();
     }
 
-    async fn forward(self, mut read: ReadHalf, mut write: WriteHalf, link: (i32, i32)) {
+    async fn forward(self, mut read: ReadHalf, mut write: WriteHalf, link: Link) {
         let mut buffer = BytesMut::with_capacity(1 << 16);
         while let Ok(1..) = read.read(&mut buffer).await {
-            let delay = self.delay(link);
-            if !delay.is_zero() {
+            if let Some(delay) = self.delay(link) {
                 time::sleep(delay).await;
             }
-            while self.is_blocked(link) {
-                time::sleep(TICK).await;
-            }
+            self.unblocked(link).await;
             if write.send(&buffer, &[]).await.is_err() {
                 return;
             }
             buffer.clear();
         }
+        // The end of a connection does not cross a blocked link either.
+        self.unblocked(link).await;
         // The peer may have closed the connection already.
         write.shutdown().await.ok();
     }
 
-    /// Returns the node whose process owns the socket with this local port, or [`CLIENTS`] if no node does.
-    fn port_owner(&self, port: u16) -> i32 {
-        let running = self.cluster.nodes.iter().filter_map(|node| Some((node.id, self.cluster.pid(node.id)?)));
-        socket_owner(port, running).unwrap_or(CLIENTS)
+    /// Returns the node that has the connection with these source and destination ports, [`CLIENTS`] if this process
+    /// has it, and otherwise `None`.
+    fn sender(&self, ports: (u16, u16)) -> Option<i32> {
+        (0..LOOKUPS_MAX).find_map(|_| {
+            let nodes = self.cluster.nodes.iter().filter_map(|node| Some((node.id, self.cluster.pid(node.id)?)));
+            socket_owner(ports, [(CLIENTS, getpid())].into_iter().chain(nodes))
+        })
     }
 }
 
-/// Returns the first of these nodes whose process has a TCP connection from this loopback port. `sysinfo` does not list
-/// sockets, so this reads procfs on Linux, and runs the slower `lsof` elsewhere.
-fn socket_owner(port: u16, mut nodes: impl Iterator<Item = (i32, Pid)>) -> Option<i32> {
+/// Waits until the node accepts connections again, and then listens on its advertised port.
+async fn reopen(route: &Route) -> Listener {
+    loop {
+        if Stream::connect(&route.target).await.is_ok()
+            && let Ok(listener) = Listener::bind(&format!("127.0.0.1:{}", route.port)).await
+        {
+            return listener;
+        }
+        time::sleep(TICK).await;
+    }
+}
+
+/// Returns the first of these senders whose process has the loopback connection with these source and destination
+/// ports. `sysinfo` does not list sockets, so this reads procfs on Linux, and runs the slower `lsof` elsewhere.
+fn socket_owner(ports: (u16, u16), mut senders: impl Iterator<Item = (i32, Pid)>) -> Option<i32> {
     let owner = if cfg!(target_os = "linux") {
-        let socket = procfs_socket_name(port)?;
-        nodes.find(|(_, pid)| procfs_has_open(*pid, &socket))
+        let socket = procfs_socket_name(ports)?;
+        senders.find(|(_, pid)| procfs_has_open(*pid, &socket))
     } else {
-        nodes.find(|(_, pid)| lsof_has_connection(*pid, port))
+        senders.find(|(_, pid)| lsof_has_connection(*pid, ports))
     };
     owner.map(|(id, _)| id)
 }
 
-/// Returns the name (`socket:[inode]`) of the TCP socket whose local address is this loopback port.
-fn procfs_socket_name(port: u16) -> Option<String> {
-    let local_address = format!("0100007F:{port:04X}");
+/// Returns the name (`socket:[inode]`) of a TCP socket. Connections to different ports may share a source port.
+fn procfs_socket_name((source, destination): (u16, u16)) -> Option<String> {
+    let [local, remote] = [source, destination].map(|port| format!("0100007F:{port:04X}"));
     // In tcp6, an IPv4-mapped address ends with the IPv4 address.
     ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().find_map(|table| {
         let text = fs::read_to_string(table).ok()?;
         text.lines().find_map(|line| {
             let fields: Vec<&str> = line.split_whitespace().collect();
-            let inode = fields.get(1)?.ends_with(&local_address).then(|| fields.get(9)).flatten()?;
-            (*inode != "0").then(|| format!("socket:[{inode}]"))
+            let is_match = fields.get(1)?.ends_with(&local) && fields.get(2)?.ends_with(&remote);
+            fields.get(9).filter(|inode| is_match && **inode != "0").map(|inode| format!("socket:[{inode}]"))
         })
     })
 }
@@ -168,79 +233,113 @@ fn procfs_has_open(pid: Pid, name: &str) -> bool {
     files.flatten().any(|file| fs::read_link(file.path()).is_ok_and(|link| link.to_string_lossy() == name))
 }
 
-fn lsof_has_connection(pid: Pid, port: u16) -> bool {
+fn lsof_has_connection(pid: Pid, (source, destination): (u16, u16)) -> bool {
+    let name = format!("127.0.0.1:{source}->127.0.0.1:{destination}");
     let listed =
         Command::new("lsof").args(["-nP", "-Fn", "-a", "-iTCP", "-p", &pid.as_raw_nonzero().to_string()]).output();
-    listed.is_ok_and(|listed| String::from_utf8_lossy(&listed.stdout).contains(&format!("127.0.0.1:{port}->")))
+    listed.is_ok_and(|listed| String::from_utf8_lossy(&listed.stdout).lines().any(|line| line.ends_with(&name)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::local_cluster::ClusterSize;
     use runtime::task::block_on_real;
+    use sim::scenario::ClusterSpec;
 
     const NODE: i32 = 1;
+    const SOON: Duration = Duration::from_secs(10);
+    const BRIEFLY: Duration = Duration::from_millis(100);
 
-    /// Starts a proxy in front of an echo server and connects through it. No node process runs, so every connection
-    /// counts as a client's.
-    async fn connect_through_proxy() -> (FaultProxy, Stream) {
-        let folder = tempfile::tempdir().expect("the directory is created");
-        let size = ClusterSize { brokers: 1, controllers: None };
-        let created = LocalCluster::create_behind_proxy(folder.path(), size, 29_092, &BTreeMap::new()).await;
-        let cluster = created.map_err(|failure| failure.to_string()).expect("the temporary directory is writable");
-        let echo = Listener::bind("127.0.0.1:0").await.expect("a port is free");
-        let target = echo.local_address().to_string();
-        task::spawn("echo", async move {
-            while let Ok((mut stream, _)) = echo.accept().await {
-                let mut received = BytesMut::new();
-                while let Ok(1..) = stream.read(&mut received).await {
-                    stream.send(&received.split(), &[]).await.expect("the peer is still connected");
-                }
+    /// Echoes one connection at a time.
+    async fn echo(listener: Listener) {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut received = BytesMut::new();
+            while let Ok(1..) = stream.read(&mut received).await {
+                stream.send(&received.split(), &[]).await.expect("the peer is still connected");
             }
-        });
-        let proxy = FaultProxy { cluster: Arc::new(cluster), links: Arc::new(Lock::new(RANK, LinkFaults::default())) };
+        }
+    }
+
+    /// Starts a proxy in front of an echo server. Returns the proxy, its route and the server's task.
+    async fn proxy_before_echo() -> (FaultProxy, Arc<Route>, JoinHandle<()>) {
+        let folder = tempfile::tempdir().expect("the directory is created");
+        let spec = ClusterSpec { brokers: 1, ..ClusterSpec::default() };
+        let created = LocalCluster::create_behind_proxy(folder.path(), &spec, 29_092, |_| true).await;
+        let proxy = FaultProxy::new(&created.expect("the temporary directory is writable"));
+        let server = Listener::bind("127.0.0.1:0").await.expect("a port is free");
         let listener = Listener::bind("127.0.0.1:0").await.expect("a port is free");
-        let address = listener.local_address().to_string();
-        task::spawn("proxy-acceptor", proxy.clone().serve(listener, target, NODE));
-        (proxy, Stream::connect(&address).await.expect("the proxy is listening"))
+        let (port, target) = (listener.local_address().port(), server.local_address().to_string());
+        let route = Arc::new(Route { node: NODE, port, target, refused: Notify::new() });
+        task::spawn("proxy-acceptor", proxy.clone().serve(listener, route.clone()));
+        (proxy, route, task::spawn("echo", echo(server)))
+    }
+
+    async fn connect(route: &Route) -> Option<Stream> {
+        Stream::connect(&format!("127.0.0.1:{}", route.port)).await.ok()
     }
 
     async fn receive(stream: &mut Stream, within: Duration) -> Option<BytesMut> {
         let mut received = BytesMut::new();
-        time::timeout(within, stream.read(&mut received)).await.ok()?.expect("the connection stays open");
+        time::timeout(within, stream.read(&mut received)).await.ok()?.expect("the connection is not reset");
         Some(received)
     }
 
     #[test]
     fn proxy_delivers_held_bytes_only_after_every_block_is_removed() {
         block_on_real(async {
-            let (proxy, mut stream) = connect_through_proxy().await;
+            let (proxy, route, _server) = proxy_before_echo().await;
+            let mut stream = connect(&route).await.expect("the proxy is listening");
             for link in [(CLIENTS, NODE), (NODE, CLIENTS)] {
                 stream.send(b"before", &[]).await.expect("the connection is open");
-                assert_eq!(receive(&mut stream, Duration::from_secs(10)).await.as_deref(), Some(&b"before"[..]));
-                (0..2).for_each(|_| proxy.block(link.0, link.1));
+                assert_eq!(receive(&mut stream, SOON).await.as_deref(), Some(&b"before"[..]));
+                proxy.add(&[link, link], LinkFault::Block);
                 stream.send(b"after", &[]).await.expect("the connection is open");
-                assert_eq!(receive(&mut stream, Duration::from_millis(100)).await, None, "{link:?}");
-                proxy.unblock(link.0, link.1);
-                assert_eq!(
-                    receive(&mut stream, Duration::from_millis(100)).await,
-                    None,
-                    "{link:?} still has one block"
-                );
-                proxy.unblock(link.0, link.1);
-                assert_eq!(receive(&mut stream, Duration::from_secs(10)).await.as_deref(), Some(&b"after"[..]));
+                for _ in 0..2 {
+                    assert_eq!(receive(&mut stream, BRIEFLY).await, None, "{link:?}");
+                    proxy.remove(&[link], LinkFault::Block);
+                }
+                assert_eq!(receive(&mut stream, SOON).await.as_deref(), Some(&b"after"[..]));
             }
         });
     }
 
     #[test]
-    fn proxy_attributes_connection_to_clients_when_no_node_owns_socket() {
+    fn proxy_holds_end_of_connection_when_link_is_blocked() {
         block_on_real(async {
-            let (proxy, stream) = connect_through_proxy().await;
-            let port = stream.local_address().expect("the connection is open").port();
-            assert_eq!(socket_owner(port, [(NODE, rustix::process::getpid())].into_iter()), Some(NODE));
-            assert_eq!(proxy.port_owner(port), CLIENTS);
+            let (proxy, route, server) = proxy_before_echo().await;
+            let mut stream = connect(&route).await.expect("the proxy is listening");
+            stream.send(b"open", &[]).await.expect("the connection is open");
+            assert!(receive(&mut stream, SOON).await.is_some());
+            proxy.add(&[(NODE, CLIENTS)], LinkFault::Block);
+            server.abort();
+            assert_eq!(receive(&mut stream, BRIEFLY).await, None);
+            proxy.remove(&[(NODE, CLIENTS)], LinkFault::Block);
+            assert_eq!(receive(&mut stream, SOON).await, Some(BytesMut::new()));
+        });
+    }
+
+    #[test]
+    fn proxy_refuses_connections_when_node_is_down() {
+        block_on_real(async {
+            let (_proxy, route, server) = proxy_before_echo().await;
+            server.abort();
+            let refused = async {
+                while let Some(_open) = connect(&route).await {
+                    time::sleep(BRIEFLY).await;
+                }
+            };
+            assert!(time::timeout(SOON, refused).await.is_ok());
+        });
+    }
+
+    #[test]
+    fn socket_has_owner_only_when_both_ports_match() {
+        block_on_real(async {
+            let (proxy, route, _server) = proxy_before_echo().await;
+            let stream = connect(&route).await.expect("the proxy is listening");
+            let source = stream.local_address().expect("the connection is open").port();
+            assert_eq!(proxy.sender((source, route.port)), Some(CLIENTS));
+            assert_eq!(proxy.sender((source, 1)), None);
         });
     }
 }

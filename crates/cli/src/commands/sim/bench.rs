@@ -2,7 +2,7 @@
 //! checks.
 
 use super::cpu_seconds;
-use crate::output::{self, CliError, OutputFormat};
+use crate::output::{self, CliError, OutputFormat, Progress};
 use sim::{
     run::{self, RunOptions, RunOutcome},
     scenario::Scenario,
@@ -10,7 +10,7 @@ use sim::{
 };
 use std::process::ExitCode;
 
-const IDLE: &str = "title = \"idle\"\nlasts = \"600s\"\n[[topic]]\nname = \"orders\"\n";
+const IDLE: &str = "title = \"idle\"\nduration = \"600s\"\n[[topic]]\nname = \"orders\"\n";
 /// The number of seeds for each generated workload.
 const SEEDS: u64 = 5;
 /// How often each scenario runs with and without checks. The fastest round counts, because noise on a shared host only
@@ -29,7 +29,7 @@ struct BenchTotals {
 /// Runs an idle cluster, swarm seeds and the load scenario in this process, and prints the speedup of each: virtual
 /// seconds per CPU second.
 pub(super) fn run(format: OutputFormat) -> Result<ExitCode, CliError> {
-    let idle = Scenario::parse(IDLE).map_err(CliError::new)?;
+    let idle = Scenario::parse(IDLE)?;
     let loads: [(&str, Vec<Scenario>); 3] = [
         ("idle: 3 nodes", vec![idle]),
         ("swarm: the scenarios of a sweep", (1..=SEEDS).map(swarm::scenario).collect()),
@@ -37,7 +37,8 @@ pub(super) fn run(format: OutputFormat) -> Result<ExitCode, CliError> {
     ];
     let mut rows = Vec::new();
     for (name, scenarios) in loads {
-        eprintln!("measuring: {name}");
+        let progress = Progress::start("bench");
+        progress.set(name);
         let totals = measure(name, &scenarios)?;
         let checks = (1.0 - totals.unchecked_cpu_seconds / totals.cpu_seconds) * 100.0;
         rows.push(vec![
@@ -76,7 +77,7 @@ fn measure(name: &str, scenarios: &[Scenario]) -> Result<BenchTotals, CliError> 
             let seconds;
             (outcome, seconds) = timed(scenario, false);
             if let Some(failure) = outcome.failure {
-                return Err(CliError::new(format!("{name}: {}: {}", failure.invariant, failure.what)));
+                return Err(CliError::new(format!("{name}: {}: {}", failure.name, failure.what)));
             }
             checked = checked.min(seconds);
             unchecked = unchecked.min(timed(scenario, true).1);

@@ -1,76 +1,221 @@
-//! The output directory of a run: its summary, its timeline, its event log as text and as an HTML report, and its
-//! scenario.
+//! Run directories and other output files.
+//!
+//! A run directory has a run's summary, its event log as text and as an HTML report, and its scenario. The scenario
+//! has no matrix and names no other file, so the directory replays wherever it is moved.
 
-use crate::output::{CliError, table};
+use super::results;
+use crate::output::CliError;
 use runtime::{disk::Disk, task::block_on_real};
 use sim::{
+    loading,
     recording::RecordingEntry,
     report::{
         self,
         event_log::{EventLogFilter, format_event_log},
-        summary::RunSummary,
+        summary::{self, RunSummary},
     },
     run::RunOutcome,
-    scenario::Scenario,
-    search::{driver, token::SimJob},
+    scenario::{Scenario, Variant},
+    search::token::{SWARM, ScenarioSource, SimJob},
 };
 use std::{
-    path::{Path, PathBuf},
+    collections::BTreeSet,
+    fs::{File, OpenOptions},
+    io::Write,
+    path::{Component, Path, PathBuf},
     process::ExitCode,
 };
 
+/// The default directory for the run directories of failed runs.
+pub const RUNS: &str = "gregor-runs";
+/// The name of the report in a run directory.
+pub const REPORT: &str = "report.html";
+/// The name of the scenario in a run directory.
+pub const SCENARIO: &str = "scenario.toml";
 const RUN: &str = "run.json";
 const TIMELINE: &str = "timeline.jsonl";
 const EVENT_LOG: &str = "events.txt";
-const REPORT: &str = "report.html";
-const SCENARIO: &str = "scenario.toml";
 
-/// Returns the directory name for a run, made from its source, seed and mutant.
-pub fn name(job: &SimJob) -> String {
-    let source = job.source.trim_end_matches(".toml");
-    let source = if job.source.ends_with(".toml") { source.rsplit('/').next().unwrap_or(source) } else { source };
-    let mutant = job.mutant.as_ref().map_or(String::new(), |mutant| format!("-{mutant}"));
-    format!("{}-{:x}{mutant}", source.replace('/', "-"), job.seed)
+/// Returns the path that leads from the working directory to `path`.
+pub fn relative(path: &Path) -> PathBuf {
+    let here = std::env::current_dir().ok().filter(|_| path.is_absolute());
+    let Some(here) = here else { return path.components().filter(|part| *part != Component::CurDir).collect() };
+    let shared = here.components().zip(path.components()).take_while(|(one, other)| one == other).count();
+    here.components().skip(shared).map(|_| Component::ParentDir).chain(path.components().skip(shared)).collect()
 }
 
-/// Writes a file atomically.
+/// Returns a path that says nothing about this host: relative if it is below the working directory, and otherwise only
+/// its last component.
+pub fn portable(path: &Path) -> String {
+    let path = relative(path);
+    let outside = path.file_name().filter(|_| path.starts_with(".."));
+    let text = outside.unwrap_or(path.as_os_str()).to_string_lossy();
+    if text.is_empty() { ".".into() } else { text.into_owned() }
+}
+
+/// Returns what a run directory records as the source of a job: its portable name, without the variant's number.
+pub fn portable_source(job: &SimJob) -> String {
+    let source = ScenarioSource::parse(&job.source);
+    ScenarioSource { name: &portable(Path::new(source.name)), variant: None, ..source }.to_string()
+}
+
+/// Returns text as one word for a shell.
+pub fn quoted(text: &str) -> String {
+    let is_plain = text.chars().all(|symbol| symbol.is_alphanumeric() || "-_./:+@=".contains(symbol));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', "'\\''")) }
+}
+
+/// Returns the directory name for a run, made from its scenario, variant, seed and mutant.
+fn name(job: &SimJob) -> String {
+    let ScenarioSource { name, variant, has_random_faults } = ScenarioSource::parse(&job.source);
+    let stem = name.strip_suffix(".toml").map_or(name, |path| path.rsplit('/').next().unwrap_or(path));
+    let parts = [
+        Some(stem.replace(|symbol: char| !symbol.is_alphanumeric() && symbol != '_', "-")),
+        has_random_faults.then(|| "sweep".into()),
+        variant.map(|number| format!("v{number}")),
+        Some(if job.source == SWARM { format!("{:x}", job.seed) } else { job.seed.to_string() }),
+        job.mutant.clone(),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join("-")
+}
+
+/// Returns a path in `parent` for a job's run directory, which neither exists nor is `is_taken`.
+pub fn free_path(parent: &Path, job: &SimJob, is_taken: impl Fn(&Path) -> bool) -> PathBuf {
+    let name = name(job);
+    let numbered = (2_u32..).map(|number| format!("{name}.{number}"));
+    let mut paths = [name.clone()].into_iter().chain(numbered).map(|name| parent.join(name));
+    paths.find(|path| !path.exists() && !is_taken(path)).expect("the numbers do not end")
+}
+
+/// Removes the run directories in `parent` that these jobs supersede: those of the same scenario, seed and mutant. It
+/// keeps one that was renamed or edited. Returns the other directories of the same scenarios.
+pub fn remove_superseded<'a>(parent: &Path, jobs: impl Iterator<Item = &'a SimJob>) -> Result<Vec<PathBuf>, CliError> {
+    if !parent.is_dir() {
+        return Ok(Vec::new());
+    }
+    let runs: BTreeSet<_> = jobs.map(|job| (portable_source(job), job.seed, job.mutant.clone())).collect();
+    let disk = Disk::real(parent)?;
+    let mut earlier = Vec::new();
+    for entry in disk.list("")? {
+        let path = parent.join(&entry.name);
+        let Ok(summary) = read_summary(&path) else { continue };
+        let is_untouched = Path::new(&summary.token).ends_with(&entry.name)
+            && !is_edited(&path, &summary)
+            && disk.list(&entry.name)?.iter().all(|file| FILES.contains(&file.name.as_str()));
+        if is_untouched && runs.contains(&(summary.source.clone(), summary.seed, summary.mutant)) {
+            disk.remove_directory(&entry.name)?;
+        } else if summary.source != SWARM && runs.iter().any(|(source, ..)| *source == summary.source) {
+            earlier.push(path);
+        }
+    }
+    Ok(earlier)
+}
+
+/// The files of a run directory. The summary is written last, so a directory that has one is complete.
+const FILES: [&str; 5] = [SCENARIO, TIMELINE, EVENT_LOG, REPORT, RUN];
+
+/// Returns whether `path` is a run directory.
+pub fn is_run(path: &Path) -> bool {
+    path.join(RUN).is_file()
+}
+
+/// Reads the summary in a run directory.
+pub fn read_summary(folder: &Path) -> Result<RunSummary, CliError> {
+    if !is_run(folder) {
+        let folder = folder.display();
+        return Err(CliError::usage(format!("{folder} is not a run directory: it has no {RUN}; see those in {RUNS}")));
+    }
+    let path = folder.join(RUN);
+    serde_json::from_str(&loading::read_text(&path).map_err(CliError::usage)?).map_err(|error| {
+        CliError::usage(format!("{} is damaged or from another version of gregor: {error}", path.display()))
+    })
+}
+
+/// Returns whether the scenario in a run directory differs from the one that ran.
+pub fn is_edited(folder: &Path, summary: &RunSummary) -> bool {
+    !loading::read_text(&folder.join(SCENARIO)).is_ok_and(|text| summary::digest(&text) == summary.scenario_digest)
+}
+
+/// Writes a file atomically, and creates its directory.
 pub async fn write(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
-    let path = std::path::absolute(path)?;
-    let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else {
+    let absolute = std::path::absolute(path)?;
+    let (Some(folder), Some(name)) = (absolute.parent(), absolute.file_name()) else {
         return Err(CliError::usage(format!("{} is not a file path", path.display())));
     };
-    Disk::real(folder)?.write_atomically(&name.to_string_lossy(), bytes).await?;
-    Ok(())
+    let disk = Disk::real(folder).map_err(|error| unwritable(path, &error))?;
+    disk.write_atomically(&name.to_string_lossy(), bytes).await.map_err(|error| unwritable(path, &error))
+}
+
+fn unwritable(path: &Path, error: &std::io::Error) -> CliError {
+    CliError::usage(format!("cannot write {}: {error}", path.display()))
+}
+
+/// A file for results, which is opened before the runs so that a wrong path fails at once. It is written in place,
+/// because it may be a pipe, a device or a file that a CI system has mounted.
+pub struct OutputFile {
+    path: PathBuf,
+    file: File,
+}
+
+impl OutputFile {
+    /// Opens a file to add to its contents.
+    pub fn append(path: &Path) -> Result<Self, CliError> {
+        Self::open(path, OpenOptions::new().append(true))
+    }
+
+    /// Opens a file and discards its contents.
+    pub fn replace(path: &Path) -> Result<Self, CliError> {
+        Self::open(path, OpenOptions::new().write(true).truncate(true))
+    }
+
+    fn open(path: &Path, options: &mut OpenOptions) -> Result<Self, CliError> {
+        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.exists());
+        let file = folder.map(Disk::real).transpose().and_then(|_| options.create(true).open(path));
+        Ok(Self { path: path.to_owned(), file: file.map_err(|error| unwritable(path, &error))? })
+    }
+
+    /// Writes the text.
+    pub fn write(mut self, text: &str) -> Result<(), CliError> {
+        self.file.write_all(text.as_bytes()).map_err(|error| unwritable(&self.path, &error))
+    }
 }
 
 /// Removes the file at `path`.
 pub fn remove(path: &str) -> Result<(), CliError> {
-    let path = Path::new(path);
+    let path = std::path::absolute(path)?;
     let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
     Ok(Disk::real(folder)?.remove_file(&name.to_string_lossy())?)
 }
 
-/// Writes the output directory of a recorded run.
-pub fn record(folder: &Path, job: &SimJob, outcome: &RunOutcome) -> Result<(), CliError> {
-    let scenario = driver::scenario(job).map_err(CliError::usage)?;
-    let summary = RunSummary::of(job, &scenario.title, outcome);
-    let entries = &outcome.recorded;
+/// Returns a scenario that lists the seed and the mutant of a job as its own.
+pub fn with_run(scenario: Scenario, job: &SimJob) -> Scenario {
+    Scenario { seeds: vec![job.seed], pins: job.mutant.iter().cloned().collect(), ..scenario }
+}
+
+/// Writes the directory of a recorded run. `source` says where its scenario came from.
+pub fn record(folder: &Path, source: &str, run: (&SimJob, &Variant), outcome: &RunOutcome) -> Result<(), CliError> {
+    let (job, variant) = run;
+    let scenario = with_run(variant.scenario.clone(), job).to_toml();
+    let summary = RunSummary {
+        token: portable(folder),
+        source: source.to_owned(),
+        scenario_digest: summary::digest(&scenario),
+        ..RunSummary::of(job, variant, outcome)
+    };
     let mut timeline = Vec::new();
-    for entry in entries {
+    for entry in &outcome.recorded {
         serde_json::to_writer(&mut timeline, entry)?;
         timeline.push(b'\n');
     }
-    let pins = job.mutant.iter().cloned().collect();
-    let pinned = Scenario { seeds: vec![job.seed], pins, ..scenario };
-    let files = [
-        (RUN, serde_json::to_vec_pretty(&summary)?),
-        (TIMELINE, timeline),
-        (EVENT_LOG, format_event_log(entries, &EventLogFilter::default()).into_bytes()),
-        (REPORT, report::html(&summary, entries).into_bytes()),
-        (SCENARIO, pinned.to_toml().into_bytes()),
+    let contents = [
+        scenario.into_bytes(),
+        timeline,
+        format_event_log(&outcome.recorded, &EventLogFilter::default()).into_bytes(),
+        report::html(&summary, &variant.scenario, outcome).into_bytes(),
+        serde_json::to_vec_pretty(&summary)?,
     ];
     block_on_real(async {
-        for (name, bytes) in files {
+        for (name, bytes) in FILES.into_iter().zip(contents) {
             write(&folder.join(name), &bytes).await?;
         }
         Ok(())
@@ -79,11 +224,10 @@ pub fn record(folder: &Path, job: &SimJob, outcome: &RunOutcome) -> Result<(), C
 
 /// The arguments of `gregor sim show`.
 #[derive(clap::Args)]
-#[command(
-    after_help = "Examples:\n  gregor sim show gregor-runs/swarm-5bd1e9\n  gregor sim show gregor-runs/swarm-5bd1e9 --node 2 --partition orders-0"
-)]
+#[command(after_help = "Examples:\n  gregor sim show gregor-runs/orders-1\n  gregor sim show gregor-runs/orders-1 \
+                        --node 2 --partition orders-0")]
 pub struct ShowArgs {
-    /// Output directory of a run
+    /// Run directory
     #[arg(value_name = "DIR")]
     folder: PathBuf,
     /// Show only the events of this node
@@ -95,30 +239,16 @@ pub struct ShowArgs {
 }
 
 impl ShowArgs {
-    /// Prints the event log and the summary of a recorded run.
+    /// Prints the event log and the result of a recorded run.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let path = |name| self.folder.join(name);
-        if !path(RUN).is_file() {
-            let folder = self.folder.display();
-            return Err(CliError::usage(format!("{folder} is not the output directory of a run: it has no {RUN}")));
-        }
-        let disk = Disk::real(&self.folder)?;
-        let summary: RunSummary = serde_json::from_slice(&disk.read(RUN)?)?;
-        let timeline = disk.read(TIMELINE)?;
-        let lines = timeline.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-        let entries: Vec<RecordingEntry> = lines.map(serde_json::from_slice).collect::<Result<_, _>>()?;
-        print!(
-            "{}",
-            format_event_log(&entries, &EventLogFilter { node: self.node, partition: self.partition.clone() })
-        );
-        let rows = [
-            ("run", summary.token.clone()),
-            ("violation", summary.invariant.unwrap_or_else(|| "none".into())),
-            ("records", summary.history),
-            ("report", path(REPORT).display().to_string()),
-        ];
-        let rows: Vec<Vec<String>> = rows.into_iter().map(|(label, value)| vec![label.into(), value]).collect();
-        print!("\n{}", table(&["FIELD", "VALUE"], &rows));
+        let summary = read_summary(&self.folder)?;
+        let timeline = loading::read_text(&self.folder.join(TIMELINE)).map_err(CliError::usage)?;
+        let entries: Vec<RecordingEntry> = timeline.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
+        println!("{}\n", results::heading(&summary));
+        println!("{}", format_event_log(&entries, &EventLogFilter { node: self.node, partition: self.partition }));
+        print!("{}", results::single_run(&summary));
+        println!("\nreplay: gregor sim replay {}", quoted(&self.folder.to_string_lossy()));
+        println!("report: {}", self.folder.join(REPORT).display());
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -127,18 +257,28 @@ impl ShowArgs {
 mod tests {
     use super::*;
 
+    fn job(source: &str, mutant: Option<&str>) -> SimJob {
+        SimJob { source: source.into(), seed: 0x5b, mutant: mutant.map(str::to_owned) }
+    }
+
     #[test]
-    fn run_directory_name_contains_source_seed_and_mutant() {
-        let job = |source: &str, mutant: Option<&str>| SimJob {
-            source: source.into(),
-            seed: 0x5b,
-            mutant: mutant.map(str::to_owned),
-        };
+    fn run_directory_name_contains_scenario_variant_seed_and_mutant() {
         assert_eq!(name(&job("swarm", None)), "swarm-5b");
-        assert_eq!(
-            name(&job("isr/leader-power-loss", Some("isr-join-below-epoch-start"))),
-            "isr-leader-power-loss-5b-isr-join-below-epoch-start"
-        );
-        assert_eq!(name(&job("/tmp/some/my.toml", None)), "my-5b");
+        assert_eq!(name(&job("isr/flap", Some("ack-after-stepdown"))), "isr-flap-91-ack-after-stepdown");
+        assert_eq!(name(&job("sweep:../some/my file.toml#2", None)), "my-file-sweep-v2-91");
+    }
+
+    #[test]
+    fn run_directory_gets_a_number_when_its_name_is_taken() {
+        let path = free_path(Path::new("nowhere"), &job("b/my.toml", None), |path| path.ends_with("my-91"));
+        assert_eq!(path, Path::new("nowhere/my-91.2"));
+    }
+
+    #[test]
+    fn portable_path_names_nothing_outside_the_working_directory() {
+        let here = std::env::current_dir().unwrap();
+        let outside = here.parent().unwrap().join("other/my.toml");
+        assert_eq!(relative(&outside), Path::new("../other/my.toml"));
+        assert_eq!([portable(&outside), portable(&here.join("a/my.toml"))], ["my.toml", "a/my.toml"]);
     }
 }

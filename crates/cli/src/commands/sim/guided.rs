@@ -1,13 +1,16 @@
 //! `gregor sim sweep --guided`: coverage-guided search. Every second run mutates the fault schedule of an earlier run
 //! that reached rare coverage points.
 
-use super::{folder, sweep};
+use super::folder;
 use crate::output::CliError;
 use runtime::time;
-use sim::search::{
-    driver::{self, JobPlan, JobProgress, JobResult},
-    guide::SearchGuide,
-    token::{SWARM, SimJob},
+use sim::{
+    scenario::Scenario,
+    search::{
+        driver::{self, JobPlan, JobResult},
+        guide::SearchGuide,
+        token::{SWARM, SimJob},
+    },
 };
 use std::path::PathBuf;
 
@@ -32,8 +35,8 @@ pub(super) struct GuidedSearch {
 
 impl GuidedSearch {
     /// Runs the search and calls `on_result` for each result. The scenario files of runs that pass are deleted.
-    pub async fn run(self, mut on_result: impl FnMut(&JobProgress, &JobResult)) -> Result<Vec<JobResult>, CliError> {
-        let (mut guide, mut results, mut total) = (SearchGuide::default(), Vec::new(), JobProgress::default());
+    pub async fn run(self, mut on_result: impl FnMut(&JobResult)) -> Result<Vec<JobResult>, CliError> {
+        let (mut guide, mut results) = (SearchGuide::default(), Vec::new());
         let mut number = 0;
         while number < self.count && self.deadline.is_none_or(|deadline| time::now() < deadline) {
             let end = number.saturating_add(self.round).min(self.count);
@@ -43,17 +46,12 @@ impl GuidedSearch {
             }
             number = end;
             let plan = JobPlan { twice: self.twice, ..JobPlan::new(jobs, self.parallel) };
-            let before = total;
-            let mut done = driver::execute(plan, |progress, done| {
-                total = before.merge(progress);
-                on_result(&JobProgress { total: Some(self.count as usize), ..total }, done);
-            })
-            .await?;
+            let mut done = driver::execute(plan, |_, done| on_result(done)).await?;
             done.sort_by(|one, other| one.job.cmp(&other.job));
             for done in &done {
-                let scenario = driver::scenario(&done.job).map_err(CliError::new)?;
+                let scenario = driver::variant(&done.job).map_err(CliError::new)?.scenario;
                 guide.record_run(&scenario, done.job.seed, done.outcome.reached.keys().map(String::as_str));
-                if done.job.source != SWARM && !sweep::has_failed(done) {
+                if done.job.source != SWARM && !done.has_failed() {
                     folder::remove(&done.job.source)?;
                 }
             }
@@ -64,9 +62,10 @@ impl GuidedSearch {
 
     async fn job(&self, guide: &SearchGuide, index: u64) -> Result<SimJob, CliError> {
         let seed = self.from + index;
-        match guide.child(seed).filter(|_| index % 2 == 1) {
+        let is_valid = |(child, _): &(Scenario, u64)| child.check().is_ok();
+        match guide.child(seed).filter(|_| index % 2 == 1).filter(is_valid) {
             Some((scenario, seed)) => {
-                let path = std::path::absolute(self.folder.join(format!("guided-{index:06}.toml")))?;
+                let path = self.folder.join(format!("guided-{index:06}.toml"));
                 folder::write(&path, scenario.to_toml().as_bytes()).await?;
                 Ok(SimJob { source: path.to_string_lossy().into_owned(), seed, mutant: None })
             }

@@ -1,69 +1,82 @@
 //! Pure. Formats the results of simulation runs as JUnit XML for CI systems.
 
+use super::{
+    batch_report::{BatchReport, FinishedRun},
+    results,
+};
+use history::outcomes::OutcomeName;
 use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite};
-use sim::search::{driver::JobResult, token::ReplayToken};
+use sim::run::FailureKind;
 use std::time::Duration;
 
 /// Returns a test suite with one test case per run.
-pub fn xml(label: &str, results: &[JobResult], seconds: f64) -> String {
-    let mut suite = TestSuite::new(format!("gregor sim {label}"));
-    suite.set_time(Duration::from_secs_f64(seconds)).add_test_cases(results.iter().map(test_case));
+pub fn xml(report: &BatchReport<'_>) -> String {
+    let mut suite = TestSuite::new(format!("gregor sim {}", report.command));
+    suite.set_time(Duration::from_secs_f64(report.seconds)).add_test_cases(report.runs.iter().map(test_case));
     Report::unnamed().add_test_suite(suite).to_string().expect("writing to memory does not fail")
 }
 
-fn test_case(done: &JobResult) -> TestCase {
-    let mutant = done.job.mutant.as_ref().map_or(String::new(), |mutant| format!(" with {mutant}"));
-    let mut case = TestCase::new(format!("seed {:x}{mutant}", done.job.seed), status(done));
-    case.set_classname(&done.job.source).set_time(Duration::from_secs_f64(done.outcome.cpu_seconds));
+fn test_case(run: &FinishedRun<'_>) -> TestCase {
+    let (job, outcome) = (&run.done.job, &run.done.outcome);
+    let variant = run.variant().map_or(String::new(), |variant| format!("{variant}, "));
+    let mutant = job.mutant.as_ref().map_or(String::new(), |mutant| format!(" with {mutant}"));
+    let seed = results::seed_text(run.name(), job.seed);
+    let mut case = TestCase::new(format!("{variant}seed {seed}{mutant}"), status(run));
+    case.set_classname(run.name()).set_time(Duration::from_secs_f64(outcome.cpu_seconds));
+    let mut lines = Vec::new();
+    for name in OutcomeName::ALL {
+        let Some(value) = outcome.outcomes.get(name) else { continue };
+        let key = format!("{}{}", name.key(), if name.is_time() { "_ms" } else { "" });
+        case.add_property((key.as_str(), value.to_string().as_str()));
+        lines.push(format!("{}: {}", name.key(), name.format(value)));
+    }
+    case.add_property(("faults_injected", outcome.faults_injected().to_string().as_str()));
+    lines.extend(outcome.findings.iter().map(results::paragraph));
+    lines.extend(outcome.omitted_steps.iter().map(|step| format!("omitted: {step}")));
+    case.set_system_out(lines.join("\n"));
     case
 }
 
-fn status(JobResult { job, outcome, other_hash }: &JobResult) -> TestCaseStatus {
-    let replay = format!("replay: gregor sim replay {}", ReplayToken::of(job));
-    let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
-    if let Some(failure) = &outcome.failure {
-        let description = format!("{replay}\n{}", outcome.event_log.join("\n"));
-        status.set_type(&failure.invariant).set_message(&failure.what).set_description(description);
-    } else if let Some(other) = other_hash {
-        let message = format!("trace hashes of two runs differ: {} and {other}", outcome.hash);
-        status.set_type("not deterministic").set_message(message).set_description(replay);
-    } else {
-        return TestCaseStatus::success();
-    }
+fn status(run: &FinishedRun<'_>) -> TestCaseStatus {
+    let (kind, name) = match &run.done.outcome.failure {
+        _ if run.done.other_hash.is_some() => (NonSuccessKind::Failure, "not deterministic".into()),
+        None => return TestCaseStatus::success(),
+        Some(failure) => match failure.kind {
+            FailureKind::Violation => (NonSuccessKind::Failure, format!("violation: {}", failure.name)),
+            FailureKind::Expectation => (NonSuccessKind::Failure, format!("expectation: {}", failure.name)),
+            FailureKind::Scenario | FailureKind::Service => (NonSuccessKind::Error, failure.name.clone()),
+        },
+    };
+    let (explanation, events) = (run.explanation().join("\n"), run.done.outcome.event_log.join("\n"));
+    let description = format!("{explanation}\nreplay: {}\n\n{events}", run.replay_command());
+    let mut status = TestCaseStatus::non_success(kind);
+    status.set_type(name).set_message(run.verdict()).set_description(description);
     status
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use sim::{
-        run::{RunFailure, RunOutcome},
-        search::token::SimJob,
+    use super::{
+        super::batch_report::tests::{result, selected},
+        *,
     };
+    use sim::search::driver::JobResult;
 
     #[test]
-    fn junit_xml_has_one_case_per_run_and_escapes_special_characters() {
-        let job = |seed| SimJob { source: "isr/a<b".into(), seed, mutant: None };
-        let failure = RunFailure {
-            invariant: "acked_records_are_durable".into(),
-            what: "a \"b\" & c\u{7}".into(),
-            ..RunFailure::default()
-        };
-        let failed = RunOutcome { failure: Some(failure), ..RunOutcome::default() };
-        let results = [
-            JobResult { job: job(1), outcome: RunOutcome::default(), other_hash: None },
-            JobResult { job: job(2), outcome: failed, other_hash: None },
-            JobResult { job: job(3), outcome: RunOutcome::default(), other_hash: Some("ab".into()) },
-        ];
-        let xml = xml("run", &results, 1.5);
-        assert!(
-            xml.contains("tests=\"3\" skipped=\"0\" failures=\"2\"") && xml.matches("<testcase").count() == 3,
-            "{xml}"
-        );
-        assert!(
-            xml.contains("classname=\"isr/a&lt;b\"") && xml.contains("message=\"a &quot;b&quot; &amp; c\""),
-            "{xml}"
-        );
+    fn junit_xml_has_outcomes_of_every_run_and_escapes_special_characters() {
+        let leak = JobResult { other_hash: Some("ab".into()), ..result(3, None) };
+        let selected = selected();
+        let all = vec![result(1, None), result(2, Some(FailureKind::Violation)), leak];
+        let xml = xml(&BatchReport::new("run", &selected, all));
+        for part in [
+            "tests=\"3\" skipped=\"0\" failures=\"2\"",
+            "name=\"producer.acks=1, seed 1\" classname=\"a&lt;b\"",
+            "<property name=\"lost\" value=\"1\"/>",
+            "<system-out>lost: 1</system-out>",
+            "a &quot;b&quot; &amp; c.\"",
+        ] {
+            assert!(xml.contains(part), "{part} in {xml}");
+        }
         assert!(!xml.contains('\u{7}'));
     }
 }

@@ -1,9 +1,10 @@
 //! `gregor sim repin`: finds new seeds for the scenarios that no longer catch their pinned mutants.
 
 use super::{folder, hexadecimal, parallel};
-use crate::output::CliError;
+use crate::output::{CliError, Progress};
 use runtime::{task::block_on_real, time};
 use sim::{
+    loading,
     scenario::TimeSpan,
     search::{
         driver::{self, JobPlan},
@@ -11,12 +12,10 @@ use sim::{
         token::{ReplayToken, SimJob},
     },
 };
-use std::{cell::RefCell, collections::BTreeSet, path::Path, process::ExitCode, rc::Rc, time::Duration};
+use std::{cell::RefCell, collections::BTreeSet, path::Path, process::ExitCode, rc::Rc};
 
 /// The directory of the built-in scenarios in the source tree.
 const SCENARIOS: &str = "scenarios";
-/// How long the search may be silent before it prints its progress.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The arguments of `gregor sim repin`.
 #[derive(clap::Args)]
@@ -34,7 +33,7 @@ pub struct RepinArgs {
     from: u64,
     /// Time limit, after which no new seed is tried
     #[arg(long = "for", value_name = "TIME", value_parser = TimeSpan::parse)]
-    lasts: Option<TimeSpan>,
+    time_limit: Option<TimeSpan>,
     /// Number of parallel processes (default: the number of CPU cores)
     #[arg(long)]
     jobs: Option<usize>,
@@ -45,8 +44,12 @@ impl RepinArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         let mut scheduler = RepinScheduler::default();
         for path in select_files(&self.names)? {
-            let scenario = driver::load_scenario(&path).map_err(CliError::usage)?;
-            scheduler.add(&path, &scenario, self.from..self.from.saturating_add(self.seeds));
+            let file = driver::load(&path).map_err(CliError::usage)?;
+            if !file.variants[0].scenario.pins.is_empty() {
+                let scenario = file.into_single().map_err(|error| CliError::usage(format!("{path}: {error}")))?;
+                let source = folder::relative(Path::new(&path)).to_string_lossy().into_owned();
+                scheduler.add(&source, &scenario, self.from..self.from.saturating_add(self.seeds));
+            }
         }
         let scheduler = Rc::new(RefCell::new(scheduler));
         block_on_real(self.search(&scheduler))?;
@@ -54,23 +57,23 @@ impl RepinArgs {
     }
 
     async fn search(&self, scheduler: &Rc<RefCell<RepinScheduler>>) -> std::io::Result<()> {
-        let deadline = self.lasts.map(|lasts| time::now() + lasts.0);
+        let deadline = self.time_limit.map(|limit| time::now() + limit.0);
         let jobs = std::iter::from_fn({
             let scheduler = Rc::clone(scheduler);
             move || scheduler.borrow_mut().next_job(deadline.is_none_or(|deadline| time::now() < deadline))
         });
-        let mut printed_at = time::now();
+        let line = Progress::start("repin");
         driver::for_each_result(JobPlan::new(jobs, parallel(self.jobs)), async |progress, done| {
             let finding = scheduler.borrow_mut().record(&done.job, &done.outcome);
             if let Some(PinFinding { job, verdict: SeedVerdict::Repairs, .. }) = &finding {
                 save_seed(job).await.map_err(|error| std::io::Error::other(error.to_string()))?;
             }
-            if finding.is_some() || printed_at.elapsed() >= PROGRESS_INTERVAL {
-                let scheduler = scheduler.borrow();
-                let decided = scheduler.pins().iter().filter(|pin| pin.verdict.is_some()).count();
-                let news = finding.map_or_else(|| format!("searching: {} runs so far", progress.done), describe);
-                println!("[{decided}/{}] {news}", scheduler.pins().len());
-                printed_at = time::now();
+            let scheduler = scheduler.borrow();
+            let (decided, all) = (scheduler.pins().iter().filter(|pin| pin.verdict.is_some()), scheduler.pins().len());
+            let decided = decided.count();
+            line.set(format!("{decided} of {all} pins decided in {} runs", progress.done));
+            if let Some(finding) = finding {
+                line.suspend(|| println!("[{decided}/{all}] {}", describe(finding)));
             }
             Ok(())
         })
@@ -109,19 +112,19 @@ fn select_files(names: &[String]) -> Result<BTreeSet<String>, CliError> {
 
 /// Adds a job's seed to its scenario file. The write is atomic, because other runs may be reading the file.
 async fn save_seed(job: &SimJob) -> Result<(), CliError> {
-    let text = driver::read_scenario_file(&job.source).map_err(CliError::new)?;
+    let text = loading::read_text(Path::new(&job.source)).map_err(CliError::new)?;
     let text = repin::with_seed(&text, job.seed).map_err(CliError::new)?;
     folder::write(Path::new(&job.source), text.as_bytes()).await
 }
 
-fn describe(PinFinding { mut job, verdict, invariant }: PinFinding) -> String {
+fn describe(PinFinding { mut job, verdict, failure }: PinFinding) -> String {
     let mutant = job.mutant.take().expect("a pin has a mutant");
     let SimJob { source, seed, .. } = &job;
     match verdict {
-        SeedVerdict::Holds => format!("ok       {source}: {mutant} is caught by {invariant} with seed {seed:#x}"),
-        SeedVerdict::Repairs => format!("repinned {source}: {mutant} is caught by {invariant} with seed {seed:#x}"),
+        SeedVerdict::Holds => format!("ok       {source}: {mutant} is caught by {failure} with seed {seed}"),
+        SeedVerdict::Repairs => format!("repinned {source}: {mutant} is caught by {failure} with seed {seed}"),
         SeedVerdict::FailsWithoutMutant => {
-            format!("FAIL     {invariant} without a mutant: gregor sim replay {}", ReplayToken::of(&job))
+            format!("FAIL     {failure} without a mutant: gregor sim replay {}", ReplayToken::of(&job))
         }
     }
 }

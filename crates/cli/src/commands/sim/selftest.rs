@@ -3,8 +3,8 @@
 //!
 //! The mutants and canaries are compiled into the code for this purpose. Missing any of them fails the command.
 
-use super::{EXIT_COVERAGE_MISSED, auto_mutants::AutoArgs, parallel};
-use crate::output::{self, CliError, OutputFormat};
+use super::{EXIT_COVERAGE_MISSED, auto_mutants::AutoArgs, parallel, runner};
+use crate::output::{self, CliError, OutputFormat, Progress};
 use runtime::{
     simulation::canaries::{self, Canary},
     task::block_on_real,
@@ -13,7 +13,8 @@ use sim::{
     mutants::{self, Mutant},
     search::{
         driver::{self, JobPlan, JobResult, PROCESS_FAILURE, ProcessOptions},
-        token::{ReplayToken, SCENARIOS, SWARM, SimJob},
+        repin::catching_failure,
+        token::{ReplayToken, SCENARIOS, SWARM, ScenarioSource, SimJob},
     },
 };
 use std::process::ExitCode;
@@ -65,7 +66,9 @@ impl SelftestArgs {
         }
         rows.clear();
         for canary in &canaries {
+            let progress = Progress::start(canary.name);
             let (row, as_expected) = block_on_real(test_canary(canary))?;
+            drop(progress);
             eprintln!("{}", row.join("  "));
             missed += usize::from(!as_expected);
             rows.push(row);
@@ -82,37 +85,39 @@ impl SelftestArgs {
         let job = |seed| SimJob { source: SWARM.into(), seed, mutant: Some(mutant.name.to_string()) };
         let seeds = 1..=self.rate.unwrap_or(mutant.seeds_max);
         // The other seeds count as misses without being run.
-        let relevant = seeds.clone().filter(move |seed| sim::search::swarm::scenario(*seed).can_reach(mutant));
+        let relevant = seeds.clone().filter(move |seed| mutant.is_reachable_in(&sim::search::swarm::scenario(*seed)));
         let plan =
-            JobPlan { stop_at_failure: self.rate.is_none(), ..JobPlan::new(relevant.map(job), parallel(self.jobs)) };
-        let mut results = block_on_real(driver::execute(plan, |_, _| {}))?;
+            JobPlan { stop_when_caught: self.rate.is_none(), ..JobPlan::new(relevant.map(job), parallel(self.jobs)) };
+        let mut results = runner::execute(mutant.name, plan)?;
         results.sort_by_key(|done| done.job.seed);
-        let caught = results.iter().filter(|done| done.outcome.failure.is_some()).count();
+        let caught = results.iter().filter(|done| catching_failure(&done.outcome).is_some()).count();
         let rate = self.rate.map_or(String::new(), |total| format!("{caught} of {total}"));
         if caught == 0 {
             // A mutant that random seeds rarely reach may be pinned by a built-in scenario.
-            let plan = JobPlan { stop_at_failure: true, ..JobPlan::new(pinning_jobs(mutant.name)?, 1) };
-            results.extend(block_on_real(driver::execute(plan, |_, _| {}))?);
+            let plan = JobPlan { stop_when_caught: true, ..JobPlan::new(pinning_jobs(mutant.name)?, 1) };
+            results.extend(runner::execute(mutant.name, plan)?);
         }
         let diverged: u64 = results.iter().map(|done| done.outcome.diverged).sum();
         let row = |result: &str, invariant: &str, seeds: String, replay: String| {
             vec![mutant.name.into(), result.into(), invariant.into(), seeds, rate.clone(), diverged.to_string(), replay]
         };
-        let failing = |done: &JobResult| Some((done.job.clone(), done.outcome.failure.clone()?));
+        let failing = |JobResult { job, outcome, .. }: &JobResult| {
+            Some((job.clone(), catching_failure(outcome).or(driver::process_failure(outcome))?.clone()))
+        };
         Ok(match results.iter().find_map(failing) {
-            Some((job, failure)) if failure.invariant == PROCESS_FAILURE => {
+            Some((job, failure)) if failure.name == PROCESS_FAILURE => {
                 (row("process died", "", job.seed.to_string(), ReplayToken::of(&job).to_string()), false)
             }
             // Such a run says nothing about the mutant.
             Some((job, failure)) if fails_without_mutant(&job)? => {
                 let replay = ReplayToken::of(&SimJob { mutant: None, ..job.clone() }).to_string();
-                (row("fails without the mutant", &failure.invariant, job.seed.to_string(), replay), false)
+                (row("fails without the mutant", &failure.name, job.seed.to_string(), replay), false)
             }
             Some((job, failure)) => {
-                let expected = mutant.expected.contains(&failure.invariant.as_str());
+                let expected = mutant.expected.contains(&failure.name.as_str());
                 let result = if expected { "caught" } else { "caught by another invariant" };
                 let seeds = if job.source == SWARM { job.seed.to_string() } else { job.source.clone() };
-                (row(result, &failure.invariant, seeds, ReplayToken::of(&job).to_string()), true)
+                (row(result, &failure.name, seeds, ReplayToken::of(&job).to_string()), true)
             }
             None => {
                 let result = if diverged > 0 { "reached, not caught" } else { "never reached" };
@@ -158,11 +163,14 @@ fn selection(names: &[String]) -> Result<Selection, CliError> {
 /// Returns the jobs of the built-in scenarios that pin this mutant.
 fn pinning_jobs(mutant: &str) -> Result<Vec<SimJob>, CliError> {
     let mut jobs = Vec::new();
-    for (name, text) in SCENARIOS {
-        let scenario = sim::scenario::Scenario::parse(text).map_err(CliError::usage)?;
-        if scenario.pins.iter().any(|pin| pin == mutant) {
-            let job = |seed| SimJob { source: (*name).into(), seed, mutant: Some(mutant.into()) };
-            jobs.extend(scenario.seeds.into_iter().map(job));
+    for (name, _) in SCENARIOS {
+        for (index, variant) in driver::load(name).map_err(CliError::usage)?.variants.iter().enumerate() {
+            if variant.scenario.pins.iter().any(|pin| pin == mutant) {
+                let number = variant.name.is_some().then_some(index + 1);
+                let source = ScenarioSource { name, variant: number, has_random_faults: false };
+                let job = |seed| SimJob { source: source.to_string(), seed, mutant: Some(mutant.into()) };
+                jobs.extend(variant.scenario.seeds_or_default().into_iter().map(job));
+            }
         }
     }
     Ok(jobs)
@@ -177,9 +185,9 @@ async fn test_canary(canary: &Canary) -> Result<(Vec<String>, bool), CliError> {
     let other = driver::rerun(&job, ProcessOptions { second: true, ..leaking }).await?;
     let failure = [&one, &other].into_iter().find_map(|outcome| outcome.failure.as_ref());
     let (found, result) = match failure {
-        Some(failure) if failure.invariant == PROCESS_FAILURE => return Err(CliError::new(failure.what.clone())),
+        Some(failure) if failure.name == PROCESS_FAILURE => return Err(CliError::new(failure.what.clone())),
         Some(failure) => {
-            (true, format!("found: {}: {}", failure.invariant, failure.what.chars().take(80).collect::<String>()))
+            (true, format!("found: {}: {}", failure.name, failure.what.chars().take(80).collect::<String>()))
         }
         None if one.hash == other.hash => (false, "equal".to_owned()),
         None => (true, format!("found: {}", first_difference(&job, canary).await?)),

@@ -1,208 +1,160 @@
-//! `gregor sim shrink` and `gregor sim pin`: minimize a failing run, and save it as a regression scenario.
+//! `gregor sim shrink`: minimizes the scenario of a failing run.
 
-use super::{EXIT_VERSION_MISMATCH, folder, parallel};
-use crate::output::{CliError, progress_line, table};
-use runtime::{disk::Disk, task::block_on_real, time};
+use super::{
+    EXIT_INTERNAL_ERROR, EXIT_NOT_REPRODUCED, folder, parallel,
+    replay::{LocatedRun, RunLocator},
+    results,
+    runner::ScenarioRunner,
+};
+use crate::output::{CliError, Progress, table};
+use runtime::{task::block_on_real, time};
 use sim::{
-    run::RunOutcome,
+    loading,
+    run::{FailureKind, RunFailure, RunOutcome},
     scenario::Scenario,
     search::{
-        driver::{self, JobPlan},
-        shrink,
-        token::{CODE_VERSION, ReplayToken, SimJob},
+        driver, shrink,
+        token::{ReplayToken, SimJob},
     },
 };
-use std::{
-    path::{Path, PathBuf},
-    process::ExitCode,
-    time::Duration,
-};
-use tempfile::TempDir;
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
-/// The exit code when the run does not fail, or fails differently.
-const EXIT_NOT_REPRODUCED: u8 = 5;
 /// How many times the minimized scenario must reproduce the failure.
 const CONFIRMATION_RUNS: usize = 3;
-/// The directory of the regression scenarios.
-const REGRESSIONS: &str = "scenarios/regressions";
 
 /// The arguments of `gregor sim shrink`.
 #[derive(clap::Args)]
-#[command(
-    after_help = "Examples:\n  gregor sim shrink swarm:5bd1e9+ack-after-stepdown@3f2a9c1b\n  gregor sim pin shrunk.toml:5bd1e9+ack-after-stepdown@3f2a9c1b --name late-joiner"
-)]
+#[command(after_help = "Examples:\n  gregor sim shrink gregor-runs/orders-sweep-7\n  gregor sim shrink orders.toml \
+                        --seed 2 --out small.toml\n  gregor sim shrink swarm:5bd1e9+ack-after-stepdown@3f2a9c1b")]
 pub struct ShrinkArgs {
-    /// Replay token of the failed run
-    token: String,
+    #[command(flatten)]
+    run: RunLocator,
     /// Output file for the minimized scenario
     #[arg(long, value_name = "FILE", default_value = "shrunk.toml")]
     out: PathBuf,
     /// Time limit, in minutes
     #[arg(long, default_value_t = 5)]
-    minutes: u64,
+    minutes: u32,
     /// Number of parallel processes (default: the number of CPU cores)
     #[arg(long)]
     jobs: Option<usize>,
 }
 
-/// The arguments of `gregor sim pin`.
-#[derive(clap::Args)]
-pub struct PinArgs {
-    /// Replay token printed by a failed run or by `gregor sim shrink`
-    token: String,
-    /// Name of the new regression scenario
-    #[arg(long)]
-    name: String,
+/// The search for a smaller scenario that fails in the same way as a run.
+struct Minimization<'a> {
+    runner: ScenarioRunner,
+    job: &'a SimJob,
+    failure: &'a RunFailure,
+    deadline: time::Instant,
+    progress: Progress,
 }
 
-/// Parses a replay token into its job. Returns an exit code instead if the token is from another code version.
-fn job(token: &str) -> Result<Result<SimJob, ExitCode>, CliError> {
-    let token = ReplayToken::parse(token).map_err(CliError::usage)?;
-    if token.code_version != CODE_VERSION {
-        println!("code version mismatch: this build is {CODE_VERSION}, but the token is from {}", token.code_version);
-        return Ok(Err(ExitCode::from(EXIT_VERSION_MISMATCH)));
-    }
-    let mut job = token.job;
-    if job.source.ends_with(".toml") {
-        job.source = std::path::absolute(&job.source)?.to_string_lossy().into_owned();
-    }
-    Ok(Ok(job))
-}
-
-/// Runs the jobs, and returns their outcomes in the same order.
-async fn outcomes(jobs: Vec<SimJob>, parallel: usize) -> Result<Vec<RunOutcome>, CliError> {
-    let mut done = driver::execute(JobPlan::new(jobs.clone(), parallel), |_, _| {}).await?;
-    let at = |job: &SimJob| jobs.iter().position(|one| one == job);
-    done.sort_by_key(|done| at(&done.job));
-    Ok(done.into_iter().map(|done| done.outcome).collect())
-}
-
-fn violated_invariant(outcome: &RunOutcome) -> Option<&str> {
-    outcome.failure.as_ref().map(|failure| &*failure.invariant)
-}
-
-/// Writes candidate scenarios to temporary files, and runs them with the seed and mutant of the original job.
-struct CandidateRunner {
-    folder: TempDir,
-    disk: Disk,
-    job: SimJob,
-    parallel: usize,
-    written: u32,
-}
-
-impl CandidateRunner {
-    fn new(job: SimJob, parallel: usize) -> Result<Self, CliError> {
-        let folder = TempDir::with_prefix("gregor-shrink-")?;
-        let disk = Disk::real(folder.path())?;
-        Ok(Self { folder, disk, job, parallel, written: 0 })
+impl Minimization<'_> {
+    fn has_same_failure(&self, outcome: &RunOutcome) -> bool {
+        outcome.failure.as_ref().is_some_and(|one| (one.kind, &one.name) == (self.failure.kind, &self.failure.name))
     }
 
-    async fn run(&mut self, scenarios: &[Scenario]) -> Result<Vec<RunOutcome>, CliError> {
-        let mut jobs = Vec::with_capacity(scenarios.len());
-        for scenario in scenarios {
-            let name = format!("{}.toml", self.written);
-            self.written += 1;
-            self.disk.write_atomically(&name, scenario.to_toml().as_bytes()).await?;
-            jobs.push(SimJob {
-                source: self.folder.path().join(name).to_string_lossy().into_owned(),
-                ..self.job.clone()
-            });
+    /// Returns whether each candidate fails in the same way. One that is not a valid scenario does not.
+    async fn test(&self, candidates: &[Scenario]) -> Result<Vec<bool>, CliError> {
+        let all: Vec<Scenario> = candidates.iter().map(|one| folder::with_run(one.clone(), self.job)).collect();
+        let is_valid: Vec<bool> = all.iter().map(|one| loading::load_text("", &one.to_toml()).is_ok()).collect();
+        let valid: Vec<Scenario> = all.into_iter().zip(&is_valid).filter(|pair| *pair.1).map(|pair| pair.0).collect();
+        let outcomes = self.runner.run(&valid, |_| {}).await?;
+        let mut fails = outcomes.iter().map(|outcome| self.has_same_failure(outcome));
+        Ok(is_valid.into_iter().map(|is_valid| is_valid && fails.next() == Some(true)).collect())
+    }
+
+    /// Runs candidates until none is left, which returns true, or until the deadline.
+    async fn reduce(&self, shrinker: &mut shrink::Shrinker) -> Result<bool, CliError> {
+        loop {
+            let (steps, duration) = (results::counted(shrinker.best.timeline.len(), "step"), shrinker.best.duration);
+            self.progress.set(format!("{} candidates tried; the best has {steps} in {duration}", shrinker.evaluated));
+            let candidates = shrinker.candidates(self.runner.parallel);
+            if candidates.is_empty() || time::now() >= self.deadline {
+                return Ok(candidates.is_empty());
+            }
+            let fails = self.test(&candidates).await?;
+            shrinker.record_results(candidates, &fails);
         }
-        outcomes(jobs, self.parallel).await
+    }
+
+    /// Replaces the fixed time of each step with a `when` condition, wherever the run still fails in the same way.
+    async fn replace_times_with_conditions(&self, mut best: Scenario) -> Result<Scenario, CliError> {
+        if time::now() >= self.deadline {
+            return Ok(best);
+        }
+        self.progress.set("replacing times with conditions");
+        let outcome = self.runner.run(&[folder::with_run(best.clone(), self.job)], |_| {}).await?.remove(0);
+        for (step, conditions) in outcome.just_true {
+            if time::now() < self.deadline {
+                let candidates = shrink::conditional_candidates(&best, step, &conditions);
+                let fails = self.test(&candidates).await?;
+                best = candidates.into_iter().zip(fails).find_map(|(one, fails)| fails.then_some(one)).unwrap_or(best);
+            }
+        }
+        Ok(best)
     }
 }
 
 impl ShrinkArgs {
     /// Minimizes the failing run, and writes the resulting scenario file.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        match job(&self.token)? {
-            Ok(job) => block_on_real(self.shrink(job)),
-            Err(code) => Ok(code),
+        if self.out.extension().is_none_or(|extension| extension != "toml") {
+            return Err(CliError::usage(format!("--out {} is not a scenario: write a .toml file", self.out.display())));
         }
+        let run = self.run.locate()?;
+        block_on_real(self.shrink(&run)).map(ExitCode::from)
     }
 
-    async fn shrink(self, job: SimJob) -> Result<ExitCode, CliError> {
-        let scenario = driver::scenario(&job).map_err(CliError::usage)?;
-        let first = outcomes(vec![job.clone()], 1).await?.remove(0);
-        let Some(violated) = violated_invariant(&first).map(str::to_owned) else {
-            println!("{} does not fail", self.token);
-            return Ok(ExitCode::from(EXIT_NOT_REPRODUCED));
+    async fn shrink(&self, run: &LocatedRun) -> Result<u8, CliError> {
+        let (job, scenario) = (&run.job, folder::with_run(run.variant.scenario.clone(), &run.job));
+        let runner = ScenarioRunner { parallel: parallel(self.jobs), mutant: job.mutant.clone() };
+        let progress = Progress::start("shrink");
+        progress.set("repeating the run");
+        let first = runner.run(std::slice::from_ref(&scenario), |_| {}).await?.remove(0);
+        progress.suspend(|| print!("{}\n{}", run.describe(), results::wrap(&results::verdict(&first), "")));
+        let Some(failure) = first.failure.as_ref().filter(|failure| failure.kind != FailureKind::Scenario) else {
+            drop(progress);
+            return Ok(explain_refusal(&first));
         };
-        println!("{violated} was violated; minimizing the scenario for up to {} minutes", self.minutes);
-        let mut runner = CandidateRunner::new(job.clone(), parallel(self.jobs))?;
+        let (fails, minutes) = (results::describe_failure(failure), results::counted(self.minutes as usize, "minute"));
+        progress.suspend(|| println!("Searching for up to {minutes} for a smaller scenario that also {fails}."));
+        let deadline = time::now() + Duration::from_secs(60 * u64::from(self.minutes));
+        let search = Minimization { runner, job, failure, deadline, progress };
         let mut shrinker = shrink::Shrinker::new(scenario.clone());
-        let deadline = time::now() + Duration::from_secs(60 * self.minutes);
-        let line = progress_line("shrink");
-        let complete = loop {
-            let candidates = shrinker.candidates(runner.parallel);
-            if candidates.is_empty() {
-                break true;
-            }
-            if time::now() >= deadline {
-                break false;
-            }
-            let fails: Vec<bool> = runner
-                .run(&candidates)
-                .await?
-                .iter()
-                .map(|outcome| violated_invariant(outcome) == Some(&*violated))
-                .collect();
-            shrinker.record_results(candidates, &fails);
-            line.set_message(progress_message(&shrinker));
-        };
-        line.finish_and_clear();
-        let best = replace_times_with_conditions(&mut runner, shrinker.best.clone(), &violated, deadline).await?;
-        let minimized = Scenario {
-            title: format!("Minimized from {}, which violates {violated}", self.token),
-            seeds: vec![job.seed],
-            pins: job.mutant.iter().cloned().collect(),
-            ..best
-        };
-        let reruns = runner.run(&vec![minimized.clone(); CONFIRMATION_RUNS]).await?;
-        let reproduced = reruns.iter().filter(|outcome| violated_invariant(outcome) == Some(&*violated)).count();
+        let is_complete = search.reduce(&mut shrinker).await?;
+        let best = folder::with_run(search.replace_times_with_conditions(shrinker.best.clone()).await?, job);
+        let minimized = Scenario { title: format!("Minimized from {}, which {fails}", run.describe()), ..best };
         folder::write(&self.out, minimized.to_toml().as_bytes()).await?;
-        let small = reruns.first().ok_or_else(|| CliError::new("the minimized scenario was not run"))?;
-        println!("{}", comparison_table((&scenario, &first), (&minimized, small)));
-        let stop_reason = if complete { "no further reduction is possible" } else { "the time limit expired" };
-        println!(
-            "ran {} candidates: {stop_reason}; the result reproduces the failure in {reproduced} of \
-             {CONFIRMATION_RUNS} runs",
-            shrinker.evaluated
-        );
-        let source = self.out.to_string_lossy().into_owned();
-        let token = ReplayToken::of(&SimJob { source, ..job });
-        println!(
-            "wrote {}\nreplay:  gregor sim replay {token}\npin:     gregor sim pin {token} --name NAME",
-            self.out.display()
-        );
-        Ok(if reproduced == CONFIRMATION_RUNS { ExitCode::SUCCESS } else { ExitCode::from(EXIT_NOT_REPRODUCED) })
+        search.progress.set("confirming the result");
+        let reruns = search.runner.run(&vec![minimized.clone(); CONFIRMATION_RUNS], |_| {}).await?;
+        let reproduced = reruns.iter().filter(|outcome| search.has_same_failure(outcome)).count();
+        drop(search);
+        println!("\n{}", comparison_table((&scenario, &first), (&minimized, &reruns[0])));
+        let reason = if is_complete { "no further reduction is possible" } else { "the time limit expired" };
+        println!("Tried {}: {reason}.", results::counted(shrinker.evaluated as usize, "candidate"));
+        println!("The result {fails} in {reproduced} of {CONFIRMATION_RUNS} runs.");
+        let source = folder::relative(&self.out).to_string_lossy().into_owned();
+        let token = ReplayToken::of(&SimJob { source: source.clone(), ..job.clone() }).to_string();
+        let argument = folder::quoted(if job.mutant.is_some() { &token } else { &source });
+        println!("wrote:  {}\nreplay: gregor sim replay {argument}", self.out.display());
+        println!("pin:    gregor sim pin {argument} --name NAME");
+        Ok(if reproduced == CONFIRMATION_RUNS { 0 } else { EXIT_NOT_REPRODUCED })
     }
 }
 
-/// Replaces the fixed time of each step with a `when` condition, wherever the run still fails in the same way.
-async fn replace_times_with_conditions(
-    runner: &mut CandidateRunner,
-    mut best: Scenario,
-    violated: &str,
-    deadline: time::Instant,
-) -> Result<Scenario, CliError> {
-    let ran = runner.run(std::slice::from_ref(&best)).await?;
-    let just_true = ran.into_iter().next().map(|outcome| outcome.just_true).unwrap_or_default();
-    for (step, conditions) in just_true {
-        let candidates = shrink::conditional_candidates(&best, step, &conditions);
-        if time::now() >= deadline || candidates.is_empty() {
-            continue;
+/// Prints why a run is not minimized, and returns the exit code.
+fn explain_refusal(outcome: &RunOutcome) -> u8 {
+    if driver::process_failure(outcome).is_some() {
+        return EXIT_INTERNAL_ERROR;
+    }
+    match outcome.failure {
+        Some(_) => {
+            println!("Not minimized: a scenario that is too small would fail in the same way. Correct the file.")
         }
-        let ran = runner.run(&candidates).await?;
-        let fails = candidates.into_iter().zip(ran).find(|(_, outcome)| violated_invariant(outcome) == Some(violated));
-        best = fails.map_or(best, |(candidate, _)| candidate);
+        None => println!("Not minimized: the run does not fail."),
     }
-    Ok(best)
-}
-
-fn progress_message(shrinker: &shrink::Shrinker) -> String {
-    let steps = shrinker.best.timeline.len();
-    format!("{} candidates  {steps} steps left  duration {}", shrinker.evaluated, shrinker.best.lasts)
+    EXIT_NOT_REPRODUCED
 }
 
 /// Returns a table that compares the original scenario with the minimized one.
@@ -210,60 +162,16 @@ fn comparison_table(before: (&Scenario, &RunOutcome), after: (&Scenario, &RunOut
     let row = |label: &str, measure: &dyn Fn(&Scenario, &RunOutcome) -> String| {
         vec![label.to_owned(), measure(before.0, before.1), measure(after.0, after.1)]
     };
-    let sent = |history: &str| history.split_whitespace().nth(1).unwrap_or("0").to_owned();
-    let rows = [
-        row("faults injected", &|_, outcome| outcome.faults.values().sum::<u64>().to_string()),
+    let mut rows = vec![
+        row("faults injected", &|_, outcome| outcome.faults_injected().to_string()),
         row("timeline steps", &|scenario, _| scenario.timeline.len().to_string()),
-        row("duration", &|scenario, _| scenario.lasts.to_string()),
-        row("clients", &|scenario, _| scenario.workloads.iter().map(|load| load.clients).sum::<i32>().to_string()),
-        row("records sent", &|_, outcome| sent(&outcome.history)),
+        row("duration", &|scenario, _| scenario.duration.to_string()),
+        row("clients", &|scenario, _| scenario.clients().count().to_string()),
         row("partitions", &|scenario, _| scenario.topics.iter().map(|topic| topic.partitions).sum::<i32>().to_string()),
         row("brokers", &|scenario, _| scenario.cluster.brokers.to_string()),
     ];
+    for name in before.1.missed.iter().map(|missed| missed.name) {
+        rows.push(row(name.key(), &|_, run| run.outcomes.get(name).map_or("-".into(), |value| name.format(value))));
+    }
     table(&["METRIC", "BEFORE", "AFTER"], &rows)
-}
-
-impl PinArgs {
-    /// Saves the run's scenario as a regression scenario, provided that it passes without a mutant and catches the
-    /// token's mutant, if any.
-    pub fn run(self) -> Result<ExitCode, CliError> {
-        if !Path::new("scenarios").is_dir() {
-            return Err(CliError::usage(
-                "directory 'scenarios' not found: run this command at the root of gregor's source tree",
-            ));
-        }
-        match job(&self.token)? {
-            Ok(job) => block_on_real(self.pin(job)),
-            Err(code) => Ok(code),
-        }
-    }
-
-    async fn pin(self, job: SimJob) -> Result<ExitCode, CliError> {
-        let scenario = driver::scenario(&job).map_err(CliError::usage)?;
-        let pins: Vec<String> = job.mutant.iter().cloned().collect();
-        let regression = Scenario { seeds: vec![job.seed], pins, ..scenario };
-        let unmutated = SimJob { mutant: None, ..job.clone() };
-        let ran = outcomes(if job.mutant.is_some() { vec![job, unmutated] } else { vec![job] }, parallel(None)).await?;
-        let passes = ran.last().is_some_and(|outcome| violated_invariant(outcome).is_none());
-        let catches =
-            regression.pins.is_empty() || ran.first().is_some_and(|outcome| violated_invariant(outcome).is_some());
-        if !passes || !catches {
-            let reason = if passes {
-                "the scenario does not catch the mutant"
-            } else {
-                "the scenario fails without a mutant: fix that failure first"
-            };
-            println!("not saved: {reason}");
-            return Ok(ExitCode::from(EXIT_NOT_REPRODUCED));
-        }
-        let path = Path::new(REGRESSIONS).join(format!("{}.toml", self.name));
-        folder::write(&path, regression.to_toml().as_bytes()).await?;
-        let path = path.display();
-        println!("saved {path}: run it with `gregor sim run {path}`, or by name after rebuilding gregor");
-        println!("run `make bless` to rebuild and to record its expected output");
-        if regression.pins.is_empty() {
-            println!("the scenario pins no mutant, so no check will notice if it stops exercising the bug");
-        }
-        Ok(ExitCode::SUCCESS)
-    }
 }

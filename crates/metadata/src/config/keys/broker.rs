@@ -62,6 +62,10 @@ keys! { KEYS
     internal honoured "gregor.config.limits", Text, Some("kafka"), OneOf(&["kafka", "relaxed"]),
         "If relaxed, the node accepts smaller segments and shorter timeouts than Kafka does. Intended for \
          tests. Specific to gregor.";
+    internal honoured "gregor.fast.failover.enable", Boolean, Some("true"), Any,
+        "Whether the controller fences a broker as soon as its connection closes and its port refuses new ones. If \
+         false, it waits for broker.session.timeout.ms, and the controllers replace a silent quorum leader only after \
+         controller.quorum.fetch.timeout.ms. Specific to gregor: Kafka's default is in effect false.";
     internal honoured "gregor.http.listener", Text, Some("127.0.0.1:9644"), Any,
         "The host:port of the HTTP listener for metrics and health checks; empty disables it. Specific to gregor.";
     internal honoured "gregor.log.format", Text, Some("text"), OneOf(&["text", "json"]),
@@ -71,6 +75,10 @@ keys! { KEYS
          starts at this level.";
     internal honoured "gregor.transaction.version.initial", Int, Some("2"), Between(0, 2),
         "The transaction.version at which a new cluster starts. Specific to gregor.";
+    internal honoured "gregor.unclean.recovery.enable", Boolean, Some("true"), Any,
+        "Whether an unclean election compares the replicas' logs and elects the most complete one. If false, it elects \
+         the last known leader or, with unclean.leader.election.enable, the first available replica. Specific to \
+         gregor: Kafka's default is in effect false.";
     public honoured "group.consumer.assignors", List, Some("uniform,range"), EachOf(&["uniform", "range"]),
         "The server-side assignors available to consumer groups (KIP-848). The first is the default.";
     public honoured "group.consumer.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),

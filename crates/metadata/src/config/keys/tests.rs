@@ -43,11 +43,11 @@ fn honoured_keys_have_documentation() {
 #[test]
 fn key_counts_match_kafka() {
     let count = |scope| all(scope).count();
-    // Broker keys: 336 from Kafka's ConfigDef, three that are dynamic only, three that Kafka reads elsewhere, and six
+    // Broker keys: 336 from Kafka's ConfigDef, three that are dynamic only, three that Kafka reads elsewhere, and eight
     // specific to gregor. The broker and topic tables each add one key from KIP-966 that Kafka does not have yet.
     assert_eq!(
         (count(ConfigScope::Broker), count(ConfigScope::Topic), count(ConfigScope::Group)),
-        (336 + 3 + 3 + 6 + 1, 34 + 1, 17)
+        (336 + 3 + 3 + 8 + 1, 34 + 1, 17)
     );
 }
 

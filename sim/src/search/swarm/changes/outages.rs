@@ -2,10 +2,7 @@
 //! hold the only copies, and must not be forced to truncate to its log.
 
 use super::{KeyedRng, fault, operation};
-use crate::{
-    event::Budget,
-    scenario::{Scenario, WorkloadKind},
-};
+use scenario::{Budget, Generated, Scenario, WorkloadKind};
 
 /// The latest start time of such an outage, in milliseconds. An outage lasts at most 15 s.
 pub(super) const START_MS_MAX: u64 = 25_000;
@@ -16,7 +13,7 @@ pub(super) fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     let reassigns = scenario.workloads.iter().any(|workload| workload.kind == WorkloadKind::Reassign);
     match draws.draw("returns", 0) % 100 {
         0..4 => {
-            scenario.cluster.budget = Budget::Beyond;
+            scenario.generated = Some(Generated { budget: Budget::Beyond });
             last_restarts_first(draws, scenario, "stop-and-replace-disk");
         }
         4..8 if !reassigns => {
@@ -25,7 +22,7 @@ pub(super) fn add(draws: &KeyedRng, scenario: &mut Scenario) {
         }
         8..11 if !reassigns => elect_with_offline_directory(draws, scenario),
         11..15 => {
-            scenario.cluster.budget = Budget::Beyond;
+            scenario.generated = Some(Generated { budget: Budget::Beyond });
             last_restarts_first(draws, scenario, "restore-disk");
         }
         15..19 if !reassigns => elect_lagging_broker(draws, scenario),
@@ -66,7 +63,7 @@ fn last_restarts_first(draws: &KeyedRng, scenario: &mut Scenario, loss: &str) {
 
 /// Elects a lagging broker uncleanly while all other brokers are down. They then return with longer logs.
 fn elect_lagging_broker(draws: &KeyedRng, scenario: &mut Scenario) {
-    scenario.cluster.budget = Budget::Beyond;
+    scenario.generated = Some(Generated { budget: Budget::Beyond });
     let [behind, others @ ..] = three_brokers(draws, scenario);
     let begins = draws.between("behind-at", 0, 5_000, START_MS_MAX);
     scenario.timeline.push(fault("data-cut", behind, begins, 6_000));
@@ -82,7 +79,8 @@ fn elect_lagging_broker(draws: &KeyedRng, scenario: &mut Scenario) {
 /// Requests an unclean election for a leaderless partition in which one of the two candidates has an offline log
 /// directory.
 fn elect_with_offline_directory(draws: &KeyedRng, scenario: &mut Scenario) {
-    (scenario.cluster.budget, scenario.cluster.log_directories) = (Budget::Beyond, 2);
+    scenario.generated = Some(Generated { budget: Budget::Beyond });
+    scenario.cluster.log_directories = 2;
     let [dead, healthy, leader] = three_brokers(draws, scenario);
     let begins = draws.between("dead-at", 0, 5_000, START_MS_MAX);
     scenario.timeline.extend([

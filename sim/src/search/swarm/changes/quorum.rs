@@ -2,12 +2,8 @@
 //! upgrades.
 
 use super::{KeyedRng, METADATA_FAULTS, fault, operation, outages::START_MS_MAX, steps};
-use crate::{
-    event::Budget,
-    scenario::{Scenario, TimeSpan, TimelineStep, WorkloadKind},
-    world::{VERSION_LIMIT, nodes::FIRST_CONTROLLER},
-};
 use metadata::image::METADATA_VERSION_RANGE;
+use scenario::{Budget, FIRST_CONTROLLER, Generated, Scenario, TimeSpan, TimelineStep, VERSION_LIMIT, WorkloadKind};
 
 const VOTERS_CHANGED: &str = "voters-changed";
 const RESTORE_QUORUM: &str = "restore-quorum";
@@ -43,7 +39,7 @@ pub(super) fn add(draws: &KeyedRng, scenario: &mut Scenario) {
         }
         19..21 => {
             // Unregistering a broker that is down removes it from the ELR, as a lost disk does.
-            scenario.cluster.budget = Budget::Beyond;
+            scenario.generated = Some(Generated { budget: Budget::Beyond });
             scenario.timeline.push(operation(format!("unregister {}", any_broker(draws, scenario)), at));
         }
         _ => {}
@@ -104,12 +100,12 @@ fn restrict_for_restore(scenario: &mut Scenario) {
     let is_restore = |step: &TimelineStep| step.fault.as_deref() == Some(RESTORE_QUORUM);
     let millis = |span: Option<TimeSpan>| span.map_or(0, |span| span.0.as_millis() as u64);
     let Some(restore) = scenario.timeline.iter().find(|step| is_restore(step)) else { return };
-    let (backup_at, restore_at) = (millis(restore.at), millis(restore.at) + millis(restore.lasts));
+    let (backup_at, restore_at) = (millis(restore.at), millis(restore.at) + millis(restore.duration));
     scenario.timeline.retain_mut(|step| {
         let at = millis(step.at);
         let is_between = (backup_at..restore_at).contains(&at);
         if is_between {
-            step.lasts = Some(TimeSpan::millis(millis(step.lasts).clamp(1, restore_at - at)));
+            step.duration = Some(TimeSpan::millis(millis(step.duration).clamp(1, restore_at - at)));
         }
         let is_timed =
             step.when.is_none() && step.every.is_none() && (is_between || at > restore_at + RESTORE_QUIET_MS);
@@ -117,5 +113,6 @@ fn restrict_for_restore(scenario: &mut Scenario) {
     });
     let kept = [WorkloadKind::Produce, WorkloadKind::Consume, WorkloadKind::Reread, WorkloadKind::Group];
     scenario.workloads.retain(|workload| kept.contains(&workload.kind));
-    scenario.cluster.budget = Budget::Within;
+    scenario.topics[0].properties.remove("unclean.leader.election.enable");
+    scenario.generated = Some(Generated { budget: Budget::Within });
 }

@@ -5,10 +5,13 @@
 
 #![allow(clippy::disallowed_methods, reason = "this code starts processes on the host, outside any simulation")]
 
-use crate::output::{CliError, progress_line};
-use indicatif::ProgressBar;
+use crate::output::{CliError, Progress};
 use runtime::time;
-use sim::{mutants::auto, run::RunOutcome, search::token::SWARM};
+use sim::{
+    mutants::auto,
+    run::RunOutcome,
+    search::{repin::catching_failure, token::SWARM},
+};
 use std::{
     collections::BTreeSet,
     fmt, fs, io,
@@ -153,7 +156,7 @@ impl Runner {
         work: impl Fn(T) -> Result<R, CliError> + Sync,
     ) -> Result<Vec<R>, CliError> {
         let total = items.len();
-        let line = progress_line(label);
+        let line = Progress::start(label);
         let (queue, results) = (Mutex::new(items.into_iter().enumerate()), Mutex::new(Vec::new()));
         let queue = || queue.lock().expect("no thread panics with the lock");
         let next = || queue().next();
@@ -164,7 +167,7 @@ impl Runner {
                         let result = work(item).inspect_err(|_| queue().by_ref().for_each(drop));
                         let mut results = results.lock().expect("no thread panics with the lock");
                         results.push((index, result));
-                        show_progress(&line, results.len(), total);
+                        line.set(format!("{} of {total} done", results.len()));
                     }
                 });
             }
@@ -190,7 +193,7 @@ impl Runner {
                 Some(_) => {
                     let outcome: RunOutcome = serde_json::from_slice(&fs::read(&report_path)?)?;
                     fs::remove_file(&report_path)?;
-                    break outcome.failure.map(|failure| failure.invariant);
+                    break catching_failure(&outcome).map(|failure| failure.name.clone());
                 }
                 None if time::now() > deadline => {
                     child.kill()?;
@@ -242,11 +245,3 @@ fn limit_resources(child: &Child, time_max: Duration) {
 
 #[cfg(not(target_os = "linux"))]
 fn limit_resources(_: &Child, _: Duration) {}
-
-/// Rewrites one line on a terminal. A log gets a line for each tenth of the work.
-fn show_progress(line: &ProgressBar, done: usize, total: usize) {
-    line.set_message(format!("{done}/{total}"));
-    if line.is_hidden() && done * 10 / total > (done - 1) * 10 / total {
-        eprintln!("{}  {done}/{total}", line.prefix());
-    }
-}

@@ -1,9 +1,8 @@
-//! Determines whether retention, compaction or DeleteRecords may remove records in a scenario without notice to its
+//! Pure. Determines whether retention, compaction or DeleteRecords may remove records in a scenario without notice to its
 //! clients.
 
-use super::{Scenario, WorkloadKind};
-pub use crate::invariants::RecordRemoval;
-use crate::operations::AdminOperation;
+use crate::{AdminOperation, Scenario, TopicSpec, WorkloadKind};
+use history::outcomes::{RecordRemoval, TopicRemoval};
 
 /// Returns the kind of removal that a topic or broker config enables.
 fn removal_by(name: &str, value: &str) -> RecordRemoval {
@@ -18,16 +17,43 @@ fn removal_by(name: &str, value: &str) -> RecordRemoval {
 }
 
 impl Scenario {
+    /// Returns whether a topic is compacted when it is created.
+    pub fn is_compacted(&self, topic: &TopicSpec) -> bool {
+        let policy = topic.properties.get("cleanup.policy").or(self.cluster.properties.get("log.cleanup.policy"));
+        policy.is_some_and(|policy| policy.contains("compact"))
+    }
+
+    /// Returns how the brokers may remove the records of one topic.
+    pub fn removal_from(&self, name: &str) -> TopicRemoval {
+        let Some(topic) = self.topic(name) else { return TopicRemoval::default() };
+        let initial = topic.properties.get("cleanup.policy").or(self.cluster.properties.get("log.cleanup.policy"));
+        let mut policies = vec![initial.map_or("delete", String::as_str).to_owned()];
+        for operation in self.operations() {
+            match operation {
+                AdminOperation::Set(changed, configs) if changed == name => {
+                    policies.extend(configs.into_iter().filter(|(key, _)| key == "cleanup.policy").map(|(_, to)| to));
+                }
+                _ => {}
+            }
+        }
+        let has_policy = |word| policies.iter().any(|policy| policy.contains(word));
+        let deletes = has_policy("delete") && self.removal() == RecordRemoval::Deletion;
+        TopicRemoval { deletes, compacts: has_policy("compact") }
+    }
+
+    fn operations(&self) -> impl Iterator<Item = AdminOperation> {
+        self.timeline.iter().filter_map(|step| AdminOperation::parse(step.operation.as_deref()?).ok())
+    }
+
     /// Returns the most destructive kind of removal that can happen in a run.
     pub fn removal(&self) -> RecordRemoval {
-        let Self { cluster, topics, workloads, timeline, .. } = self;
+        let Self { cluster, topics, workloads, .. } = self;
         let per_node = cluster.node_properties.values().chain([&cluster.properties]);
-        let configs = topics.iter().map(|topic| &topic.configs).chain(per_node).flatten();
+        let configs = topics.iter().map(|topic| &topic.properties).chain(per_node).flat_map(|all| all.iter());
         let by_configs = configs.map(|(name, value)| removal_by(name, value));
         let deletes = workloads.iter().any(|load| load.kind == WorkloadKind::DeleteRecords);
         let by_workloads = deletes.then_some(RecordRemoval::Deletion);
-        let operations = timeline.iter().filter_map(|step| AdminOperation::parse(step.operation.as_deref()?).ok());
-        let by_operations = operations.map(|operation| match operation {
+        let by_operations = self.operations().map(|operation| match operation {
             AdminOperation::Delete(..) => RecordRemoval::Deletion,
             AdminOperation::Set(_, configs) => {
                 configs.iter().map(|(name, value)| removal_by(name, value)).max().unwrap_or(RecordRemoval::None)
@@ -45,10 +71,10 @@ mod tests {
     #[test]
     fn removal_reflects_topic_configs_broker_configs_and_operations() {
         let removal = |top: &str, topic: &str| {
-            let text = format!("title = \"t\"\nlasts = \"1s\"\n{top}\n[[topic]]\nname = \"orders\"\n{topic}");
+            let text = format!("title = \"t\"\nduration = \"1s\"\n{top}\n[[topic]]\nname = \"orders\"\n{topic}");
             Scenario::parse(&text).expect("the scenario is valid").removal()
         };
-        let topic = |config: &str| removal("", &format!("[topic.configs]\n{config}"));
+        let topic = |config: &str| removal("", &format!("[topic.properties]\n{config}"));
         let operation = |what: &str| removal(&format!("timeline = [{{ at = \"0s\", operation = \"{what}\" }}]"), "");
         assert_eq!(topic("\"segment.bytes\" = \"1024\""), RecordRemoval::None);
         assert_eq!(topic("\"cleanup.policy\" = \"compact\""), RecordRemoval::Compaction);

@@ -1,21 +1,11 @@
 //! Pure. The keys of a workload that concern transactions.
 
-use super::{Scenario, TimeSpan, Workload, WorkloadKind};
+use crate::{Scenario, Workload, WorkloadKind};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A consumer's `isolation.level`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Isolation {
-    /// Reads all records below the high watermark.
-    #[default]
-    ReadUncommitted,
-    /// Reads up to the last stable offset, and skips aborted records.
-    ReadCommitted,
-}
-
 /// The transaction protocol that a producer uses.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum TransactionProtocol {
     /// Follows the cluster's `transaction.version`, as the Java client does.
@@ -26,19 +16,17 @@ pub enum TransactionProtocol {
 }
 
 /// The transactions of a `transact` or `pipeline` workload.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct TransactionSpec {
     /// The further topics to which `transact` writes, or the output topics of a `pipeline`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub topics: Vec<String>,
-    /// The producers' `transaction.timeout.ms`.
-    pub timeout: TimeSpan,
     /// The protocol of the producers.
     pub protocol: TransactionProtocol,
-    /// The percentage of transactions that the application aborts.
+    /// The percentage of transactions that the application aborts. The default is 20.
     pub abort_percent: u32,
-    /// The percentage of transactions in which the application pauses for longer than the timeout.
+    /// The percentage of transactions in which the application pauses for longer than the timeout. The default is 1.
     pub pause_percent: u32,
     /// The percentage of `transact` transactions that also send an offset to a group without members.
     pub offsets_percent: u32,
@@ -50,7 +38,6 @@ impl Default for TransactionSpec {
     fn default() -> Self {
         Self {
             topics: Vec::new(),
-            timeout: TimeSpan::millis(8_000),
             protocol: TransactionProtocol::Automatic,
             abort_percent: 20,
             pause_percent: 1,
@@ -79,7 +66,7 @@ impl Scenario {
     }
 
     /// Rejects a transactional workload whose history could not be checked.
-    pub(super) fn check_transactions(&self, workload: &Workload) -> Result<(), String> {
+    pub(crate) fn check_transactions(&self, workload: &Workload) -> Result<(), String> {
         let TransactionSpec { topics, abort_percent, offsets_percent, shares_id, .. } = &workload.transactions;
         let count = |kind, topic| self.workloads.iter().filter(|load| load.kind == kind && load.topic == topic).count();
         let is_recreated = |topic: &String| count(WorkloadKind::Recreate, topic.clone()) > 0;
@@ -106,9 +93,9 @@ impl Scenario {
 mod tests {
     use super::*;
 
-    fn parse(kind: &str, transactions: &str) -> Result<Scenario, String> {
+    fn parse(kind: &str, transactions: &str) -> Result<Scenario, crate::ScenarioError> {
         Scenario::parse(&format!(
-            "title = \"t\"\nlasts = \"1s\"\ntopic = [{{ name = \"in\" }}, {{ name = \"out\" }}]\n\
+            "title = \"t\"\nduration = \"1s\"\ntopic = [{{ name = \"in\" }}, {{ name = \"out\" }}]\n\
              workload = [{{ kind = \"{kind}\", topic = \"in\", transactions = {{ {transactions} }} }}]"
         ))
     }

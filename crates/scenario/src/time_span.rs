@@ -1,10 +1,16 @@
 //! Pure. Durations in scenario files.
 
+use crate::quantity::Scalar;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, time::Duration};
 
-/// A duration in scenario syntax: `10s`, `300ms`, `2m`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+/// The longest time in a scenario. Sums of such times fit into 64 bits of nanoseconds.
+pub(crate) const LONGEST: Duration = Duration::from_secs(24 * 3600);
+
+/// A duration with a unit, such as `"300ms"`, `"10s"` or `"2m"`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, JsonSchema)]
+#[schemars(with = "String")]
 pub struct TimeSpan(pub Duration);
 
 impl TimeSpan {
@@ -42,6 +48,6 @@ impl Serialize for TimeSpan {
 
 impl<'de> Deserialize<'de> for TimeSpan {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Self::parse(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+        Self::parse(&Scalar::deserialize(deserializer)?.0).map_err(serde::de::Error::custom)
     }
 }

@@ -1,0 +1,188 @@
+//! Records the client history of a run on real processes, measures its outcomes, and decides whether it passed.
+
+use super::phases::PlayedRun;
+use history::outcomes::{FinalLog, OutcomeMeter, OutcomeName, Outcomes};
+use protocol::ids::BrokerId;
+use runtime::{observe, sync::Lock};
+use sim::{
+    event::{
+        ClientEvent, MemberEvent, TransactionEvent,
+        observed::{AnyEvent, ObservedEvent},
+    },
+    invariants::{InvariantChecker, RunEnd, Violation},
+    run::{FailureKind, RunFailure, RunOutcome},
+    scenario::{AdminOperation, Scenario},
+};
+use std::{any::Any, sync::Arc};
+
+/// The rank of the history's lock. No other lock is acquired while it is held.
+const RANK: u8 = 220;
+
+/// An event of the client history.
+pub enum HistoryEvent {
+    /// An event of a producer or a consumer.
+    Record(ClientEvent),
+    /// An event of a group member.
+    Member(MemberEvent),
+    /// An event of a transactional client.
+    Transaction(TransactionEvent),
+}
+
+/// Collects the events of the clients in this process, each with its time in nanoseconds.
+pub struct HistoryRecorder(Arc<Lock<Vec<(u64, HistoryEvent)>>>);
+
+impl HistoryRecorder {
+    /// Starts recording, until the process exits.
+    pub fn start() -> Self {
+        let events = Arc::new(Lock::new(RANK, Vec::new()));
+        let recorded = events.clone();
+        observe::subscribe_process(Box::new(move |envelope, event| {
+            let event: &dyn Any = event;
+            let record = event.downcast_ref().cloned().map(HistoryEvent::Record);
+            let member = || event.downcast_ref().cloned().map(HistoryEvent::Member);
+            let transaction = || event.downcast_ref().cloned().map(HistoryEvent::Transaction);
+            if let Some(event) = record.or_else(member).or_else(transaction) {
+                recorded.lock().push((envelope.at, event));
+            }
+        }));
+        Self(events)
+    }
+
+    /// Returns the events since the previous call.
+    pub fn take(&self) -> Vec<(u64, HistoryEvent)> {
+        std::mem::take(&mut *self.0.lock())
+    }
+}
+
+/// Returns the result of a run. A violation comes before a step that did not happen, and that before an expectation.
+pub fn judge(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: PlayedRun) -> RunOutcome {
+    let outcomes = measure(scenario, history, &played);
+    let missed = scenario.missed_expectations(&outcomes);
+    let failure = |kind, name: &str, what| RunFailure { kind, name: name.into(), what, ..RunFailure::default() };
+    let failure = if let Some(Violation { invariant, message, at, .. }) = check(scenario, history, &played) {
+        let at_seconds = at.saturating_sub(played.began_at) as f64 / 1e9;
+        Some(RunFailure { at_seconds, ..failure(FailureKind::Violation, invariant, message) })
+    } else if let Some(step) = played.timeline.failed_steps.first() {
+        Some(failure(FailureKind::Scenario, "step", step.clone()))
+    } else {
+        let all = missed.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+        missed.first().map(|first| failure(FailureKind::Expectation, first.name.key(), all))
+    };
+    let (faults, omitted_steps) = (played.timeline.faults, played.timeline.omitted_steps);
+    RunOutcome { failure, outcomes, missed, faults, omitted_steps, ..RunOutcome::default() }
+}
+
+fn measure(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: &PlayedRun) -> Outcomes {
+    let mut meter = OutcomeMeter::default();
+    for (at, event) in history {
+        match event {
+            HistoryEvent::Record(event) => meter.observe_client(*at, event),
+            HistoryEvent::Member(event) => meter.observe_member(event),
+            HistoryEvent::Transaction(event) => meter.observe_transaction(*at, event),
+        }
+    }
+    // No fault on real processes destroys stored bytes, so the replicas of an offline partition have its records.
+    let final_log = FinalLog { removal: &|topic| scenario.removal_from(topic), is_stored: &|_| true };
+    let mut outcomes = meter.finish(played.unsettled.is_none().then_some(&final_log)).outcomes;
+    outcomes.offline = Some(played.offline.len() as u64);
+    outcomes.leader_changes = Some(played.leader_changes);
+    for name in OutcomeName::ALL.into_iter().filter(|name| !scenario.measures(*name)) {
+        outcomes.set(name, None);
+    }
+    outcomes
+}
+
+/// Returns the first violation of an invariant that needs only the client history.
+fn check(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: &PlayedRun) -> Option<Violation> {
+    let mut checker = InvariantChecker::for_history(scenario.removal());
+    if played.killed_all_replicas || !played.offline.is_empty() || permits_unclean_election(scenario) {
+        checker.permit_loss();
+    }
+    for (ordinal, (at, event)) in (0..).zip(history) {
+        let event = match event {
+            HistoryEvent::Record(event) => AnyEvent::Client(event),
+            HistoryEvent::Transaction(event) => AnyEvent::Transaction(event),
+            // The invariants of groups compare these events with the coordinator's.
+            HistoryEvent::Member(_) => continue,
+        };
+        checker.observe(&ObservedEvent { at: *at, ordinal, broker: BrokerId(-1), event });
+    }
+    checker.end(&RunEnd { drained: played.unsettled.is_none(), unsettled: played.unsettled.clone() });
+    checker.violation
+}
+
+/// Returns whether a property or an operation allows a replica to lead although it is missing committed records.
+fn permits_unclean_election(scenario: &Scenario) -> bool {
+    let permits = |(name, value): (String, String)| match name.as_str() {
+        "unclean.leader.election.enable" => value.trim().eq_ignore_ascii_case("true"),
+        "unclean.recovery.strategy" => value.trim().eq_ignore_ascii_case("aggressive"),
+        _ => false,
+    };
+    let of_nodes = scenario.cluster.nodes().into_iter().flat_map(|id| scenario.cluster.properties_of(id));
+    let mut properties = of_nodes.chain(scenario.topics.iter().flat_map(|topic| topic.configs()));
+    let mut operations = scenario.timeline.iter().filter_map(|step| step.operation.as_deref());
+    properties.any(permits)
+        || operations.any(|text| match AdminOperation::parse(text) {
+            Ok(AdminOperation::Set(_, configs)) => configs.into_iter().any(permits),
+            other => matches!(other, Ok(AdminOperation::ElectUncleanly(_) | AdminOperation::Unregister(_))),
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use client::PartitionName;
+    use protocol::ids::{Offset, PartitionIndex, TopicId};
+    use sim::event::{NamedPartition, RecordTag};
+
+    const UNCLEAN: &str = "properties = { 'unclean.leader.election.enable' = true }";
+
+    /// Judges a run in which three records were acknowledged with `acks=all`, and the first `kept` were read.
+    fn judged(topic_keys: &str, kept: u64, played: PlayedRun) -> RunOutcome {
+        let workload = "workload = [{ kind = 'produce', topic = 'orders' }]";
+        let text = format!("title = 't'\nduration = '9s'\n{workload}\n[[topic]]\nname = 'orders'\n{topic_keys}");
+        let orders = || NamedPartition::new(PartitionName::new("orders", PartitionIndex(0)), TopicId::ZERO);
+        let mut events = Vec::new();
+        for operation in 0..3 {
+            let (tag, offset) = (RecordTag { writer: 1, operation }, Some(Offset(operation as i64)));
+            events.push(ClientEvent::SendInvoked { to: orders(), tag, safe: true, keyed: None });
+            events.push(ClientEvent::SendAcknowledged { to: orders(), tag, offset, safe: true });
+        }
+        let end = RecordTag { writer: RecordTag::DRAIN_WRITER, operation: 0 };
+        events.push(ClientEvent::SendInvoked { to: orders(), tag: end, safe: true, keyed: None });
+        let tags = (0..kept).map(|operation| RecordTag { writer: 1, operation }).chain([end]);
+        for (offset, tag) in (0..).map(Offset).zip(tags) {
+            events.push(ClientEvent::Polled { from: orders(), offset, tag, reader: ClientEvent::DRAIN });
+        }
+        let history: Vec<_> = (0..).zip(events.into_iter().map(HistoryEvent::Record)).collect();
+        judge(&Scenario::parse(&text).expect("the scenario is valid"), &history, played)
+    }
+
+    fn kind(outcome: &RunOutcome) -> Option<FailureKind> {
+        outcome.failure.as_ref().map(|failure| failure.kind)
+    }
+
+    #[test]
+    fn run_passes_and_omits_outcomes_of_absent_clients_when_nothing_is_lost() {
+        let outcome = judged("", 3, PlayedRun::default());
+        assert_eq!(kind(&outcome), None, "{}", outcome.verdict());
+        let Outcomes { acknowledged, lost, skipped, read_outage_ms, .. } = outcome.outcomes;
+        assert_eq!([acknowledged, lost, skipped, read_outage_ms], [Some(3), Some(0), None, None]);
+    }
+
+    #[test]
+    fn loss_is_violation_only_when_configuration_and_faults_do_not_permit_it() {
+        assert_eq!(kind(&judged("", 2, PlayedRun::default())), Some(FailureKind::Violation));
+        let all_killed = PlayedRun { killed_all_replicas: true, ..PlayedRun::default() };
+        for outcome in [judged(UNCLEAN, 2, PlayedRun::default()), judged("", 2, all_killed)] {
+            assert_eq!((kind(&outcome), outcome.outcomes.lost), (Some(FailureKind::Expectation), Some(1)));
+        }
+    }
+
+    #[test]
+    fn run_fails_when_step_did_not_happen() {
+        let mut played = PlayedRun::default();
+        played.timeline.failed_steps.push("step 1 (kill of 1) did not happen".into());
+        assert_eq!(kind(&judged("", 3, played)), Some(FailureKind::Scenario));
+    }
+}

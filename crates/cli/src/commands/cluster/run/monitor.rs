@@ -1,0 +1,236 @@
+//! Follows the state of a real cluster, for selectors, conditions and the outcomes that no client sees.
+//!
+//! Every broker is polled for its metadata, not through the proxy, so no fault hides it. An isolated broker's metadata
+//! is stale: for each partition, the highest leader epoch counts, and within it the leader's own report. A state that
+//! lasts less than [`POLL_INTERVAL`] may be missed.
+
+use crate::local_cluster::{LocalCluster, LocalNode};
+use broker::group_coordinator::{OFFSETS_TOPIC, partition_for};
+use client::{ClientError, Connection, ConnectionOptions, PartitionName};
+use protocol::{
+    ids::{LeaderEpoch, PartitionIndex, TopicId},
+    messages::{
+        ListOffsetsRequest, MetadataRequest, MetadataResponse, WireBrokerId,
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+        topic_name,
+    },
+};
+use runtime::{
+    sync::{Lock, LockGuard, Shutdown},
+    task, time,
+};
+use sim::scenario::{PartitionView, condition::Measure};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a controller may take to name the active one. A paused one never does.
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timestamp for which ListOffsets returns the high watermark.
+const LATEST: i64 = -1;
+/// The lock rank. No other lock is acquired while this one is held.
+const RANK: u8 = 215;
+
+/// The latest known state of a partition.
+#[derive(Clone, Debug)]
+struct PartitionState {
+    topic_id: TopicId,
+    leader_epoch: LeaderEpoch,
+    view: PartitionView,
+}
+
+/// Pure. What the brokers have reported.
+#[derive(Debug, Default)]
+pub struct ObservedCluster {
+    partitions: BTreeMap<PartitionName, PartitionState>,
+    /// The latest leader of each partition, also while it has none, and the number of times that it got another.
+    leaders: BTreeMap<PartitionName, (i32, u64)>,
+    /// The highest high watermark of each partition whose high watermark a condition has asked for.
+    high_watermarks: BTreeMap<PartitionName, Option<i64>>,
+    /// For each broker: when the request for its latest report was sent, and the unfenced brokers in it.
+    reports: BTreeMap<i32, (time::Instant, Vec<i32>)>,
+}
+
+impl ObservedCluster {
+    fn record_metadata(&mut self, reporter: i32, asked_at: time::Instant, response: &MetadataResponse) {
+        let ids = |brokers: &[WireBrokerId]| brokers.iter().map(|id| id.0).collect();
+        self.reports.insert(reporter, (asked_at, response.brokers.iter().map(|broker| broker.node_id.0).collect()));
+        for topic in &response.topics {
+            let Some(name) = &topic.name else { continue };
+            for partition in &topic.partitions {
+                let leader = Some(partition.leader_id.0).filter(|id| *id >= 0);
+                let view =
+                    PartitionView { leader, replicas: ids(&partition.replica_nodes), isr: ids(&partition.isr_nodes) };
+                let (topic_id, leader_epoch) = (TopicId(topic.topic_id), LeaderEpoch(partition.leader_epoch));
+                let tp = PartitionName::new(name.as_str(), PartitionIndex(partition.partition_index));
+                self.record_partition(reporter, tp, PartitionState { topic_id, leader_epoch, view });
+            }
+        }
+    }
+
+    fn record_partition(&mut self, reporter: i32, tp: PartitionName, new: PartitionState) {
+        let known = self.partitions.get(&tp).filter(|known| known.topic_id == new.topic_id);
+        let is_from_leader = new.view.leader == Some(reporter);
+        if known.is_some_and(|known| (new.leader_epoch, is_from_leader) <= (known.leader_epoch, false)) {
+            return;
+        }
+        if let Some(leader) = new.view.leader {
+            let (last, changes) = self.leaders.entry(tp.clone()).or_insert((leader, 0));
+            *changes += u64::from(known.is_some() && *last != leader);
+            *last = leader;
+        }
+        self.partitions.insert(tp, new);
+    }
+
+    /// Returns the state of a partition, if it exists.
+    pub fn partition(&self, tp: &PartitionName) -> Option<&PartitionView> {
+        self.partitions.get(tp).map(|state| &state.view)
+    }
+
+    /// Returns all partitions, including those of internal topics.
+    pub fn partitions(&self) -> impl Iterator<Item = (&PartitionName, &PartitionView)> {
+        self.partitions.iter().map(|(tp, state)| (tp, &state.view))
+    }
+
+    /// Returns the leader of the partition that stores a group.
+    pub fn group_coordinator(&self, group: &str) -> Option<i32> {
+        let count = self.partitions.keys().filter(|tp| &*tp.topic == OFFSETS_TOPIC).count();
+        self.partition(&PartitionName::new(OFFSETS_TOPIC, partition_for(group, count)))?.leader
+    }
+
+    /// Returns the number of times that a partition of the selected topics got another leader.
+    pub fn leader_changes(&self, is_selected: impl Fn(&str) -> bool) -> u64 {
+        self.leaders.iter().filter(|(tp, _)| is_selected(&tp.topic)).map(|(_, (_, changes))| changes).sum()
+    }
+
+    /// Returns the brokers that a broker lists as unfenced, if it has answered a request that was sent after `since`.
+    pub fn brokers_known_to(&self, id: i32, since: time::Instant) -> Option<&[i32]> {
+        self.reports.get(&id).filter(|(asked_at, _)| *asked_at >= since).map(|(_, brokers)| brokers.as_slice())
+    }
+
+    /// Returns the value that a condition tests. A high watermark is polled from the first call on.
+    pub fn measure(&mut self, measure: &Measure) -> Option<i64> {
+        match measure {
+            Measure::HighWatermark(tp) => *self.high_watermarks.entry(tp.clone()).or_default(),
+            Measure::LeaderEpoch(tp) => self.partitions.get(tp).map(|state| i64::from(state.leader_epoch.0)),
+            Measure::Isr(tp) => self.partition(tp).map(|view| view.isr.len() as i64),
+            Measure::PartitionEpoch(_) | Measure::TransactionRecords(_) | Measure::NextProducerIds => None,
+        }
+    }
+
+    /// Returns the partitions whose high watermark is polled and that this broker leads.
+    fn watched_on(&self, id: i32) -> Vec<PartitionName> {
+        let leads = |tp: &&PartitionName| self.partition(tp).is_some_and(|view| view.leader == Some(id));
+        self.high_watermarks.keys().filter(leads).cloned().collect()
+    }
+}
+
+/// Polls the brokers of a cluster. Clones share the state.
+#[derive(Clone)]
+pub struct ClusterMonitor(Arc<Lock<ObservedCluster>>);
+
+impl ClusterMonitor {
+    /// Polls every broker until `shutdown` is requested.
+    pub fn start(cluster: &LocalCluster, shutdown: &Shutdown) -> Self {
+        let monitor = Self(Arc::new(Lock::new(RANK, ObservedCluster::default())));
+        for node in cluster.brokers().cloned() {
+            let (monitor, shutdown) = (monitor.clone(), shutdown.clone());
+            task::spawn("cluster-monitor", async move {
+                while !shutdown.is_requested() {
+                    // The broker is down, paused or not ready.
+                    monitor.poll(&node, &shutdown).await.ok();
+                    time::sleep(POLL_INTERVAL).await;
+                }
+            });
+        }
+        monitor
+    }
+
+    /// Locks the state.
+    pub fn observed(&self) -> LockGuard<'_, ObservedCluster> {
+        self.0.lock()
+    }
+
+    /// Polls a broker over one connection.
+    async fn poll(&self, node: &LocalNode, shutdown: &Shutdown) -> Result<(), ClientError> {
+        let options = ConnectionOptions { client_id: "gregor-monitor".into(), ..ConnectionOptions::default() };
+        let connection = Connection::connect(&format!("127.0.0.1:{}", node.kafka_port + node.behind), options).await?;
+        while !shutdown.is_requested() {
+            let asked_at = time::now();
+            let response = connection.call(&MetadataRequest::default().with_topics(None)).await?;
+            self.observed().record_metadata(node.id, asked_at, &response);
+            let watched = self.observed().watched_on(node.id);
+            for tp in watched {
+                let offset = high_watermark(&connection, &tp).await?;
+                self.observed().high_watermarks.entry(tp).and_modify(|highest| *highest = offset.max(*highest));
+            }
+            time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+}
+
+/// Returns a partition's high watermark, or `None` if the broker does not lead it.
+async fn high_watermark(connection: &Connection, tp: &PartitionName) -> Result<Option<i64>, ClientError> {
+    let partition = ListOffsetsPartition::default().with_partition_index(tp.partition.0).with_timestamp(LATEST);
+    let topic = ListOffsetsTopic::default().with_name(topic_name(&tp.topic)).with_partitions(vec![partition]);
+    let request = ListOffsetsRequest::default().with_replica_id(WireBrokerId(-1)).with_topics(vec![topic]);
+    let response = connection.call(&request).await?;
+    let listed = response.topics.first().and_then(|topic| topic.partitions.first());
+    Ok(listed.filter(|partition| partition.error_code == 0).map(|partition| partition.offset))
+}
+
+/// Returns the controller that a majority of the voters names as active. An isolated one may still name itself.
+pub async fn active_controller(cluster: &LocalCluster) -> Option<i32> {
+    let ask = |node: LocalNode| task::spawn("controller-lookup", async move { known_controller(&node).await });
+    let answers: Vec<_> = cluster.controllers().cloned().map(ask).collect();
+    let (majority, mut votes) = (answers.len() / 2 + 1, BTreeMap::new());
+    for answer in answers {
+        let Ok(Some(id)) = answer.await else { continue };
+        *votes.entry(id).or_insert(0) += 1;
+        if votes[&id] >= majority {
+            return Some(id);
+        }
+    }
+    None
+}
+
+/// Returns the controller that a voter names as active, if it answers in time.
+pub async fn known_controller(node: &LocalNode) -> Option<i32> {
+    time::timeout(CONTROLLER_TIMEOUT, node.known_controller()).await.ok()?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn orders() -> PartitionName {
+        PartitionName::new("orders", PartitionIndex(0))
+    }
+
+    fn report(observed: &mut ObservedCluster, reporter: i32, (epoch, leader): (i32, Option<i32>), isr: &[i32]) {
+        let view = PartitionView { leader, replicas: vec![1, 2, 3], isr: isr.to_vec() };
+        let state = PartitionState { topic_id: TopicId::ZERO, leader_epoch: LeaderEpoch(epoch), view };
+        observed.record_partition(reporter, orders(), state);
+    }
+
+    #[test]
+    fn monitor_ignores_stale_metadata_of_isolated_broker() {
+        let mut observed = ObservedCluster::default();
+        report(&mut observed, 1, (0, Some(1)), &[1, 2, 3]);
+        report(&mut observed, 1, (0, Some(1)), &[1, 2]);
+        report(&mut observed, 3, (0, Some(1)), &[1, 2, 3]);
+        assert_eq!(observed.measure(&Measure::Isr(orders())), Some(2), "only the leader knows its ISR");
+        report(&mut observed, 3, (1, Some(2)), &[2]);
+        report(&mut observed, 1, (0, Some(1)), &[1, 2]);
+        assert_eq!(observed.partition(&orders()).and_then(|view| view.leader), Some(2));
+    }
+
+    #[test]
+    fn monitor_counts_no_leader_change_when_same_leader_returns() {
+        let mut observed = ObservedCluster::default();
+        for (epoch, leader) in (0..).zip([Some(1), None, Some(1), None, Some(2), Some(3)]) {
+            report(&mut observed, 3, (epoch, leader), &[]);
+        }
+        assert_eq!([true, false].map(|is_selected| observed.leader_changes(|_| is_selected)), [2, 0]);
+    }
+}

@@ -1,0 +1,187 @@
+//! The phases of a run on real processes: the setup, the timeline, the recovery and the final read of all records.
+
+use super::{
+    EventLog, TICK,
+    monitor::{ClusterMonitor, ObservedCluster},
+    nodes::Nodes,
+    timeline::{TimelinePlayer, TimelineResult},
+};
+use crate::{
+    commands::cluster::proxy::FaultProxy,
+    output::{CliError, OutputFormat},
+};
+use client::{
+    PartitionName,
+    cluster::{Cluster, ClusterOptions},
+};
+use runtime::{sync, task, time};
+use sim::{
+    scenario::{PartitionView, Scenario},
+    workloads::{self, ClientHosts, RunningClients},
+    world::WorkloadClient,
+};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+/// The time for each phase outside the timeline. It allows for slow hosts and for the start of several JVMs.
+const PHASE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// What a run did, apart from its client history.
+#[derive(Debug, Default)]
+pub struct PlayedRun {
+    /// The start of the timeline, in nanoseconds on the clock of the client history.
+    pub began_at: u64,
+    /// The faults that started, and the steps that did not happen.
+    pub timeline: TimelineResult,
+    /// Why the cluster did not recover, or the final read did not finish.
+    pub unsettled: Option<String>,
+    /// The partitions of the scenario's topics that had no leader at the end.
+    pub offline: Vec<PartitionName>,
+    /// The times that a partition of the scenario's topics got another leader.
+    pub leader_changes: u64,
+    /// Whether every replica of some partition was killed.
+    pub killed_all_replicas: bool,
+}
+
+/// Runs the workload clients as tasks of this process, and ends them on drop.
+struct LocalClients {
+    bootstrap: Vec<String>,
+    tasks: Vec<task::JoinHandle<()>>,
+}
+
+impl ClientHosts for LocalClients {
+    fn bootstrap(&self) -> Vec<String> {
+        self.bootstrap.clone()
+    }
+
+    fn run(&mut self, client: WorkloadClient) {
+        self.tasks.push(task::spawn("workload", client.start()));
+    }
+}
+
+impl Drop for LocalClients {
+    fn drop(&mut self) {
+        self.tasks.iter().for_each(task::JoinHandle::abort);
+    }
+}
+
+/// Starts the nodes and plays a scenario on them.
+///
+/// # Errors
+/// The cluster, a topic or a group was not ready for the timeline.
+pub async fn play(
+    scenario: &Scenario,
+    nodes: &Nodes,
+    proxy: FaultProxy,
+    format: OutputFormat,
+) -> Result<PlayedRun, CliError> {
+    let (_polls_until_dropped, shutdown) = sync::shutdown();
+    let monitor = ClusterMonitor::start(&nodes.cluster, &shutdown);
+    let mut clients = LocalClients { bootstrap: nodes.cluster.bootstrap(), tasks: Vec::new() };
+    let running = set_up(scenario, nodes, &monitor, &mut clients).await.map_err(CliError::new)?;
+    let leader_changes = || monitor.observed().leader_changes(|topic| scenario.topic(topic).is_some());
+    let changes_in_setup = leader_changes();
+    let log = EventLog { format, began_at: time::now() };
+    running.begin();
+    let player = Arc::new(TimelinePlayer::new(scenario.clone(), nodes.clone(), proxy, monitor.clone(), log));
+    let steps = task::spawn("timeline", player.clone().play());
+    time::sleep_until(player.ends_at()).await;
+    running.stop_operators();
+    log.print("HEAL", "all faults end");
+    let mut played = PlayedRun { began_at: log.began_at.as_nanos(), timeline: steps.await?, ..PlayedRun::default() };
+    played.unsettled = settle(&player, running, &mut played.offline).await.err();
+    played.leader_changes = leader_changes() - changes_in_setup;
+    let killed: BTreeSet<i32> = nodes.killed().await;
+    let was_killed = |view: &PartitionView| view.replicas.iter().all(|id| killed.contains(id));
+    played.killed_all_replicas = monitor.observed().partitions().any(|(_, view)| was_killed(view));
+    Ok(played)
+}
+
+/// Starts the nodes, creates the topics, and starts the clients, whose producers do not send yet.
+async fn set_up(
+    scenario: &Scenario,
+    nodes: &Nodes,
+    monitor: &ClusterMonitor,
+    clients: &mut LocalClients,
+) -> Result<RunningClients, String> {
+    for id in nodes.ids() {
+        nodes.start(id).await?;
+    }
+    wait_until_healthy(scenario, nodes, monitor, PHASE_TIMEOUT).await?;
+    let client = Cluster::new(ClusterOptions::new(nodes.cluster.bootstrap()));
+    within(PHASE_TIMEOUT, "the topics were not created", workloads::create_topics(client, scenario)).await??;
+    wait_until_healthy(scenario, nodes, monitor, PHASE_TIMEOUT).await?;
+    let running = workloads::start(clients, scenario);
+    within(PHASE_TIMEOUT, "the groups did not commit their first offsets", running.groups_ready()).await?;
+    Ok(running)
+}
+
+/// Waits for the cluster to recover, stops the clients and reads all records. Adds the partitions of the scenario's
+/// topics that stay without a leader to `offline`.
+async fn settle(
+    player: &TimelinePlayer,
+    running: RunningClients,
+    offline: &mut Vec<PartitionName>,
+) -> Result<(), String> {
+    let TimelinePlayer { scenario, nodes, monitor, log, .. } = player;
+    let limit = scenario.expect.settles_within.map_or(scenario.settles_within().max(PHASE_TIMEOUT), |limit| limit.0);
+    let healed_at = time::now();
+    if let Err(reason) = wait_until_healthy(scenario, nodes, monitor, limit).await {
+        let observed = monitor.observed();
+        let leaderless = observed.partitions().filter(|(_, view)| view.leader.is_none()).map(|(tp, _)| tp);
+        offline.extend(leaderless.filter(|tp| scenario.topic(&tp.topic).is_some()).cloned());
+        // A partition without a leader is an outcome: the configuration may require an operator's election.
+        if offline.is_empty() || unhealthy(scenario, &observed, healed_at, |view| view.leader.is_some()).is_some() {
+            return Err(reason);
+        }
+        offline.iter().for_each(|tp| log.print("OFFLINE", &format!("{tp} has no leader")));
+    }
+    let limit = PHASE_TIMEOUT + scenario.failover_allowance();
+    within(limit, "the clients did not finish", running.stop()).await??;
+    let client = Cluster::new(ClusterOptions::new(nodes.cluster.bootstrap()));
+    within(limit, "the final read did not finish", workloads::drain_with(client, scenario, offline.clone())).await??;
+    log.print("SETTLED", "");
+    Ok(())
+}
+
+/// Waits until every broker lists all brokers, and every partition has a leader and a full ISR.
+async fn wait_until_healthy(
+    scenario: &Scenario,
+    nodes: &Nodes,
+    monitor: &ClusterMonitor,
+    limit: Duration,
+) -> Result<(), String> {
+    let since = time::now();
+    loop {
+        if let Some(id) = nodes.ids().into_iter().find(|id| nodes.cluster.pid(*id).is_none()) {
+            let log = nodes.cluster.node_folder(id).join("server.log");
+            return Err(format!("node {id} exited: see {}", log.display()));
+        }
+        let Some(reason) = unhealthy(scenario, &monitor.observed(), since, |_| true) else { return Ok(()) };
+        if since.elapsed() > limit {
+            return Err(format!("after {} s, {reason}", limit.as_secs()));
+        }
+        time::sleep(5 * TICK).await;
+    }
+}
+
+/// Describes a broker that has not listed all brokers since that time, or else a selected partition with a short ISR.
+fn unhealthy(
+    scenario: &Scenario,
+    observed: &ObservedCluster,
+    since: time::Instant,
+    is_selected: impl Fn(&PartitionView) -> bool,
+) -> Option<String> {
+    let count = scenario.cluster.brokers;
+    let knows_all = |id: &i32| observed.brokers_known_to(*id, since).is_some_and(|known| known.len() == count as usize);
+    if let Some(id) = (1..=count).find(|id| !knows_all(id)) {
+        return Some(format!("broker {id} does not respond, or does not list all brokers"));
+    }
+    let is_short = |view: &PartitionView| view.leader.is_none() || view.isr.len() < view.replicas.len();
+    let short = observed.partitions().find(|(_, view)| is_selected(view) && is_short(view));
+    short.map(|(tp, _)| format!("{tp} is offline or under-replicated"))
+}
+
+/// Awaits a phase. `failure` says what did not happen if it takes too long.
+async fn within<T>(limit: Duration, failure: &str, phase: impl Future<Output = T>) -> Result<T, String> {
+    time::timeout(limit, Box::pin(phase)).await.map_err(|_| format!("{failure} within {} s", limit.as_secs()))
+}

@@ -1,0 +1,155 @@
+//! Plays a timeline on real processes. Each step, and each repetition of one, is a task, so none delays another.
+
+use super::{
+    EventLog, TICK,
+    monitor::{self, ClusterMonitor},
+    nodes::Nodes,
+};
+use crate::commands::cluster::proxy::FaultProxy;
+use client::cluster::{Cluster, ClusterOptions};
+use runtime::{sync::Lock, task, time};
+use sim::{
+    operations,
+    scenario::{AdminOperation, ClusterView, NodeSelector, Scenario, TimelineStep, condition::StepCondition},
+};
+use std::{collections::BTreeMap, sync::Arc};
+
+/// The lock rank. No other lock is acquired while this one is held.
+const RANK: u8 = 216;
+
+/// What the steps of a timeline did.
+#[derive(Clone, Debug, Default)]
+pub struct TimelineResult {
+    /// The number of faults started, by kind. A step counts once for each of its nodes and repetitions.
+    pub faults: BTreeMap<String, u64>,
+    /// Each step that did not happen and is not optional, with the reason.
+    pub failed_steps: Vec<String>,
+    /// Each optional step that did not happen, with the reason.
+    pub omitted_steps: Vec<String>,
+}
+
+/// Executes the steps of one run.
+pub struct TimelinePlayer {
+    pub(super) scenario: Scenario,
+    pub(super) nodes: Nodes,
+    pub(super) proxy: FaultProxy,
+    pub(super) monitor: ClusterMonitor,
+    pub(super) log: EventLog,
+    result: Lock<TimelineResult>,
+}
+
+impl TimelinePlayer {
+    /// Creates a player whose timeline starts at the time zero of `log`.
+    pub fn new(scenario: Scenario, nodes: Nodes, proxy: FaultProxy, monitor: ClusterMonitor, log: EventLog) -> Self {
+        Self { scenario, nodes, proxy, monitor, log, result: Lock::new(RANK, TimelineResult::default()) }
+    }
+
+    /// Returns the time at which the timeline ends, and with it every fault.
+    pub fn ends_at(&self) -> time::Instant {
+        self.log.began_at + self.scenario.duration.0
+    }
+
+    /// Plays all steps, and waits until their faults have ended. A rolling restart may outlast the timeline.
+    pub async fn play(self: Arc<Self>) -> TimelineResult {
+        let spawn = |index| task::spawn("timeline-step", self.clone().play_step(index));
+        let steps: Vec<_> = (0..self.scenario.timeline.len()).map(spawn).collect();
+        for step in steps {
+            step.await.expect("a step does not panic");
+        }
+        self.result.lock().clone()
+    }
+
+    async fn play_step(self: Arc<Self>, index: usize) {
+        let step = &self.scenario.timeline[index];
+        let mut due = match self.first_due(step).await {
+            Ok(due) => Some(due),
+            Err(reason) => return self.record_failure(index, reason),
+        };
+        let mut repetitions = Vec::new();
+        while let Some(at) = due {
+            time::sleep_until(at).await;
+            let player = self.clone();
+            repetitions.push(task::spawn("timeline-action", async move {
+                if let Err(reason) = player.execute(&player.scenario.timeline[index]).await {
+                    player.record_failure(index, &reason);
+                }
+            }));
+            due = step.every.map(|every| at + every.0).filter(|next| *next < self.ends_at());
+        }
+        for repetition in repetitions {
+            repetition.await.expect("a step does not panic");
+        }
+    }
+
+    /// Waits for the step's condition, and returns the time of its first execution.
+    async fn first_due(&self, step: &TimelineStep) -> Result<time::Instant, &'static str> {
+        let at = self.log.began_at + step.at.unwrap_or_default().0;
+        let Some(condition) = &step.when else { return Ok(at) };
+        time::sleep_until(at).await;
+        time::timeout_at(self.ends_at(), self.holds(condition)).await.map_err(|_| "its condition never held")?;
+        let due = time::now() + step.after.unwrap_or_default().0;
+        if due < self.ends_at() { Ok(due) } else { Err("the timeline ended before its time") }
+    }
+
+    /// Waits until a condition holds.
+    pub(super) async fn holds(&self, condition: &str) {
+        let mut condition = StepCondition::parse(condition).expect("the scenario was validated");
+        loop {
+            let value = self.monitor.observed().measure(&condition.measure);
+            if condition.holds(value) {
+                return;
+            }
+            time::sleep(TICK).await;
+        }
+    }
+
+    async fn execute(&self, step: &TimelineStep) -> Result<(), String> {
+        if let Some(text) = &step.operation {
+            self.log.print("OPERATOR", text);
+            let cluster = Cluster::new(ClusterOptions::new(self.nodes.cluster.bootstrap()));
+            return Box::pin(operations::execute(&AdminOperation::parse(text)?, &cluster)).await;
+        }
+        let Some(selector) = &step.restart else { return self.inject(step).await };
+        let mut was_any_down = false;
+        for id in self.resolve(selector).await? {
+            was_any_down |= self.start(id).await?;
+        }
+        if was_any_down { Ok(()) } else { Err("none of its nodes was down".into()) }
+    }
+
+    /// Starts a node, unless it is running. Returns whether it was down.
+    pub(super) async fn start(&self, id: i32) -> Result<bool, String> {
+        let was_down = self.nodes.start(id).await?;
+        if was_down {
+            self.log.print("START", &format!("node {id}"));
+        }
+        Ok(was_down)
+    }
+
+    /// Returns the nodes that a selector matches now.
+    pub(super) async fn resolve(&self, selector: &str) -> Result<Vec<i32>, String> {
+        let selector = NodeSelector::parse(selector)?;
+        let mut view = ClusterView::default();
+        if selector == NodeSelector::ActiveController {
+            view.active_controller = monitor::active_controller(&self.nodes.cluster).await;
+        }
+        let observed = self.monitor.observed();
+        view.partition = selector.partition().and_then(|tp| observed.partition(tp)).cloned();
+        view.group_coordinator = self.scenario.first_group().and_then(|group| observed.group_coordinator(&group));
+        selector.resolve(&self.scenario.cluster, &view)
+    }
+
+    /// Counts and prints the start of a fault on these nodes.
+    pub(super) fn record_fault(&self, name: &str, nodes: &[i32], detail: &str) {
+        *self.result.lock().faults.entry(name.to_owned()).or_default() += nodes.len() as u64;
+        self.log.print("FAULT", &format!("{name} {}{detail}", crate::output::comma_list(nodes)));
+    }
+
+    fn record_failure(&self, index: usize, reason: &str) {
+        let step = &self.scenario.timeline[index];
+        let line = format!("step {} ({step}) did not happen: {reason}", index + 1);
+        self.log.print("OMITTED", &line);
+        let mut result = self.result.lock();
+        if step.optional { result.omitted_steps.push(line) } else { result.failed_steps.push(line) }
+    }
+}

@@ -1,0 +1,249 @@
+//! What `gregor sim run` and `gregor sim sweep` share: they execute many runs, each in its own process, write a
+//! directory for those that fail, and report the results.
+
+use super::{
+    EXIT_COVERAGE_MISSED, EXIT_INTERNAL_ERROR, EXIT_NOT_DETERMINISTIC,
+    batch_report::{BatchReport, FinishedRun},
+    folder::{self, OutputFile},
+    junit, parallel, results,
+    runner::{self, RunCounter},
+    selection::SelectedScenario,
+};
+use crate::output::{self, CliError, OutputFormat, Progress};
+use runtime::{task::block_on_real, time};
+use sim::{
+    run::FailureKind,
+    search::{
+        coverage::{self, Coverage},
+        driver::{self, JobPlan, JobResult},
+        token::{ReplayToken, SimJob},
+    },
+};
+use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
+
+/// The exit code when fewer runs finished than were requested.
+const EXIT_TOO_FEW_RUNS: u8 = 7;
+/// The exit code with which `git bisect run` skips a commit.
+const EXIT_BISECT_SKIP: u8 = 125;
+/// The maximum number of failed runs that get a directory. Further ones rarely add information.
+const FOLDERS_MAX: usize = 20;
+/// The maximum number of directories for the seeds with which one variant misses one expectation.
+const FOLDERS_PER_EXPECTATION_MAX: usize = 3;
+/// How many of the least often reached coverage points are printed.
+const RAREST_SHOWN: usize = 5;
+
+/// The options that `gregor sim run` and `gregor sim sweep` share.
+#[derive(clap::Args)]
+pub struct BatchArgs {
+    /// Check determinism: execute each run twice in different process environments, and compare the trace hashes
+    #[arg(long)]
+    pub twice: bool,
+    /// Number of parallel processes (default: the number of CPU cores)
+    #[arg(long)]
+    pub jobs: Option<usize>,
+    /// Print the trace hash of every run
+    #[arg(long)]
+    hashes: bool,
+    /// Directory in which a failed run gets a run directory, with its report, event log and scenario. A later run of
+    /// the same scenario and seed removes it
+    #[arg(long, value_name = "DIR", default_value = folder::RUNS)]
+    pub out: PathBuf,
+    /// Also write the results to this file as JUnit XML
+    #[arg(long, value_name = "FILE")]
+    junit: Option<PathBuf>,
+    /// Also append the results to this file as Markdown, such as "$GITHUB_STEP_SUMMARY"
+    #[arg(long, value_name = "FILE")]
+    summary: Option<PathBuf>,
+    /// Exit with code 125 for any result other than pass (0) or fail (1), for use with `git bisect run`
+    #[arg(long)]
+    bisect: bool,
+    /// Output format; `json` prints one document with the outcomes of every run
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: OutputFormat,
+}
+
+/// What a batch runs, and when it is complete.
+pub struct BatchSpec<'a> {
+    /// The subcommand: `run` or `sweep`.
+    pub command: &'static str,
+    /// The scenarios. There are none if each is generated from its seed.
+    pub scenarios: &'a [SelectedScenario],
+    /// The number of runs that must finish, unless only the deadline ends the batch.
+    pub total: Option<usize>,
+    /// The time after which no run starts.
+    pub deadline: Option<time::Instant>,
+    /// Whether a sufficiently long batch must reach every coverage point.
+    pub checks_coverage: bool,
+}
+
+impl BatchArgs {
+    /// With `--bisect`, maps every result other than pass or fail to the exit code that skips the commit.
+    pub fn map_for_bisect(&self, result: Result<u8, CliError>) -> Result<ExitCode, CliError> {
+        Ok(ExitCode::from(match result {
+            result if !self.bisect => result?,
+            Ok(code @ (0 | 1)) => code,
+            Ok(_) => EXIT_BISECT_SKIP,
+            Err(failure) => {
+                eprintln!("{failure}");
+                EXIT_BISECT_SKIP
+            }
+        }))
+    }
+
+    /// Prints a status line. With JSON output it goes to standard error, so that standard output stays valid JSON.
+    pub fn print_status(&self, line: &str) {
+        match self.output {
+            OutputFormat::Table => println!("{line}"),
+            OutputFormat::Json => eprintln!("{line}"),
+        }
+    }
+
+    /// Runs the jobs, reports the results, and returns the exit code.
+    pub fn run_jobs(&self, spec: &BatchSpec<'_>, jobs: impl Iterator<Item = SimJob> + 'static) -> Result<u8, CliError> {
+        let plan = JobPlan { twice: self.twice, deadline: spec.deadline, ..JobPlan::new(jobs, parallel(self.jobs)) };
+        self.run_and_report(spec, |on_result| Ok(block_on_real(driver::execute(plan, |_, done| on_result(done)))?))
+    }
+
+    /// Like [`Self::run_jobs`], but `execute` runs the jobs and reports each result through its callback.
+    pub fn run_and_report(
+        &self,
+        spec: &BatchSpec<'_>,
+        execute: impl FnOnce(&mut dyn FnMut(&JobResult)) -> Result<Vec<JobResult>, CliError>,
+    ) -> Result<u8, CliError> {
+        let junit = self.junit.as_deref().map(OutputFile::replace).transpose()?;
+        let summary = self.summary.as_deref().map(OutputFile::append).transpose()?;
+        let started_at = time::now();
+        let counter = RunCounter::start(spec.command, spec.total, spec.deadline);
+        let mut progress = driver::JobProgress::default();
+        let all = execute(&mut |done| {
+            progress.add(done);
+            counter.update(&progress);
+            // A long search may be cancelled before it reports.
+            if spec.scenarios.is_empty() && done.has_failed() {
+                let name = done.outcome.failure.as_ref().map_or("nondeterminism", |failure| &failure.name);
+                let line = format!("found {name}: gregor sim replay {}", ReplayToken::of(&done.job));
+                counter.line.suspend(|| self.print_status(&line));
+            }
+        })?;
+        drop(counter);
+        let mut report = BatchReport::new(spec.command, spec.scenarios, all);
+        // The results matter more than their directories.
+        if let Err(error) = self.record_failures(&mut report) {
+            eprintln!("warning: {error}");
+        }
+        report.seconds = started_at.elapsed().as_secs_f64();
+        let coverage = spec.checks_coverage.then(|| Coverage::of(report.runs.iter().map(|run| &run.done.outcome)));
+        junit.map(|file| file.write(&junit::xml(&report))).transpose()?;
+        summary.map(|file| file.write(&report.markdown())).transpose()?;
+        self.print(&report, coverage.as_ref())?;
+        let (count, required) = (report.runs.len(), spec.total.unwrap_or(1));
+        if count < required {
+            self.print_status(&format!("the time limit expired after {count} of {required} runs"));
+        }
+        let is_missing = coverage.is_some_and(|coverage| !coverage.missing().is_empty());
+        Ok(match exit_code(&report.runs) {
+            0 if count < required => EXIT_TOO_FEW_RUNS,
+            0 if is_missing && count >= coverage::MIN_RUNS => EXIT_COVERAGE_MISSED,
+            code => code,
+        })
+    }
+
+    fn print(&self, report: &BatchReport<'_>, coverage: Option<&Coverage>) -> Result<(), CliError> {
+        let hashes = report.runs.iter().map(|run| (ReplayToken::of(&run.done.job).to_string(), &run.done.outcome.hash));
+        if self.output == OutputFormat::Json {
+            let mut document = report.document(self.twice);
+            if let Some(coverage) = coverage {
+                document["coverage"] = serde_json::json!(coverage.names);
+            }
+            if self.hashes {
+                document["hashes"] = serde_json::json!(hashes.collect::<BTreeMap<_, _>>());
+            }
+            return output::print_json(&document);
+        }
+        if self.hashes {
+            hashes.for_each(|(token, hash)| println!("{token}  {hash}"));
+        }
+        print!("{}", report.text(self.twice));
+        coverage.into_iter().for_each(print_coverage);
+        Ok(())
+    }
+
+    /// Removes the directories that these runs supersede, and reruns failed jobs in processes that write theirs. For a
+    /// nondeterministic job, also finds the first event that differs.
+    fn record_failures(&self, report: &mut BatchReport<'_>) -> Result<(), CliError> {
+        report.earlier_folders = folder::remove_superseded(&self.out, report.runs.iter().map(|run| &run.done.job))?;
+        let mut folders = BTreeMap::<SimJob, PathBuf>::new();
+        for job in worth_recording(report) {
+            let path = folder::free_path(&self.out, job, |path| folders.values().any(|taken| taken == path));
+            folders.insert(job.clone(), path);
+        }
+        let plan = JobPlan::new(folders.keys().cloned().collect::<Vec<_>>(), parallel(self.jobs));
+        for rerun in runner::execute("writing reports", JobPlan { folders: folders.clone(), ..plan })? {
+            let run = report.runs.iter_mut().find(|run| run.done.job == rerun.job).expect("the job has run before");
+            if let Some(failure) = driver::process_failure(&rerun.outcome) {
+                eprintln!("warning: {} has no run directory: {}", run.describe(), failure.what);
+                continue;
+            }
+            run.folder = folders.remove(&rerun.job);
+            if rerun.outcome.hash != run.done.outcome.hash {
+                run.done.other_hash.get_or_insert(rerun.outcome.hash);
+            }
+            if run.done.other_hash.is_some() {
+                self.print_divergence(&run.done.job)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn print_divergence(&self, job: &SimJob) -> Result<(), CliError> {
+        self.print_status(&format!("{} is not deterministic", ReplayToken::of(job)));
+        let progress = Progress::start("searching for the first event that differs");
+        let difference = block_on_real(driver::find_divergence(job, None))?;
+        drop(progress);
+        let Some(difference) = difference else {
+            self.print_status("     two further runs were identical: the difference is intermittent");
+            return Ok(());
+        };
+        difference.before.iter().for_each(|line| self.print_status(&format!("       {line}")));
+        for (side, lines) in ["run 1", "run 2"].iter().zip(&difference.after) {
+            lines.iter().for_each(|line| self.print_status(&format!("{side:>5}  {line}")));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the jobs that get a run directory. Each distinct failure gets one before any gets a second.
+fn worth_recording<'a>(report: &'a BatchReport<'_>) -> Vec<&'a SimJob> {
+    let mut ranked = Vec::new();
+    for runs in report.failures().into_iter().filter(|runs| runs[0].status() != results::ERROR) {
+        let is_bug = runs[0].done.outcome.failure.as_ref().is_none_or(|failure| failure.kind == FailureKind::Violation);
+        let most = if is_bug { FOLDERS_MAX } else { FOLDERS_PER_EXPECTATION_MAX };
+        ranked.extend(runs.into_iter().take(most).map(|run| &run.done.job).enumerate());
+    }
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().take(FOLDERS_MAX).map(|(_, job)| job).collect()
+}
+
+fn exit_code(runs: &[FinishedRun<'_>]) -> u8 {
+    if runs.iter().any(|run| driver::process_failure(&run.done.outcome).is_some()) {
+        EXIT_INTERNAL_ERROR
+    } else if runs.iter().any(|run| run.done.other_hash.is_some()) {
+        EXIT_NOT_DETERMINISTIC
+    } else {
+        u8::from(runs.iter().any(|run| run.done.has_failed()))
+    }
+}
+
+/// Prints the coverage of a sweep, with the missed and the rarest coverage points.
+fn print_coverage(coverage: &Coverage) {
+    let missing = coverage.missing();
+    println!(
+        "coverage: reached {} of {} coverage points and faults",
+        coverage.names.len() - missing.len(),
+        coverage.names.len()
+    );
+    missing.iter().for_each(|name| println!("  missed, or reached too rarely: {name}"));
+    for (name, runs) in coverage.rarest(RAREST_SHOWN) {
+        println!("  reached in only {runs} runs: {name}");
+    }
+}

@@ -1,0 +1,367 @@
+//! Pure. The results of `gregor sim run` and `gregor sim sweep` as text, Markdown and JSON.
+
+use super::{
+    folder,
+    results::{self, OutcomeTable, counted, escape_markdown, wrap},
+    selection::SelectedScenario,
+};
+use serde_json::{Value, json};
+use sim::{
+    scenario::fault,
+    search::{
+        driver::JobResult,
+        token::{ReplayToken, SWARM},
+    },
+};
+use std::{collections::BTreeMap, path::PathBuf};
+
+/// The most seeds of one variant that get a row each.
+const SEED_ROWS_MAX: usize = 5;
+/// The most runs that get a row each.
+const RUN_ROWS_MAX: usize = 40;
+/// The most seeds or directories that a sentence lists.
+const LISTED_MAX: usize = 8;
+/// Explains a table that has one row for several runs.
+const WORST_VALUES: &str = "Each value is the worst of its runs: the fewest acknowledged, the highest of the others.";
+
+/// One run of a batch.
+pub struct FinishedRun<'a> {
+    /// The scenario, unless it was generated from the seed.
+    pub selected: Option<&'a SelectedScenario>,
+    /// The result.
+    pub done: JobResult,
+    /// The run directory, if one was written.
+    pub folder: Option<PathBuf>,
+}
+
+impl FinishedRun<'_> {
+    /// Returns the short name of the scenario.
+    pub fn name(&self) -> &str {
+        self.selected.map_or(SWARM, |selected| &selected.name)
+    }
+
+    /// Returns the name of the variant.
+    pub fn variant(&self) -> Option<&str> {
+        self.selected.and_then(|selected| selected.variant.as_deref())
+    }
+
+    /// Names the run in words: its scenario, variant and seed.
+    pub fn describe(&self) -> String {
+        results::describe_run(self.name(), self.variant(), self.done.job.seed)
+    }
+
+    /// Returns the word at the end of the run's row.
+    pub fn status(&self) -> &'static str {
+        if self.done.other_hash.is_some() { results::BUG } else { results::status(self.done.outcome.failure.as_ref()) }
+    }
+
+    /// Returns the result in one sentence.
+    pub fn verdict(&self) -> String {
+        let hash = &self.done.outcome.hash;
+        let leak = |other| format!("Bug in gregor: the run is not deterministic: its hashes are {hash} and {other}.");
+        self.done.other_hash.as_ref().map_or_else(|| results::verdict(&self.done.outcome), leak)
+    }
+
+    /// Returns the verdict, and then the cause of each missed expectation.
+    pub fn explanation(&self) -> Vec<String> {
+        let outcome = &self.done.outcome;
+        let missed = outcome.findings.iter().filter(|one| outcome.missed.iter().any(|miss| miss.name == one.outcome));
+        [self.verdict()].into_iter().chain(missed.map(results::paragraph)).collect()
+    }
+
+    /// Returns the argument of `gregor sim replay`.
+    fn replay(&self) -> String {
+        let token = || ReplayToken::of(&self.done.job).to_string();
+        self.folder.as_ref().map_or_else(token, |path| path.display().to_string())
+    }
+
+    /// Returns the command that replays the run.
+    pub fn replay_command(&self) -> String {
+        format!("gregor sim replay {}", folder::quoted(&self.replay()))
+    }
+
+    /// Returns the run as an element of `results`.
+    fn result(&self) -> Value {
+        let JobResult { job, outcome, .. } = &self.done;
+        json!({
+            "scenario": self.name(),
+            "title": self.selected.map(|selected| &selected.scenario.title),
+            "seed": job.seed,
+            "variant": self.variant(),
+            "passed": !self.done.has_failed(),
+            "violations": outcome.violations(),
+            "faults_injected": outcome.faults_injected(),
+            "outcomes": outcome.outcomes,
+            "verdict": self.verdict(),
+            "missed": outcome.missed,
+            "findings": outcome.findings,
+            "omitted_steps": outcome.omitted_steps,
+            "hash": outcome.hash,
+            "replay": self.replay(),
+        })
+    }
+
+    /// Returns the run as an element of `failures`.
+    fn failure(&self) -> Value {
+        let JobResult { job, outcome, other_hash } = &self.done;
+        let failure = outcome.failure.as_ref();
+        json!({
+            "scenario": self.name(),
+            "seed": job.seed,
+            "variant": self.variant(),
+            "kind": failure.map(|failure| failure.kind),
+            "name": failure.map(|failure| &failure.name),
+            "message": failure.map(|failure| &failure.what),
+            "at_seconds": failure.map(|failure| failure.at_seconds),
+            "after_faults": failure.map(|failure| failure.after_faults),
+            "is_deterministic": other_hash.is_none(),
+            "replay": ReplayToken::of(job).to_string(),
+            "folder": self.folder.as_ref().map(|path| path.display().to_string()),
+        })
+    }
+}
+
+/// The results of a batch.
+pub struct BatchReport<'a> {
+    /// The subcommand: `run` or `sweep`.
+    pub command: &'static str,
+    /// The runs, by scenario, variant and seed.
+    pub runs: Vec<FinishedRun<'a>>,
+    /// The run directories that earlier commands wrote for the same scenarios.
+    pub earlier_folders: Vec<PathBuf>,
+    /// The real time that the batch took, in seconds.
+    pub seconds: f64,
+}
+
+impl<'a> BatchReport<'a> {
+    /// Orders the results as `scenarios` are.
+    pub fn new(command: &'static str, scenarios: &'a [SelectedScenario], mut all: Vec<JobResult>) -> Self {
+        let index = |done: &JobResult| scenarios.iter().position(|selected| selected.source == done.job.source);
+        all.sort_by_cached_key(|done| (index(done), done.job.seed, done.job.source.clone()));
+        let run = |done| FinishedRun { selected: index(&done).map(|index| &scenarios[index]), done, folder: None };
+        Self { command, runs: all.into_iter().map(run).collect(), earlier_folders: Vec::new(), seconds: 0.0 }
+    }
+
+    /// Returns the runs of each variant.
+    fn variants(&self) -> impl Iterator<Item = &[FinishedRun<'a>]> {
+        self.runs.chunk_by(|one, other| (one.name(), one.variant()) == (other.name(), other.variant()))
+    }
+
+    /// Returns the failed runs, in groups of one variant and one kind of failure.
+    pub fn failures(&self) -> Vec<Vec<&FinishedRun<'a>>> {
+        let mut all = Vec::new();
+        for runs in self.variants() {
+            let mut groups = BTreeMap::<_, Vec<_>>::new();
+            for run in runs.iter().filter(|run| run.done.has_failed()) {
+                let name = run.done.outcome.failure.as_ref().map(|failure| &failure.name);
+                groups.entry((run.status(), name, run.done.other_hash.is_some())).or_default().push(run);
+            }
+            all.extend(groups.into_values());
+        }
+        all
+    }
+
+    fn is_sweep(&self) -> bool {
+        self.command == "sweep"
+    }
+
+    /// Returns the scenario if all runs are of one file.
+    fn only_scenario(&self) -> Option<&SelectedScenario> {
+        let first = self.runs.first()?;
+        first.selected.filter(|_| self.runs.iter().all(|run| run.name() == first.name()))
+    }
+
+    /// Returns whether the table has a row for each variant, and not for each run.
+    fn is_aggregated(&self) -> bool {
+        self.is_sweep() || self.runs.len() > RUN_ROWS_MAX || self.variants().any(|runs| runs.len() > SEED_ROWS_MAX)
+    }
+
+    fn table(&self) -> OutcomeTable {
+        let by_variant = self.only_scenario().is_some_and(|selected| selected.variant.is_some());
+        let row = |runs: &[FinishedRun<'_>]| {
+            let name = (!by_variant).then(|| runs[0].name());
+            let label = name.into_iter().chain(runs[0].variant()).collect::<Vec<_>>().join(" ");
+            let has = |status: &&str| runs.iter().any(|run| run.status() == *status);
+            let status = [results::BUG, results::ERROR, results::FAIL].into_iter().find(has).unwrap_or(results::OK);
+            (label, results::worst(runs.iter().map(|run| run.done.outcome.outcomes)), status)
+        };
+        let is_aggregated = self.is_aggregated();
+        let groups: Vec<_> = if is_aggregated { self.variants().collect() } else { self.runs.chunks(1).collect() };
+        let rows: Vec<_> = groups.iter().copied().map(row).collect();
+        let table = OutcomeTable::new(if by_variant { "VARIANT" } else { "SCENARIO" }, &rows);
+        if !is_aggregated {
+            return table.with_column("SEED", self.runs.iter().map(|run| run.done.job.seed.to_string()).collect());
+        }
+        let passed = |runs: &&[FinishedRun<'_>]| format!("{}/{}", runs.len() - failed(runs), runs.len());
+        table.with_column("PASSED", groups.iter().map(passed).collect())
+    }
+
+    /// Returns a sentence for each step that did not happen, and one for all those of generated timelines.
+    fn omissions(&self) -> Vec<String> {
+        let (mut sentences, mut generated) = (Vec::new(), 0);
+        for runs in self.variants() {
+            if self.is_sweep() || runs[0].selected.is_none_or(|selected| selected.scenario.generated.is_some()) {
+                generated += runs.iter().map(|run| run.done.outcome.omitted_steps.len()).sum::<usize>();
+                continue;
+            }
+            let mut steps = BTreeMap::<_, Vec<_>>::new();
+            for run in runs {
+                run.done.outcome.omitted_steps.iter().for_each(|step| steps.entry(step).or_default().push(run));
+            }
+            steps.values_mut().for_each(|runs| runs.dedup_by_key(|run| run.done.job.seed));
+            sentences.extend(steps.iter().map(|(step, runs)| format!("Omitted in {}: {step}.", describe_runs(runs))));
+        }
+        if generated > 0 {
+            let steps = counted(generated, "random step");
+            sentences.push(format!("Omitted {steps}, for the fault budget or for lack of a target."));
+        }
+        sentences
+    }
+
+    /// Returns how often each kind of fault was injected.
+    fn injected_faults(&self) -> BTreeMap<&str, u64> {
+        let mut injected: BTreeMap<&str, u64> = fault::ALL.iter().map(|spec| (spec.name, 0)).collect();
+        for (kind, count) in self.runs.iter().flat_map(|run| &run.done.outcome.faults) {
+            *injected.entry(kind).or_default() += count;
+        }
+        injected
+    }
+
+    fn sum(&self, value: impl Fn(&JobResult) -> f64) -> f64 {
+        self.runs.iter().map(|run| value(&run.done)).sum()
+    }
+
+    fn count(&self, has: impl Fn(&JobResult) -> bool) -> usize {
+        self.runs.iter().filter(|run| has(&run.done)).count()
+    }
+
+    fn totals(&self) -> String {
+        let faults = counted(self.injected_faults().values().sum::<u64>() as usize, "fault");
+        format!("{}, {} failed, {faults} injected", counted(self.runs.len(), "run"), failed(&self.runs))
+    }
+
+    /// Formats the results for a terminal. With `twice`, each run was executed twice.
+    pub fn text(&self, twice: bool) -> String {
+        let mut text = self.only_scenario().map_or(String::new(), |only| wrap(&only.scenario.title, "") + "\n");
+        text += &self.table().text();
+        text.extend(self.is_aggregated().then(|| wrap(WORST_VALUES, "")));
+        for runs in self.failures() {
+            text += &format!("\n{} {}\n", runs[0].status(), describe_runs(&runs));
+            text.extend(runs[0].explanation().iter().map(|paragraph| wrap(paragraph, "  ")));
+            text += &format!("  replay: {}\n", runs[0].replay_command());
+            let report = |path: &PathBuf| format!("  report: {}\n", path.join(folder::REPORT).display());
+            text.extend(runs[0].folder.as_ref().map(report));
+        }
+        text.push('\n');
+        text.extend(self.omissions().iter().map(|sentence| wrap(sentence, "")));
+        if !self.earlier_folders.is_empty() {
+            let paths = listed(self.earlier_folders.iter().map(|path| path.display().to_string()).collect());
+            text += &wrap(&format!("From earlier runs, not from this one: {paths}"), "");
+        }
+        let injected = self.injected_faults().into_iter().filter(|(_, count)| *count > 0);
+        let injected: Vec<String> = injected.map(|(kind, count)| format!("{kind}={count}")).collect();
+        if self.is_sweep() && !injected.is_empty() {
+            text += &wrap(&format!("faults: {}", injected.join(" ")), "");
+        }
+        if twice {
+            let different = self.count(|done| done.other_hash.is_some());
+            let same = self.runs.len() - different;
+            text += &format!("determinism check (each run executed twice): {same} identical, {different} different\n");
+        }
+        let minutes = self.sum(|done| done.outcome.virtual_seconds) / 60.0;
+        let cpu = self.sum(|done| done.outcome.cpu_seconds) * if twice { 2.0 } else { 1.0 };
+        let (totals, seconds) = (self.totals(), self.seconds);
+        text + &format!("{totals}; {minutes:.1} virtual minutes in {seconds:.1} s ({cpu:.1} CPU seconds)\n")
+    }
+
+    /// Formats the results for the page of a CI job. Empty lines separate them from other contents of the file.
+    pub fn markdown(&self) -> String {
+        let mut text = format!("\n### gregor sim {}: {}\n\n", self.command, self.totals());
+        text.extend(self.only_scenario().map(|only| escape_markdown(&only.scenario.title) + "\n\n"));
+        text += &(self.table().markdown() + "\n");
+        text.extend(self.is_aggregated().then(|| format!("{WORST_VALUES}\n\n")));
+        for runs in self.failures() {
+            text += &format!("#### {} {}\n\n", runs[0].status(), escape_markdown(&describe_runs(&runs)));
+            text.extend(runs[0].explanation().iter().map(|paragraph| escape_markdown(paragraph) + "\n\n"));
+            text += &format!("Replay: `{}`\n\n", runs[0].replay_command());
+        }
+        text.extend(self.omissions().iter().map(|sentence| escape_markdown(sentence) + "\n\n"));
+        text
+    }
+
+    /// Returns the results as one JSON document. With `twice`, each run was executed twice.
+    pub fn document(&self, twice: bool) -> Value {
+        let failures = self.runs.iter().filter(|run| run.done.has_failed());
+        json!({
+            "results": self.runs.iter().map(FinishedRun::result).collect::<Vec<_>>(),
+            "runs": self.runs.len(),
+            "failed": failed(&self.runs),
+            "run_twice": twice,
+            "not_deterministic": self.count(|done| done.other_hash.is_some()),
+            "virtual_minutes": self.sum(|done| done.outcome.virtual_seconds) / 60.0,
+            "acknowledged": self.runs.iter().filter_map(|run| run.done.outcome.outcomes.acknowledged).sum::<u64>(),
+            "runs_with_leader_change": self.count(|done| done.outcome.leader_changes > 0),
+            "faults_injected": self.injected_faults(),
+            "failures": failures.map(FinishedRun::failure).collect::<Vec<_>>(),
+            "cpu_seconds": self.sum(|done| done.outcome.cpu_seconds),
+            "seconds": self.seconds,
+        })
+    }
+}
+
+fn failed(runs: &[FinishedRun<'_>]) -> usize {
+    runs.iter().filter(|run| run.done.has_failed()).count()
+}
+
+/// Names the first of some runs of one variant, and lists the seeds of the others.
+fn describe_runs(runs: &[&FinishedRun<'_>]) -> String {
+    let others: Vec<_> = runs[1..].iter().map(|run| results::seed_text(run.name(), run.done.job.seed)).collect();
+    match others.len() {
+        0 => runs[0].describe(),
+        1 => format!("{} (also seed {})", runs[0].describe(), listed(others)),
+        _ => format!("{} (also seeds {})", runs[0].describe(), listed(others)),
+    }
+}
+
+/// Lists the first items, and counts the rest.
+fn listed(mut items: Vec<String>) -> String {
+    let rest = items.split_off(items.len().min(LISTED_MAX));
+    let list = items.join(", ");
+    if rest.is_empty() { list } else { format!("{list} and {} more", rest.len()) }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use history::outcomes::Outcomes;
+    use sim::{
+        run::{FailureKind, RunFailure, RunOutcome},
+        scenario::Scenario,
+        search::token::SimJob,
+    };
+
+    pub fn selected() -> [SelectedScenario; 1] {
+        let (source, name, variant) = ("a<b.toml#1".into(), "a<b".into(), Some("producer.acks=1".into()));
+        [SelectedScenario { source, name, variant, scenario: Scenario::default() }]
+    }
+
+    /// Returns a run that lost as many records as its seed.
+    pub fn result(seed: u64, kind: Option<FailureKind>) -> JobResult {
+        let failure = |kind| RunFailure { kind, what: "a \"b\" & c\u{7}".into(), ..RunFailure::default() };
+        let outcomes = Outcomes { lost: Some(seed), ..Outcomes::default() };
+        let outcome = RunOutcome { failure: kind.map(failure), outcomes, ..RunOutcome::default() };
+        JobResult { job: SimJob { source: "a<b.toml#1".into(), seed, mutant: None }, outcome, other_hash: None }
+    }
+
+    #[test]
+    fn many_seeds_share_a_row_and_a_missed_expectation_does_not_hide_a_bug() {
+        let mut all: Vec<_> = (1..=5).map(|seed| result(seed, Some(FailureKind::Expectation))).collect();
+        all.extend([result(6, Some(FailureKind::Violation)), result(7, None)]);
+        let selected = selected();
+        let text = BatchReport::new("run", &selected, all).text(false);
+        assert!(text.contains("producer.acks=1     1/7     7  BUG\n"), "{text}");
+        assert!(text.contains("BUG a<b, producer.acks=1, seed 6\n  Bug in gregor"), "{text}");
+        assert!(text.contains("seed 1 (also seeds 2, 3, 4, 5)\n  This configuration misses"), "{text}");
+        assert_eq!(text.matches("replay: ").count(), 2, "{text}");
+    }
+}

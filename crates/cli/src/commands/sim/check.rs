@@ -1,0 +1,330 @@
+//! `gregor sim check`: runs the standard failures with a user's properties files, and shows what each costs.
+
+use super::{
+    folder::{self, OutputFile},
+    results::{self, OutcomeTable},
+    runner,
+};
+use crate::output::{self, CliError, OutputFormat};
+use history::outcomes::{OutcomeName, Outcomes};
+use runtime::task::block_on_real;
+use serde_json::{Value, json};
+use sim::{
+    loading,
+    run::{FailureKind, Finding, RunOutcome},
+    scenario::{
+        Defaults, Scenario, ScenarioError,
+        standard::{self, ClusterShape, ConfigPaths, RACKS_MAX, StandardFailure, StatedShape},
+    },
+    search::driver,
+};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+/// The outcomes whose causes are printed under the table.
+const EXPLAINED: [OutcomeName; 5] =
+    [OutcomeName::Lost, OutcomeName::Duplicated, OutcomeName::Reordered, OutcomeName::Skipped, OutcomeName::Offline];
+/// The directory for the scenario of a run that failed.
+const FAILED_RUNS: &str = "gregor-runs";
+
+const HELP: &str = "\
+Failures (each lasts longer than the timeouts that could end its outage):
+  broker-crash          A leader's process is killed
+  power-loss            A leader loses power, and the data that it has not synced
+  lost-disk             A leader fails, and returns with an empty disk
+  isolated-leader       A leader is cut off from the other nodes, but not from the clients
+  long-pause            A leader is paused, as by a long garbage collection
+  zone-outage           The zone with the most brokers and controllers loses power
+  rolling-restart       Each node in turn is shut down cleanly and restarted
+  crash-during-restart  A leader is killed while one of its followers restarts
+  lag-then-crash        Followers lag until the ISR is as small as writes allow; then its replicas are killed
+  lag-then-lost-disk    All followers lag; then the leader loses its disk
+  quorum-loss           A majority of the controllers is killed
+  blackout              All nodes lose power
+
+The exit code is 0 whatever the failures cost. To fail a CI job on a cost, use --save and `gregor sim run`.
+
+Examples:
+  gregor sim check --config server.properties
+  gregor sim check --config server.properties --producer-config producer.properties --brokers 6 --racks 3
+  gregor sim check --config server.properties --defaults kafka --save scenarios && gregor sim run scenarios";
+
+/// The arguments of `gregor sim check`.
+#[derive(clap::Args)]
+#[command(after_help = HELP)]
+pub struct CheckArgs {
+    /// A broker's server.properties, which all nodes then use
+    #[arg(long, short, value_name = "FILE")]
+    config: Option<String>,
+    /// Properties of the producer (default: those of Kafka's Java producer)
+    #[arg(long, value_name = "FILE")]
+    producer_config: Option<String>,
+    /// Properties of the group's consumer (default: those of Kafka's Java consumer)
+    #[arg(long, value_name = "FILE")]
+    consumer_config: Option<String>,
+    /// Number of brokers (default: the file's voters if they are also brokers, otherwise 3)
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=99))]
+    brokers: Option<i32>,
+    /// Number of controllers (default: the file's voters, otherwise 3)
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=9))]
+    controllers: Option<i32>,
+    /// Number of racks or zones (default: 3 if the file sets broker.rack, otherwise none)
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..=i64::from(RACKS_MAX)))]
+    racks: Option<i32>,
+    /// Replication factor of the topic (default: the file's default.replication.factor, otherwise up to 3)
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=99))]
+    replicas: Option<i32>,
+    /// Number of partitions of the topic (default: one for each broker, from 3 to 12)
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=1000))]
+    partitions: Option<i32>,
+    /// Whose timeouts and elections apply where the file sets nothing
+    #[arg(long, value_enum, default_value = "gregor")]
+    defaults: Product,
+    /// Run each failure with this many seeds, and show the worst outcomes
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1000))]
+    seeds: u64,
+    /// Write each failure to this directory, as a scenario that expects outcomes no worse than today's
+    #[arg(long, value_name = "DIR")]
+    save: Option<PathBuf>,
+    /// Append the results as Markdown to this file, such as $GITHUB_STEP_SUMMARY
+    #[arg(long, value_name = "FILE")]
+    summary: Option<PathBuf>,
+    /// Number of runs at a time (default: the number of CPU cores)
+    #[arg(long, short, value_name = "N")]
+    jobs: Option<usize>,
+    /// Output format
+    #[arg(long, short, value_enum, default_value = "table")]
+    output: OutputFormat,
+}
+
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum Product {
+    Gregor,
+    Kafka,
+}
+
+impl CheckArgs {
+    /// Runs the failures that apply to the cluster, and prints their outcomes.
+    pub fn run(self) -> Result<ExitCode, CliError> {
+        let (base, notes) = self.load()?;
+        let summary = self.summary.as_deref().map(OutputFile::append).transpose()?;
+        if let Some(file) = self.save.as_deref().filter(|path| path.is_file()) {
+            return Err(CliError::usage(format!("{} is a file: give --save a directory", file.display())));
+        }
+        notes.iter().for_each(|note| eprint!("{}", results::wrap(&format!("note: {note}"), "")));
+        let mut assumptions = standard::assumptions(&base).to_vec();
+        if self.seeds > 1 {
+            assumptions.push(("seeds", format!("each value is the worst of {} runs", self.seeds)));
+        }
+        if self.output == OutputFormat::Table {
+            assumptions.iter().for_each(|(label, text)| println!("{label:<8} {text}"));
+            println!();
+        }
+        let seeds: Vec<u64> = (1..=self.seeds).collect();
+        let rows = execute(standard::failures(&base), &seeds, super::parallel(self.jobs))?;
+        for row in &rows {
+            row.keep_failed_scenario()?;
+        }
+        let saved = self.save.as_deref().map(|folder| save(folder, &rows, &seeds)).transpose()?;
+        match self.output {
+            OutputFormat::Table => print!("{}", text(&rows, saved.as_deref())),
+            OutputFormat::Json => output::print_json(&to_json(&assumptions, &notes, &rows))?,
+        }
+        if let Some(summary) = summary {
+            summary.write(&markdown(&assumptions, &rows))?;
+        }
+        let mut runs = rows.iter().flat_map(|row| &row.runs);
+        Ok(ExitCode::from(match runs.any(|(_, outcome)| driver::process_failure(outcome).is_some()) {
+            true => super::EXIT_INTERNAL_ERROR,
+            false => u8::from(rows.iter().any(|row| row.failed_run().is_some())),
+        }))
+    }
+
+    /// Returns the scenario without faults, and the notes on the properties that it does not use.
+    fn load(&self) -> Result<(Scenario, Vec<String>), CliError> {
+        let server = self.config.as_deref().map(|path| loading::read_text(Path::new(path)));
+        let server = server.transpose().map_err(CliError::usage)?.unwrap_or_default();
+        let Self { brokers, controllers, racks, replicas, partitions, .. } = *self;
+        // Loading reports a file that cannot be parsed.
+        let pairs = metadata::config::file::parse(&server).unwrap_or_default();
+        let shape = ClusterShape::infer(&pairs, StatedShape { brokers, controllers, racks, replicas, partitions });
+        let paths = ConfigPaths {
+            server: self.config.as_deref(),
+            producer: self.producer_config.as_deref(),
+            consumer: self.consumer_config.as_deref(),
+        };
+        let defaults = match self.defaults {
+            Product::Gregor => Defaults::Gregor,
+            Product::Kafka => Defaults::Kafka,
+        };
+        // The user has not seen the generated text, so its lines mean nothing to them.
+        let located = |error: ScenarioError| {
+            CliError::usage(if error.file.is_empty() { error.message } else { error.to_string() })
+        };
+        let text = shape.map_err(CliError::usage)?.base_text(defaults, paths);
+        let mut file = loading::load_text("", &text).map_err(located)?;
+        let notes = std::mem::take(&mut file.notes);
+        Ok((file.into_single().map_err(located)?, notes))
+    }
+}
+
+/// A standard failure and its runs, each with its seed. It has none if it does not apply.
+struct Row {
+    failure: StandardFailure,
+    runs: Vec<(u64, RunOutcome)>,
+}
+
+fn execute(failures: Vec<StandardFailure>, seeds: &[u64], parallel: usize) -> Result<Vec<Row>, CliError> {
+    let mut seeded = Vec::new();
+    for scenario in failures.iter().filter_map(|failure| failure.scenario.as_ref().ok()) {
+        seeded.extend(seeds.iter().map(|seed| Scenario { seeds: vec![*seed], ..scenario.clone() }));
+    }
+    let mut outcomes = runner::run_scenarios("check", &seeded, parallel)?.into_iter();
+    let row = |failure: StandardFailure| {
+        let seeds = if failure.scenario.is_ok() { seeds } else { &[] };
+        Row { failure, runs: seeds.iter().copied().zip(&mut outcomes).collect() }
+    };
+    Ok(failures.into_iter().map(row).collect())
+}
+
+impl Row {
+    fn worst(&self) -> Outcomes {
+        results::worst(self.runs.iter().map(|(_, outcome)| outcome.outcomes))
+    }
+
+    /// Returns the first run whose outcomes mean nothing, because gregor has a bug or a step did not happen.
+    fn failed_run(&self) -> Option<&(u64, RunOutcome)> {
+        let has_failed = |run: &RunOutcome| run.failure.as_ref().is_some_and(|it| it.kind != FailureKind::Expectation);
+        self.runs.iter().find(|(_, outcome)| has_failed(outcome))
+    }
+
+    fn failed_path(&self) -> PathBuf {
+        Path::new(FAILED_RUNS).join(format!("check-{}.toml", self.failure.name))
+    }
+
+    fn keep_failed_scenario(&self) -> Result<(), CliError> {
+        let (Ok(scenario), Some((seed, _))) = (&self.failure.scenario, self.failed_run()) else { return Ok(()) };
+        let text = Scenario { seeds: vec![*seed], ..scenario.clone() }.to_toml();
+        block_on_real(folder::write(&self.failed_path(), text.as_bytes()))
+    }
+
+    /// Returns the findings on an outcome, from the run in which it is worst.
+    fn findings(&self, name: OutcomeName) -> impl Iterator<Item = &Finding> {
+        let worst = self.runs.iter().rev().max_by_key(|(_, outcome)| outcome.outcomes.get(name));
+        worst.into_iter().flat_map(|(_, outcome)| &outcome.findings).filter(move |finding| finding.outcome == name)
+    }
+
+    fn lasts_until_fault_ends(&self, outage: OutcomeName) -> bool {
+        let Ok(scenario) = &self.failure.scenario else { return false };
+        self.findings(outage)
+            .any(|found| standard::lasts_until_fault_ends(scenario, found.from_seconds, found.at_seconds))
+    }
+
+    /// Returns the words at the end of the row.
+    fn remark(&self) -> String {
+        if let Err(reason) = &self.failure.scenario {
+            return format!("not run: {reason}");
+        }
+        if let Some((_, outcome)) = self.failed_run() {
+            return results::status(outcome.failure.as_ref()).into();
+        }
+        match [OutcomeName::WriteOutage, OutcomeName::ReadOutage].map(|outage| self.lasts_until_fault_ends(outage)) {
+            [true, _] => "no writes until the fault ends".into(),
+            [false, true] => "no reads until the fault ends".into(),
+            [false, false] => String::new(),
+        }
+    }
+
+    /// Returns the time from the start of the first fault to the end of the last, if the steps state it.
+    fn fault_seconds(&self) -> Option<u64> {
+        let steps = &self.failure.scenario.as_ref().ok()?.timeline;
+        let end = steps.iter().filter_map(|step| Some(step.at?.0 + step.duration?.0)).max()?;
+        Some((end - steps.first()?.at?.0).as_secs())
+    }
+
+    /// Returns the heading and the paragraphs under the table, if the row needs an explanation.
+    fn explanation(&self) -> Option<(String, Vec<String>)> {
+        let title = &self.failure.scenario.as_ref().ok()?.title;
+        let paragraphs: Vec<String> = match self.failed_run() {
+            Some((_, outcome)) => {
+                vec![
+                    results::verdict(outcome),
+                    format!("To repeat it: gregor sim run {}", self.failed_path().display()),
+                ]
+            }
+            None => EXPLAINED.into_iter().flat_map(|name| self.findings(name)).map(results::paragraph).collect(),
+        };
+        (!paragraphs.is_empty()).then(|| (format!("{}: {title}.", self.failure.name), paragraphs))
+    }
+}
+
+/// Writes the scenario of each row that has outcomes. Returns a sentence that says so.
+fn save(folder: &Path, rows: &[Row], seeds: &[u64]) -> Result<String, CliError> {
+    let mut count = 0;
+    for row in rows.iter().filter(|row| row.failed_run().is_none()) {
+        let Ok(scenario) = &row.failure.scenario else { continue };
+        let path = folder.join(format!("{}.toml", row.failure.name));
+        block_on_real(folder::write(&path, standard::saved_text(scenario, seeds, &row.worst()).as_bytes()))?;
+        count += 1;
+    }
+    let scenarios = results::counted(count, "scenario");
+    Ok(format!("Saved {scenarios} that expect these outcomes. To run them: gregor sim run {}", folder.display()))
+}
+
+fn table(rows: &[Row]) -> OutcomeTable {
+    let remarks: Vec<String> = rows.iter().map(Row::remark).collect();
+    let shown = |row: &Row| Outcomes { leader_changes: None, ..row.worst() };
+    let cells = rows.iter().zip(&remarks).map(|(row, remark)| (row.failure.name.into(), shown(row), remark.as_str()));
+    let length = |row: &Row| row.fault_seconds().map_or("-".into(), |seconds| format!("{seconds} s"));
+    OutcomeTable::new("FAILURE", &cells.collect::<Vec<_>>()).with_column("LASTS", rows.iter().map(length).collect())
+}
+
+fn text(rows: &[Row], saved: Option<&str>) -> String {
+    let mut text = table(rows).text();
+    for (heading, paragraphs) in rows.iter().filter_map(Row::explanation) {
+        text += &format!("\n{heading}\n");
+        text.extend(paragraphs.iter().map(|paragraph| results::wrap(paragraph, "  ")));
+    }
+    text.extend(saved.map(|sentence| format!("\n{sentence}\n")));
+    text
+}
+
+fn markdown(assumptions: &[(&str, String)], rows: &[Row]) -> String {
+    let mut text = "## What each failure costs\n\n".to_owned();
+    text.extend(assumptions.iter().map(|(label, line)| format!("- **{label}:** {line}\n")));
+    text += &format!("\n{}", table(rows).markdown());
+    for (heading, paragraphs) in rows.iter().filter_map(Row::explanation) {
+        text += &format!("\n**{heading}** {}\n", results::escape_markdown(&paragraphs.join(" ")));
+    }
+    text
+}
+
+/// Returns one entry for each run, with the fields of `gregor sim run`, and the failures that did not run.
+fn to_json(assumptions: &[(&str, String)], notes: &[String], rows: &[Row]) -> Value {
+    let (mut runs, mut not_run) = (Vec::new(), Vec::new());
+    for row in rows {
+        let name = row.failure.name;
+        match &row.failure.scenario {
+            Err(reason) => not_run.push(json!({ "scenario": name, "reason": reason })),
+            Ok(scenario) => runs.extend(row.runs.iter().map(|(seed, outcome)| {
+                let until_fault_ends = |outage| {
+                    let mut found = outcome.findings.iter().filter(|finding| finding.outcome == outage);
+                    found.any(|found| standard::lasts_until_fault_ends(scenario, found.from_seconds, found.at_seconds))
+                };
+                json!({
+                    "scenario": name, "title": scenario.title, "seed": seed, "variant": null,
+                    "passed": outcome.failure.is_none(), "violations": outcome.violations(),
+                    "faults_injected": outcome.faults_injected(), "fault_seconds": row.fault_seconds(),
+                    "outcomes": outcome.outcomes, "findings": outcome.findings, "failure": outcome.failure,
+                    "write_outage_until_fault_ends": until_fault_ends(OutcomeName::WriteOutage),
+                    "read_outage_until_fault_ends": until_fault_ends(OutcomeName::ReadOutage),
+                })
+            })),
+        }
+    }
+    let assumed: serde_json::Map<String, Value> =
+        assumptions.iter().map(|(label, text)| ((*label).to_owned(), json!(text))).collect();
+    json!({ "assumptions": assumed, "notes": notes, "results": runs, "not_run": not_run })
+}

@@ -1,0 +1,216 @@
+//! `gregor sim replay`, and the arguments with which it, `shrink` and `pin` name one run.
+
+use super::{EXIT_NOT_DETERMINISTIC, folder, results, seed_number, selection::ScenarioSelection};
+use crate::output::{CliError, Progress};
+use sim::{
+    mutants,
+    report::summary::RunSummary,
+    run::RunOptions,
+    scenario::{TimeSpan, Variant},
+    search::{
+        driver,
+        token::{self, CODE_VERSION, ReplayToken, SimJob},
+    },
+};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+/// The arguments that name one run.
+#[derive(clap::Args)]
+pub struct RunLocator {
+    /// A run directory, a scenario file, a built-in scenario, or the replay token of a run
+    run: String,
+    /// With a scenario, the seed (default: the scenario's first)
+    #[arg(long, value_parser = seed_number)]
+    seed: Option<u64>,
+    /// With a scenario that has a [matrix], the name or number of the variant (default: the first)
+    #[arg(long, value_name = "NAME")]
+    variant: Option<String>,
+}
+
+/// The run that a [`RunLocator`] names.
+pub struct LocatedRun {
+    /// The job that repeats the run.
+    pub job: SimJob,
+    /// Its scenario.
+    pub variant: Variant,
+    /// Where the scenario first came from, without any path of this host.
+    pub source: String,
+    /// The trace hash that a run directory has recorded.
+    recorded_hash: Option<String>,
+    /// Whether the code or the scenario has changed since the run.
+    has_changed: bool,
+}
+
+impl RunLocator {
+    /// Loads the run. Warns on standard error if a repetition may differ from it.
+    pub fn locate(&self) -> Result<LocatedRun, CliError> {
+        let path = Path::new(&self.run);
+        let is_scenario = self.run.ends_with(".toml") || token::builtin_scenario(&self.run).is_ok();
+        if is_scenario && !folder::is_run(path) {
+            return LocatedRun::of(self.job_of_scenario()?);
+        }
+        let (run, code_version) = if path.is_dir() { from_directory(path)? } else { from_token(&self.run)? };
+        if self.seed.is_some() || self.variant.is_some() {
+            let message = format!("{} has its own seed and variant: remove --seed and --variant", self.run);
+            return Err(CliError::usage(message));
+        }
+        if code_version != CODE_VERSION {
+            eprintln!("warning: the run is from build {code_version} and this is build {CODE_VERSION}: it may differ");
+        }
+        Ok(LocatedRun { has_changed: run.has_changed || code_version != CODE_VERSION, ..run })
+    }
+
+    fn job_of_scenario(&self) -> Result<SimJob, CliError> {
+        let selection = ScenarioSelection::load(std::slice::from_ref(&self.run), false)?;
+        let names: Vec<&str> = selection.scenarios.iter().filter_map(|one| one.variant.as_deref()).collect();
+        let index = match &self.variant {
+            None => 0,
+            Some(_) if names.is_empty() => {
+                return Err(CliError::usage(format!("{} has no [matrix]: remove --variant", self.run)));
+            }
+            Some(name) => {
+                (0..names.len()).find(|index| names[*index] == name || (index + 1).to_string() == *name).ok_or_else(
+                    || CliError::usage(format!("unknown variant '{name}': write '{}'", names.join("' or '"))),
+                )?
+            }
+        };
+        selection.print_notes();
+        if self.variant.is_none() && names.len() > 1 {
+            eprintln!("note: this is the first of {} variants; --variant selects another", names.len());
+        }
+        let selected = &selection.scenarios[index];
+        let seed = self.seed.unwrap_or_else(|| selected.scenario.seeds_or_default()[0]);
+        Ok(SimJob { source: selected.source.clone(), seed, mutant: None })
+    }
+}
+
+impl LocatedRun {
+    fn of(job: SimJob) -> Result<Self, CliError> {
+        job.mutant.as_deref().map(mutants::resolve).transpose().map_err(CliError::usage)?;
+        let variant = driver::variant(&job).map_err(CliError::usage)?;
+        Ok(Self { source: folder::portable_source(&job), job, variant, recorded_hash: None, has_changed: false })
+    }
+
+    /// Names the run in words: its scenario, variant and seed.
+    pub fn describe(&self) -> String {
+        results::describe_run(&self.source, self.variant.name.as_deref(), self.job.seed)
+    }
+}
+
+/// Returns the run in a directory, and the code version that ran it.
+fn from_directory(path: &Path) -> Result<(LocatedRun, String), CliError> {
+    let summary = folder::read_summary(path)?;
+    let file = path.join(folder::SCENARIO);
+    let source = folder::relative(&file).to_string_lossy().into_owned();
+    let mut run = LocatedRun::of(SimJob { source, seed: summary.seed, mutant: summary.mutant.clone() })?;
+    run.has_changed = folder::is_edited(path, &summary);
+    if run.has_changed {
+        eprintln!("warning: {} was edited after the run: it may differ", file.display());
+    }
+    (run.source, run.variant.name, run.recorded_hash) = (summary.source, summary.variant, Some(summary.hash));
+    Ok((run, summary.code_version))
+}
+
+/// Returns the run of a replay token, and the code version that ran it.
+fn from_token(text: &str) -> Result<(LocatedRun, String), CliError> {
+    let mut token = ReplayToken::parse(text).map_err(|_| {
+        let example = format!("swarm:5bd1e9@{CODE_VERSION}");
+        CliError::usage(format!("'{text}' is not a run: write a run directory, a scenario, or a token like {example}"))
+    })?;
+    token.job.source = folder::relative(Path::new(&token.job.source)).to_string_lossy().into_owned();
+    Ok((LocatedRun::of(token.job)?, token.code_version))
+}
+
+/// The arguments of `gregor sim replay`.
+#[derive(clap::Args)]
+#[command(
+    after_help = "Examples:\n  gregor sim replay gregor-runs/orders-1\n  gregor sim replay orders.toml --seed 2 \
+                        --variant producer.acks=all --out run && xdg-open run/report.html\n  gregor sim replay \
+                        swarm:5bd1e9@3f2a9c1b --trace --at 12.3s"
+)]
+pub struct ReplayArgs {
+    #[command(flatten)]
+    run: RunLocator,
+    /// Also print the full event trace. Events before the start of the timeline have negative times
+    #[arg(long)]
+    trace: bool,
+    /// With --trace, print only the events within one second of this time in the timeline
+    #[arg(long, value_name = "TIME", requires = "trace", value_parser = seconds, allow_hyphen_values = true)]
+    at: Option<f64>,
+    /// Also write the run's report, event log and scenario to this directory, even if the run passes
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+}
+
+fn seconds(text: &str) -> Result<f64, String> {
+    let number = text.trim_end_matches('s').parse::<f64>().ok().filter(|seconds| seconds.is_finite());
+    let span = || TimeSpan::parse(text).ok().map(|span| span.0.as_secs_f64());
+    number.or_else(span).ok_or_else(|| "write a time in the timeline, such as 12.3s".into())
+}
+
+impl ReplayArgs {
+    /// Repeats the run in this process, prints its event log and its result, and exits.
+    pub fn run(self) -> Result<ExitCode, CliError> {
+        let run = self.run.locate()?;
+        if let Some(path) = self.out.as_ref().filter(|path| !folder::is_run(path)) {
+            let scenario = path.join(folder::SCENARIO);
+            if scenario.exists() {
+                let message = format!("--out would overwrite {}: write another directory", scenario.display());
+                return Err(CliError::usage(message));
+            }
+        }
+        let progress = Progress::start("replay");
+        progress.set(format!("simulating {} of {}", run.variant.scenario.duration, run.source));
+        let keep = self.trace.then_some(0..u64::MAX);
+        let options = RunOptions { keep, record: self.out.is_some(), ..RunOptions::default() };
+        let outcome = driver::run_in_process(&run.job, &run.variant.scenario, options);
+        drop(progress);
+        let trace = outcome.kept.iter().filter_map(|line| on_timeline_clock(line, outcome.setup_seconds, self.at));
+        trace.for_each(|line| println!("{line}"));
+        let summary = RunSummary { source: run.source.clone(), ..RunSummary::of(&run.job, &run.variant, &outcome) };
+        println!("{}\n", results::heading(&summary));
+        outcome.event_log.iter().for_each(|line| println!("{line}"));
+        print!("\n{}", results::single_run(&summary));
+        outcome.omitted_steps.iter().for_each(|step| print!("{}", results::wrap(&format!("omitted: {step}"), "")));
+        let other_hash = run.recorded_hash.as_ref().filter(|hash| **hash != outcome.hash);
+        let comparison = match other_hash {
+            Some(other) if run.has_changed => format!(": differs from the recorded run ({other})"),
+            Some(other) => format!(": NOT DETERMINISTIC, the recorded run has {other}"),
+            None if run.recorded_hash.is_some() => ": the same as the recorded run".into(),
+            None => String::new(),
+        };
+        println!("\n{} events, hash {}{comparison}", outcome.events, outcome.hash);
+        if let Some(path) = &self.out {
+            folder::record(path, &run.source, (&run.job, &run.variant), &outcome)?;
+            println!("report: {}", path.join(folder::REPORT).display());
+        }
+        let is_leak = other_hash.is_some() && !run.has_changed;
+        let code = if is_leak { EXIT_NOT_DETERMINISTIC } else { u8::from(outcome.failure.is_some()) };
+        // Exit directly, because a failed run does not clean up its tasks.
+        std::process::exit(i32::from(code))
+    }
+}
+
+/// Returns a trace line with its time, the second word, counted from the start of the timeline. Returns `None` if that
+/// time is more than a second from `near`.
+fn on_timeline_clock(line: &str, setup_seconds: f64, near: Option<f64>) -> Option<String> {
+    let (number, rest) = line.split_once(' ')?;
+    let (time, event) = rest.split_once(' ')?;
+    let time = time.parse::<f64>().ok()? - setup_seconds;
+    near.is_none_or(|near| (time - near).abs() <= 1.0).then(|| format!("{number} {time:.9} {event}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn trace_line_and_its_filter_count_from_the_start_of_the_timeline() {
+        let line = "7 14.500000001 node-1 Sent { to: 2 }";
+        assert_eq!(on_timeline_clock(line, 2.5, Some(12.3)).unwrap(), "7 12.000000001 node-1 Sent { to: 2 }");
+        assert_eq!(on_timeline_clock(line, 2.5, Some(14.5)), None);
+    }
+}

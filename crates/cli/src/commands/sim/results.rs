@@ -1,0 +1,306 @@
+//! Pure. Formats the results of runs for people: the table of outcomes, verdicts and findings.
+
+use history::outcomes::{OutcomeName, Outcomes};
+use sim::{
+    report::summary::RunSummary,
+    run::{FailureKind, Finding, RunFailure, RunOutcome},
+    search::{driver, token::SWARM},
+};
+
+/// The width of tables and paragraphs, in characters.
+const WIDTH: usize = 120;
+/// The width to which a table may wrap its first column.
+const LABEL_WIDTH_MIN: usize = 24;
+/// The space between two columns.
+const GAP: &str = "  ";
+/// The columns that a wide table may replace with a footnote if all their values are zero, in that order.
+const FOLDABLE: [OutcomeName; 7] = [
+    OutcomeName::Offline,
+    OutcomeName::Reordered,
+    OutcomeName::Skipped,
+    OutcomeName::Reprocessed,
+    OutcomeName::LeaderChanges,
+    OutcomeName::Failed,
+    OutcomeName::Duplicated,
+];
+
+/// The status of a run that passed.
+pub const OK: &str = "ok";
+/// The status of a run that missed an expectation, or did not do what its scenario says.
+pub const FAIL: &str = "FAIL";
+/// The status of a run whose process ended without a result.
+pub const ERROR: &str = "ERROR";
+/// The status of a run that found a bug in gregor.
+pub const BUG: &str = "BUG";
+
+/// Returns the word at the end of a run's row.
+pub fn status(failure: Option<&RunFailure>) -> &'static str {
+    match failure {
+        None => OK,
+        Some(failure) if failure.name == driver::PROCESS_FAILURE => ERROR,
+        Some(failure) if failure.kind == FailureKind::Violation => BUG,
+        Some(_) => FAIL,
+    }
+}
+
+/// Returns the result of a run in one sentence, also if its process died.
+pub fn verdict(outcome: &RunOutcome) -> String {
+    match driver::process_failure(outcome) {
+        Some(failure) => format!("The run did not finish: {}.", failure.what),
+        None => outcome.verdict(),
+    }
+}
+
+/// Returns what happened and why, as one paragraph.
+pub fn paragraph(finding: &Finding) -> String {
+    format!("{} {}", finding.summary, finding.cause).trim_end().to_owned()
+}
+
+/// Returns what a run with this failure does, as a predicate: `misses the expectation for 'lost'`.
+pub fn describe_failure(RunFailure { kind, name, .. }: &RunFailure) -> String {
+    match kind {
+        FailureKind::Violation => format!("finds the bug '{name}'"),
+        FailureKind::Expectation => format!("misses the expectation for '{name}'"),
+        FailureKind::Scenario => "does not run as written".into(),
+        FailureKind::Service => "makes the program under test fail".into(),
+    }
+}
+
+/// Formats a seed as a scenario file does, or for a generated scenario in hexadecimal, as its token does.
+pub fn seed_text(source: &str, seed: u64) -> String {
+    if source == SWARM { format!("{seed:#x}") } else { seed.to_string() }
+}
+
+/// Names a run in words: `orders, producer.acks=1, seed 2`.
+pub fn describe_run(source: &str, variant: Option<&str>, seed: u64) -> String {
+    let variant = variant.map_or(String::new(), |variant| format!(", {variant}"));
+    format!("{source}{variant}, seed {}", seed_text(source, seed))
+}
+
+/// Returns the lines above the event log of a run: its title, and what ran.
+pub fn heading(run: &RunSummary) -> String {
+    let mutant = run.mutant.as_ref().map_or(String::new(), |mutant| format!(", with mutant {mutant}"));
+    format!("{}{}{mutant}", wrap(&run.title, ""), describe_run(&run.source, run.variant.as_deref(), run.seed))
+}
+
+/// Formats the outcomes, the verdict and all findings of one run.
+pub fn single_run(run: &RunSummary) -> String {
+    let row = (seed_text(&run.source, run.seed), run.outcomes, status(run.failure.as_ref()));
+    let findings: String = run.findings.iter().map(|finding| wrap(&paragraph(finding), "  ")).collect();
+    format!("{}\n{}{findings}", outcomes_table("SEED", &[row]), wrap(&run.verdict, ""))
+}
+
+/// Returns the worst value of each outcome: the fewest acknowledged records, and the highest value of the others.
+pub fn worst(all: impl Iterator<Item = Outcomes> + Clone) -> Outcomes {
+    let mut worst = Outcomes::default();
+    for name in OutcomeName::ALL {
+        let values = all.clone().filter_map(|outcomes| outcomes.get(name));
+        worst.set(name, if name == OutcomeName::Acknowledged { values.min() } else { values.max() });
+    }
+    worst
+}
+
+/// Returns a count and its noun: `1 run` or `2 runs`.
+pub fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Wraps a paragraph at spaces. Each line starts with `indent` and ends with a newline.
+pub fn wrap(text: &str, indent: &str) -> String {
+    lines_within(text, WIDTH - indent.len()).iter().map(|line| format!("{indent}{line}\n")).collect()
+}
+
+/// Splits text at spaces into at least one line. Only a line of one word is longer than `width`.
+fn lines_within(text: &str, width: usize) -> Vec<String> {
+    let mut lines = vec![String::new()];
+    for word in text.split_whitespace() {
+        let line = lines.last_mut().expect("there is a first line");
+        if line.is_empty() {
+            line.push_str(word);
+        } else if length(line) + 1 + length(word) <= width {
+            line.extend([" ", word]);
+        } else {
+            lines.push(word.to_owned());
+        }
+    }
+    lines
+}
+
+fn length(text: &str) -> usize {
+    text.chars().count()
+}
+
+/// Formats a table with a row for each label, outcomes and status. `heading` is that of the labels.
+pub fn outcomes_table(heading: &str, rows: &[(String, Outcomes, &str)]) -> String {
+    OutcomeTable::new(heading, rows).text()
+}
+
+/// One column of an [`OutcomeTable`].
+#[derive(Clone)]
+struct Column {
+    heading: String,
+    cells: Vec<String>,
+    outcome: Option<OutcomeName>,
+}
+
+impl Column {
+    /// Returns the two lines of the heading. The first is empty unless the heading `is_stacked`.
+    fn heading_lines(&self, is_stacked: bool) -> (&str, &str) {
+        match self.heading.split_once(' ') {
+            Some(words) if is_stacked => words,
+            None if is_stacked && self.outcome == Some(OutcomeName::Acknowledged) => ("", "ACKED"),
+            _ => ("", &self.heading),
+        }
+    }
+
+    fn width(&self, is_stacked: bool) -> usize {
+        let (above, below) = self.heading_lines(is_stacked);
+        self.cells.iter().map(String::as_str).chain([above, below]).map(length).max().unwrap_or(0)
+    }
+}
+
+/// A table of outcomes. It has no column for an outcome that no row has measured.
+pub struct OutcomeTable {
+    labels: Column,
+    numbers: Vec<Column>,
+    statuses: Vec<String>,
+}
+
+impl OutcomeTable {
+    /// Creates a table with a row for each label, outcomes and status. `heading` is that of the labels.
+    pub fn new(heading: &str, rows: &[(String, Outcomes, &str)]) -> Self {
+        let column = |name: OutcomeName| {
+            let cell = |outcomes: Outcomes| outcomes.get(name).map_or("-".into(), |value| name.format(value));
+            let cells = rows.iter().map(|row| cell(row.1)).collect();
+            Column { heading: name.key().replace('_', " ").to_uppercase(), cells, outcome: Some(name) }
+        };
+        let is_measured = |name: &OutcomeName| rows.iter().any(|row| row.1.get(*name).is_some());
+        let cells = rows.iter().map(|row| row.0.clone()).collect();
+        Self {
+            labels: Column { heading: heading.to_owned(), cells, outcome: None },
+            numbers: OutcomeName::ALL.into_iter().filter(is_measured).map(column).collect(),
+            statuses: rows.iter().map(|row| row.2.to_owned()).collect(),
+        }
+    }
+
+    /// Inserts a column after the labels. It must have a cell for each row.
+    pub fn with_column(mut self, heading: &str, cells: Vec<String>) -> Self {
+        self.numbers.insert(0, Column { heading: heading.to_owned(), cells, outcome: None });
+        self
+    }
+
+    /// Formats the table for a terminal. To fit, it first replaces columns of zeros with a footnote, then breaks the
+    /// headings into two lines, and then wraps the labels.
+    pub fn text(&self) -> String {
+        let status_width = self.statuses.iter().map(|status| GAP.len() + length(status)).max().unwrap_or(0);
+        let room = |columns: &[Column], is_stacked| {
+            let used: usize = columns.iter().map(|column| GAP.len() + column.width(is_stacked)).sum();
+            WIDTH.saturating_sub(used + status_width)
+        };
+        let (mut columns, mut zeros) = (self.numbers.clone(), Vec::new());
+        for name in FOLDABLE {
+            let is_zero = |column: &Column| column.outcome == Some(name) && column.cells.iter().all(|cell| cell == "0");
+            if room(&columns, false) < self.labels.width(false) && columns.iter().any(is_zero) {
+                columns.retain(|column| !is_zero(column));
+                zeros.push(name.key().replace('_', " "));
+            }
+        }
+        let is_stacked = room(&columns, false) < self.labels.width(false);
+        let wrap_at = room(&columns, is_stacked).max(LABEL_WIDTH_MIN);
+        let labels: Vec<Vec<String>> = self.labels.cells.iter().map(|label| lines_within(label, wrap_at)).collect();
+        let widths = labels.iter().flatten().chain([&self.labels.heading]).map(|label| length(label));
+        // A word that is too long gets a line of its own, instead of widening every row.
+        let label_width = widths.max().unwrap_or(0).min(wrap_at);
+        let line = |label: &str, cells: Vec<&str>, status: &str| {
+            let padded = |(cell, column): (&str, &Column)| format!("{GAP}{cell:>0$}", column.width(is_stacked));
+            let cells: String = cells.into_iter().zip(&columns).map(padded).collect();
+            format!("{label:<label_width$}{cells}{GAP}{status}").trim_end().to_owned() + "\n"
+        };
+        let (above, below): (Vec<_>, Vec<_>) = columns.iter().map(|column| column.heading_lines(is_stacked)).unzip();
+        let mut text = if above.concat().is_empty() { String::new() } else { line("", above, "") };
+        text += &line(&self.labels.heading, below, "");
+        for (row, (mut label, status)) in labels.into_iter().zip(&self.statuses).enumerate() {
+            let last = label.pop_if(|last| length(last) <= label_width).unwrap_or_default();
+            text.extend(label.into_iter().map(|part| part + "\n"));
+            text += &line(&last, columns.iter().map(|column| column.cells[row].as_str()).collect(), status);
+        }
+        if !zeros.is_empty() {
+            text += &format!("0 in every row: {}\n", zeros.join(", "));
+        }
+        text
+    }
+
+    /// Formats the table as GitHub's Markdown, with all its columns.
+    pub fn markdown(&self) -> String {
+        let line = |cells: Vec<String>| format!("| {} |\n", cells.join(" | "));
+        let heading = |column: &Column| {
+            let mut letters = column.heading.chars();
+            letters.next().into_iter().chain(letters.flat_map(char::to_lowercase)).collect::<String>()
+        };
+        let headings = [heading(&self.labels), "Result".into()].into_iter().chain(self.numbers.iter().map(heading));
+        let mut text = line(headings.collect()) + &format!("|---|---|{}\n", "--:|".repeat(self.numbers.len()));
+        for (row, (label, status)) in self.labels.cells.iter().zip(&self.statuses).enumerate() {
+            let status = if status == OK || status.is_empty() { status.clone() } else { format!("**{status}**") };
+            let numbers = self.numbers.iter().map(|column| column.cells[row].clone());
+            text += &line([escape_markdown(label), status].into_iter().chain(numbers).collect());
+        }
+        text
+    }
+}
+
+/// Returns text that Markdown shows as it is, on one line.
+pub fn escape_markdown(text: &str) -> String {
+    let mut escaped = String::new();
+    for symbol in text.replace("__", "\0").chars() {
+        match symbol {
+            '\0' => escaped.push_str("\\_\\_"),
+            '\n' => escaped.push(' '),
+            '\\' | '|' | '*' | '<' | '[' | '~' => escaped.extend(['\\', symbol]),
+            _ => escaped.push(symbol),
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn all(value: u64) -> Outcomes {
+        let mut outcomes = Outcomes::default();
+        OutcomeName::ALL.into_iter().for_each(|name| outcomes.set(name, Some(value)));
+        outcomes
+    }
+
+    #[test]
+    fn table_omits_unmeasured_columns_and_prints_dash_for_unmeasured_cell() {
+        let first = Outcomes { lost: Some(271), write_outage_ms: Some(20_300), ..Outcomes::default() };
+        let second = Outcomes { lost: Some(0), ..Outcomes::default() };
+        let table = OutcomeTable::new("VARIANT", &[("acks=1".into(), first, FAIL), ("a|b".into(), second, OK)]);
+        let expected =
+            ["VARIANT  LOST  WRITE OUTAGE", "acks=1    271        20.3 s  FAIL", "a|b         0             -  ok"];
+        assert_eq!(table.text().lines().collect::<Vec<_>>(), expected);
+        assert!(table.markdown().ends_with("| acks=1 | **FAIL** | 271 | 20.3 s |\n| a\\|b | ok | 0 | - |\n"));
+    }
+
+    #[test]
+    fn wide_table_names_the_zero_columns_that_it_omits() {
+        let text = outcomes_table("SCENARIO", &[("orders".into(), all(0), OK)]);
+        assert!(text.lines().all(|line| line.len() <= WIDTH), "{text}");
+        assert!(text.ends_with("0 in every row: offline, reordered\n") && !text.contains("OFFLINE"), "{text}");
+    }
+
+    #[test]
+    fn wide_table_keeps_every_value_that_is_not_zero() {
+        let label = "orders producer.acks=all server.min.insync.replicas=2";
+        let text = outcomes_table("SCENARIO", &[(label.into(), all(700), FAIL)]);
+        assert_eq!(text.matches("700").count() + text.matches("0.7 s").count(), OutcomeName::ALL.len(), "{text}");
+        assert!(label.split(' ').all(|word| text.contains(word)) && text.contains("ACKED"), "{text}");
+    }
+
+    #[test]
+    fn worst_takes_fewest_acknowledged_and_most_lost() {
+        let worst = worst([all(3), Outcomes::default(), all(5)].into_iter());
+        assert_eq!((worst.acknowledged, worst.lost), (Some(3), Some(5)));
+    }
+}

@@ -1,0 +1,156 @@
+//! Turns the names on a command line into scenarios: files, directories, built-in scenarios and their groups.
+
+use super::{folder, results};
+use crate::output::CliError;
+use runtime::disk::Disk;
+use sim::{
+    loading,
+    scenario::Scenario,
+    search::{
+        driver,
+        token::{self, SCENARIOS, ScenarioSource},
+    },
+};
+use std::path::Path;
+
+/// The directories that hold generated files, besides the hidden ones and run directories.
+const SKIPPED_FOLDERS: [&str; 3] = [folder::RUNS, "target", "node_modules"];
+/// A TOML file with one of these keys is meant as a scenario, even if it is not a valid one.
+const SCENARIO_KEYS: [&str; 7] = ["duration", "seeds", "topic", "workload", "timeline", "expect", "matrix"];
+
+/// One variant of a scenario that the command line names.
+pub struct SelectedScenario {
+    /// The source of its jobs.
+    pub source: String,
+    /// The shortest name that tells its file from the other selected ones.
+    pub name: String,
+    /// The combination of the file's matrix.
+    pub variant: Option<String>,
+    /// The scenario as the file states it.
+    pub scenario: Scenario,
+}
+
+/// The scenarios that a command line names.
+#[derive(Default)]
+pub struct ScenarioSelection {
+    /// The variants, in the order of the command line.
+    pub scenarios: Vec<SelectedScenario>,
+    /// What the runs will not use: files in a directory, and properties.
+    pub notes: Vec<String>,
+}
+
+impl ScenarioSelection {
+    /// Loads the named scenarios, or all built-in ones if there is no name. With `has_random_faults`, their jobs have
+    /// generated timelines.
+    pub fn load(names: &[String], has_random_faults: bool) -> Result<Self, CliError> {
+        let mut selection = Self::default();
+        let mut files: Vec<String> = if names.is_empty() { builtin("") } else { Vec::new() };
+        for name in names {
+            for file in selection.expand(name)? {
+                if !files.contains(&file) {
+                    files.push(file);
+                }
+            }
+        }
+        for file in &files {
+            let loaded = driver::load(file).map_err(CliError::usage)?;
+            loaded.notes.into_iter().for_each(|note| selection.note(note));
+            // An error names the file as the user did, but a token must not depend on this host.
+            let path = folder::relative(Path::new(file)).to_string_lossy().into_owned();
+            for (index, variant) in loaded.variants.into_iter().enumerate() {
+                let number = variant.name.is_some().then_some(index + 1);
+                selection.scenarios.push(SelectedScenario {
+                    source: ScenarioSource { name: &path, variant: number, has_random_faults }.to_string(),
+                    name: short_name(file, &files),
+                    variant: variant.name,
+                    scenario: variant.scenario,
+                });
+            }
+        }
+        Ok(selection)
+    }
+
+    /// Prints the notes on standard error.
+    pub fn print_notes(&self) {
+        self.notes.iter().for_each(|note| eprint!("{}", results::wrap(&format!("note: {note}"), "")));
+    }
+
+    fn note(&mut self, note: String) {
+        if !self.notes.contains(&note) {
+            self.notes.push(note);
+        }
+    }
+
+    /// Returns the files or built-in scenarios that a name stands for. A directory hides a group of the same name.
+    fn expand(&mut self, name: &str) -> Result<Vec<String>, CliError> {
+        let (path, group) = (Path::new(name), builtin(&format!("{name}/")));
+        if path.is_dir() {
+            let mut all = Vec::new();
+            find_toml_files(path, &mut all)?;
+            let (files, others): (Vec<String>, Vec<String>) = all.into_iter().partition(|file| is_scenario(file));
+            if !files.is_empty() && !others.is_empty() {
+                self.note(format!("skipped, because they have no key of a scenario: {}", others.join(", ")));
+            }
+            let message = format!("there is no scenario in {name}: add a .toml file; `gregor sim init` writes one");
+            return [files, group].into_iter().find(|found| !found.is_empty()).ok_or(CliError::usage(message));
+        }
+        if name.ends_with(".toml") {
+            return Ok(vec![name.strip_prefix("./").unwrap_or(name).to_owned()]);
+        }
+        match token::builtin_scenario(name) {
+            _ if !group.is_empty() => Ok(group),
+            Ok((full, _)) => Ok(vec![full.to_owned()]),
+            Err(_) if path.exists() => Err(CliError::usage(format!("{name} is not a scenario: write a .toml file"))),
+            Err(message) => Err(CliError::usage(message)),
+        }
+    }
+}
+
+/// Returns the names of the built-in scenarios that start with `prefix`.
+fn builtin(prefix: &str) -> Vec<String> {
+    SCENARIOS.iter().filter(|(name, _)| name.starts_with(prefix)).map(|(name, _)| (*name).to_owned()).collect()
+}
+
+/// Adds the paths of the `.toml` files below `parent`, in the order of their names.
+fn find_toml_files(parent: &Path, found: &mut Vec<String>) -> Result<(), CliError> {
+    let entries = Disk::real_unchecked(parent).list("");
+    let entries = entries.map_err(|error| CliError::usage(format!("cannot read {}: {error}", parent.display())))?;
+    for entry in entries.into_iter().filter(|entry| !entry.name.starts_with('.')) {
+        let path = parent.join(&entry.name);
+        if !entry.is_directory && entry.name.ends_with(".toml") {
+            found.push(path.strip_prefix(".").unwrap_or(&path).to_string_lossy().into_owned());
+        } else if entry.is_directory && !SKIPPED_FOLDERS.contains(&entry.name.as_str()) && !folder::is_run(&path) {
+            find_toml_files(&path, found)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether a file is meant as a scenario. One that cannot be parsed counts, so that its error is reported.
+fn is_scenario(file: &str) -> bool {
+    let table = loading::read_text(Path::new(file)).ok().and_then(|text| text.parse::<toml::Table>().ok());
+    table.is_none_or(|table| SCENARIO_KEYS.iter().any(|key| table.contains_key(*key)))
+}
+
+/// Returns the name of a built-in scenario, or the shortest end of a file's path that no other one in `all` has.
+fn short_name(file: &str, all: &[String]) -> String {
+    let Some(stem) = file.strip_suffix(".toml") else { return file.to_owned() };
+    let is_unique = |end: &&str| {
+        let mut others = all.iter().filter(|other| *other != file).map(|other| other.trim_end_matches(".toml"));
+        others.all(|other| !Path::new(other).ends_with(end))
+    };
+    let mut ends = stem.rmatch_indices('/').map(|(at, _)| &stem[at + 1..]).chain([stem]);
+    ends.find(is_unique).unwrap_or(file).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_name_has_only_the_directories_that_tell_files_apart() {
+        let all = ["ci/a/zone.toml", "ci/b/zone.toml", "ci/acks.toml", "isr/flap", "flap.toml"].map(str::to_owned);
+        let names: Vec<String> = all.iter().map(|file| short_name(file, &all)).collect();
+        assert_eq!(names, ["a/zone", "b/zone", "acks", "isr/flap", "flap.toml"]);
+    }
+}

@@ -1,0 +1,88 @@
+//! `gregor cluster run`: scenarios on real processes.
+
+use super::free_ports;
+use serde_json::Value;
+use std::process::Command;
+use tempfile::TempDir;
+
+const CLIENTS: &str = r#"
+[[topic]]
+name = "orders"
+[[workload]]
+kind = "produce"
+topic = "orders"
+[[workload]]
+kind = "consume"
+topic = "orders"
+"#;
+
+/// Runs a scenario that has these lines, a producer and a consumer. Returns the exit code, stdout and stderr.
+fn run(lines: &str, arguments: &[&str]) -> (Option<i32>, String, String) {
+    let temporary = TempDir::new().expect("the directory is created");
+    let file = temporary.path().join("scenario.toml");
+    std::fs::write(&file, format!("title = \"t\"\n{lines}\n{CLIENTS}")).expect("the file is written");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
+    command.args(["cluster", "run", "--base-port", &free_ports(3).to_string()]).arg(&file).args(arguments);
+    // A failed run keeps the directories of its nodes.
+    let out = command.env("TMPDIR", temporary.path()).output().expect("the binary runs");
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    (out.status.code(), text(&out.stdout), text(&out.stderr))
+}
+
+#[test]
+fn cluster_run_reports_loss_of_isolated_leader_only_with_acks_1() {
+    let lines = r#"
+duration = "12s"
+matrix = { "producer.acks" = [1, "all"] }
+[[timeline]]
+when = "high_watermark(orders-0) >= 5"
+fault = "isolate"
+node = "leader of orders-0"
+until = "leader_epoch(orders-0) changes"
+"#;
+    let (code, stdout, stderr) = run(lines, &["-o", "json"]);
+    assert_eq!(code, Some(1), "{stdout}{stderr}");
+    let report: Value = serde_json::from_str(&stdout).expect("the report is JSON");
+    for (index, (variant, loses)) in [("producer.acks=1", true), ("producer.acks=all", false)].into_iter().enumerate() {
+        let result = &report["results"][index];
+        let count = |value: &Value| value.as_u64().unwrap_or_else(|| panic!("{stdout}{stderr}"));
+        assert_eq!((result["variant"].as_str(), result["passed"].as_bool()), (Some(variant), Some(!loses)), "{stdout}");
+        assert_eq!([&result["violations"], &result["faults_injected"]].map(count), [0, 1], "{stdout}");
+        assert_eq!(count(&result["outcomes"]["lost"]) > 0, loses, "{stdout}");
+        assert!(count(&result["outcomes"]["leader_changes"]) > 0, "{stdout}");
+    }
+}
+
+#[test]
+fn cluster_run_passes_when_only_optional_step_does_not_happen() {
+    let lines = r#"
+duration = "4s"
+timeline = [
+  { at = "1s", fault = "power-loss", node = "leader of orders-0", duration = "1s" },
+  { at = "3s", fault = "rolling-restart", delay = "100ms" },
+  { when = "leader_epoch(orders-0) >= 100", fault = "kill", node = 1, optional = true },
+]
+"#;
+    let (code, stdout, stderr) = run(lines, &[]);
+    assert_eq!(code, Some(0), "{stdout}{stderr}");
+    assert!(stderr.contains("note: power-loss is injected as a kill"), "{stderr}");
+    assert_eq!(stdout.matches("STOPPED").count(), 3, "{stdout}");
+    for expected in ["FAULT       power-loss", "OMITTED     step 3", "SETTLED", "LOST", "Passed"] {
+        assert!(stdout.contains(expected), "{expected}: {stdout}");
+    }
+}
+
+#[test]
+fn cluster_run_fails_when_step_does_not_happen() {
+    let step = r#"{ when = "leader_epoch(orders-0) >= 100", fault = "kill", node = 1 }"#;
+    let (code, stdout, stderr) = run(&format!("duration = \"1s\"\ntimeline = [{step}]\ncluster.brokers = 1"), &[]);
+    assert_eq!(code, Some(1), "{stdout}{stderr}");
+    assert!(stdout.contains("step 1 (kill of 1) did not happen: its condition never held"), "{stdout}");
+}
+
+#[test]
+fn cluster_run_is_usage_error_when_fault_needs_simulator() {
+    let (code, _, stderr) = run("duration = '1s'\ntimeline = [{ at = '0s', fault = 'clock-jump', node = 1 }]", &[]);
+    assert_eq!(code, Some(2), "{stderr}");
+    assert!(stderr.contains("the fault 'clock-jump' is not supported on real processes"), "{stderr}");
+}

@@ -1,0 +1,56 @@
+//! End-to-end tests of `gregor sim check` and `gregor sim init`, in an empty directory.
+
+#![cfg(feature = "simulation")]
+#![allow(clippy::disallowed_methods, reason = "these tests use the real runtime")]
+
+use serde_json::Value;
+use std::{fs, path::Path, process::Command};
+
+/// Runs `gregor sim` in `folder`, asserts its exit code, and returns its standard output and error.
+fn sim(folder: &Path, arguments: &str, code: i32) -> (String, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
+    command.current_dir(folder).env_remove("GREGOR_BOOTSTRAP").arg("sim").args(arguments.split(' '));
+    let output = command.output().expect("the binary runs");
+    let [out, error] = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    assert_eq!(output.status.code(), Some(code), "{arguments}:\n{out}\n{error}");
+    (out, error)
+}
+
+#[test]
+fn check_shows_loss_of_single_node_and_saves_scenarios_that_pass() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = "process.roles=broker,controller\ncontroller.quorum.voters=1@localhost:9093\n\
+                  offsets.topic.num.partitions=1\n";
+    fs::write(folder.path().join("server.properties"), server).unwrap();
+    let (out, _) = sim(folder.path(), "check --config server.properties --save saved -o json", 0);
+    let report: Value = serde_json::from_str(&out).unwrap();
+    let find = |list: &str, name: &str| {
+        report[list].as_array().unwrap().iter().find(|entry| entry["scenario"] == name).unwrap().clone()
+    };
+    assert_eq!(find("results", "broker-crash")["outcomes"]["lost"], 0);
+    assert_eq!(find("results", "broker-crash")["write_outage_until_fault_ends"], true);
+    assert!(find("results", "lost-disk")["outcomes"]["lost"].as_u64() > Some(0));
+    assert_eq!(find("not_run", "isolated-leader")["reason"], "one node");
+    fs::remove_file(folder.path().join("server.properties")).unwrap();
+    sim(folder.path(), "run saved", 0);
+}
+
+#[test]
+fn check_names_line_of_misspelled_property() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("server.properties"), "node.id=1\nmin.insync.replica=2\n").unwrap();
+    let (_, error) = sim(folder.path(), "check --config server.properties", 2);
+    assert!(error.contains("server.properties:2") && error.contains("'min.insync.replicas'"), "{error}");
+}
+
+#[test]
+fn init_writes_scenario_that_passes_and_overwrites_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let workflow = folder.path().join(".github/workflows/gregor.yml");
+    fs::create_dir_all(workflow.parent().unwrap()).unwrap();
+    fs::write(&workflow, "mine").unwrap();
+    sim(folder.path(), "init", 0);
+    assert_eq!(fs::read_to_string(&workflow).unwrap(), "mine");
+    sim(folder.path(), "run scenarios", 0);
+    sim(folder.path(), "init", 2);
+}

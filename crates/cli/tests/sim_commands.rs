@@ -1,0 +1,132 @@
+//! The commands of `gregor sim` as a user runs them: on scenario files, in a directory outside the source tree.
+
+#![cfg(feature = "simulation")]
+#![allow(clippy::disallowed_methods, reason = "these tests use real files")]
+
+use serde_json::Value;
+use std::{fs, process::Command};
+use tempfile::TempDir;
+
+/// Loses records with `acks=1`, and none with `acks=all`.
+const ISOLATED_LEADER: &str = r#"
+title = "An isolated leader"
+duration = "8s"
+timeline = [{ at = "1s", fault = "isolate", node = "leader of orders-0", duration = "6s" }]
+topic = [{ name = "orders", partitions = 1 }]
+workload = [{ kind = "produce", topic = "orders", config = "producer.properties" }]
+matrix = { "producer.acks" = [1, "all"] }
+"#;
+
+/// A user's working directory.
+struct Project(TempDir);
+
+impl Project {
+    fn new() -> Self {
+        let project = Self(tempfile::tempdir().expect("the directory is created"));
+        project.write("ci/orders.toml", ISOLATED_LEADER);
+        project.write("ci/producer.properties", "bootstrap.servers=kafka:9092\nlinger.ms=5\n");
+        project
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        let path = self.0.path().join(name);
+        fs::create_dir_all(path.parent().expect("the path has a parent")).expect("the directory is created");
+        fs::write(path, text).expect("the file is written");
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.0.path().join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
+    }
+
+    /// Runs `gregor sim`, checks its exit code, and returns its standard output and standard error.
+    fn sim(&self, arguments: &str, code: i32) -> (String, String) {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
+        command.arg("sim").args(arguments.split(' ')).current_dir(&self.0);
+        let out = command.output().expect("the binary runs");
+        let [output, errors] = [out.stdout, out.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        assert_eq!(out.status.code(), Some(code), "{arguments}\n{output}{errors}");
+        (output, errors)
+    }
+}
+
+#[test]
+fn run_reports_each_variant_of_a_directory_in_every_format() {
+    let project = Project::new();
+    project.write("Cargo.toml", "[package]\nname = 'shop'\n");
+    project.write("summary.md", "An earlier step\n");
+    let (output, errors) = project.sim("run . -o json --junit out/junit.xml --summary summary.md", 1);
+    assert!(errors.contains("Cargo.toml") && errors.matches("bootstrap.servers").count() == 1, "{errors}");
+    let document: Value = serde_json::from_str(&output).unwrap();
+    let [lossy, safe] = &document["results"].as_array().unwrap()[..] else { panic!("{output}") };
+    assert!(lossy["variant"] == "producer.acks=1" && lossy["passed"] == false && lossy["violations"] == 0, "{lossy}");
+    assert!(lossy["outcomes"]["lost"].as_u64() > Some(0) && lossy["findings"][0]["outcome"] == "lost", "{lossy}");
+    assert!(safe["passed"] == true && safe["seed"] == 1 && safe["faults_injected"] == 1, "{safe}");
+    let junit = project.read("out/junit.xml");
+    for part in ["producer.acks=all, seed 1", "<property name=\"lost\" value=\"0\"/>", "type=\"expectation: lost\""] {
+        assert!(junit.contains(part), "{part} in {junit}");
+    }
+    let summary = project.read("summary.md");
+    assert!(
+        summary.starts_with("An earlier step\n") && summary.contains("| producer.acks=1 | **FAIL** |"),
+        "{summary}"
+    );
+
+    project.write("ci/orders.toml", &ISOLATED_LEADER.replace("[1, \"all\"]", "[\"all\"]"));
+    assert!(project.read("gregor-runs/orders-v1-1/report.html").contains("producer.acks=1"));
+    project.sim("run ci", 0);
+    assert!(!project.0.path().join("gregor-runs/orders-v1-1").exists(), "the failure is out of date");
+}
+
+#[test]
+fn moved_run_directory_replays_shrinks_and_pins_without_its_scenario() {
+    let (ci, laptop) = (Project::new(), Project(tempfile::tempdir().unwrap()));
+    ci.write("ci/orders.toml", &ISOLATED_LEADER.replace("[1, \"all\"]", "[1]"));
+    let root = ci.0.path().canonicalize().unwrap().display().to_string();
+    let (output, _) = ci.sim(&format!("run {root}/ci/orders.toml"), 1);
+    assert!(output.contains("replay: gregor sim replay gregor-runs/orders-v1-1\n"), "{output}");
+    assert!(!ci.read("gregor-runs/orders-v1-1/run.json").contains(&root));
+    fs::rename(ci.0.path().join("gregor-runs/orders-v1-1"), laptop.0.path().join("run")).unwrap();
+    drop(ci);
+
+    let (replayed, errors) = laptop.sim("replay run", 1);
+    assert!(replayed.contains("the same as the recorded run") && !errors.contains("warning"), "{replayed}{errors}");
+    assert!(laptop.sim("show run", 0).0.contains("misses an expectation"));
+    let (shrunk, _) = laptop.sim("shrink run --minutes 0", 0);
+    assert!(shrunk.contains("misses the expectation for 'lost' in 3 of 3 runs"), "{shrunk}");
+    laptop.sim("pin shrunk.toml --name loss", 0);
+    assert!(laptop.read("scenarios/loss.toml").contains("isolate"));
+    assert!(laptop.sim("pin run --name loss", 2).1.contains("scenarios/loss.toml exists"));
+
+    laptop.write("run/scenario.toml", &laptop.read("run/scenario.toml").replace("\"isolate\"", "\"restart\""));
+    assert!(laptop.sim("replay run", 0).1.contains("warning: run/scenario.toml was edited"));
+}
+
+#[test]
+fn sweep_of_a_file_injects_random_faults_and_does_not_mention_coverage() {
+    let project = Project::new();
+    project.write("ci/orders.toml", &ISOLATED_LEADER.replace("[1, \"all\"]", "[\"all\"]"));
+    let (output, errors) = project.sim("sweep ci/orders.toml --seeds 1", 0);
+    assert!(output.contains("1/1") && output.contains("faults: ") && !output.contains("coverage"), "{output}");
+    assert!(errors.contains("does not use the scenario's own timeline"), "{errors}");
+}
+
+#[test]
+fn mistakes_exit_with_code_2_and_one_line() {
+    let project = Project::new();
+    project.write("typo/orders.toml", &ISOLATED_LEADER.replace("duration = \"8s\"", "duraton = \"8s\""));
+    project.write("empty/readme.txt", "");
+    for (arguments, expected) in [
+        ("run typo", "typo/orders.toml:3: unknown key 'duraton'"),
+        ("run empty", "there is no scenario in empty"),
+        ("sweep nowhere.toml", "nowhere.toml does not exist"),
+        ("sweep --seeds 2 --shard 5/8", "this shard has none"),
+        ("replay ci/orders.toml --variant acks=2", "write 'producer.acks=1' or 'producer.acks=all'"),
+        ("replay swarm:1+no-such-mutant@0", "unknown mutant"),
+        ("shrink ci", "ci is not a run directory"),
+        ("one ci/orders.toml#3 --seed 1 --report report.json", "names no variant"),
+    ] {
+        let (output, errors) = project.sim(arguments, 2);
+        assert!(output.is_empty() && errors.lines().count() == 1 && errors.contains(expected), "{errors}");
+    }
+    project.sim("run ci --seeds 0", 2);
+}

@@ -1,0 +1,244 @@
+//! Pure. The `[cluster]` table: the nodes, their racks and their server properties.
+
+use crate::{InvalidValue, PropertyMap, is_default, is_one};
+use metadata::config::{
+    Properties, PropertyOrigin,
+    keys::{self, ConfigScope},
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// The node id of the first dedicated controller.
+pub const FIRST_CONTROLLER: i32 = 101;
+/// The server property that opens the resources without ACLs to all users.
+pub const OPEN_PROPERTY: &str = "allow.everyone.if.no.acl.found";
+/// The server property that makes a node behave like an older build: it rejects records above this metadata version.
+pub const VERSION_LIMIT: &str = "gregor.metadata.version.max";
+
+/// The number of controllers unless the file sets it.
+const CONTROLLERS: i32 = 3;
+const CONTROLLERS_MAX: i32 = 9;
+const LOG_DIRECTORIES_MAX: i32 = 16;
+const DELAY_US_MAX: u64 = 1_000_000;
+
+/// The server properties of [`Defaults::Short`], some of which are below Kafka's limits.
+const SHORT: [(&str, &str); 15] = [
+    ("gregor.config.limits", "relaxed"),
+    ("broker.session.timeout.ms", "3000"),
+    ("broker.heartbeat.interval.ms", "500"),
+    ("replica.lag.time.max.ms", "2000"),
+    ("group.initial.rebalance.delay.ms", "500"),
+    ("group.min.session.timeout.ms", "1000"),
+    ("group.consumer.session.timeout.ms", "4000"),
+    ("group.consumer.heartbeat.interval.ms", "700"),
+    ("offsets.topic.num.partitions", "2"),
+    ("transaction.state.log.num.partitions", "2"),
+    // With small segments, log compaction starts early in a run.
+    ("log.segment.bytes", "65536"),
+    ("offsets.topic.segment.bytes", "4096"),
+    ("transaction.state.log.segment.bytes", "4096"),
+    ("log.cleaner.backoff.ms", "700"),
+    ("log.cleaner.min.cleanable.ratio", "0.1"),
+];
+
+/// The values of the properties that a scenario does not set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum Defaults {
+    /// Those of `gregor server`, and of Kafka's Java clients.
+    #[default]
+    Gregor,
+    /// Those of Apache Kafka: its timeouts, no fencing on a closed connection, and its choice of leader in an unclean
+    /// election.
+    Kafka,
+    /// For gregor's own tests: timeouts of a few seconds, small segments and small internal topics.
+    Short,
+}
+
+/// The nodes of a scenario and their configuration.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct ClusterSpec {
+    /// The number of brokers. Their ids start at 1. The default is 3.
+    pub brokers: i32,
+    /// The number of controllers. The default is 3, or the number of brokers if there are fewer in combined mode.
+    pub controllers: i32,
+    /// Whether the controllers run on the first brokers, which is the default. Dedicated ones have ids from 101.
+    pub combined: bool,
+    /// The racks or zones, assigned round robin to the brokers, to the dedicated controllers and to the clients.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub racks: Vec<String>,
+    /// The values of the properties that the scenario does not set.
+    #[serde(skip_serializing_if = "is_default")]
+    pub defaults: Defaults,
+    /// The path of a `server.properties` for all nodes, relative to the scenario file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub config: Option<String>,
+    /// The number of log directories of each broker, each on a separate disk. The default is 1.
+    #[serde(skip_serializing_if = "is_one")]
+    pub log_directories: i32,
+    /// Whether clients log in with SASL, and the nodes have an authorizer.
+    #[serde(skip_serializing_if = "is_default")]
+    pub secured: bool,
+    /// The lowest and the highest one-way network delay, in microseconds. The default is `[100, 1000]`.
+    pub delay_us: (u64, u64),
+    /// Server properties, which override those of `config`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub properties: PropertyMap,
+    /// Properties of single nodes, by node id, as during a rolling configuration change.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub node_properties: BTreeMap<String, PropertyMap>,
+}
+
+impl Default for ClusterSpec {
+    fn default() -> Self {
+        Self {
+            brokers: 3,
+            controllers: CONTROLLERS,
+            combined: true,
+            racks: Vec::new(),
+            defaults: Defaults::Gregor,
+            config: None,
+            log_directories: 1,
+            secured: false,
+            delay_us: (100, 1000),
+            properties: PropertyMap::new(),
+            node_properties: BTreeMap::new(),
+        }
+    }
+}
+
+impl ClusterSpec {
+    /// Returns the ids of the controllers at the start of a run.
+    pub fn initial_voters(&self) -> Vec<i32> {
+        if self.combined {
+            (1..=self.controllers.min(self.brokers)).collect()
+        } else {
+            (FIRST_CONTROLLER..FIRST_CONTROLLER + self.controllers).collect()
+        }
+    }
+
+    /// Returns the ids of all brokers and controllers, in ascending order.
+    pub fn nodes(&self) -> Vec<i32> {
+        (1..=self.brokers).chain(self.initial_voters()).collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// Returns the rack of a node.
+    pub fn rack_of(&self, id: i32) -> Option<&String> {
+        self.nth_rack(if id >= FIRST_CONTROLLER { id - FIRST_CONTROLLER } else { id - 1 } as usize)
+    }
+
+    /// Returns the rack of the broker, the dedicated controller or the client with this zero-based index.
+    pub fn nth_rack(&self, index: usize) -> Option<&String> {
+        self.racks.get(index % self.racks.len().max(1))
+    }
+
+    /// Returns a node's server properties, without its id, roles, listeners and directories.
+    pub fn properties_of(&self, id: i32) -> BTreeMap<String, String> {
+        let rack = self.rack_of(id).map(|rack| ("broker.rack".to_owned(), rack.clone()));
+        let own = self.node_properties.get(&id.to_string()).into_iter().flat_map(|own| own.iter());
+        let given = self.properties.iter().chain(own).map(|(name, value)| (name.clone(), value.clone()));
+        let defaults = self.default_properties().into_iter().map(|(name, value)| (name.to_owned(), value));
+        defaults.chain(given).chain(rack).collect()
+    }
+
+    /// Returns the server properties that [`Self::defaults`] stands for.
+    fn default_properties(&self) -> Vec<(&'static str, String)> {
+        let mut properties: Vec<(&str, String)> = match self.defaults {
+            Defaults::Gregor => Vec::new(),
+            Defaults::Kafka => keys::all(ConfigScope::Broker)
+                .filter_map(|key| Some((key.name, key.kafka_default()?.to_owned())))
+                .collect(),
+            Defaults::Short => SHORT.map(|(name, value)| (name, value.to_owned())).into(),
+        };
+        // As in the server.properties that Kafka ships, the internal topics of a small cluster have fewer replicas.
+        if self.brokers < 3 {
+            properties.extend([
+                ("offsets.topic.replication.factor", self.brokers.to_string()),
+                ("transaction.state.log.replication.factor", self.brokers.to_string()),
+                ("transaction.state.log.min.isr", "1".to_owned()),
+            ]);
+        }
+        properties
+    }
+
+    /// Returns the names of the server properties that the scenario sets on any node.
+    pub fn property_names(&self) -> BTreeSet<String> {
+        let per_node = self.node_properties.values().flat_map(|own| own.keys());
+        self.properties.keys().chain(per_node).cloned().collect()
+    }
+
+    /// Returns the value of [`OPEN_PROPERTY`].
+    pub fn allows_unprotected(&self) -> bool {
+        self.properties.get(OPEN_PROPERTY).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    /// Returns the highest value that a numeric server property has on any node.
+    pub fn longest(&self, name: &str) -> u64 {
+        let default = Properties::new().unsigned(name);
+        let of_node = |id| self.properties_of(id).get(name).and_then(|value| value.trim().parse().ok());
+        self.nodes().into_iter().map(|id| of_node(id).unwrap_or(default)).max().unwrap_or(default)
+    }
+
+    /// Returns how long the nodes' timeouts may keep them waiting for a node that has failed.
+    pub fn detection_time(&self) -> Duration {
+        let timeouts = [
+            "broker.session.timeout.ms",
+            "broker.heartbeat.interval.ms",
+            "controller.quorum.election.timeout.ms",
+            "controller.quorum.fetch.timeout.ms",
+            "replica.lag.time.max.ms",
+            "replica.socket.timeout.ms",
+            "replica.fetch.backoff.ms",
+        ];
+        timeouts.into_iter().map(|name| Duration::from_millis(self.longest(name))).sum()
+    }
+
+    pub(crate) fn check(&self) -> Result<(), InvalidValue> {
+        let fail = |key, message: String| Err(InvalidValue::at(&[key], message));
+        let counts = [
+            ("brokers", self.brokers, FIRST_CONTROLLER - 2),
+            ("controllers", self.controllers, CONTROLLERS_MAX),
+            ("log_directories", self.log_directories, LOG_DIRECTORIES_MAX),
+        ];
+        if let Some((key, _, most)) = counts.into_iter().find(|(_, count, most)| !(1..=*most).contains(count)) {
+            return fail(key, format!("'{key}' must be from 1 to {most}"));
+        }
+        if self.combined && self.controllers > self.brokers && self.controllers != CONTROLLERS {
+            return fail("controllers", "there are more controllers than brokers: write combined = false".into());
+        }
+        if self.racks.len() > self.brokers as usize {
+            return fail("racks", "there are more racks than brokers: raise 'brokers'".into());
+        }
+        if let Some(rack) = self.racks.iter().find(|rack| rack.is_empty() || rack.contains(char::is_whitespace)) {
+            return fail("racks", format!("'{rack}' is not a rack name: write one word"));
+        }
+        if self.delay_us.0 > self.delay_us.1 || self.delay_us.1 > DELAY_US_MAX {
+            return fail("delay_us", format!("write the lowest delay and then the highest, at most {DELAY_US_MAX}"));
+        }
+        check_values(&self.properties).map_err(|invalid| invalid.within("properties"))?;
+        for (id, own) in &self.node_properties {
+            let at = |invalid: InvalidValue| invalid.within(id).within("node_properties");
+            if !self.nodes().iter().any(|node| node.to_string() == *id) {
+                return Err(at(InvalidValue::at(&[], format!("'{id}' is not the id of a node of this cluster"))));
+            }
+            if self.secured && own.contains_key(OPEN_PROPERTY) {
+                let message = format!("all nodes must agree on {OPEN_PROPERTY}: move it to [cluster.properties]");
+                return Err(at(InvalidValue::at(&[OPEN_PROPERTY], message)));
+            }
+            check_values(own).map_err(at)?;
+        }
+        Ok(())
+    }
+}
+
+fn check_values(properties: &PropertyMap) -> Result<(), InvalidValue> {
+    properties.iter().try_for_each(|(name, value)| {
+        let set = Properties::new().set(name, value, PropertyOrigin::File);
+        set.map_err(|error| InvalidValue::at(&[name], error.to_string()))
+    })
+}

@@ -1,0 +1,134 @@
+//! Pure. Conditions on the cluster state that a timeline step can wait for: `high_watermark(orders-0) >= 400`,
+//! `leader_epoch(orders-0) >= 3`, `isr(orders-0) <= 2`, `transaction_records(PrepareCommit) changes`.
+
+use crate::{error::unknown, selector::parse_partition};
+use client::PartitionName;
+use transactions::metadata::TransactionState;
+
+/// The value that a condition tests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Measure {
+    /// The highest high watermark that a leader of the partition has set.
+    HighWatermark(PartitionName),
+    /// The leader epoch of a partition.
+    LeaderEpoch(PartitionName),
+    /// The number of in-sync replicas of a partition.
+    Isr(PartitionName),
+    /// The partition epoch, which grows with every change of the leader, the ISR or the replicas.
+    PartitionEpoch(PartitionName),
+    /// The number of records with this state that have been appended to any partition of `__transaction_state`.
+    TransactionRecords(TransactionState),
+    /// The number of such records, in any state, that replace an exhausted producer id.
+    NextProducerIds,
+}
+
+impl Measure {
+    /// Returns the partition that the value belongs to.
+    pub fn partition(&self) -> Option<&PartitionName> {
+        match self {
+            Self::HighWatermark(tp) | Self::LeaderEpoch(tp) | Self::Isr(tp) | Self::PartitionEpoch(tp) => Some(tp),
+            Self::TransactionRecords(_) | Self::NextProducerIds => None,
+        }
+    }
+
+    fn parse(name: &str, argument: &str) -> Result<Self, String> {
+        const NAMES: [&str; 5] = ["high_watermark", "leader_epoch", "isr", "partition_epoch", "transaction_records"];
+        const NEXT_PRODUCER_ID: &str = "NextProducerId";
+        let invalid = || format!("'{argument}' is not a partition: write {name}({argument}-0)");
+        let tp = || parse_partition(argument).ok_or_else(invalid);
+        match name {
+            "high_watermark" => tp().map(Self::HighWatermark),
+            "leader_epoch" => tp().map(Self::LeaderEpoch),
+            "isr" => tp().map(Self::Isr),
+            "partition_epoch" => tp().map(Self::PartitionEpoch),
+            "transaction_records" if argument == NEXT_PRODUCER_ID => Ok(Self::NextProducerIds),
+            "transaction_records" => {
+                let state = TransactionState::ALL.into_iter().find(|state| state.name() == argument);
+                let names = TransactionState::ALL.into_iter().map(|state| state.name()).chain([NEXT_PRODUCER_ID]);
+                state.map(Self::TransactionRecords).ok_or_else(|| unknown("transaction state", argument, names))
+            }
+            _ => Err(unknown("measure", name, NAMES)),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Comparison {
+    AtLeast(i64),
+    AtMost(i64),
+    /// The value differs from the one at the first evaluation.
+    Changes,
+}
+
+/// A parsed `when` or `until` condition of a timeline step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StepCondition {
+    /// The value to pass to [`StepCondition::holds`].
+    pub measure: Measure,
+    comparison: Comparison,
+    /// The value at the first evaluation.
+    first: Option<i64>,
+}
+
+impl StepCondition {
+    /// Parses a condition such as `isr(orders-0) <= 2` or `leader_epoch(orders-0) changes`.
+    ///
+    /// # Errors
+    /// Returns a message with the nearest valid word, or with examples of the syntax.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let invalid = || {
+            format!(
+                "'{text}' is not a condition: write it as 'high_watermark(orders-0) >= 400', 'isr(orders-0) <= 2' or \
+                 'leader_epoch(orders-0) changes'"
+            )
+        };
+        let words: Vec<&str> = text.split_whitespace().collect();
+        let bound = |bound: &str| bound.parse().map_err(|_| invalid());
+        let (what, comparison) = match *words {
+            [what, "changes"] => (what, Comparison::Changes),
+            [what, ">=", least] => (what, Comparison::AtLeast(bound(least)?)),
+            [what, "<=", most] => (what, Comparison::AtMost(bound(most)?)),
+            _ => return Err(invalid()),
+        };
+        let (name, argument) = what.strip_suffix(')').and_then(|what| what.split_once('(')).ok_or_else(invalid)?;
+        Ok(Self { measure: Measure::parse(name, argument)?, comparison, first: None })
+    }
+
+    /// Returns whether this is a `changes` condition, for which the exact time of the change matters.
+    pub fn waits_for_change(&self) -> bool {
+        self.comparison == Comparison::Changes
+    }
+
+    /// Evaluates the condition with the measure's current value, which is `None` if its partition does not exist.
+    pub fn holds(&mut self, value: Option<i64>) -> bool {
+        let Some(value) = value else { return false };
+        let first = *self.first.get_or_insert(value);
+        match self.comparison {
+            Comparison::AtLeast(least) => value >= least,
+            Comparison::AtMost(most) => value <= most,
+            Comparison::Changes => first != value,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parse_accepts_valid_and_rejects_malformed_conditions() {
+        let condition = StepCondition::parse("high_watermark(my-topic-3) >= 400").unwrap();
+        assert_eq!(condition.measure, Measure::HighWatermark(parse_partition("my-topic-3").unwrap()));
+        assert!(StepCondition::parse("transaction_records(PrepareCommit) changes").is_ok());
+        assert!(StepCondition::parse("transaction_records(NextProducerId) changes").is_ok());
+        for invalid in ["", "high_watermark >= 4", "lag(orders-0) >= 4", "isr(orders) <= 2", "isr(orders-0) = 2"] {
+            assert!(StepCondition::parse(invalid).is_err(), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn changes_holds_once_value_differs_from_first_one() {
+        let mut condition = StepCondition::parse("isr(orders-0) changes").unwrap();
+        assert_eq!([None, Some(3), Some(3), Some(2)].map(|value| condition.holds(value)), [false, false, false, true]);
+    }
+}

@@ -1,0 +1,140 @@
+//! Pure. Errors in scenario files: where they are, and what to write instead.
+
+use std::fmt;
+use toml::{
+    Spanned,
+    de::{DeTable, DeValue},
+};
+
+/// The keys of earlier scenario files, each with what replaces it.
+const REPLACED_KEYS: [(&str, &str); 16] = [
+    ("acked_at_least", "acknowledged = { min = N }"),
+    ("acks", "properties = { acks = ... }"),
+    ("assigning", "the property group.protocol or partition.assignment.strategy"),
+    ("budget", "nothing: the fault budget limits only generated faults"),
+    ("configs", "'properties'"),
+    ("fetch_min_bytes", "the property fetch.min.bytes"),
+    ("gives_up", "the property delivery.timeout.ms"),
+    ("idempotent", "the property enable.idempotence"),
+    ("isolation", "the property isolation.level"),
+    ("lasts", "'duration'"),
+    ("left_out_at_least", "skipped = { min = N }"),
+    ("metadata_age", "the property metadata.max.age.ms"),
+    ("processed_again_at_least", "reprocessed = { min = N }"),
+    ("replication_factor", "'replicas'"),
+    ("strength", "the fault's own parameter, such as delay = \"200ms\" or loss = \"5%\" (`gregor sim list` shows it)"),
+    ("timeout", "the property transaction.timeout.ms"),
+];
+
+/// Why a scenario file cannot run.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub struct ScenarioError {
+    /// The scenario file, or a properties file that it names. It is empty for a text without a file.
+    pub file: String,
+    /// The line of the problem, counted from 1.
+    pub line: Option<usize>,
+    /// What is wrong and what to write instead, in one line.
+    pub message: String,
+}
+
+impl fmt::Display for ScenarioError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.file.as_str(), self.line) {
+            ("", None) => {}
+            ("", Some(line)) => write!(f, "line {line}: ")?,
+            (file, None) => write!(f, "{file}: ")?,
+            (file, Some(line)) => write!(f, "{file}:{line}: ")?,
+        }
+        f.write_str(&self.message)
+    }
+}
+
+impl ScenarioError {
+    /// Converts an error of the TOML parser, and replaces its list of all valid words with the nearest one.
+    pub(crate) fn from_toml(file: &str, text: &str, error: &toml::de::Error) -> Self {
+        let original = error.message().replace('\n', ": ");
+        let quoted: Vec<&str> = original.split('`').skip(1).step_by(2).collect();
+        let message = match quoted[..] {
+            [key, ref valid @ ..] if original.starts_with("unknown field") => {
+                match REPLACED_KEYS.iter().find(|(old, _)| *old == key) {
+                    Some((_, new)) => format!("'{key}' is not a key here: write {new}"),
+                    None => unknown("key", key, valid.iter().copied()),
+                }
+            }
+            [word, ref valid @ ..] if original.starts_with("unknown variant") => {
+                unknown("value", word, valid.iter().copied())
+            }
+            ["topic"] if original.starts_with("missing field") => {
+                "'topic' is missing: a scenario needs a [[topic]], and each workload needs topic = \"NAME\"".into()
+            }
+            [key] if original.starts_with("missing field") => format!("the key '{key}' is missing"),
+            _ => original.clone(),
+        };
+        Self { file: file.into(), line: error.span().map(|span| line_of(text, span.start)), message }
+    }
+}
+
+/// A value of a scenario that cannot be right.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct InvalidValue {
+    /// The keys and array indexes that lead to the value.
+    pub path: Vec<String>,
+    /// What is wrong and what to write instead, in one line.
+    pub message: String,
+}
+
+impl InvalidValue {
+    /// Describes the value at this path.
+    pub fn at(path: &[&str], message: impl Into<String>) -> Self {
+        Self { path: path.iter().map(|key| (*key).to_owned()).collect(), message: message.into() }
+    }
+
+    /// Prepends the key or index of the enclosing table.
+    #[must_use]
+    pub fn within(mut self, key: impl ToString) -> Self {
+        self.path.insert(0, key.to_string());
+        self
+    }
+
+    /// Returns the line of the value in `text`, or else that of the innermost table on its path.
+    pub(crate) fn line_in(&self, text: &str) -> Option<usize> {
+        let root = DeTable::parse(text).ok()?;
+        let root = Spanned::new(root.span(), DeValue::Table(root.into_inner()));
+        let (mut value, mut start) = (&root, None);
+        for key in &self.path {
+            let dotted = || key.split('.').try_fold(value, child);
+            let Some(inner) = child(value, key).or_else(dotted) else { break };
+            (value, start) = (inner, Some(inner.span().start));
+        }
+        start.map(|start| line_of(text, start))
+    }
+}
+
+fn child<'a, 'i>(value: &'a Spanned<DeValue<'i>>, key: &str) -> Option<&'a Spanned<DeValue<'i>>> {
+    match value.get_ref() {
+        DeValue::Table(table) => table.iter().find(|(name, _)| name.get_ref() == key).map(|(_, inner)| inner),
+        DeValue::Array(items) => items.iter().nth(key.parse().ok()?),
+        _ => None,
+    }
+}
+
+fn line_of(text: &str, position: usize) -> usize {
+    1 + text.bytes().take(position).filter(|byte| *byte == b'\n').count()
+}
+
+/// Returns the valid word that `word` most likely misspells, if any is close.
+pub(crate) fn nearest<'a>(word: &str, valid: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let allowed = (word.chars().count() / 3).clamp(1, 3);
+    let distances = valid.into_iter().map(|one| (strsim::osa_distance(&word.to_lowercase(), &one.to_lowercase()), one));
+    distances.filter(|(distance, _)| *distance <= allowed).min().map(|(_, one)| one)
+}
+
+/// Describes an unknown word, with the nearest valid one or else with all of them.
+pub(crate) fn unknown<'a>(what: &str, word: &str, valid: impl IntoIterator<Item = &'a str>) -> String {
+    let valid: Vec<&str> = valid.into_iter().collect();
+    match nearest(word, valid.iter().copied()) {
+        Some(nearest) => format!("unknown {what} '{word}': did you mean '{nearest}'?"),
+        None => format!("unknown {what} '{word}': write one of {}", valid.join(", ")),
+    }
+}

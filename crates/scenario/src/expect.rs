@@ -1,0 +1,271 @@
+//! Pure. The `[expect]` table: the outcomes with which a run passes.
+
+use crate::{InvalidValue, Scenario, TimeSpan, WorkloadKind, error::unknown};
+use history::outcomes::{OutcomeName, Outcomes};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
+use std::{borrow::Cow, collections::BTreeMap, fmt};
+
+/// An inclusive range of an outcome, in records, partitions or milliseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Bounds {
+    /// The lowest value that passes.
+    pub min: Option<u64>,
+    /// The highest value that passes.
+    pub max: Option<u64>,
+}
+
+impl Bounds {
+    /// The range that every value is in.
+    pub const ANY: Self = Self { min: None, max: None };
+
+    /// Returns the range that has only this value.
+    pub fn exactly(value: u64) -> Self {
+        Self { min: Some(value), max: Some(value) }
+    }
+
+    /// Returns whether the value is in the range.
+    pub fn contains(self, value: u64) -> bool {
+        self.min.is_none_or(|min| value >= min) && self.max.is_none_or(|max| value <= max)
+    }
+
+    /// Describes the range in the unit of an outcome: `0`, `at most 15.0 s` or `any`.
+    pub fn describe(self, name: OutcomeName) -> String {
+        match (self.min.map(|min| name.format(min)), self.max.map(|max| name.format(max))) {
+            (Some(min), Some(_)) if self.min == self.max => min,
+            (Some(min), Some(max)) => format!("{min} to {max}"),
+            (Some(min), None) => format!("at least {min}"),
+            (None, Some(max)) => format!("at most {max}"),
+            (None, None) => "any".into(),
+        }
+    }
+}
+
+/// An expectation as a file states it: a value, `{ min, max }` or `"any"`. With `IS_TIME`, the values are durations,
+/// and a single one is the maximum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Expectation<const IS_TIME: bool>(pub Bounds);
+
+impl<const IS_TIME: bool> Expectation<IS_TIME> {
+    fn parse_bound(value: &toml::Value) -> Result<u64, String> {
+        match value {
+            toml::Value::Integer(0) => Ok(0),
+            toml::Value::String(text) if IS_TIME => Ok(TimeSpan::parse(text)?.0.as_millis() as u64),
+            toml::Value::Integer(count) if !IS_TIME && *count > 0 => Ok(*count as u64),
+            _ if IS_TIME => Err(format!("invalid expectation {value}: write \"15s\", {{ max = \"15s\" }} or \"any\"")),
+            _ => Err(format!("invalid expectation {value}: write 0, {{ min = 1, max = 9 }} or \"any\"")),
+        }
+    }
+
+    fn parse(value: &toml::Value) -> Result<Bounds, String> {
+        let table = match value {
+            toml::Value::String(text) if text == "any" => return Ok(Bounds::ANY),
+            toml::Value::Table(table) => table,
+            _ if IS_TIME => return Ok(Bounds { min: None, max: Some(Self::parse_bound(value)?) }),
+            _ => return Self::parse_bound(value).map(Bounds::exactly),
+        };
+        if let Some(key) = table.keys().find(|key| !["min", "max"].contains(&key.as_str())) {
+            return Err(unknown("key", key, ["min", "max"]));
+        }
+        let [min, max] = ["min", "max"].map(|key| table.get(key).map(Self::parse_bound).transpose());
+        match (min?, max?) {
+            (None, None) => Err("the expectation is empty: write 'min' or 'max' in it, or \"any\"".into()),
+            (Some(min), Some(max)) if min > max => Err("'min' is above 'max': swap them".into()),
+            (min, max) => Ok(Bounds { min, max }),
+        }
+    }
+}
+
+impl<'de, const IS_TIME: bool> Deserialize<'de> for Expectation<IS_TIME> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::parse(&toml::Value::deserialize(deserializer)?).map(Self).map_err(D::Error::custom)
+    }
+}
+
+impl<const IS_TIME: bool> Serialize for Expectation<IS_TIME> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let value = |bound: u64| match IS_TIME {
+            true => toml::Value::String(TimeSpan::millis(bound).to_string()),
+            false => toml::Value::Integer(bound as i64),
+        };
+        match self.0 {
+            Bounds::ANY => serializer.serialize_str("any"),
+            Bounds { min: None, max: Some(max) } if IS_TIME => value(max).serialize(serializer),
+            Bounds { min, max: Some(max) } if !IS_TIME && min == Some(max) => value(max).serialize(serializer),
+            Bounds { min, max } => {
+                let ends = [("min", min), ("max", max)].into_iter().filter_map(|(key, end)| Some((key, value(end?))));
+                ends.collect::<BTreeMap<_, _>>().serialize(serializer)
+            }
+        }
+    }
+}
+
+impl<const IS_TIME: bool> JsonSchema for Expectation<IS_TIME> {
+    fn schema_name() -> Cow<'static, str> {
+        if IS_TIME { "TimeExpectation" } else { "CountExpectation" }.into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        let bound = if IS_TIME { json_schema!({ "type": "string" }) } else { json_schema!({ "type": "integer" }) };
+        let range = json_schema!({
+            "type": "object", "properties": { "min": bound, "max": bound }, "additionalProperties": false
+        });
+        json_schema!({ "anyOf": [bound, range, { "const": "any" }] })
+    }
+}
+
+/// The outcomes with which a run passes. Each is a value, `{ min = .., max = .. }` or `"any"`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct Expect {
+    /// Records whose send succeeded. The default is at least 1 if there is a producer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub acknowledged: Option<Expectation<false>>,
+    /// Acknowledged records that are missing at the end, though no retention, compaction or deletion removed them.
+    /// The default is 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost: Option<Expectation<false>>,
+    /// Extra copies of records in the log. The default is 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub duplicated: Option<Expectation<false>>,
+    /// Records behind a later one of the same producer and partition. The default is 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reordered: Option<Expectation<false>>,
+    /// Records in the log that a group passed without processing them. The default is 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub skipped: Option<Expectation<false>>,
+    /// Records that a group processed again. The default is any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reprocessed: Option<Expectation<false>>,
+    /// Sends that ended in an error. The default is any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed: Option<Expectation<false>>,
+    /// The longest time in which a producer had a record for a partition and got no acknowledgement from it. A single
+    /// value is the maximum. The default is any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub write_outage: Option<Expectation<true>>,
+    /// The longest time in which a partition had an acknowledged record for a consumer or a group, which got no new
+    /// record from it. A single value is the maximum. The default is any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub read_outage: Option<Expectation<true>>,
+    /// Partitions that have no leader, or accept no `acks=all` writes, after all faults have ended. The default is 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub offline: Option<Expectation<false>>,
+    /// Times that a partition of the scenario's topics got another leader. The default is any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leader_changes: Option<Expectation<false>>,
+    /// The time within which the cluster must recover after the faults have ended. The default follows from the
+    /// cluster's timeouts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub settles_within: Option<TimeSpan>,
+}
+
+impl Expect {
+    /// Returns the expectation that the file states for an outcome.
+    pub fn get(&self, name: OutcomeName) -> Option<Bounds> {
+        let count = |expectation: Option<Expectation<false>>| expectation.map(|expectation| expectation.0);
+        match name {
+            OutcomeName::Acknowledged => count(self.acknowledged),
+            OutcomeName::Lost => count(self.lost),
+            OutcomeName::Duplicated => count(self.duplicated),
+            OutcomeName::Reordered => count(self.reordered),
+            OutcomeName::Skipped => count(self.skipped),
+            OutcomeName::Reprocessed => count(self.reprocessed),
+            OutcomeName::Failed => count(self.failed),
+            OutcomeName::WriteOutage => self.write_outage.map(|expectation| expectation.0),
+            OutcomeName::ReadOutage => self.read_outage.map(|expectation| expectation.0),
+            OutcomeName::Offline => count(self.offline),
+            OutcomeName::LeaderChanges => count(self.leader_changes),
+        }
+    }
+
+    /// States the expectation for an outcome, or with `None` removes it.
+    pub fn set(&mut self, name: OutcomeName, bounds: Option<Bounds>) {
+        let count = bounds.map(Expectation);
+        match name {
+            OutcomeName::Acknowledged => self.acknowledged = count,
+            OutcomeName::Lost => self.lost = count,
+            OutcomeName::Duplicated => self.duplicated = count,
+            OutcomeName::Reordered => self.reordered = count,
+            OutcomeName::Skipped => self.skipped = count,
+            OutcomeName::Reprocessed => self.reprocessed = count,
+            OutcomeName::Failed => self.failed = count,
+            OutcomeName::WriteOutage => self.write_outage = bounds.map(Expectation),
+            OutcomeName::ReadOutage => self.read_outage = bounds.map(Expectation),
+            OutcomeName::Offline => self.offline = count,
+            OutcomeName::LeaderChanges => self.leader_changes = count,
+        }
+    }
+}
+
+/// An outcome that differs from its expectation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MissedExpectation {
+    /// The outcome.
+    pub name: OutcomeName,
+    /// Its value, or `None` if the run could not measure it.
+    pub actual: Option<u64>,
+    /// The values with which the run would pass.
+    pub expected: Bounds,
+}
+
+impl fmt::Display for MissedExpectation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let actual = self.actual.map_or("not measured".into(), |actual| self.name.format(actual));
+        write!(f, "{} is {actual}, expected {}", self.name.key(), self.expected.describe(self.name))
+    }
+}
+
+impl Scenario {
+    /// Returns whether the scenario has the clients that an outcome depends on.
+    pub fn measures(&self, name: OutcomeName) -> bool {
+        use WorkloadKind::{Consume, Group, Produce, Transact};
+        let written = |topic: &String| {
+            let mut producers = self.workloads.iter().filter(|load| load.kind.produces());
+            producers.any(|load| load.topics().any(|written| written == topic))
+        };
+        let reads = |kinds: &[_]| self.workloads.iter().any(|load| kinds.contains(&load.kind) && written(&load.topic));
+        match name {
+            OutcomeName::Offline | OutcomeName::LeaderChanges => true,
+            OutcomeName::Skipped | OutcomeName::Reprocessed => reads(&[Group]),
+            OutcomeName::ReadOutage => reads(&[Group, Consume]),
+            _ => self.has_workload(&[Produce, Transact]),
+        }
+    }
+
+    /// Returns the values of an outcome with which a run passes: the stated ones, or else the default.
+    pub fn expectation(&self, name: OutcomeName) -> Bounds {
+        use OutcomeName::{Acknowledged, Duplicated, Lost, Offline, Reordered, Skipped};
+        self.expect.get(name).unwrap_or_else(|| match name {
+            _ if self.generated.is_some() || !self.measures(name) => Bounds::ANY,
+            // Without an acknowledged record, no other expectation could be missed.
+            Acknowledged => Bounds { min: Some(1), max: None },
+            Lost | Duplicated | Reordered | Skipped | Offline => Bounds::exactly(0),
+            _ => Bounds::ANY,
+        })
+    }
+
+    /// Returns the outcomes that differ from their expectations. One that was not measured differs from all but `any`.
+    pub fn missed_expectations(&self, outcomes: &Outcomes) -> Vec<MissedExpectation> {
+        let compare = |name| MissedExpectation { name, actual: outcomes.get(name), expected: self.expectation(name) };
+        let is_missed = |MissedExpectation { actual, expected, .. }: &MissedExpectation| {
+            *expected != Bounds::ANY && actual.is_none_or(|actual| !expected.contains(actual))
+        };
+        OutcomeName::ALL.into_iter().map(compare).filter(is_missed).collect()
+    }
+
+    /// Rejects an expectation that no run of the scenario could miss, because it lacks the clients.
+    pub(crate) fn check_expectations(&self) -> Result<(), InvalidValue> {
+        let is_stated = |name: &OutcomeName| self.expect.get(*name).is_some_and(|bounds| bounds != Bounds::ANY);
+        let Some(name) = OutcomeName::ALL.into_iter().filter(is_stated).find(|name| !self.measures(*name)) else {
+            return Ok(());
+        };
+        let needs = match name {
+            OutcomeName::Skipped | OutcomeName::Reprocessed | OutcomeName::ReadOutage => {
+                "a \"group\" workload and a \"produce\" workload on one topic"
+            }
+            _ => "a \"produce\" workload",
+        };
+        Err(InvalidValue::at(&[name.key()], format!("'{}' cannot be measured: add {needs}", name.key())))
+    }
+}

@@ -1,0 +1,245 @@
+//! Scenario files: a cluster, its clients, a timeline of faults, and what the clients may experience.
+//!
+//! A scenario is data. [`load`] reads a file and rejects whatever cannot be right, with its line. The simulator and
+//! `gregor cluster run` then play the same [`Scenario`]. The random search generates one from each seed, so that any
+//! failure can be saved and edited by hand.
+//!
+//! The documentation of each field is also its entry in the JSON Schema and in `docs/scenario-reference.md`.
+
+mod clients;
+mod cluster;
+pub mod condition;
+mod error;
+mod expect;
+pub mod fault;
+mod file;
+pub mod init;
+mod matrix;
+mod operation;
+mod properties;
+mod quantity;
+mod removal;
+pub mod schema;
+mod selector;
+pub mod standard;
+mod time_span;
+mod timeline;
+mod topic;
+mod transactions;
+mod workload;
+
+pub use clients::ClientOptions;
+pub use cluster::{ClusterSpec, Defaults, FIRST_CONTROLLER, OPEN_PROPERTY, VERSION_LIMIT};
+pub use error::{InvalidValue, ScenarioError};
+pub use expect::{Bounds, Expect, Expectation, MissedExpectation};
+pub use file::{FileContext, ScenarioFile, Variant, load};
+pub use matrix::Matrix;
+pub use operation::AdminOperation;
+pub use properties::PropertyMap;
+pub use selector::{ClusterView, NodeSelector, PartitionView};
+pub use time_span::TimeSpan;
+pub use timeline::{ClientSplit, TimelineStep};
+pub use topic::TopicSpec;
+pub use transactions::{TransactionProtocol, TransactionSpec};
+pub use workload::{DeliverySemantics, Workload, WorkloadKind};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeSet, time::Duration};
+
+/// A cluster, its clients, a timeline of faults, and what the clients may experience.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Scenario {
+    /// What the scenario shows, in one sentence.
+    pub title: String,
+    /// The seeds to run. Each seed gives other message delays and replica placements. The default is seed 1.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub seeds: Vec<u64>,
+    /// For gregor's own tests: the mutants that this scenario must catch.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pins: Vec<String>,
+    /// The length of the timeline. Afterwards all faults end, the cluster recovers, and all records are read.
+    pub duration: TimeSpan,
+    /// For gregor's own tests: nodes make rare but legal choices, one more node is killed after the recovery, and an
+    /// operator requests unclean elections for partitions that stay offline.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stress: bool,
+    /// Present if `gregor sim sweep` generated the timeline. Every step is then optional, the fault budget may
+    /// withhold it, and no outcome has a default expectation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub generated: Option<Generated>,
+    /// The nodes and their configuration.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cluster: ClusterSpec,
+    /// The topics, which are created after all brokers have registered.
+    #[serde(rename = "topic")]
+    pub topics: Vec<TopicSpec>,
+    /// The clients.
+    #[serde(rename = "workload", default, skip_serializing_if = "Vec::is_empty")]
+    pub workloads: Vec<Workload>,
+    /// The faults, restarts and admin operations.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub timeline: Vec<TimelineStep>,
+    /// What the clients may experience. A run fails if an outcome differs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub expect: Expect,
+    /// Lists of values to compare, such as `"producer.acks" = [1, "all"]`. Each combination runs on the same seeds. A
+    /// key is a property with the prefix `server.`, `topic.`, `producer.` or `consumer.`, or one of `topic.replicas`,
+    /// `topic.partitions`, `cluster.brokers` and `cluster.defaults`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub matrix: Matrix,
+}
+
+/// How a generated timeline is limited.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Generated {
+    /// Whether the faults must leave enough replicas intact for Kafka's durability guarantee.
+    pub budget: Budget,
+}
+
+/// The fault budget of a generated timeline.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum Budget {
+    /// Enough replicas stay intact: no record that was acknowledged with `acks=all` may be lost.
+    #[default]
+    Within,
+    /// As `within`, but at the end as many nodes as the cluster tolerates are lost for good.
+    Edge,
+    /// No fault is withheld.
+    Beyond,
+}
+
+impl Scenario {
+    /// Parses and validates a scenario that names no other file and has no `[matrix]`.
+    ///
+    /// # Errors
+    /// Describes the first problem, with its line.
+    pub fn parse(text: &str) -> Result<Self, ScenarioError> {
+        load(text, &FileContext::default())?.into_single()
+    }
+
+    /// Serializes the scenario as a TOML file.
+    pub fn to_toml(&self) -> String {
+        toml::to_string(self).expect("a scenario serializes to TOML")
+    }
+
+    /// Returns the scenario's seeds, or seed 1 if it lists none.
+    pub fn seeds_or_default(&self) -> Vec<u64> {
+        if self.seeds.is_empty() { vec![1] } else { self.seeds.clone() }
+    }
+
+    /// Returns the limit on the faults. A scripted timeline has none.
+    pub fn budget(&self) -> Budget {
+        self.generated.map_or(Budget::Beyond, |generated| generated.budget)
+    }
+
+    /// Returns the topic with this name.
+    pub fn topic(&self, name: &str) -> Option<&TopicSpec> {
+        self.topics.iter().find(|topic| topic.name == name)
+    }
+
+    /// Returns the workload of each client, in the order of the selector `client N`.
+    pub fn clients(&self) -> impl Iterator<Item = &Workload> {
+        self.workloads.iter().flat_map(|workload| (0..workload.clients).map(move |_| workload))
+    }
+
+    /// Returns whether any workload is of one of these kinds.
+    pub fn has_workload(&self, kinds: &[WorkloadKind]) -> bool {
+        self.workloads.iter().any(|workload| kinds.contains(&workload.kind))
+    }
+
+    /// Returns the id of the first consumer group.
+    pub fn first_group(&self) -> Option<String> {
+        self.workloads.iter().find(|workload| workload.kind.joins_group()).map(Workload::group)
+    }
+
+    /// Returns the topics to which workloads write records without a tag.
+    pub fn untagged_topics(&self) -> BTreeSet<String> {
+        let writes = |load: &&Workload| matches!(load.kind, WorkloadKind::Raw | WorkloadKind::Recreate);
+        self.workloads.iter().filter(writes).map(|load| load.topic.clone()).collect()
+    }
+
+    /// Returns whether an admin operation may change the replicas of a partition or its `min.insync.replicas`.
+    pub fn changes_replicas(&self) -> bool {
+        use WorkloadKind::{Grow, Reassign, Reconfigure, Recreate};
+        self.has_workload(&[Grow, Reassign, Reconfigure, Recreate])
+            || self.timeline.iter().any(|step| step.operation.is_some())
+    }
+
+    /// Returns whether the metadata log can hold ACLs from the start, and never loses them.
+    pub fn can_keep_acls(&self) -> bool {
+        !self.cluster.property_names().contains(VERSION_LIMIT)
+            && self.timeline.iter().all(|step| step.fault.as_deref() != Some("restore-quorum"))
+    }
+
+    /// Returns the time within which the cluster must recover after the faults have ended.
+    pub fn settles_within(&self) -> Duration {
+        /// The time for elections, registration and catching up, once the nodes have noticed the change.
+        const RECOVERY: Duration = Duration::from_secs(15);
+        let detection = if self.has_test_timeouts() { Duration::ZERO } else { self.cluster.detection_time() };
+        self.expect.settles_within.map_or(RECOVERY + detection, |limit| limit.0)
+    }
+
+    /// Returns how long the timeouts of nodes and clients may keep a client waiting after a failure. It is zero for
+    /// gregor's own tests, whose limits allow for their short timeouts.
+    pub fn failover_allowance(&self) -> Duration {
+        if self.has_test_timeouts() {
+            return Duration::ZERO;
+        }
+        let of_workload = |workload: &Workload| workload.options(self.cluster.defaults).detection_time();
+        let of_clients = self.workloads.iter().map(of_workload).max().unwrap_or_default();
+        let of_coordinator = Duration::from_millis(self.cluster.longest("group.consumer.session.timeout.ms"));
+        self.cluster.detection_time() + of_clients + of_coordinator
+    }
+
+    fn has_test_timeouts(&self) -> bool {
+        self.stress && self.cluster.defaults == Defaults::Short
+    }
+
+    /// Checks everything that does not depend on the simulator.
+    ///
+    /// # Errors
+    /// Names the first value that cannot be right.
+    pub fn check(&self) -> Result<(), InvalidValue> {
+        if self.duration.0.is_zero() || self.duration.0 > time_span::LONGEST {
+            return Err(InvalidValue::at(&["duration"], "the duration must be above 0s and at most 24h"));
+        }
+        self.cluster.check().map_err(|invalid| invalid.within("cluster"))?;
+        if self.topics.is_empty() {
+            return Err(InvalidValue::at(&["topic"], "a scenario needs a topic: write [[topic]] and its name"));
+        }
+        for (index, topic) in self.topics.iter().enumerate() {
+            self.check_topic(index, topic).map_err(|invalid| invalid.within(index).within("topic"))?;
+        }
+        for (index, workload) in self.workloads.iter().enumerate() {
+            self.check_workload(workload).map_err(|invalid| invalid.within(index).within("workload"))?;
+        }
+        for (index, step) in self.timeline.iter().enumerate() {
+            self.check_step(step).map_err(|invalid| invalid.within(index).within("timeline"))?;
+        }
+        if self.cluster.secured && !self.can_keep_acls() {
+            let message = format!("a secured cluster needs its ACLs: remove 'restore-quorum' and {VERSION_LIMIT}");
+            return Err(InvalidValue::at(&["cluster", "secured"], message));
+        }
+        self.check_expectations().map_err(|invalid| invalid.within("expect"))
+    }
+}
+
+/// Returns whether a value is the default, and can be omitted from the file.
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+fn one() -> i32 {
+    1
+}
+
+fn is_one(number: &i32) -> bool {
+    *number == 1
+}
+
+#[cfg(test)]
+mod tests;

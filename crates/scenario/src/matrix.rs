@@ -1,0 +1,124 @@
+//! Pure. The `[matrix]` table, which turns one file into a scenario for each combination of values.
+
+use crate::{
+    Defaults, Scenario,
+    error::unknown,
+    properties::{KeyUse, PropertyOwner, flatten},
+    quantity::Scalar,
+    topic::check_config,
+};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{
+    Deserialize, Deserializer, Serialize,
+    de::{Error, IntoDeserializer, value},
+};
+use std::{borrow::Cow, collections::BTreeMap, str::FromStr};
+
+/// The most combinations that a matrix may have.
+const COMBINATIONS_MAX: usize = 256;
+
+/// The values to compare, by key.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
+pub struct Matrix(pub BTreeMap<String, Vec<String>>);
+
+impl Matrix {
+    /// Returns each combination as pairs of a key and a value. An empty matrix has one empty combination.
+    pub(crate) fn combinations(&self) -> Vec<Vec<(&str, &str)>> {
+        let mut all = vec![Vec::new()];
+        for (key, values) in &self.0 {
+            let pairs = || values.iter().map(|value| (key.as_str(), value.as_str()));
+            all = all.iter().flat_map(|rest| pairs().map(move |pair| [&rest[..], &[pair]].concat())).collect();
+        }
+        all
+    }
+}
+
+impl<'de> Deserialize<'de> for Matrix {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let list = |(key, value): (String, toml::Value)| match value.as_array().filter(|items| !items.is_empty()) {
+            Some(items) => Ok((key, items.iter().map(Scalar::text_of).collect::<Result<Vec<_>, _>>()?)),
+            None => Err(format!("'{key}' needs a list of values, such as [1, \"all\"]")),
+        };
+        let flat = flatten(toml::Table::deserialize(deserializer)?).map_err(D::Error::custom)?;
+        let matrix = Self(flat.into_iter().map(list).collect::<Result<_, String>>().map_err(D::Error::custom)?);
+        if matrix.0.values().map(Vec::len).fold(1, usize::saturating_mul) > COMBINATIONS_MAX {
+            return Err(D::Error::custom(format!("the matrix has over {COMBINATIONS_MAX} combinations: remove some")));
+        }
+        Ok(matrix)
+    }
+}
+
+impl JsonSchema for Matrix {
+    fn schema_name() -> Cow<'static, str> {
+        "Matrix".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({ "type": "object", "additionalProperties": { "type": ["array", "object"] } })
+    }
+}
+
+fn number<T: FromStr>(key: &str, value: &str) -> Result<T, String> {
+    value.parse().map_err(|_| format!("invalid {key} '{value}': write a whole number"))
+}
+
+/// Checks that a run uses the property. Otherwise all its variants would be equal.
+fn check_varies(owner: PropertyOwner, name: &str, value: &str) -> Result<(), String> {
+    match owner.classify(name) {
+        KeyUse::Used => owner.check_value(name, value),
+        KeyUse::Unknown(Some(nearest)) => Err(format!("unknown property '{name}': did you mean '{nearest}'?")),
+        KeyUse::Unknown(None) => Err(format!("unknown property '{name}'")),
+        KeyUse::OfOtherClient => Err(format!("'{name}' belongs to the other kind of client: change the prefix")),
+        KeyUse::Replaced | KeyUse::NotModelled => Err(format!("'{name}' has no effect on a run: remove it")),
+    }
+}
+
+impl Scenario {
+    /// Sets one key of a matrix.
+    pub(crate) fn apply(&mut self, key: &str, value: &str) -> Result<(), String> {
+        match key.split_once('.').unwrap_or((key, "")) {
+            ("cluster", "brokers") => self.cluster.brokers = number(key, value)?,
+            ("cluster", "defaults") => {
+                let parsed: Result<_, value::Error> = Defaults::deserialize(value.into_deserializer());
+                self.cluster.defaults = parsed.map_err(|_| unknown("value", value, ["gregor", "kafka"]))?;
+            }
+            ("cluster", _) => return Err(unknown("matrix key", key, ["cluster.brokers", "cluster.defaults"])),
+            ("server", name) => {
+                check_varies(PropertyOwner::Server, name, value)?;
+                if self.topics.iter().all(|topic| topic.configs().contains_key(name)) {
+                    return Err(format!("every topic overrides {name}: write 'topic.{name}'"));
+                }
+                self.cluster.properties.set(name, value);
+            }
+            ("topic", name) => self.apply_to_topics(name, value)?,
+            (role @ ("producer" | "consumer"), name) => {
+                let produces = role == "producer";
+                check_varies(PropertyOwner::Client { produces, consumes: !produces }, name, value)?;
+                let has_role = |kind: crate::WorkloadKind| if produces { kind.produces() } else { kind.consumes() };
+                let mut clients = self.workloads.iter_mut().filter(|workload| has_role(workload.kind)).peekable();
+                clients.peek().ok_or_else(|| format!("the scenario has no {role}: add a [[workload]]"))?;
+                clients.for_each(|workload| workload.properties.set(name, value));
+            }
+            (prefix, _) => {
+                return Err(unknown("matrix prefix", prefix, ["server", "topic", "producer", "consumer", "cluster"]));
+            }
+        }
+        Ok(())
+    }
+
+    fn apply_to_topics(&mut self, name: &str, value: &str) -> Result<(), String> {
+        for topic in &mut self.topics {
+            match name {
+                "replicas" => topic.replicas = Some(number(name, value)?),
+                "partitions" => topic.partitions = number(name, value)?,
+                "min.insync.replicas" | "min_insync_replicas" => {
+                    topic.properties.remove("min.insync.replicas");
+                    topic.min_insync_replicas = Some(number(name, value)?);
+                }
+                _ => check_config(name, value).map(|()| topic.properties.set(name, value))?,
+            }
+        }
+        Ok(())
+    }
+}

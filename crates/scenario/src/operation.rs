@@ -1,0 +1,172 @@
+//! Pure. Admin operations in scenario syntax, such as `elect orders-0` or `reassign orders-0 to 1,2,4`.
+
+use crate::{Scenario, selector::parse_partition, topic::check_config};
+use client::PartitionName;
+use metadata::image::METADATA_VERSION;
+use protocol::ids::{BrokerId, Offset};
+use std::fmt;
+
+/// An admin request that a scenario or a workload sends to the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AdminOperation {
+    /// Elects the preferred leader of a partition.
+    Elect(PartitionName),
+    /// Elects any replica of a leaderless partition, even if it is missing committed records.
+    ElectUncleanly(PartitionName),
+    /// Reassigns a partition to these brokers.
+    Reassign(PartitionName, Vec<BrokerId>),
+    /// Cancels the reassignment of a partition.
+    Cancel(PartitionName),
+    /// Increases a topic's partition count to this total.
+    Grow(String, i32),
+    /// Sets a topic's replication throttle in bytes per second, or removes it.
+    Throttle(String, Option<u64>),
+    /// Sets topic configs.
+    Set(String, Vec<(String, String)>),
+    /// Deletes a partition's records below this offset, or all committed records.
+    Delete(PartitionName, Option<Offset>),
+    /// Unregisters a broker, unless it is running.
+    Unregister(BrokerId),
+    /// Finalizes this level of a feature, if all nodes support it. The default feature is `metadata.version`.
+    Finalize(String, i16),
+}
+
+impl AdminOperation {
+    /// Parses an operation in scenario syntax.
+    ///
+    /// # Errors
+    /// Returns a message that lists the valid forms.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let invalid = || {
+            format!(
+                "'{text}' is not an operation: write it as 'elect orders-0', 'elect orders-0 uncleanly', 'reassign orders-0 to 1,2,4', 'cancel orders-0', \
+                 'grow orders to 5', 'throttle orders to 2000', 'unthrottle orders', \
+                 'set orders min.insync.replicas=2', 'delete orders-0 to 40', 'delete orders-0', 'unregister 3', \
+                 'finalize 31' or 'finalize transaction.version=2'"
+            )
+        };
+        let words: Vec<&str> = text.split_whitespace().collect();
+        let parsed = match &*words {
+            ["elect", tp] => parse_partition(tp).map(Self::Elect),
+            ["elect", tp, "uncleanly"] => parse_partition(tp).map(Self::ElectUncleanly),
+            ["unregister", id] => id.parse().ok().map(|id| Self::Unregister(BrokerId(id))),
+            ["finalize", level] => {
+                let (feature, level) = level.split_once('=').unwrap_or((METADATA_VERSION, level));
+                level.parse().ok().map(|level| Self::Finalize(feature.into(), level))
+            }
+            ["cancel", tp] => parse_partition(tp).map(Self::Cancel),
+            ["grow", topic, "to", count] => count.parse().ok().map(|count| Self::Grow((*topic).into(), count)),
+            ["throttle", topic, "to", rate] => {
+                rate.parse().ok().map(|rate| Self::Throttle((*topic).into(), Some(rate)))
+            }
+            ["unthrottle", topic] => Some(Self::Throttle((*topic).into(), None)),
+            ["delete", tp] => parse_partition(tp).map(|name| Self::Delete(name, None)),
+            ["delete", tp, "to", offset] => parse_partition(tp)
+                .zip(offset.parse().ok())
+                .map(|(name, offset)| Self::Delete(name, Some(Offset(offset)))),
+            ["reassign", tp, "to", brokers] => {
+                let brokers: Option<Vec<BrokerId>> =
+                    brokers.split(',').map(|id| id.parse().ok().map(BrokerId)).collect();
+                parse_partition(tp).zip(brokers).map(|(name, brokers)| Self::Reassign(name, brokers))
+            }
+            ["set", topic, configs @ ..] if !configs.is_empty() => {
+                let pair = |config: &&str| config.split_once('=').map(|(key, value)| (key.into(), value.into()));
+                configs.iter().map(pair).collect::<Option<_>>().map(|pairs| Self::Set((*topic).into(), pairs))
+            }
+            _ => None,
+        };
+        parsed.ok_or_else(invalid)
+    }
+}
+
+impl Scenario {
+    /// Checks that the topics, brokers and configs of an operation exist.
+    pub(crate) fn check_operation(&self, operation: &AdminOperation) -> Result<(), String> {
+        let check_broker = |id: &BrokerId| match (1..=self.cluster.brokers).contains(&id.0) {
+            true => Ok(()),
+            false => Err(format!("broker {id} does not exist: write an id from 1 to {}", self.cluster.brokers)),
+        };
+        match operation {
+            AdminOperation::Elect(tp)
+            | AdminOperation::ElectUncleanly(tp)
+            | AdminOperation::Cancel(tp)
+            | AdminOperation::Delete(tp, _) => self.check_partition(tp),
+            AdminOperation::Reassign(tp, brokers) => {
+                self.check_partition(tp).and_then(|()| brokers.iter().try_for_each(check_broker))
+            }
+            AdminOperation::Grow(topic, _) | AdminOperation::Throttle(topic, _) => {
+                self.check_topic_name(topic).map(drop)
+            }
+            AdminOperation::Set(topic, configs) => {
+                self.check_topic_name(topic)?;
+                configs.iter().try_for_each(|(name, value)| check_config(name, value))
+            }
+            AdminOperation::Unregister(id) => check_broker(id),
+            AdminOperation::Finalize(..) => Ok(()),
+        }
+    }
+}
+
+impl fmt::Display for AdminOperation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Elect(name) => write!(f, "elect {name}"),
+            Self::ElectUncleanly(name) => write!(f, "elect {name} uncleanly"),
+            Self::Cancel(name) => write!(f, "cancel {name}"),
+            Self::Grow(topic, count) => write!(f, "grow {topic} to {count}"),
+            Self::Throttle(topic, Some(rate)) => write!(f, "throttle {topic} to {rate}"),
+            Self::Throttle(topic, None) => write!(f, "unthrottle {topic}"),
+            Self::Reassign(name, brokers) => {
+                let brokers: Vec<String> = brokers.iter().map(ToString::to_string).collect();
+                write!(f, "reassign {name} to {}", brokers.join(","))
+            }
+            Self::Set(topic, configs) => {
+                write!(f, "set {topic}")?;
+                configs.iter().try_for_each(|(key, value)| write!(f, " {key}={value}"))
+            }
+            Self::Finalize(feature, level) if feature == METADATA_VERSION => write!(f, "finalize {level}"),
+            Self::Finalize(feature, level) => write!(f, "finalize {feature}={level}"),
+            Self::Unregister(broker_id) => write!(f, "unregister {broker_id}"),
+            Self::Delete(name, None) => write!(f, "delete {name}"),
+            Self::Delete(name, Some(before)) => write!(f, "delete {name} to {before}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parse_round_trips_valid_operations_and_rejects_invalid_ones() {
+        for words in [
+            "elect my-topic-3",
+            "elect orders-0 uncleanly",
+            "reassign orders-0 to 1,2,4",
+            "cancel orders-0",
+            "grow orders to 5",
+            "throttle orders to 2000",
+            "unthrottle orders",
+            "set orders min.insync.replicas=2 retention.ms=100",
+            "delete orders-0 to 40",
+            "delete orders-0",
+            "unregister 3",
+            "finalize 31",
+            "finalize transaction.version=2",
+        ] {
+            assert_eq!(AdminOperation::parse(words).expect("the operation parses").to_string(), words);
+        }
+        for invalid in [
+            "",
+            "elect",
+            "elect orders",
+            "reassign orders-0 to",
+            "reassign orders-0 to a,b",
+            "set orders",
+            "set orders a",
+            "grow orders to many",
+        ] {
+            assert!(AdminOperation::parse(invalid).is_err(), "{invalid}");
+        }
+    }
+}

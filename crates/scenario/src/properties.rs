@@ -1,0 +1,174 @@
+//! Pure. Tables of Kafka properties, and which of their keys a run uses, replaces or does not model.
+
+use crate::{clients, error::nearest, quantity::Scalar};
+use metadata::config::keys::{self, ConfigScope, KeyTreatment};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Deserializer, Serialize, de::Error};
+use std::{
+    borrow::Cow,
+    collections::BTreeMap,
+    ops::{Deref, DerefMut},
+};
+
+/// Kafka properties. In a file, numbers, booleans, lists and keys with dots need no quotes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
+pub struct PropertyMap(BTreeMap<String, String>);
+
+impl PropertyMap {
+    /// Returns an empty table.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets a property.
+    pub fn set(&mut self, name: &str, value: impl ToString) {
+        self.0.insert(name.into(), value.to_string());
+    }
+}
+
+impl Deref for PropertyMap {
+    type Target = BTreeMap<String, String>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl DerefMut for PropertyMap {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.0
+    }
+}
+
+impl<K: Into<String>, V: ToString> FromIterator<(K, V)> for PropertyMap {
+    fn from_iter<I: IntoIterator<Item = (K, V)>>(pairs: I) -> Self {
+        Self(pairs.into_iter().map(|(name, value)| (name.into(), value.to_string())).collect())
+    }
+}
+
+/// Returns the values of a table by their full keys. TOML reads an unquoted key with dots as nested tables.
+pub(crate) fn flatten(table: toml::Table) -> Result<BTreeMap<String, toml::Value>, String> {
+    let mut flat = BTreeMap::new();
+    for (key, value) in table {
+        let entries = match value {
+            toml::Value::Table(inner) => {
+                flatten(inner)?.into_iter().map(|(rest, value)| (format!("{key}.{rest}"), value)).collect()
+            }
+            value => vec![(key, value)],
+        };
+        for (key, value) in entries {
+            if flat.insert(key.clone(), value).is_some() {
+                return Err(format!("'{key}' is set twice: remove one"));
+            }
+        }
+    }
+    Ok(flat)
+}
+
+impl<'de> Deserialize<'de> for PropertyMap {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let flat = flatten(toml::Table::deserialize(deserializer)?).map_err(D::Error::custom)?;
+        let pairs = flat.into_iter().map(|(key, value)| Ok((key, Scalar::text_of(&value)?)));
+        pairs.collect::<Result<_, String>>().map_err(D::Error::custom)
+    }
+}
+
+impl JsonSchema for PropertyMap {
+    fn schema_name() -> Cow<'static, str> {
+        "PropertyMap".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({ "type": "object" })
+    }
+}
+
+/// The server properties that follow from the hosts and disks of a run.
+const HOST_KEYS: [&str; 18] = [
+    "advertised.listeners",
+    "broker.id",
+    "broker.rack",
+    "controller.listener.names",
+    "controller.quorum.bootstrap.servers",
+    "controller.quorum.voters",
+    "early.start.listeners",
+    "gregor.http.listener",
+    "inter.broker.listener.name",
+    "inter.broker.protocol.version",
+    "listener.security.protocol.map",
+    "listeners",
+    "log.dir",
+    "log.dirs",
+    "log.message.format.version",
+    "metadata.log.dir",
+    "node.id",
+    "process.roles",
+];
+
+/// The prefixes of the properties of listeners, key stores, logins and ZooKeeper, on servers and clients.
+const CONNECTION_PREFIXES: [&str; 9] = [
+    "authorizer.",
+    "java.security.",
+    "listener.name.",
+    "principal.builder.",
+    "sasl.",
+    "security.",
+    "ssl.",
+    "super.users",
+    "zookeeper.",
+];
+
+/// The program whose properties a table holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PropertyOwner {
+    Server,
+    Client { produces: bool, consumes: bool },
+}
+
+/// What a run does with a property.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KeyUse {
+    Used,
+    /// The run has its own addresses, paths and credentials.
+    Replaced,
+    NotModelled,
+    /// Kafka has the key, but for the other kind of client.
+    OfOtherClient,
+    /// Kafka does not have the key. It may have a similar one.
+    Unknown(Option<&'static str>),
+}
+
+impl PropertyOwner {
+    pub fn classify(self, name: &str) -> KeyUse {
+        let is_connection_key = CONNECTION_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+        match self {
+            _ if is_connection_key => KeyUse::Replaced,
+            Self::Server if HOST_KEYS.contains(&name) => KeyUse::Replaced,
+            Self::Server => match keys::find(ConfigScope::Broker, name) {
+                Some(key) if key.treatment == KeyTreatment::Honoured && !key.is_sensitive() => KeyUse::Used,
+                Some(_) => KeyUse::NotModelled,
+                None => KeyUse::Unknown(keys::did_you_mean(ConfigScope::Broker, name)),
+            },
+            Self::Client { produces, consumes } => {
+                let own = || clients::keys(produces, consumes);
+                match own().find(|(key, _)| *key == name) {
+                    Some((_, key_use)) => key_use,
+                    None if clients::keys(true, true).any(|(key, _)| key == name) => KeyUse::OfOtherClient,
+                    None => KeyUse::Unknown(nearest(name, own().map(|(key, _)| key))),
+                }
+            }
+        }
+    }
+
+    /// Checks the value of a property that the run uses.
+    pub fn check_value(self, name: &str, value: &str) -> Result<(), String> {
+        match self {
+            Self::Server => {
+                let key = keys::find(ConfigScope::Broker, name);
+                key.map_or(Ok(()), |key| key.check(value.trim())).map_err(|error| error.to_string())
+            }
+            Self::Client { .. } => clients::check_value(name, value),
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! Pure. Selectors, which name the nodes of a timeline step by id, by rack, or by their role when the step runs.
+
+use crate::{ClusterSpec, Scenario, WorkloadKind, error::unknown};
+use client::PartitionName;
+use protocol::{ids::PartitionIndex, transaction::TRANSACTION_STATE_TOPIC};
+
+/// The topic that stores the groups and their offsets.
+pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+/// The nodes, or the client, that a timeline step affects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NodeSelector {
+    /// `2` or `[1, 2]`: the nodes with these ids.
+    Ids(Vec<i32>),
+    /// `all`: all brokers and controllers.
+    All,
+    /// `all brokers`.
+    Brokers,
+    /// `all controllers`.
+    Controllers,
+    /// `rack a`: the brokers and controllers of a rack, but not its clients.
+    Rack(String),
+    /// `active controller`.
+    ActiveController,
+    /// `majority of controllers`: the first ones by id.
+    MajorityOfControllers,
+    /// `leader of orders-0`.
+    Leader(PartitionName),
+    /// `follower of orders-0`: the first replica in the ISR that is not the leader.
+    Follower(PartitionName),
+    /// `replica 2 of orders-0`, in assignment order. Replica 1 is the preferred leader.
+    Replica(usize, PartitionName),
+    /// `group coordinator`: the coordinator of the scenario's first group.
+    GroupCoordinator,
+    /// `transaction coordinator`: the one that wrote the latest record.
+    TransactionCoordinator,
+    /// `client 2`, counted from 1 through all workloads.
+    Client(i32),
+}
+
+/// The current state of a partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PartitionView {
+    /// The leader, unless the partition is offline.
+    pub leader: Option<i32>,
+    /// The replicas, in assignment order.
+    pub replicas: Vec<i32>,
+    /// The in-sync replicas.
+    pub isr: Vec<i32>,
+}
+
+/// The current state of a cluster, as far as a selector depends on it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterView {
+    /// The state of [`NodeSelector::partition`], if that partition exists.
+    pub partition: Option<PartitionView>,
+    /// The active controller.
+    pub active_controller: Option<i32>,
+    /// The coordinator of [`Scenario::first_group`].
+    pub group_coordinator: Option<i32>,
+    /// The transaction coordinator that wrote the latest record.
+    pub transaction_coordinator: Option<i32>,
+}
+
+/// The selectors that consist of fixed words.
+const ROLES: [(&str, NodeSelector); 7] = [
+    ("all", NodeSelector::All),
+    ("all brokers", NodeSelector::Brokers),
+    ("all controllers", NodeSelector::Controllers),
+    ("active controller", NodeSelector::ActiveController),
+    ("majority of controllers", NodeSelector::MajorityOfControllers),
+    ("group coordinator", NodeSelector::GroupCoordinator),
+    ("transaction coordinator", NodeSelector::TransactionCoordinator),
+];
+
+/// Parses a name such as `orders-0`.
+pub(crate) fn parse_partition(text: &str) -> Option<PartitionName> {
+    let (topic, index) = text.rsplit_once('-')?;
+    Some(PartitionName::new(topic, PartitionIndex(index.parse().ok()?)))
+}
+
+impl NodeSelector {
+    /// Parses a selector.
+    ///
+    /// # Errors
+    /// Returns a message with the nearest valid selector, or else with all forms.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let words: Vec<&str> = text.split_whitespace().collect();
+        let ids = || text.split(',').map(|id| id.trim().parse().ok()).collect::<Option<_>>().map(Self::Ids);
+        let role = || ROLES.into_iter().find(|(name, _)| *name == words.join(" ")).map(|(_, role)| role);
+        let parsed = match words[..] {
+            ["rack", name] => Some(Self::Rack(name.into())),
+            ["client", number] => number.parse().ok().map(Self::Client),
+            ["leader", "of", tp] => parse_partition(tp).map(Self::Leader),
+            ["follower", "of", tp] => parse_partition(tp).map(Self::Follower),
+            ["replica", number, "of", tp] => {
+                number.parse().ok().zip(parse_partition(tp)).map(|(number, tp)| Self::Replica(number, tp))
+            }
+            _ => role().or_else(ids),
+        };
+        parsed.ok_or_else(|| {
+            let tp = match words[..] {
+                [.., "of", tp] if parse_partition(tp).is_some() => tp.to_owned(),
+                [.., "of", topic] => format!("{topic}-0"),
+                _ => "orders-0".to_owned(),
+            };
+            let of_partition = ["leader", "follower", "replica 2"].map(|role| format!("{role} of {tp}"));
+            let forms = ["1", "rack a", "client 1"].into_iter().chain(of_partition.iter().map(String::as_str));
+            unknown("selector", text, forms.chain(ROLES.map(|(name, _)| name)))
+        })
+    }
+
+    /// Returns the partition whose state the selector depends on.
+    pub fn partition(&self) -> Option<&PartitionName> {
+        match self {
+            Self::Leader(tp) | Self::Follower(tp) | Self::Replica(_, tp) => Some(tp),
+            _ => None,
+        }
+    }
+
+    /// Returns the ids of the nodes that the selector matches now. The result is never empty.
+    ///
+    /// # Errors
+    /// Says why no node matches. A client is never a node.
+    pub fn resolve(&self, cluster: &ClusterSpec, view: &ClusterView) -> Result<Vec<i32>, String> {
+        let one = |id: Option<i32>, reason: String| id.map(|id| vec![id]).ok_or(reason);
+        let state = |tp: &PartitionName| view.partition.as_ref().ok_or_else(|| format!("{tp} does not exist"));
+        let (nodes, voters) = (cluster.nodes(), cluster.initial_voters());
+        match self {
+            Self::Ids(ids) => match ids.iter().find(|id| !nodes.contains(id)) {
+                Some(id) => Err(format!("node {id} does not exist: the nodes are {}", list(&nodes))),
+                None => Ok(ids.clone()),
+            },
+            Self::All => Ok(nodes),
+            Self::Brokers => Ok((1..=cluster.brokers).collect()),
+            Self::Controllers => Ok(voters),
+            Self::MajorityOfControllers => Ok(voters[..=voters.len() / 2].to_vec()),
+            Self::Rack(_) if cluster.racks.is_empty() => {
+                Err("the cluster has no racks: write racks = [\"a\", \"b\", \"c\"] in [cluster]".into())
+            }
+            Self::Rack(name) => {
+                let inside: Vec<i32> = nodes.into_iter().filter(|id| cluster.rack_of(*id) == Some(name)).collect();
+                let racks = cluster.racks.iter().map(String::as_str);
+                if inside.is_empty() { Err(unknown("rack", name, racks)) } else { Ok(inside) }
+            }
+            Self::ActiveController => one(view.active_controller, "no controller is active".into()),
+            Self::GroupCoordinator => one(view.group_coordinator, "the group has no coordinator".into()),
+            Self::TransactionCoordinator => {
+                one(view.transaction_coordinator, "no transaction coordinator has written a record".into())
+            }
+            Self::Leader(tp) => one(state(tp)?.leader, format!("{tp} has no leader")),
+            Self::Follower(tp) => {
+                let PartitionView { leader, replicas, isr } = state(tp)?;
+                let follower = replicas.iter().copied().find(|id| isr.contains(id) && Some(*id) != *leader);
+                one(follower, format!("{tp} has no in-sync follower"))
+            }
+            Self::Replica(number, tp) => {
+                let replica = state(tp)?.replicas.get(number.wrapping_sub(1)).copied();
+                one(replica, format!("{tp} has no replica {number}"))
+            }
+            Self::Client(number) => Err(format!("client {number} is not a node")),
+        }
+    }
+}
+
+fn list(ids: &[i32]) -> String {
+    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
+
+impl Scenario {
+    /// Checks that a selector can match at some time of a run. Returns its nodes if they do not depend on the run.
+    pub(crate) fn check_selector(&self, selector: &NodeSelector) -> Result<Option<Vec<i32>>, String> {
+        let clients = self.clients().count();
+        let replicas = |tp: &PartitionName| self.topic(&tp.topic).map(|topic| self.replicas(topic) as usize);
+        selector.partition().map_or(Ok(()), |tp| self.check_partition(tp))?;
+        match selector {
+            NodeSelector::Client(number) if !(1..=clients).contains(&(*number as usize)) => {
+                Err(format!("client {number} does not exist: the workloads have {clients} clients, counted from 1"))
+            }
+            NodeSelector::Replica(0, _) => Err("replicas are counted from 1: write 'replica 1'".into()),
+            NodeSelector::Replica(number, tp)
+                if !self.changes_replicas() && replicas(tp).is_some_and(|count| count < *number) =>
+            {
+                Err(format!("{tp} has no replica {number}: raise 'replicas' of the topic, or select another"))
+            }
+            NodeSelector::Follower(tp) if !self.changes_replicas() && replicas(tp) == Some(1) => {
+                Err(format!("{tp} has one replica, and so no follower: write 'leader of {tp}'"))
+            }
+            NodeSelector::GroupCoordinator if self.first_group().is_none() => {
+                Err("there is no group coordinator without a workload of kind \"group\"".into())
+            }
+            NodeSelector::TransactionCoordinator if !self.has_transactions() => {
+                Err("there is no transaction coordinator without a workload of kind \"transact\"".into())
+            }
+            NodeSelector::Ids(_)
+            | NodeSelector::All
+            | NodeSelector::Brokers
+            | NodeSelector::Controllers
+            | NodeSelector::MajorityOfControllers
+            | NodeSelector::Rack(_) => selector.resolve(&self.cluster, &ClusterView::default()).map(Some),
+            _ => Ok(None),
+        }
+    }
+
+    /// Checks that a topic exists in a run, and returns its initial number of partitions.
+    pub(crate) fn check_topic_name(&self, name: &str) -> Result<i32, String> {
+        let internal = |key| self.cluster.longest(key) as i32;
+        match self.topic(name) {
+            Some(topic) => Ok(topic.partitions),
+            None if name == OFFSETS_TOPIC && (self.first_group().is_some() || self.has_transactions()) => {
+                Ok(internal("offsets.topic.num.partitions"))
+            }
+            None if name == TRANSACTION_STATE_TOPIC && self.has_transactions() => {
+                Ok(internal("transaction.state.log.num.partitions"))
+            }
+            None => Err(unknown("topic", name, self.topics.iter().map(|topic| topic.name.as_str()))),
+        }
+    }
+
+    /// Checks that a partition can exist in a run.
+    pub(crate) fn check_partition(&self, tp: &PartitionName) -> Result<(), String> {
+        let count = self.check_topic_name(&tp.topic)?;
+        let mut operations = self.timeline.iter().filter_map(|step| step.operation.as_deref());
+        let grows = self.has_workload(&[WorkloadKind::Grow]) || operations.any(|text| text.starts_with("grow "));
+        if tp.partition.0 < count || grows {
+            return Ok(());
+        }
+        Err(format!("{tp} does not exist: the topic has the partitions 0 to {}", count - 1))
+    }
+}

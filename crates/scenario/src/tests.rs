@@ -1,0 +1,110 @@
+use super::*;
+use client::producer::Acks;
+use history::outcomes::{OutcomeName, Outcomes};
+
+/// A valid file of four lines, to which a test appends its fifth.
+const BASE: &str = "title = 't'\nduration = '30s'\ntopic = [{ name = 'orders', partitions = 2 }]\n\
+                    workload = [{ kind = 'produce', topic = 'orders', config = 'producer.properties' }]\n";
+
+fn load_with(lines: &str, producer: &str, server: &str) -> Result<ScenarioFile, String> {
+    let read = |path: &str| match path {
+        "producer.properties" => Ok(producer.to_owned()),
+        "server.properties" => Ok(server.to_owned()),
+        _ => Err(format!("{path} does not exist")),
+    };
+    let context = FileContext { name: "a.toml", read: &read, ..FileContext::default() };
+    load(&format!("{BASE}{lines}"), &context).map_err(|error| error.to_string())
+}
+
+fn scenario(lines: &str, producer: &str, server: &str) -> Scenario {
+    load_with(lines, producer, server).unwrap().into_single().unwrap()
+}
+
+#[test]
+fn mistake_is_reported_with_its_line_and_what_to_write() {
+    let step = |keys| format!("timeline = [{{ at = '1s', {keys} }}]");
+    for (line, expected) in [
+        ("lasts = '1s'".into(), "write 'duration'"),
+        ("seed = [1]".into(), "did you mean 'seeds'?"),
+        ("cluster.config = 'other.properties'".into(), "other.properties does not exist"),
+        ("cluster.properties.min.insync.replica = 2".into(), "did you mean 'min.insync.replicas'?"),
+        ("expect.skipped = 0".into(), "add a \"group\" workload"),
+        ("expect.write_outage = 15".into(), "write \"15s\""),
+        ("matrix.producer.ack = [1, 0]".into(), "did you mean 'acks'?"),
+        ("matrix.consumer.max.poll.records = [1]".into(), "has no consumer"),
+        ("timeline = [{ at = '30s', fault = 'kill', node = 1 }]".into(), "raise 'duration'"),
+        (step("fault = 'kill'"), "needs a target"),
+        (step("fault = 'power-los', node = 1"), "did you mean 'power-loss'?"),
+        (step("fault = 'kill', node = 4"), "the nodes are 1, 2, 3"),
+        (step("fault = 'kill', node = 'leader of order-0'"), "did you mean 'orders'?"),
+        (step("fault = 'kill', node = 'leader of orders-2'"), "the partitions 0 to 1"),
+        (step("fault = 'kill', node = 'rack a'"), "has no racks"),
+        (step("fault = 'kill', node = 'group coordinator'"), "without a workload of kind \"group\""),
+        (step("fault = 'loss', node = 1, strength = 5"), "loss = \"5%\""),
+        (step("fault = 'loss', node = 1, delay = '1s'"), "write 'loss'"),
+        (step("fault = 'data-cut', node = 1"), "combined = false"),
+    ] {
+        let error = load_with(&line, "", "").unwrap_err();
+        assert!(error.starts_with("a.toml:5: ") && error.contains(expected), "{line}: {error}");
+    }
+}
+
+#[test]
+fn mistake_in_properties_file_is_reported_with_that_file() {
+    let error = load_with("", "# Comment\nacks=2", "").unwrap_err();
+    assert!(error.starts_with("producer.properties:2: invalid acks"), "{error}");
+    let error = load_with("", "acks=1\nenable.idempotence=true", "").unwrap_err();
+    assert!(error.starts_with("producer.properties:2: idempotence needs acks=all"), "{error}");
+}
+
+#[test]
+fn loaded_scenario_is_self_contained_and_has_no_credentials() {
+    let lines = "cluster = { config = 'server.properties', properties.min.insync.replicas = 2 }";
+    let server = "min.insync.replicas=1\ndefault.replication.factor=2\nssl.key.password=secret\nlog.dirs=/data";
+    let file = load_with(lines, "acks=1", server).unwrap();
+    assert_eq!(file.notes, ["server.properties: the run replaces log.dirs, ssl.key.password"]);
+    let loaded = file.into_single().unwrap();
+    assert_eq!(loaded.cluster.properties_of(1)["min.insync.replicas"], "2");
+    assert_eq!(loaded.replicas(&loaded.topics[0]), 2);
+    assert!(!loaded.to_toml().contains("secret"));
+    assert_eq!(Scenario::parse(&loaded.to_toml()).unwrap(), loaded);
+}
+
+#[test]
+fn acks_1_turns_default_idempotence_off() {
+    let options = |producer| scenario("", producer, "").workloads[0].options(Defaults::Gregor).producer();
+    assert!(options("").idempotent && !options("acks=1").idempotent && !options("retries=0").idempotent);
+    assert_eq!((options("").acks, options("").request_timeout), (Acks::All, Duration::from_secs(30)));
+}
+
+#[test]
+fn scenario_has_no_hidden_server_properties() {
+    assert!(scenario("", "", "").cluster.properties_of(1).is_empty());
+}
+
+#[test]
+fn matrix_has_one_variant_for_each_combination() {
+    let lines = "[matrix]\nproducer.acks = [1, 'all']\n'server.min.insync.replicas' = [1, 2]";
+    let variants = load_with(lines, "acks=0", "").unwrap().variants;
+    assert_eq!(variants.len(), 4);
+    let Variant { name, scenario } = &variants[1];
+    assert_eq!(name.as_deref(), Some("producer.acks=1 server.min.insync.replicas=2"));
+    assert_eq!(scenario.workloads[0].properties["acks"], "1");
+    assert_eq!(scenario.cluster.properties["min.insync.replicas"], "2");
+}
+
+#[test]
+fn default_expectations_apply_only_to_scripted_timelines() {
+    let mut outcomes = Outcomes::default();
+    OutcomeName::ALL.into_iter().for_each(|name| outcomes.set(name, Some(3)));
+    let missed = |lines, outcomes: &Outcomes| {
+        let all = scenario(lines, "", "").missed_expectations(outcomes);
+        all.iter().map(|missed| missed.name.key()).collect::<Vec<_>>()
+    };
+    assert_eq!(missed("", &outcomes), ["lost", "duplicated", "reordered", "offline"]);
+    let stated = "expect = { lost = 'any', duplicated = 3, reordered.max = 3, offline.min = 4, write_outage = '2ms' }";
+    assert_eq!(missed(stated, &outcomes), ["write_outage", "offline"]);
+    assert!(missed("generated.budget = 'within'", &outcomes).is_empty());
+    let unmeasured = missed("", &Outcomes::default());
+    assert_eq!(unmeasured, ["acknowledged", "lost", "duplicated", "reordered", "offline"]);
+}

@@ -1,0 +1,319 @@
+//! Pure. The steps of a timeline, and the check that each of them can happen.
+
+use crate::{
+    AdminOperation, InvalidValue, NodeSelector, Scenario, TimeSpan,
+    condition::StepCondition,
+    error::unknown,
+    fault::{self, FaultSpec, Parameter, TargetKind},
+    is_default,
+    quantity::Scalar,
+    time_span::LONGEST,
+};
+use protocol::api::{API_TABLE, ApiKey};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// One step of the timeline: a fault, a restart or an admin operation, at a time or on a condition.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct TimelineStep {
+    /// The time of the step, from the start of the timeline.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at: Option<TimeSpan>,
+    /// The condition that triggers the step when it first holds, not before `at`: `high_watermark(orders-0) >= 400`,
+    /// `isr(orders-0) <= 2`, `leader_epoch(orders-0) changes`, `transaction_records(PrepareCommit) changes`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub when: Option<String>,
+    /// The time between `when` first holding and the step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<TimeSpan>,
+    /// The interval at which the step repeats until the timeline ends.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub every: Option<TimeSpan>,
+    /// The fault to inject.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "crate::schema::fault_names")]
+    pub fault: Option<String>,
+    /// The target of the fault: `2`, `[1, 2]`, `all`, `all brokers`, `all controllers`, `rack a`,
+    /// `leader of orders-0`, `follower of orders-0`, `replica 2 of orders-0`, `active controller`,
+    /// `majority of controllers`, `group coordinator`, `transaction coordinator`, or `client 1`.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
+    #[schemars(with = "Option<Scalar>")]
+    pub node: Option<String>,
+    /// The second node of a fault between two nodes. The default is the node with the next id.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
+    #[schemars(with = "Option<Scalar>")]
+    pub other: Option<String>,
+    /// How long the fault lasts. By default it lasts until the timeline ends.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub duration: Option<TimeSpan>,
+    /// A condition that ends the fault early, written like `when`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<String>,
+    /// For `isolate`: which clients reach the isolated nodes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub clients: ClientSplit,
+    /// For the faults that delay messages: their API, such as `Produce`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub api: Option<String>,
+    /// The delay of a link or of messages, or each node's downtime in a rolling restart, such as `"200ms"`.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
+    pub delay: Option<String>,
+    /// The share of packets that are lost, such as `"5%"`.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
+    pub loss: Option<String>,
+    /// The share of disk operations that fail or are slow, such as `"2.5%"`.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
+    pub rate: Option<String>,
+    /// The jump of a wall clock, such as `"-10m"`.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
+    pub by: Option<String>,
+    /// The rate error of a node's clocks, such as `"-2%"` or `"500ppm"`.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
+    pub drift: Option<String>,
+    /// The bandwidth of a link, such as `"20KB/s"`.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
+    pub bandwidth: Option<String>,
+    /// The factor by which a node is slower, such as `50`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slowdown: Option<i64>,
+    /// Any number, from which a fault derives the bit, the files or the client that it affects.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pick: Option<i64>,
+    /// An admin operation: `elect orders-0`, `elect orders-0 uncleanly`, `reassign orders-0 to 1,2,4`,
+    /// `cancel orders-0`, `grow orders to 5`, `throttle orders to 2000`, `unthrottle orders`,
+    /// `set orders min.insync.replicas=2`, `delete orders-0 to 40`, `unregister 3` or `finalize transaction.version=2`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub operation: Option<String>,
+    /// The nodes to start again, if they are down, written like `node`.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
+    #[schemars(with = "Option<Scalar>")]
+    pub restart: Option<String>,
+    /// Whether the run passes if this step does not happen, for example because its condition never holds.
+    #[serde(skip_serializing_if = "is_default")]
+    pub optional: bool,
+}
+
+/// The clients that reach an isolated node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum ClientSplit {
+    /// All clients reach all nodes.
+    #[default]
+    All,
+    /// Every second client reaches only the isolated nodes, and the others reach only the rest.
+    Half,
+}
+
+impl TimelineStep {
+    /// Returns the fault that the step injects.
+    pub fn fault_spec(&self) -> Option<&'static FaultSpec> {
+        self.fault.as_deref().and_then(fault::find)
+    }
+
+    /// Returns the key of [`Self::api`].
+    pub fn api_key(&self) -> Option<ApiKey> {
+        API_TABLE.iter().find(|api| Some(api.name) == self.api.as_deref()).map(|api| api.key)
+    }
+
+    /// Returns the value of the fault's parameter, or its default, in the unit that [`Parameter`] states.
+    pub fn amount(&self) -> Option<i64> {
+        let (parameter, default) = self.fault_spec()?.parameter?;
+        Some(self.parameter(parameter).and_then(|text| parameter.parse(&text).ok()).unwrap_or(default))
+    }
+
+    /// Sets the fault's parameter, if it has one, and clears all others. `None` selects the default.
+    pub fn set_amount(&mut self, amount: Option<i64>) {
+        let own = self.fault_spec().and_then(|spec| spec.parameter).map(|(parameter, _)| parameter);
+        let number = |parameter| amount.filter(|_| own == Some(parameter));
+        let text = |parameter: Parameter| number(parameter).map(|amount| parameter.format(amount));
+        self.delay = text(Parameter::Delay);
+        self.loss = text(Parameter::Loss);
+        self.rate = text(Parameter::Rate);
+        self.by = text(Parameter::By);
+        self.drift = text(Parameter::Drift);
+        self.bandwidth = text(Parameter::Bandwidth);
+        self.slowdown = number(Parameter::Slowdown);
+        self.pick = number(Parameter::Pick);
+    }
+
+    fn parameter(&self, parameter: Parameter) -> Option<String> {
+        match parameter {
+            Parameter::Delay => self.delay.clone(),
+            Parameter::Loss => self.loss.clone(),
+            Parameter::Rate => self.rate.clone(),
+            Parameter::By => self.by.clone(),
+            Parameter::Drift => self.drift.clone(),
+            Parameter::Bandwidth => self.bandwidth.clone(),
+            Parameter::Slowdown => self.slowdown.map(|factor| factor.to_string()),
+            Parameter::Pick => self.pick.map(|number| number.to_string()),
+        }
+    }
+
+    /// Checks the rules that need no other part of the scenario.
+    fn check_syntax(&self) -> Result<(), InvalidValue> {
+        let fail = |key, message: &str| Err(InvalidValue::at(&[key], message));
+        if [&self.fault, &self.restart, &self.operation].into_iter().flatten().count() != 1 {
+            return fail("fault", "a timeline step needs exactly one of 'fault', 'restart' and 'operation'");
+        }
+        if self.at.is_none() && self.when.is_none() {
+            return fail("at", "a timeline step needs 'at' or 'when'");
+        }
+        if self.after.is_some() && self.when.is_none() {
+            return fail("after", "'after' needs 'when': write 'at' for a fixed time");
+        }
+        if self.every.is_some_and(|every| every.0.is_zero()) {
+            return fail("every", "'every' is zero: write an interval such as \"10s\"");
+        }
+        let times = [("at", self.at), ("after", self.after), ("every", self.every), ("duration", self.duration)];
+        if let Some((key, _)) = times.into_iter().find(|(_, time)| time.is_some_and(|time| time.0 > LONGEST)) {
+            return fail(key, "a time must be at most 24h");
+        }
+        if let Some(name) = self.fault.as_deref().filter(|_| self.fault_spec().is_none()) {
+            return fail("fault", &unknown("fault", name, fault::ALL.iter().map(|spec| spec.name)));
+        }
+        let own = self.fault_spec().and_then(|spec| spec.parameter).map(|(parameter, _)| parameter);
+        for parameter in Parameter::ALL {
+            let (Some(text), key) = (self.parameter(parameter), parameter.key()) else { continue };
+            if own != Some(parameter) {
+                let instead = own.map_or("remove it".to_owned(), |own| format!("write '{}'", own.key()));
+                return fail(key, &format!("'{key}' has no effect on this step: {instead}"));
+            }
+            parameter.parse(&text).map_err(|message| InvalidValue::at(&[key], message))?;
+        }
+        let needs_api = self.fault_spec().is_some_and(|spec| spec.target == TargetKind::Messages);
+        match &self.api {
+            None if needs_api => fail("fault", "this fault delays the messages of one API: write api = \"Produce\""),
+            Some(_) if !needs_api => fail("api", "'api' has no effect on this step: remove it"),
+            Some(name) if self.api_key().is_none() => {
+                fail("api", &unknown("API", name, API_TABLE.iter().map(|api| api.name)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Rejects keys that the step would ignore.
+    fn check_unused_keys(&self) -> Result<(), InvalidValue> {
+        let spec = self.fault_spec();
+        let has_duration = spec.is_some_and(|spec| spec.has_duration);
+        let unused = [
+            ("node", self.node.is_some() && spec.is_none_or(|spec| spec.target == TargetKind::Cluster)),
+            ("other", self.other.is_some() && spec.is_none_or(|spec| spec.target != TargetKind::Link)),
+            ("duration", self.duration.is_some() && !has_duration),
+            ("until", self.until.is_some() && !has_duration),
+            ("clients", self.clients == ClientSplit::Half && self.fault.as_deref() != Some("isolate")),
+        ];
+        match unused.into_iter().find(|(_, is_unused)| *is_unused) {
+            Some((key, _)) => Err(InvalidValue::at(&[key], format!("'{key}' has no effect on this step: remove it"))),
+            None => Ok(()),
+        }
+    }
+}
+
+impl fmt::Display for TimelineStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.fault, &self.operation, &self.restart) {
+            (Some(fault), ..) => match &self.node {
+                Some(node) => write!(f, "{fault} of {node}"),
+                None => f.write_str(fault),
+            },
+            (_, Some(operation), _) => f.write_str(operation),
+            (.., restart) => write!(f, "restart of {}", restart.as_deref().unwrap_or_default()),
+        }
+    }
+}
+
+impl Scenario {
+    /// Checks a step. A generated step may have a target or a time that never comes, because it is optional.
+    pub(crate) fn check_step(&self, step: &TimelineStep) -> Result<(), InvalidValue> {
+        step.check_syntax()?;
+        let is_scripted = self.generated.is_none();
+        let at = |key| move |message: String| InvalidValue::at(&[key], message);
+        for (key, text) in [("when", &step.when), ("until", &step.until)] {
+            let Some(text) = text else { continue };
+            match StepCondition::parse(text).map_err(at(key))?.measure.partition() {
+                Some(tp) if is_scripted => self.check_partition(tp).map_err(at(key))?,
+                None if is_scripted => {
+                    drop(self.check_selector(&NodeSelector::TransactionCoordinator).map_err(at(key))?)
+                }
+                _ => {}
+            }
+        }
+        for (key, text) in [("node", &step.node), ("other", &step.other), ("restart", &step.restart)] {
+            let Some(text) = text else { continue };
+            let selector = NodeSelector::parse(text).map_err(at(key))?;
+            let target = step.fault_spec().filter(|_| key == "node").map_or(TargetKind::Node, |spec| spec.target);
+            let takes_client = matches!(target, TargetKind::Client | TargetKind::Messages);
+            if matches!(selector, NodeSelector::Client(_)) && !takes_client {
+                return Err(at(key)("this step cannot target a client: write 'client-kill' or 'client-pause'".into()));
+            }
+            if is_scripted {
+                self.check_target(&selector, target).map_err(at(key))?;
+            }
+        }
+        if let Some(text) = &step.operation {
+            let operation = AdminOperation::parse(text).map_err(at("operation"))?;
+            if is_scripted {
+                self.check_operation(&operation).map_err(at("operation"))?;
+            }
+        }
+        if is_scripted { step.check_unused_keys().and_then(|()| self.check_can_happen(step)) } else { Ok(()) }
+    }
+
+    fn check_target(&self, selector: &NodeSelector, target: TargetKind) -> Result<(), String> {
+        let nodes = self.check_selector(selector)?;
+        let voters = self.cluster.initial_voters();
+        let selects_any = |is_valid: &dyn Fn(&i32) -> bool| nodes.as_ref().is_none_or(|ids| ids.iter().any(is_valid));
+        match target {
+            TargetKind::Client if !matches!(selector, NodeSelector::Client(_)) => {
+                Err("this fault targets a client: write node = \"client 1\"".into())
+            }
+            TargetKind::Broker if !selects_any(&|id| *id <= self.cluster.brokers) => {
+                Err("this fault targets a broker, but the selector matches only controllers".into())
+            }
+            TargetKind::Controller if !selects_any(&|id| voters.contains(id)) => {
+                Err("this fault targets a controller: write node = \"active controller\"".into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Rejects a step that the length of the timeline or the shape of the cluster rules out.
+    fn check_can_happen(&self, step: &TimelineStep) -> Result<(), InvalidValue> {
+        let fail = |key, message: &str| Err(InvalidValue::at(&[key], message));
+        if let Some(at) = step.at.filter(|at| *at >= self.duration) {
+            return fail("at", &format!("{at} is not before the end of the timeline: raise 'duration' above {at}"));
+        }
+        if step.duration.is_some_and(|duration| duration.0.is_zero()) {
+            return fail("duration", "the fault would end at once: write a duration such as \"10s\"");
+        }
+        let Some(spec) = step.fault_spec() else { return Ok(()) };
+        let nodes = self.cluster.nodes().len();
+        let selected = step.node.as_deref().and_then(|text| self.check_selector(&NodeSelector::parse(text).ok()?).ok());
+        let selects_all = selected.flatten().is_some_and(|ids| ids.len() == nodes);
+        match spec.name {
+            "rolling-restart" => Ok(()),
+            _ if step.node.is_none() && !matches!(spec.target, TargetKind::Client | TargetKind::Cluster) => {
+                let topic = &self.topics[0].name;
+                fail("fault", &format!("'{}' needs a target: write node = \"leader of {topic}-0\"", spec.name))
+            }
+            _ if spec.target == TargetKind::Client && self.workloads.is_empty() => {
+                fail("fault", "this fault needs a client: add a [[workload]]")
+            }
+            _ if spec.target == TargetKind::Link && (nodes == 1 || step.other.is_some() && step.other == step.node) => {
+                fail("other", "this fault needs two different nodes")
+            }
+            "isolate" if nodes == 1 || selects_all => {
+                fail("node", "no node would be on the other side: write 'client-cut' to cut the clients off")
+            }
+            "heartbeat-cut" | "data-cut" | "control-delay" if self.cluster.combined => {
+                fail("fault", "this fault needs dedicated controllers: write combined = false in [cluster]")
+            }
+            "directory-offline" | "stop-and-remove-directory" if self.cluster.log_directories < 2 => {
+                fail("fault", "this fault needs several log directories: write log_directories = 2 in [cluster]")
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! Pure. The workloads of a scenario: sets of clients with the same behaviour.
+
+use crate::{
+    ClientOptions, Defaults, InvalidValue, PropertyMap, Scenario, TransactionSpec,
+    error::unknown,
+    is_default, is_one, one,
+    properties::{KeyUse, PropertyOwner},
+};
+use client::consumer::GroupProtocol;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+const CLIENTS_MAX: i32 = 200;
+const RATE_PER_S: u32 = 20;
+const RATE_PER_S_MAX: u32 = 100_000;
+
+/// A set of clients with the same behaviour. Each client has its own host.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Workload {
+    /// The behaviour of the clients.
+    pub kind: WorkloadKind,
+    /// The topic that the clients use.
+    pub topic: String,
+    /// The number of clients. The default is 1.
+    #[serde(default = "one", skip_serializing_if = "is_one")]
+    pub clients: i32,
+    /// The records per second that each producer sends. The default is 20.
+    #[serde(default = "default_rate", skip_serializing_if = "is_default_rate")]
+    pub rate_per_s: u32,
+    /// Whether a producer waits for the result of each record before it sends the next.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub waits: bool,
+    /// The number of records after which a producer stops. The default is no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub records: Option<u64>,
+    /// The number of distinct record keys. With keys, some records are tombstones. By default records have no keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<u32>,
+    /// Whether group members commit offsets after or before they process the records.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub delivers: DeliverySemantics,
+    /// Whether group members keep leaving, crashing, stalling and rejoining, and vary how they commit. By default they
+    /// stay, and the timeline starts when the group has committed its first offsets.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub churn: bool,
+    /// Whether each new member chooses at random between the classic protocol and the consumer protocol (KIP-848).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub mixed_protocols: bool,
+    /// The regular expression with which group members subscribe. By default they subscribe to the topic by name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pattern: Option<String>,
+    /// The path of a `producer.properties` or `consumer.properties`, relative to the scenario file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config: Option<String>,
+    /// The properties of Kafka's Java clients, such as `acks`. They override those of `config`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub properties: PropertyMap,
+    /// The transactions of `transact` and `pipeline` clients.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub transactions: TransactionSpec,
+}
+
+fn default_rate() -> u32 {
+    RATE_PER_S
+}
+
+fn is_default_rate(rate: &u32) -> bool {
+    *rate == RATE_PER_S
+}
+
+impl Workload {
+    /// Returns one client with the default behaviour of its kind.
+    pub fn new(kind: WorkloadKind, topic: &str) -> Self {
+        Self {
+            kind,
+            topic: topic.into(),
+            clients: 1,
+            rate_per_s: RATE_PER_S,
+            waits: false,
+            records: None,
+            keys: None,
+            delivers: DeliverySemantics::default(),
+            churn: false,
+            mixed_protocols: false,
+            pattern: None,
+            config: None,
+            properties: PropertyMap::new(),
+            transactions: TransactionSpec::default(),
+        }
+    }
+
+    /// Returns the id of the group that the clients join.
+    pub fn group(&self) -> String {
+        let role = if self.kind == WorkloadKind::Pipeline { "pipeline" } else { "readers" };
+        self.properties.get("group.id").map_or_else(|| format!("{role}-of-{}", self.topic), |id| id.trim().to_owned())
+    }
+
+    /// Returns the options of the clients. The workload must be valid.
+    pub fn options(&self, defaults: Defaults) -> ClientOptions {
+        ClientOptions::new(self.properties.clone(), defaults)
+    }
+
+    /// Removes the properties that this kind of client does not use.
+    pub fn retain_used_properties(&mut self) {
+        let owner = self.kind.property_owner();
+        self.properties.retain(|name, _| owner.classify(name) == KeyUse::Used);
+    }
+
+    /// Returns a key that is set although this kind of client ignores it.
+    fn unused_key(&self) -> Option<&'static str> {
+        use WorkloadKind::{Group, Produce, Quotas, Recreate, Tenant, Transact};
+        let is = |kinds: &[WorkloadKind]| kinds.contains(&self.kind);
+        let unused = [
+            ("rate_per_s", self.rate_per_s != RATE_PER_S && !is(&[Produce, Transact, Recreate, Tenant, Quotas])),
+            ("waits", self.waits && !is(&[Produce])),
+            ("records", self.records.is_some() && !is(&[Produce, Transact])),
+            ("keys", self.keys.is_some() && !self.kind.produces()),
+            ("delivers", !is_default(&self.delivers) && !is(&[Group])),
+            ("churn", self.churn && !is(&[Group])),
+            ("pattern", self.pattern.is_some() && !is(&[Group])),
+            ("mixed_protocols", self.mixed_protocols && !self.kind.joins_group()),
+            ("transactions", !is_default(&self.transactions) && !self.is_transactional()),
+        ];
+        unused.into_iter().find(|(_, is_unused)| *is_unused).map(|(key, _)| key)
+    }
+}
+
+/// The behaviours that a workload's clients can have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum WorkloadKind {
+    /// Produces records at a fixed rate, to all partitions in turn.
+    Produce,
+    /// Consumes all partitions from the beginning, without a group.
+    Consume,
+    /// Repeatedly consumes the whole topic from the beginning.
+    Reread,
+    /// Consumes as a member of a group, and commits offsets.
+    Group,
+    /// Writes to several partitions in transactions, commits or aborts them, and reads in between.
+    Transact,
+    /// Consumes as a group member, and writes each record's output and the group's offsets in one transaction.
+    Pipeline,
+    /// Uses raw connections: sends malformed or incomplete requests and leaves responses unread.
+    Raw,
+    /// Repeatedly deletes and recreates the topic, and produces to it while it exists.
+    Recreate,
+    /// Reassigns the topic's partitions, cancels reassignments, and requests preferred leader elections.
+    Reassign,
+    /// Changes the topic's `min.insync.replicas`.
+    Reconfigure,
+    /// Deletes the topic's oldest records.
+    DeleteRecords,
+    /// Adds partitions to the topic, one at a time.
+    Grow,
+    /// Throttles the topic's replication from time to time.
+    Throttle,
+    /// In a secured cluster, sends requests of many kinds as users whose permissions change.
+    Tenant,
+    /// In a secured cluster, creates and deletes the ACLs of tenants, and one of their users.
+    Acls,
+    /// In a secured cluster, sets and removes quotas. `rate_per_s` is the rate that clients must still reach.
+    Quotas,
+}
+
+impl WorkloadKind {
+    /// Returns whether this is an admin workload or a tenant. Both stop when the faults end, and are never killed.
+    pub fn is_operator(self) -> bool {
+        match self {
+            Self::Produce | Self::Consume | Self::Reread | Self::Group | Self::Raw => false,
+            Self::Transact | Self::Pipeline => false,
+            Self::Tenant | Self::Acls | Self::Quotas => true,
+            Self::Recreate | Self::Reassign | Self::Reconfigure | Self::DeleteRecords | Self::Grow | Self::Throttle => {
+                true
+            }
+        }
+    }
+
+    /// Returns whether the clients have a producer.
+    pub fn produces(self) -> bool {
+        matches!(self, Self::Produce | Self::Transact | Self::Pipeline | Self::Recreate)
+    }
+
+    /// Returns whether the clients have a consumer.
+    pub fn consumes(self) -> bool {
+        matches!(self, Self::Consume | Self::Reread | Self::Group | Self::Pipeline)
+    }
+
+    /// Returns whether the clients are members of a consumer group.
+    pub fn joins_group(self) -> bool {
+        matches!(self, Self::Group | Self::Pipeline)
+    }
+
+    /// Returns what a report calls such a client.
+    pub fn role(self) -> &'static str {
+        match self {
+            Self::Produce | Self::Transact => "producer",
+            Self::Consume | Self::Reread | Self::Group => "consumer",
+            Self::Pipeline => "pipeline",
+            Self::Raw => "raw client",
+            Self::Tenant => "tenant",
+            _ => "admin",
+        }
+    }
+
+    pub(crate) fn property_owner(self) -> PropertyOwner {
+        PropertyOwner::Client { produces: self.produces(), consumes: self.consumes() }
+    }
+}
+
+/// The delivery semantics of a group's members.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum DeliverySemantics {
+    /// Members commit after processing, so a crash in between causes reprocessing. This is the default.
+    #[default]
+    AtLeastOnce,
+    /// Members commit before processing, and skip the records whose commit was not acknowledged.
+    AtMostOnce,
+}
+
+impl Scenario {
+    pub(crate) fn check_workload(&self, workload: &Workload) -> Result<(), InvalidValue> {
+        use WorkloadKind::{Acls, Quotas, Tenant};
+        let fail = |key, message: String| Err(InvalidValue::at(&[key], message));
+        if let Some(name) = workload.topics().find(|name| self.topic(name).is_none()) {
+            return fail("topic", unknown("topic", name, self.topics.iter().map(|topic| topic.name.as_str())));
+        }
+        if !(1..=CLIENTS_MAX).contains(&workload.clients) {
+            return fail("clients", format!("'clients' must be from 1 to {CLIENTS_MAX}"));
+        }
+        if !(1..=RATE_PER_S_MAX).contains(&workload.rate_per_s) {
+            return fail("rate_per_s", format!("'rate_per_s' must be from 1 to {RATE_PER_S_MAX}"));
+        }
+        if matches!(workload.kind, Tenant | Acls | Quotas) && !self.cluster.secured {
+            return fail("kind", "this workload needs users: write secured = true in [cluster]".into());
+        }
+        if let Some(Err(error)) = workload.pattern.as_deref().map(regex::Regex::new) {
+            let reason = error.to_string();
+            return fail("pattern", format!("invalid pattern: {}", reason.lines().last().unwrap_or_default()));
+        }
+        let options = workload.options(self.cluster.defaults);
+        options.check(workload.is_transactional()).map_err(|invalid| invalid.within("properties"))?;
+        self.check_transactions(workload).or_else(|message| fail("transactions", message))?;
+        if self.generated.is_some() {
+            return Ok(());
+        }
+        if let Some(key) = workload.unused_key() {
+            return fail(key, format!("'{key}' has no effect on this kind of workload: remove it"));
+        }
+        let writes_keyless = workload.kind == WorkloadKind::Produce && workload.keys.is_none();
+        if writes_keyless && self.topic(&workload.topic).is_some_and(|topic| self.is_compacted(topic)) {
+            return fail("topic", "a compacted topic rejects records without a key: write keys = 100".into());
+        }
+        self.check_against_servers(workload, &options)
+    }
+
+    /// Rejects a client that the brokers would never serve.
+    fn check_against_servers(&self, workload: &Workload, options: &ClientOptions) -> Result<(), InvalidValue> {
+        let (cluster, joins) = (&self.cluster, workload.kind.joins_group());
+        let internal = [
+            ("offsets.topic.replication.factor", joins || workload.is_transactional()),
+            ("transaction.state.log.replication.factor", workload.is_transactional()),
+        ];
+        for (key, _) in internal.into_iter().filter(|(_, is_needed)| *is_needed) {
+            let (replicas, brokers) = (cluster.longest(key), cluster.brokers);
+            if replicas > brokers as u64 {
+                let message = format!("{key} is {replicas}, but the cluster has {brokers} brokers: change one of them");
+                return Err(InvalidValue::at(&["kind"], message));
+            }
+        }
+        let fail = |key, message: String| Err(InvalidValue::at(&["properties", key], message));
+        if let (true, GroupProtocol::Classic(classic)) = (joins, options.group("", 0).protocol) {
+            let [least, most] = ["min", "max"].map(|end| cluster.longest(&format!("group.{end}.session.timeout.ms")));
+            if !(least..=most).contains(&(classic.session_timeout.as_millis() as u64)) {
+                let message = format!("the brokers allow a session.timeout.ms from {least} to {most}");
+                return fail("session.timeout.ms", message);
+            }
+        }
+        let most = cluster.longest("transaction.max.timeout.ms");
+        if workload.is_transactional() && options.producer().transaction_timeout.as_millis() as u64 > most {
+            let message = format!("the brokers allow a transaction.timeout.ms of at most {most}");
+            return fail("transaction.timeout.ms", message);
+        }
+        Ok(())
+    }
+}

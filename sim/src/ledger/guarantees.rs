@@ -1,0 +1,135 @@
+//! Pure. Tracks which partitions still have Kafka's durability guarantee.
+//!
+//! A scripted fault is never withheld, so it may exceed what a partition tolerates (KIP-966), and a configuration may
+//! permit an unclean election. From then on the partition may lose committed records without a bug, and only the
+//! invariants that hold for any data apply to it. All other partitions keep all invariants.
+
+use super::Ledger;
+use crate::event::{Budget, ClusterEvent, DiskChange};
+use broker::group_coordinator::OFFSETS_TOPIC;
+use metadata::{
+    config::{ElectionConfig, RecoveryStrategy},
+    image::Image,
+    record::{LeaderRecoveryState, Record},
+};
+use protocol::ids::{BrokerId, Offset, TopicPartition};
+use std::collections::BTreeMap;
+
+impl Ledger {
+    /// Returns whether no committed record of the partition may be lost.
+    pub fn is_durable(&self, tp: TopicPartition) -> bool {
+        !self.unguaranteed.contains(&tp)
+    }
+
+    /// Returns whether every partition has its durability guarantee.
+    pub fn is_all_durable(&self) -> bool {
+        self.unguaranteed.is_empty()
+    }
+
+    /// Returns whether the groups' state and offsets have their durability guarantee.
+    pub fn are_offsets_durable(&self) -> bool {
+        let offsets = self.image.topic_by_name(OFFSETS_TOPIC);
+        offsets.is_none_or(|topic| self.unguaranteed.iter().all(|tp| tp.topic_id != topic.id))
+    }
+
+    /// Ends the guarantee of the partitions that cannot tolerate a fault. The ledger has not applied the fault yet.
+    pub(super) fn check_guarantees(&mut self, event: &ClusterEvent) {
+        // Any other budget has withheld such a fault, so a loss is a bug.
+        if self.budget != Budget::Beyond {
+            return;
+        }
+        let none = BTreeMap::new();
+        let hosted = |broker: i32| self.nodes.get(&BrokerId(broker)).into_iter().flat_map(|node| node.replicas.keys());
+        let exceeds = |broker: i32, tp: &&TopicPartition| !self.tolerates_lost_replica(BrokerId(broker), **tp, &none);
+        let exceeded: Vec<TopicPartition> = match event {
+            ClusterEvent::Crashed { broker, power } => {
+                let tolerates = |tp| self.tolerates_crash(BrokerId(*broker), tp, *power, &none);
+                hosted(*broker).copied().filter(|tp| !tolerates(*tp)).collect()
+            }
+            ClusterEvent::DiskReplaced { broker }
+            | ClusterEvent::DiskChanged { broker, change: DiskChange::PartitionsRestored } => {
+                hosted(*broker).filter(|tp| exceeds(*broker, tp)).copied().collect()
+            }
+            ClusterEvent::DiskChanged { broker, change: DiskChange::DirectoryLost(partitions) } => {
+                partitions.iter().filter(|tp| exceeds(*broker, tp)).copied().collect()
+            }
+            ClusterEvent::Corrupted { broker, partition, .. }
+                if !self.tolerates_corruption(BrokerId(*broker), *partition, &none) =>
+            {
+                vec![*partition]
+            }
+            _ => return,
+        };
+        self.end_guarantees(exceeded);
+    }
+
+    /// Ends the guarantee of the partitions for which a metadata record gives it up. `before` is the earlier image.
+    pub(super) fn check_guarantees_after(&mut self, record: &Record, before: &Image) {
+        match record {
+            Record::PartitionChange { topic_id, partition, leader: Some(Some(leader)), .. } => {
+                let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
+                let (Some(old), Some(new)) = (before.partition(tp), self.image.partition(tp)) else { return };
+                let is_unclean = new.leader_recovery_state == LeaderRecoveryState::Recovering
+                    && !old.isr.contains(leader)
+                    && !old.elr.contains(leader);
+                let is_requested = self.budget == Budget::Beyond && self.unclean_requests.contains(&tp);
+                if is_unclean && (is_requested || self.permits_unclean_election(tp)) {
+                    self.unclean_requests.insert(tp);
+                    self.unguaranteed.insert(tp);
+                }
+            }
+            // The controller no longer waits for this broker, which may have the only copy of a record.
+            Record::UnregisterBroker { broker_id, .. } if self.budget == Budget::Beyond => {
+                let hosted = before.partitions().filter(|(_, state)| state.replicas.contains(broker_id));
+                self.end_guarantees(hosted.map(|(tp, _)| tp).collect());
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns whether a controller may elect a replica that lacks committed records without an operator's request.
+    pub fn permits_unclean_election(&self, tp: TopicPartition) -> bool {
+        let Some(topic) = self.image.topic(tp.topic_id) else { return false };
+        self.controller_properties.iter().any(|properties| {
+            let config = ElectionConfig::resolve(&self.image, properties, &topic.name);
+            // Kafka elects the last known leader when the ISR and the ELR are empty, whatever its log has lost.
+            config.unclean_recovery_strategy == RecoveryStrategy::Aggressive || !config.compares_logs
+        })
+    }
+
+    /// A partition that has never had a record has nothing to lose, and keeps its guarantee.
+    fn end_guarantees(&mut self, mut partitions: Vec<TopicPartition>) {
+        partitions.retain(|tp| {
+            let mut copies = self.nodes.values().filter_map(|node| node.replicas.get(tp));
+            self.true_high_watermark(*tp) > Offset::ZERO || copies.any(|replica| replica.log_end_offset > Offset::ZERO)
+        });
+        self.unguaranteed.extend(partitions);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, NoInvariant, orders};
+    use storage::event::AppendOrigin;
+
+    /// Returns whether a partition with three replicas and `min.insync.replicas=2` keeps its guarantee.
+    fn stays_durable(budget: Budget, faults: &[ClusterEvent]) -> bool {
+        let fixture = Fixture::new(NoInvariant).cluster().lead(1, 1, 0);
+        let fixture = fixture.inject(ClusterEvent::Built { controllers: 3, budget, replica_lag_ms: 2_000 });
+        let fixture =
+            [1, 2, 3].into_iter().fold(fixture, |fixture, id| fixture.append(id, 0, 1, 7, AppendOrigin::Leader));
+        let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]);
+        faults.iter().cloned().fold(fixture, Fixture::inject).ledger.is_durable(orders())
+    }
+
+    #[test]
+    fn partition_loses_guarantee_only_when_scripted_faults_exceed_its_tolerance() {
+        let [kill, power_loss] = [false, true].map(|power| move |broker| ClusterEvent::Crashed { broker, power });
+        assert!(stays_durable(Budget::Beyond, &[kill(1), kill(2), kill(3)]), "the page caches survive");
+        assert!(stays_durable(Budget::Beyond, &[power_loss(1)]));
+        assert!(!stays_durable(Budget::Beyond, &[power_loss(1), power_loss(2)]));
+        assert!(!stays_durable(Budget::Beyond, &[kill(1), ClusterEvent::DiskReplaced { broker: 2 }]));
+        assert!(stays_durable(Budget::Within, &[power_loss(1), power_loss(2)]), "the budget answers for its faults");
+    }
+}

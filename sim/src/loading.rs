@@ -1,0 +1,49 @@
+//! Reads scenario files, and adds the checks that need the simulator: its mutants, and the startup of a node.
+
+use crate::{mutants, world::nodes};
+use runtime::disk::Disk;
+use scenario::{FileContext, InvalidValue, Scenario, ScenarioError, ScenarioFile};
+use std::path::Path;
+
+/// Checks what [`Scenario::check`] cannot know.
+///
+/// # Errors
+/// A pin names no mutant, or a node would not start with its properties.
+pub fn check(scenario: &Scenario) -> Result<(), InvalidValue> {
+    for pin in &scenario.pins {
+        mutants::resolve(pin).map_err(|message| InvalidValue::at(&["pins"], message))?;
+    }
+    nodes::check(&scenario.cluster).map_err(|message| InvalidValue::at(&["cluster", "properties"], message))
+}
+
+/// Loads the text of a scenario file. `name` is its path, to which its properties files are relative.
+///
+/// # Errors
+/// Describes the first problem, with its file and line.
+pub fn load_text(name: &str, text: &str) -> Result<ScenarioFile, ScenarioError> {
+    let folder = Path::new(name).parent().unwrap_or(Path::new(""));
+    scenario::load(text, &FileContext { name, read: &|path| read_text(&folder.join(path)), check: &check })
+}
+
+/// Loads the scenario file at `path`.
+///
+/// # Errors
+/// The file cannot be read, or the same as [`load_text`].
+pub fn load_file(path: &str) -> Result<ScenarioFile, ScenarioError> {
+    let unreadable = |message| ScenarioError { file: String::new(), line: None, message };
+    load_text(path, &read_text(Path::new(path)).map_err(unreadable)?)
+}
+
+/// Returns the text of a file. Java reads properties as ISO 8859-1, so invalid UTF-8 is replaced and not rejected.
+///
+/// # Errors
+/// Returns a message with the path if the file cannot be read.
+pub fn read_text(path: &Path) -> Result<String, String> {
+    if !path.is_file() {
+        return Err(format!("{} does not exist or is not a file", path.display()));
+    }
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let bytes = Disk::real(folder).and_then(|disk| disk.read(&name));
+    Ok(String::from_utf8_lossy(&bytes.map_err(|error| format!("{}: {error}", path.display()))?).into_owned())
+}

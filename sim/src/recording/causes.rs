@@ -1,0 +1,223 @@
+//! Pure. The events of the cluster that can explain what clients experienced: faults, acknowledgements, elections, and
+//! the removal of records from a replica. All times are virtual nanoseconds.
+
+use crate::{
+    event::{
+        ClusterEvent, DiskChange, Impairment,
+        observed::{AnyEvent, ObservedEvent},
+    },
+    ledger::Ledger,
+};
+use broker::event::ReplicaEvent;
+use history::outcomes::MeasuredRecord;
+use metadata::record::{LeaderRecoveryState, Record};
+use protocol::ids::{BrokerId, Offset, TopicPartition};
+use std::{collections::BTreeMap, ops::RangeInclusive};
+use storage::event::LogEvent;
+
+/// A fault, from its start to its end.
+#[derive(Clone, Debug)]
+pub struct FaultSpan {
+    /// The fault's kind, as named in scenario files.
+    pub kind: &'static str,
+    /// The fault and its target, as the event log shows them.
+    pub what: String,
+    /// The nodes that it affects.
+    pub nodes: Vec<i32>,
+    /// Its start.
+    pub from: u64,
+    /// Its end, or `u64::MAX` while it lasts.
+    pub to: u64,
+}
+
+/// A leader's successful response to a produce request.
+#[derive(Clone, Debug)]
+pub struct Acknowledgement {
+    /// The time of the response.
+    pub at: u64,
+    /// The leader.
+    pub broker: BrokerId,
+    /// The size of the leader's ISR.
+    pub in_sync: usize,
+    offsets: RangeInclusive<Offset>,
+    crc: Option<u32>,
+}
+
+/// How a replica lost records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RemovalCause {
+    /// It truncated its log to follow this leader.
+    Truncation(Option<BrokerId>),
+    /// Its node lost power before the records were flushed.
+    PowerLoss,
+    /// Its disk was replaced, or restored from a backup.
+    DiskLoss,
+    /// Its node was lost for good.
+    NodeLoss,
+    /// The records were corrupted on its disk.
+    Corruption,
+}
+
+/// The loss of a replica's records from an offset on.
+#[derive(Clone, Copy, Debug)]
+pub struct Removal {
+    /// The time of the loss.
+    pub at: u64,
+    /// The replica.
+    pub broker: BrokerId,
+    /// How it lost the records.
+    pub cause: RemovalCause,
+    from: Offset,
+}
+
+/// The state of a partition after a change in the metadata.
+#[derive(Clone, Copy, Debug)]
+pub struct Leadership {
+    /// The time of the change.
+    pub at: u64,
+    /// The leader, if there is one.
+    pub leader: Option<BrokerId>,
+    /// The size of the ISR.
+    pub in_sync: usize,
+    /// Whether this change elected the leader uncleanly.
+    pub is_unclean: bool,
+}
+
+/// What happened to one partition, each list in order of time.
+#[derive(Clone, Debug, Default)]
+pub struct PartitionCauses {
+    acknowledgements: Vec<Acknowledgement>,
+    removals: Vec<Removal>,
+    /// The changes of the leader and the ISR.
+    pub leaderships: Vec<Leadership>,
+}
+
+impl PartitionCauses {
+    /// Returns the response that acknowledged a record. There is none with `acks=0`.
+    pub fn acknowledgement_of(&self, record: &MeasuredRecord) -> Option<&Acknowledgement> {
+        let (offset, at) = record.offset.zip(record.acknowledged_at)?;
+        let earlier = &self.acknowledgements[..self.acknowledgements.partition_point(|one| one.at <= at)];
+        earlier.iter().rev().find(|one| one.offsets.contains(&offset))
+    }
+
+    /// Returns how the leader that acknowledged this offset later lost it.
+    pub fn removal_after(&self, acknowledgement: &Acknowledgement, offset: Offset) -> Option<&Removal> {
+        let is_later = |one: &&Removal| one.broker == acknowledgement.broker && one.at >= acknowledgement.at;
+        self.removals.iter().filter(is_later).find(|one| one.from <= offset)
+    }
+}
+
+/// Collects the causes from the events of a run.
+#[derive(Debug, Default)]
+pub struct Causes {
+    /// The faults, by id.
+    pub faults: BTreeMap<u32, FaultSpan>,
+    /// The events of each partition.
+    pub partitions: BTreeMap<TopicPartition, PartitionCauses>,
+    /// The time of each node's latest power loss.
+    power_losses: BTreeMap<BrokerId, u64>,
+}
+
+impl Causes {
+    /// Records an event. The ledger must have applied it already.
+    pub fn observe(&mut self, observed: &ObservedEvent<'_>, ledger: &Ledger) {
+        let (at, broker) = (observed.at, observed.broker);
+        match observed.event {
+            AnyEvent::Simulator(event) => self.fault_event(at, event, ledger),
+            AnyEvent::Replica(ReplicaEvent::Acknowledged { partition, base_offset, last_offset, .. }) => {
+                let replica = ledger.replica(broker, *partition);
+                let crc = replica.and_then(|replica| replica.log.containing(*base_offset)).map(|batch| batch.crc);
+                let (in_sync, offsets) = (replica.map_or(0, |replica| replica.isr.len()), *base_offset..=*last_offset);
+                let all = &mut self.partitions.entry(*partition).or_default().acknowledgements;
+                all.push(Acknowledgement { at, broker, in_sync, offsets, crc });
+            }
+            AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => {
+                let leader = ledger.image.partition(*partition).and_then(|state| state.leader);
+                self.remove(*partition, Removal { at, broker, cause: RemovalCause::Truncation(leader), from: *to });
+            }
+            AnyEvent::Log(LogEvent::Opened { partition, log_end_offset, .. }) => {
+                if let Some(at) = self.power_losses.get(&broker).copied() {
+                    let cause = RemovalCause::PowerLoss;
+                    self.remove(*partition, Removal { at, broker, cause, from: *log_end_offset });
+                }
+            }
+            _ => {}
+        }
+        if let Some((
+            _,
+            Record::Partition { topic_id, partition, .. } | Record::PartitionChange { topic_id, partition, .. },
+            before,
+        )) = &ledger.new_record
+        {
+            let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
+            let Some(state) = ledger.image.partition(tp) else { return };
+            let is_elected =
+                state.leader.is_some() && before.partition(tp).is_some_and(|old| old.leader != state.leader);
+            let is_unclean = is_elected && state.leader_recovery_state == LeaderRecoveryState::Recovering;
+            let leadership = Leadership { at, leader: state.leader, in_sync: state.isr.len(), is_unclean };
+            self.partitions.entry(tp).or_default().leaderships.push(leadership);
+        }
+    }
+
+    fn remove(&mut self, tp: TopicPartition, removal: Removal) {
+        let removals = &mut self.partitions.entry(tp).or_default().removals;
+        // The records that a power loss took are known only when the log is opened again.
+        removals.insert(removals.partition_point(|earlier| earlier.at <= removal.at), removal);
+    }
+
+    fn fault_event(&mut self, at: u64, event: &ClusterEvent, ledger: &Ledger) {
+        let hosted = |id: &i32| ledger.nodes.get(&BrokerId(*id)).into_iter().flat_map(|node| node.replicas.keys());
+        let (broker, cause, from, partitions): (_, _, _, Vec<TopicPartition>) = match event {
+            ClusterEvent::FaultBegan { id, kind, what, impairs } => {
+                let nodes = match impairs {
+                    Impairment::Nodes(nodes) | Impairment::Stale(nodes) => nodes.clone(),
+                    Impairment::Link(one, other) => vec![*one, *other],
+                };
+                self.faults.insert(*id, FaultSpan { kind, what: what.clone(), nodes, from: at, to: u64::MAX });
+                return;
+            }
+            ClusterEvent::FaultEnded { id, .. } => {
+                self.faults.entry(*id).and_modify(|fault| fault.to = at);
+                return;
+            }
+            ClusterEvent::Crashed { broker, power: true } => {
+                self.power_losses.insert(BrokerId(*broker), at);
+                return;
+            }
+            ClusterEvent::DiskReplaced { broker }
+            | ClusterEvent::DiskChanged { broker, change: DiskChange::PartitionsRestored } => {
+                self.power_losses.remove(&BrokerId(*broker));
+                (broker, RemovalCause::DiskLoss, Offset::ZERO, hosted(broker).copied().collect())
+            }
+            ClusterEvent::DiskChanged { broker, change: DiskChange::DirectoryLost(partitions) } => {
+                (broker, RemovalCause::DiskLoss, Offset::ZERO, partitions.clone())
+            }
+            ClusterEvent::NodeLost { broker } => {
+                (broker, RemovalCause::NodeLoss, Offset::ZERO, hosted(broker).copied().collect())
+            }
+            ClusterEvent::Corrupted { broker, partition, offset } => {
+                (broker, RemovalCause::Corruption, *offset, vec![*partition])
+            }
+            _ => return,
+        };
+        for tp in partitions {
+            self.remove(tp, Removal { at, broker: BrokerId(*broker), cause, from });
+        }
+    }
+
+    /// Returns whether a replica on a node that `remains` has an intact copy of a record. Without an offset, any log
+    /// that is not empty may have it.
+    pub fn is_stored(&self, ledger: &Ledger, record: &MeasuredRecord, remains: impl Fn(BrokerId) -> bool) -> bool {
+        let tp = ledger.resolve_topic_id(&record.partition).by_id();
+        let crc = self.partitions.get(&tp).and_then(|partition| partition.acknowledgement_of(record)?.crc);
+        let has_it = |id: &BrokerId| match (ledger.replica(*id, tp), record.offset) {
+            (None, _) => false,
+            (Some(replica), None) => replica.log_end_offset > Offset::ZERO,
+            (Some(replica), Some(offset)) => replica.log.containing(offset).is_some_and(|batch| {
+                crc.is_none_or(|crc| crc == batch.crc) && !ledger.is_corrupt_at(*id, tp, batch.base_offset)
+            }),
+        };
+        let is_deleted = record.offset.is_some_and(|offset| offset < ledger.deleted_below(tp));
+        is_deleted || ledger.is_topic_deleted(tp) || ledger.nodes.keys().filter(|id| remains(**id)).any(has_it)
+    }
+}

@@ -1,0 +1,149 @@
+// The report's page: the verdict, its cause and the outcomes, above the two charts.
+
+const run = JSON.parse(document.getElementById("data").textContent);
+const recording = new Recording(run.timeline);
+const byId = (id) => document.getElementById(id);
+const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+const sentence = (text) => (/^[a-z]+ /.test(text) ? capitalized(text) : text) + (text.endsWith(".") ? "" : ".");
+const isOutage = (finding) => finding.outcome.endsWith("_outage");
+const isMissed = (finding) => run.outcomes.some((outcome) => outcome.name === finding.outcome && outcome.missed);
+const isViolation = run.failure?.kind === "violation";
+
+// The findings of the first screen: those of missed expectations, then damage to records, then outages.
+const rank = (finding) => (isMissed(finding) ? 0 : ["lost", "offline"].includes(finding.outcome) ? 1 : 2);
+const findings = [...run.findings].sort((one, other) => rank(one) - rank(other) || isOutage(other) - isOutage(one));
+const headFindings = isViolation ? [] : findings.filter((finding, index) => !index || isMissed(finding)).slice(0, 2);
+
+const toEvent = ([at, node, kind, partition, text, notable]) => ({ at, node, kind, partition, text, notable });
+
+// Returns the recorded events within `tolerance` of a time.
+function eventsNear(at, tolerance) {
+  const { events } = recording;
+  return events.slice(lowerBound(events, at - tolerance), lowerBound(events, at + tolerance + 1)).map(toEvent);
+}
+
+function focusOfFailure({ at, what, guarantee }) {
+  const words = what.split(/[^\w.-]+/);
+  const named = recording.partitions.find((name) => words.includes(name));
+  const event = guarantee && recording.violating_event ? toEvent(recording.violating_event) : undefined;
+  const fault = recording.faults.findLast((fault) => fault.from <= at);
+  return {
+    event,
+    at,
+    from: Math.max(fault?.from ?? at - 2 * SECOND, at - 30 * SECOND),
+    node: event?.node,
+    partition: named ?? event?.partition ?? undefined,
+    text: event ? `${recording.nameOf(event.node)} ${event.text}` : "the run fails",
+    isBad: true,
+  };
+}
+
+function focusOfFinding(finding) {
+  const { outcome, partition, node, from, at } = finding;
+  const events = eventsNear(at, 1000).filter((event) => event.node === node && event.notable);
+  const own = events.filter((event) => event.partition === partition);
+  const event = own.find((event) => event.kind === "log-truncated") ?? own[0] ?? events.find((it) => !it.partition);
+  const resumes = { write_outage: "writes resume", read_outage: "reads resume" }[outcome];
+  const text = resumes ?? (event ? `${recording.nameOf(node)} ${event.text}` : finding.summary.replace(/\.$/, ""));
+  const where = partition && !text.includes(partition) ? ` (${partition})` : "";
+  const known = recording.partitions.includes(partition) ? partition : undefined;
+  const isBad = isMissed(finding) || outcome === "lost";
+  return { partition: known, node, from, at, text: text + where, isBad, event: resumes ? undefined : event };
+}
+
+const focus = isViolation ? focusOfFailure(run.failure) : headFindings.map(focusOfFinding)[0];
+
+function addRows(list, rows) {
+  for (const [term, ...content] of rows.filter(Boolean)) {
+    list.append(element("dt", "", term), element("dd", "", ...content));
+  }
+}
+
+const findingRow = (term, { summary, cause }) => [term, element("strong", "", summary), " " + cause];
+
+function settingsRow() {
+  const topics = Object.keys(run.topics);
+  const topic = topics.find((name) => name === focus?.partition?.replace(/-\d+$/, "")) ?? topics[0];
+  const settings = run.topics[topic].map((setting) => element("code", "setting", setting));
+  return ["Settings", ...settings, element("span", "muted", ` on ${topic}; ${run.cluster}`)];
+}
+
+function renderVerdict() {
+  const { failure, mutant } = run;
+  const statuses = { violation: "Bug", expectation: "Failed", scenario: "Incomplete", service: "Failed" };
+  byId("verdict").classList.add(failure?.kind ?? "passed");
+  byId("status").textContent = statuses[failure?.kind] ?? "Passed";
+  let headline = capitalized(run.verdict.replace(/^Passed: /, "")).replace(/^Gregor/, "gregor");
+  const rows = headFindings.map((finding, index) => findingRow(index ? "Also" : "What happened", finding));
+  if (isViolation) {
+    const subject = mutant ? "With an injected bug, gregor" : "gregor has a bug: it";
+    const what = failure.guarantee ? "broke a guarantee" : `failed (${failure.name})`;
+    const where = focus.partition ? ` on ${focus.partition}` : "";
+    headline = `${subject} ${what}${where} at ${formatSeconds(failure.at)}.`;
+    const name = element("span", "muted", ` Invariant ${failure.name}`);
+    rows.push(
+      failure.guarantee && ["Guarantee", element("strong", "", sentence(failure.guarantee)), name],
+      ["What happened", sentence(failure.what)],
+    );
+  }
+  if (mutant) {
+    const name = element("span", "muted", ` Mutant ${mutant.name}`);
+    rows.push(["Injected bug", sentence(mutant.about ?? "not described in this build"), name]);
+  }
+  byId("headline").textContent = headline;
+  addRows(byId("cause"), [...rows, settingsRow()]);
+}
+
+function renderOutcomes() {
+  const label = ({ name }) => (name === "failed" ? "failed sends" : name.replace("_", " "));
+  const isShown = (outcome) => outcome.value !== null || outcome.missed;
+  for (const outcome of run.outcomes.filter(isShown)) {
+    const { value, expected, missed } = outcome;
+    // After a violation, the run does not compare its outcomes.
+    const state = missed ? "missed" : expected && !isViolation ? "met" : "";
+    const mark = { missed: "✗ ", met: "✓ ", "": "" }[state];
+    const note = expected ? mark + (/^\d+$/.test(expected) ? `expected ${expected}` : expected) : "no limit";
+    const parts = [element("span", "", capitalized(label(outcome))), element("b", "", value ?? "–")];
+    const classes = `outcome ${state} ${value === "0" && !missed ? "zero" : ""}`;
+    byId("outcomes").append(element("div", classes, ...parts, element("small", "", note)));
+  }
+  const unmeasured = run.outcomes.filter((outcome) => !isShown(outcome)).map(label);
+  if (!unmeasured.length) return;
+  const text = `Not measured${isViolation ? ", because the bug ended the run" : ""}: ${unmeasured.join(", ")}.`;
+  byId("outcomes").append(element("div", "outcome unmeasured", text));
+}
+
+function renderLegend() {
+  const entries = [
+    ["acknowledged to producers", "acknowledged", ""],
+    run.records.consumed.length && ["consumed", "consumed", ""],
+    run.records.lost.length && ["acknowledged, and then lost", "bad", "area"],
+    recording.faults.length && ["fault", "fault-fill", "area"],
+  ];
+  for (const [text, colour, shape] of entries.filter(Boolean)) {
+    const swatch = element("i", shape);
+    swatch.style.background = `var(--${colour})`;
+    byId("legend").append(element("span", "", swatch, text));
+  }
+}
+
+function renderDetails() {
+  const others = findings.filter((finding) => !headFindings.includes(finding));
+  addRows(byId("details"), [
+    ...others.map((finding) => findingRow(capitalized(finding.outcome.replace("_", " ")), finding)),
+    ...run.omitted_steps.map((step) => ["Omitted step", step]),
+    ["Replay", element("code", "", `gregor sim replay ${run.token}`)],
+    ["Code version", element("code", "", run.code_version)],
+    ["Hash of all events", element("code", "", run.hash)],
+  ]);
+}
+
+document.title = `${run.title} · gregor`;
+byId("title").textContent = run.title;
+byId("run").textContent = [run.source, run.variant, `seed ${run.seed}`].filter(Boolean).join(" · ");
+renderVerdict();
+renderOutcomes();
+renderLegend();
+renderDetails();
+new RecordsChart(byId("records"), recording, run.records, focus);
+new Timeline(byId("timeline"), recording, focus);

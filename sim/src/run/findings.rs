@@ -1,0 +1,347 @@
+//! Pure. Explains the outcomes of a run in sentences: what happened to which records, why, and what prevents it.
+
+use super::{Finding, ending::OfflinePartition};
+use crate::{
+    ledger::Ledger,
+    recording::causes::{Acknowledgement, Causes, FaultSpan, Leadership, PartitionCauses, Removal, RemovalCause},
+};
+use client::PartitionName;
+use history::outcomes::{MeasuredRecord, Measurements, Outage, OutcomeName};
+use protocol::ids::{BrokerId, TopicPartition};
+use scenario::{DeliverySemantics, Scenario};
+use std::{cmp::Reverse, collections::BTreeMap};
+
+/// Shorter outages, in nanoseconds, need no explanation.
+const NOTABLE_OUTAGE_NS: u64 = 1_000_000_000;
+/// An outage that ends this soon after an event, in nanoseconds, was ended by it.
+const REACTION_NS: u64 = 2_500_000_000;
+
+/// What a run's findings are made from.
+pub(super) struct Explainer<'a> {
+    pub scenario: &'a Scenario,
+    pub ledger: &'a Ledger,
+    pub causes: &'a Causes,
+    /// The start of the timeline.
+    pub began_at: u64,
+}
+
+/// The records of an outcome in the partition that has most of them.
+struct Affected<'a> {
+    name: PartitionName,
+    tp: TopicPartition,
+    /// The records, in the order in which they were sent.
+    records: Vec<&'a MeasuredRecord>,
+    /// The number of records in all partitions.
+    count: usize,
+    /// All partitions, as `orders-0` or `orders-0 and 2 more partitions`.
+    place: String,
+}
+
+fn plural(count: usize, one: &'static str, many: &'static str) -> &'static str {
+    if count == 1 { one } else { many }
+}
+
+/// Completes "while it ...", for a fault that lets a leader go on acknowledging.
+fn condition_under(fault: &FaultSpan) -> Option<&'static str> {
+    match fault.kind {
+        "isolate" => Some("was isolated"),
+        "data-cut" | "partition" | "one-way-cut" | "bridge" | "flapping-link" => Some("could not reach other nodes"),
+        "heartbeat-cut" => Some("could not reach the controllers"),
+        "clog" | "slow-link" | "narrow-link" | "loss" => Some("had a slow link"),
+        _ => None,
+    }
+}
+
+impl Explainer<'_> {
+    /// Returns a finding for each outcome that needs an explanation, the most serious first.
+    pub fn findings(&self, measured: &Measurements, offline: &[OfflinePartition]) -> Vec<Finding> {
+        const RETRIES: &str = "enable.idempotence=true, which needs acks=all, prevents this.";
+        let duplicated = ("extra copy of a record", "extra copies of records", "is in the log", "are in the log");
+        let reordered = ("record", "records", "is behind a later one", "are behind later ones");
+        let skipped = ("record", "records", "was passed but never processed", "were passed but never processed");
+        let all = [
+            self.affected(&measured.lost).map(|lost| self.loss(&lost)),
+            self.offline(offline),
+            self.affected(&measured.skipped)
+                .map(|affected| self.of_records(OutcomeName::Skipped, &affected, skipped, self.why_skipped(&affected))),
+            self.affected(&measured.duplicated).map(|affected| {
+                let cause = self.why_retried(&affected, "The producer retried a write that had succeeded.", RETRIES);
+                self.of_records(OutcomeName::Duplicated, &affected, duplicated, cause)
+            }),
+            self.affected(&measured.reordered).map(|affected| {
+                let cause =
+                    self.why_retried(&affected, "A later request overtook one that failed or was delayed.", RETRIES);
+                self.of_records(OutcomeName::Reordered, &affected, reordered, cause)
+            }),
+            measured.write_outage.as_ref().and_then(|outage| self.outage(OutcomeName::WriteOutage, outage)),
+            measured.read_outage.as_ref().and_then(|outage| self.outage(OutcomeName::ReadOutage, outage)),
+        ];
+        all.into_iter().flatten().filter(|finding| measured.outcomes.get(finding.outcome).is_some()).collect()
+    }
+
+    fn seconds(&self, at: u64) -> f64 {
+        at.saturating_sub(self.began_at) as f64 / 1e9
+    }
+
+    fn time(&self, at: u64) -> String {
+        format!("{:.1} s", self.seconds(at))
+    }
+
+    fn period(&self, from: u64, to: u64) -> String {
+        match (self.time(from), self.time(to)) {
+            (from, to) if from == to => format!("at {from}"),
+            (from, to) => format!("between {from} and {to}"),
+        }
+    }
+
+    fn affected<'a>(&self, records: &'a [MeasuredRecord]) -> Option<Affected<'a>> {
+        let mut partitions: BTreeMap<PartitionName, Vec<&MeasuredRecord>> = BTreeMap::new();
+        records.iter().for_each(|record| partitions.entry(record.partition.name()).or_default().push(record));
+        let others = partitions.len().checked_sub(1)?;
+        let (name, mut most) = partitions.into_iter().min_by_key(|(_, records)| Reverse(records.len()))?;
+        most.sort_by_key(|record| record.sent_at);
+        let place = match others {
+            0 => name.to_string(),
+            _ => format!("{name} and {others} more {}", plural(others, "partition", "partitions")),
+        };
+        let tp = self.ledger.resolve_topic_id(&most[0].partition).by_id();
+        Some(Affected { name, tp, records: most, count: records.len(), place })
+    }
+
+    fn of_records(
+        &self,
+        outcome: OutcomeName,
+        affected: &Affected<'_>,
+        (one, many, is, are): (&'static str, &'static str, &'static str, &'static str),
+        cause: String,
+    ) -> Finding {
+        let Affected { name, records, count, place, .. } = affected;
+        let summary = format!("{count} {} of {place} {}.", plural(*count, one, many), plural(*count, is, are));
+        let from_seconds = self.seconds(records[0].sent_at);
+        let at_seconds = self.seconds(records[0].acknowledged_at.unwrap_or(records[0].sent_at));
+        Finding { outcome, summary, cause, partition: name.to_string(), node: None, from_seconds, at_seconds }
+    }
+
+    fn why_retried(&self, affected: &Affected<'_>, what: &str, advice: &str) -> String {
+        let writers = self.scenario.workloads.iter().filter(|load| load.kind.produces());
+        let mut options = writers.map(|load| load.options(self.scenario.cluster.defaults).producer());
+        match options.all(|options| options.idempotent) {
+            false => format!("{what} {advice}"),
+            true if self.ledger.is_durable(affected.tp) => what.to_owned(),
+            true => format!("{what} The leader had lost the producer's state together with its records."),
+        }
+    }
+
+    fn why_skipped(&self, affected: &Affected<'_>) -> String {
+        let mut groups = self.scenario.workloads.iter().filter(|load| *load.topic == *affected.name.topic);
+        let cause = if groups.any(|load| load.delivers == DeliverySemantics::AtMostOnce) {
+            "The members commit before they process. Committing afterwards prevents this, and reprocesses instead."
+        } else if !self.ledger.is_durable(affected.tp) {
+            "The log lost records that the group had read, and new records took their offsets below its position."
+        } else if !self.ledger.are_offsets_durable() {
+            "The group lost its committed offsets, and restarted at the end. auto.offset.reset=earliest prevents this."
+        } else {
+            "The group had no valid position, and restarted at the end. auto.offset.reset=earliest prevents this."
+        };
+        cause.to_owned()
+    }
+
+    fn loss(&self, lost: &Affected<'_>) -> Finding {
+        let words = ("acknowledged record", "acknowledged records", "was lost", "were lost");
+        let mut finding = self.of_records(OutcomeName::Lost, lost, words, String::new());
+        let nothing = PartitionCauses::default();
+        let partition = self.causes.partitions.get(&lost.tp).unwrap_or(&nothing);
+        // Several leaders may have lost records. The one that lost most is explained.
+        let mut by_leader: BTreeMap<BrokerId, Vec<(&MeasuredRecord, &Acknowledgement)>> = BTreeMap::new();
+        for (record, response) in lost.records.iter().filter_map(|one| Some((*one, partition.acknowledgement_of(one)?)))
+        {
+            by_leader.entry(response.broker).or_default().push((record, response));
+        }
+        let Some((broker, acknowledged)) = by_leader.into_iter().max_by_key(|(_, all)| all.len()) else {
+            let period = self.period(lost.records[0].sent_at, lost.records[lost.records.len() - 1].sent_at);
+            finding.cause =
+                format!("They were sent {period} with acks=0, which no broker confirms. acks=all prevents this.");
+            return finding;
+        };
+        let ((_, first), (record, last)) = (acknowledged[0], acknowledged[acknowledged.len() - 1]);
+        let (_, middle) = acknowledged[acknowledged.len() / 2];
+        let removal = record.offset.and_then(|offset| partition.removal_after(last, offset));
+        let election = partition.leaderships.iter().find(|change| change.is_unclean && change.at >= first.at);
+        let which = match acknowledged.len() {
+            count if count == lost.count => plural(count, "it", "them").to_owned(),
+            count => format!("{count} of them, in {},", lost.name),
+        };
+        let mut cause = format!("Broker {broker} acknowledged {which} {}", self.period(first.at, last.at));
+        cause.extend(self.condition_of(lost.tp, middle).map(|condition| format!(", while it {condition}")));
+        cause.extend(removal.map(|removal| format!(", and {}", self.describe_removal(removal))));
+        cause.push('.');
+        if let Some(Leadership { at, leader: Some(leader), .. }) = election {
+            let at = self.time(*at);
+            cause += &format!(" At {at} an unclean election made broker {leader} the leader, which did not have them.");
+        }
+        cause.extend(self.prevention(lost.tp, (record, middle), removal, election).map(|advice| format!(" {advice}")));
+        let decisive = match (election, removal) {
+            (Some(election), Some(Removal { cause: RemovalCause::Truncation(_), .. }) | None) => {
+                Some((election.at, election.leader))
+            }
+            (_, removal) => removal.map(|removal| (removal.at, Some(removal.broker))),
+        };
+        let (at, node) = decisive.unwrap_or((last.at, Some(broker)));
+        let (from_seconds, at_seconds) = (self.seconds(first.at), self.seconds(at));
+        Finding { cause, node: node.map(|id| id.0), from_seconds, at_seconds, ..finding }
+    }
+
+    fn replicas(&self, tp: TopicPartition) -> usize {
+        self.ledger.image.partition(tp).map_or(0, |state| state.replicas.len())
+    }
+
+    /// Completes "while it ...", if the leader was in a special state when it responded.
+    fn condition_of(&self, tp: TopicPartition, response: &Acknowledgement) -> Option<&'static str> {
+        let is_active = |fault: &&FaultSpan| {
+            (fault.from..fault.to).contains(&response.at) && fault.nodes.contains(&response.broker.0)
+        };
+        let is_alone = response.in_sync == 1 && self.replicas(tp) > 1;
+        let alone = is_alone.then_some("was the only in-sync replica");
+        alone.or_else(|| self.causes.faults.values().filter(is_active).find_map(condition_under))
+    }
+
+    fn describe_removal(&self, removal: &Removal) -> String {
+        let at = self.time(removal.at);
+        match removal.cause {
+            RemovalCause::Truncation(Some(leader)) if leader != removal.broker => {
+                format!("truncated them at {at} to follow broker {leader}")
+            }
+            RemovalCause::Truncation(_) => format!("truncated them at {at}"),
+            RemovalCause::PowerLoss => format!("lost power at {at} before it had flushed them"),
+            RemovalCause::DiskLoss => format!("lost its disk at {at}"),
+            RemovalCause::NodeLoss => format!("was lost for good at {at}"),
+            RemovalCause::Corruption => format!("its disk corrupted them at {at}"),
+        }
+    }
+
+    /// Returns the change of configuration that prevents a loss, if there is one.
+    fn prevention(
+        &self,
+        tp: TopicPartition,
+        (record, response): (&MeasuredRecord, &Acknowledgement),
+        removal: Option<&Removal>,
+        election: Option<&Leadership>,
+    ) -> Option<String> {
+        let cause = removal.map(|removal| removal.cause);
+        let kept_them = matches!(cause, Some(RemovalCause::Truncation(_)) | None);
+        let with_acks = if record.is_acks_all { "" } else { " with acks=all" };
+        let advice = match cause {
+            Some(RemovalCause::PowerLoss) if self.replicas(tp) == 1 => {
+                "There is no other replica. Three replicas, or flush.messages=1, prevent this.".into()
+            }
+            _ if self.replicas(tp) == 1 => "There is no other replica. Three replicas prevent this.".into(),
+            _ if election.is_some() && kept_them && self.ledger.permits_unclean_election(tp) => format!(
+                "unclean.leader.election.enable=false{with_acks} prevents this: the partition then waits for broker {}.",
+                response.broker
+            ),
+            _ if election.is_some() && kept_them => return None,
+            _ if response.in_sync == 1 => {
+                format!("min.insync.replicas=2{with_acks} prevents this, by rejecting such writes.")
+            }
+            _ if !record.is_acks_all && election.is_none() => "acks=all prevents this.".into(),
+            Some(RemovalCause::PowerLoss) => format!(
+                "No other replica kept them either. flush.messages=1{with_acks}, or replicas that do not lose power \
+                 together, prevent this."
+            ),
+            _ if self.ledger.is_durable(tp) => return None,
+            _ => "No other replica kept them either.".into(),
+        };
+        Some(advice)
+    }
+
+    fn offline(&self, offline: &[OfflinePartition]) -> Option<Finding> {
+        let first = offline.iter().min_by_key(|partition| self.scenario.topic(&partition.name.topic).is_none())?;
+        let summary = match offline.len() - 1 {
+            0 => format!("{} stays offline.", first.name),
+            more => format!("{} and {more} more {} stay offline.", first.name, plural(more, "partition", "partitions")),
+        };
+        let changes = self.causes.partitions.get(&first.tp).map(|partition| &partition.leaderships);
+        let since = changes.and_then(|changes| changes.last()).map_or(0.0, |change| self.seconds(change.at));
+        let (outcome, cause, partition) = (OutcomeName::Offline, first.reason.clone(), first.name.to_string());
+        Some(Finding { outcome, summary, cause, partition, node: None, from_seconds: since, at_seconds: since })
+    }
+
+    fn outage(&self, outcome: OutcomeName, outage: &Outage) -> Option<Finding> {
+        let Outage { partition, from, to } = outage;
+        let (length, tp) =
+            (Some(to - from).filter(|length| *length >= NOTABLE_OUTAGE_NS)?, self.ledger.resolve_name(partition)?);
+        let is_write = outcome == OutcomeName::WriteOutage;
+        let waited = if is_write { "A producer got no acknowledgement from" } else { "A consumer got no record from" };
+        let length = outcome.format(length / 1_000_000);
+        let summary = format!("{waited} {partition} for {length}, from {} to {}.", self.time(*from), self.time(*to));
+        let changes = &self.causes.partitions.get(&tp)?.leaderships;
+        let first = changes.partition_point(|change| change.at <= *from).saturating_sub(1);
+        let changes = &changes[first..changes.partition_point(|change| change.at <= *to).max(first + 1)];
+        let faults = self.causes.faults.values().filter(|fault| fault.from <= *to && fault.to >= *from);
+        let trigger =
+            faults.min_by_key(|fault| (fault.from.abs_diff(*from) / REACTION_NS, Reverse(fault.from <= *from)));
+        let mut sentences =
+            Vec::from_iter(trigger.map(|fault| format!("The fault at {} was: {}.", self.time(fault.from), fault.what)));
+        sentences.extend(self.why_unavailable(tp, changes, (is_write, *to), trigger));
+        Some(Finding {
+            outcome,
+            summary,
+            cause: sentences.join(" "),
+            partition: partition.to_string(),
+            node: changes[0].leader.map(|id| id.0),
+            from_seconds: self.seconds(*from),
+            at_seconds: self.seconds(*to),
+        })
+    }
+
+    /// Describes the partition during an outage that ended at `to`. The first of `changes` is its state at the start.
+    fn why_unavailable(
+        &self,
+        tp: TopicPartition,
+        changes: &[Leadership],
+        (is_write, to): (bool, u64),
+        trigger: Option<&FaultSpan>,
+    ) -> Option<String> {
+        let (last, min_isr) = (changes.last()?, self.ledger.effective_min_isr(tp));
+        let ends = changes.iter().skip(1).map(|next| next.at).chain([to]);
+        let spans: Vec<(&Leadership, u64)> = changes.iter().zip(ends).collect();
+        // Only a state that lasted until shortly before the end of the outage explains its length.
+        let until_end = |is_match: &dyn Fn(&Leadership) -> bool| {
+            spans
+                .iter()
+                .find(|(state, end)| is_match(state) && end + REACTION_NS >= to && end - state.at >= NOTABLE_OUTAGE_NS)
+        };
+        if let Some((state, _)) = until_end(&|state| state.leader.is_none()) {
+            return Some(format!(
+                "From {} the partition had no leader: no in-sync replica was up.",
+                self.time(state.at)
+            ));
+        }
+        if let Some((state, _)) = until_end(&|state| state.leader.is_some() && state.in_sync < min_isr) {
+            let (at, count) = (self.time(state.at), state.in_sync);
+            return Some(format!("From {at} the ISR had size {count}, but min.insync.replicas requires {min_isr}."));
+        }
+        let outlasted = trigger.is_some_and(|fault| fault.to <= to && fault.to.saturating_add(REACTION_NS) >= to);
+        let elected = changes.windows(2).rfind(|pair| pair[0].leader != pair[1].leader).map(|pair| pair[1]);
+        let shrunk = changes.windows(2).rfind(|pair| pair[1].in_sync < pair[0].in_sync).map(|pair| pair[1]);
+        match (elected, shrunk) {
+            (Some(Leadership { at, leader: Some(leader), .. }), _) if at + REACTION_NS >= to => {
+                Some(format!("Broker {leader} became the leader at {}.", self.time(at)))
+            }
+            (Some(Leadership { at, leader: Some(leader), .. }), _) if is_write => Some(format!(
+                "Broker {leader} became the leader at {}, but the producer waited for the old one until {}. A lower \
+                 request.timeout.ms shortens this.",
+                self.time(at),
+                if outlasted { "the fault ended" } else { "its request timed out" }
+            )),
+            (Some(Leadership { at, leader: Some(leader), .. }), _) => Some(format!(
+                "Broker {leader} became the leader at {}, but the consumer waited for the old one or for its group.",
+                self.time(at)
+            )),
+            (_, Some(change)) if change.at + REACTION_NS >= to && last.in_sync < changes[0].in_sync => {
+                Some(format!("The leader waited for a follower, which left the ISR at {}.", self.time(change.at)))
+            }
+            _ => outlasted.then(|| "The outage lasted until that fault ended.".to_owned()),
+        }
+    }
+}

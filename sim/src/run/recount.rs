@@ -1,0 +1,166 @@
+//! Recounts the outcomes of the scenarios in `scenarios/outcomes` from their client history. This code shares no logic
+//! with `history::outcomes`: it applies each definition directly to the whole list of events.
+
+use super::*;
+use crate::{
+    event::{ClientEvent, PartitionName, RecordTag},
+    search::token::SCENARIOS,
+};
+use broker::event::ReplicaEvent;
+use history::outcomes::OutcomeName;
+use protocol::ids::{Offset, TopicId};
+use runtime::sync::Lock;
+use std::{any::Any, collections::BTreeSet};
+
+#[derive(Default)]
+struct History {
+    clients: Vec<(u64, ClientEvent)>,
+    /// The node that led each partition, each time that one became its leader.
+    leaders: BTreeMap<(TopicId, i32), Vec<u64>>,
+}
+
+/// A record that a consumer received.
+struct Poll {
+    at: u64,
+    partition: PartitionName,
+    offset: Offset,
+    tag: RecordTag,
+}
+
+fn record(scenario: Scenario) -> (RunOutcome, History) {
+    let history: Arc<Lock<History>> = Arc::new(Lock::new(255, History::default()));
+    let run = simulation::run(scenario.seeds[0], simulation::SimOptions { buggify: false, ..Default::default() }, {
+        let history = Arc::clone(&history);
+        move || {
+            simulation::subscribe(Box::new(move |envelope, event| {
+                let (any, mut history): (&dyn Any, _) = (event, history.lock());
+                history.clients.extend(any.downcast_ref::<ClientEvent>().map(|event| (envelope.at, event.clone())));
+                if let Some(ReplicaEvent::BecameLeader { partition: tp, .. }) = any.downcast_ref() {
+                    history.leaders.entry((tp.topic_id, tp.partition.0)).or_default().push(envelope.node.0.into());
+                }
+            }));
+            play(scenario, None, (false, Arc::default()), None)
+        }
+    });
+    (run.result.expect("the run ends"), std::mem::take(&mut *history.lock()))
+}
+
+impl History {
+    /// Returns the workloads' records that these readers received, in order.
+    fn polls(&self, is_reader: impl Fn(u32) -> bool) -> Vec<Poll> {
+        let poll = |(at, event): &(u64, ClientEvent)| match event {
+            ClientEvent::Polled { from, offset, tag, reader } if is_reader(*reader) => {
+                Some(Poll { at: *at, partition: from.name(), offset: *offset, tag: *tag })
+            }
+            _ => None,
+        };
+        self.clients.iter().filter_map(poll).filter(|poll| poll.tag.writer < RecordTag::DRAIN_WRITER).collect()
+    }
+
+    /// Returns the time and the partition of each of the workloads' events that `pick` accepts.
+    fn sends(&self, pick: fn(&ClientEvent) -> Option<RecordTag>) -> BTreeMap<RecordTag, (u64, (String, i32))> {
+        let entry = |(at, event): &(u64, ClientEvent)| {
+            let (topic, partition) = event.topic_partition();
+            Some((pick(event)?, (*at, (topic.to_owned(), partition.0))))
+        };
+        self.clients.iter().filter_map(entry).filter(|(tag, _)| tag.writer < RecordTag::DRAIN_WRITER).collect()
+    }
+
+    fn sent(&self) -> BTreeMap<RecordTag, (u64, (String, i32))> {
+        self.sends(|event| if let ClientEvent::SendInvoked { tag, .. } = event { Some(*tag) } else { None })
+    }
+
+    fn acknowledged(&self) -> BTreeMap<RecordTag, (u64, (String, i32))> {
+        self.sends(|event| if let ClientEvent::SendAcknowledged { tag, .. } = event { Some(*tag) } else { None })
+    }
+
+    /// For each record, the wait ends at the next acknowledgement from its partition, and then begins again until the
+    /// record itself has a result.
+    fn write_outage(&self) -> u64 {
+        let acknowledged = self.acknowledged();
+        let longest_wait = |(tag, (sent_at, partition)): (RecordTag, (u64, (String, i32)))| {
+            let same = acknowledged.iter().filter(|(other, (_, to))| other.writer == tag.writer && *to == partition);
+            let mut times: Vec<u64> = same.map(|(_, (at, _))| *at).filter(|at| *at > sent_at).collect();
+            times.sort_unstable();
+            let count = acknowledged.get(&tag).map_or(1, |(own, _)| times.partition_point(|at| at <= own));
+            let starts = [sent_at].into_iter().chain(times.clone());
+            starts.zip(times).take(count).map(|(from, to)| to - from).max().unwrap_or(0)
+        };
+        self.sent().into_iter().map(longest_wait).max().unwrap_or(0) / 1_000_000
+    }
+
+    /// A consumer waits for a record from its acknowledgement, or from the previous new record, whichever is later.
+    fn read_outage(&self, group: &[Poll]) -> u64 {
+        let acknowledged = self.acknowledged();
+        let is_new = |at: usize| group[..at].iter().all(|earlier| earlier.tag != group[at].tag);
+        let new: Vec<&Poll> = (0..group.len()).filter(|at| is_new(*at)).map(|at| &group[at]).collect();
+        let wait = |(at, poll): (usize, &&Poll)| {
+            let previous = new[..at].iter().rfind(|earlier| earlier.partition == poll.partition);
+            let available_at = acknowledged.get(&poll.tag)?.0.max(previous.map_or(0, |previous| previous.at));
+            Some(poll.at.saturating_sub(available_at))
+        };
+        new.iter().enumerate().filter_map(wait).max().unwrap_or(0) / 1_000_000
+    }
+
+    fn leader_changes(&self) -> usize {
+        let topic_id = |(_, event): &(u64, ClientEvent)| match event {
+            ClientEvent::SendAcknowledged { to, .. } => Some(to.topic_id),
+            _ => None,
+        };
+        let own: BTreeSet<TopicId> = self.clients.iter().filter_map(topic_id).collect();
+        let led = self.leaders.iter().filter(|((topic_id, _), _)| own.contains(topic_id));
+        led.map(|(_, nodes)| nodes.windows(2).filter(|pair| pair[0] != pair[1]).count()).sum()
+    }
+
+    /// Returns the value of an outcome in a scenario with one topic, which removes no records, and at most one group.
+    fn recount(&self, name: OutcomeName) -> u64 {
+        let log = self.polls(|reader| reader == ClientEvent::DRAIN);
+        let group = self.polls(|reader| (ClientEvent::FIRST_MEMBER..ClientEvent::COMMITTED_DRAIN).contains(&reader));
+        let tags = |polls: &[Poll]| polls.iter().map(|poll| poll.tag).collect::<BTreeSet<_>>();
+        let (in_log, processed) = (tags(&log), tags(&group));
+        let is_reordered = |(at, poll): &(usize, &Poll)| {
+            let earlier = || log[..*at].iter().filter(|one| one.partition == poll.partition).map(|one| one.tag);
+            earlier().all(|tag| tag != poll.tag)
+                && earlier().any(|tag| tag.writer == poll.tag.writer && tag.operation > poll.tag.operation)
+        };
+        let count = match name {
+            OutcomeName::Acknowledged => self.acknowledged().len(),
+            OutcomeName::Lost => self.acknowledged().keys().filter(|tag| !in_log.contains(tag)).count(),
+            OutcomeName::Duplicated => log.len() - in_log.len(),
+            OutcomeName::Reordered => log.iter().enumerate().filter(is_reordered).count(),
+            // The members stay until they have reached the end of the log.
+            OutcomeName::Skipped => in_log.difference(&processed).count(),
+            OutcomeName::Reprocessed => {
+                group.len() - group.iter().map(|poll| (poll.offset, poll.tag)).collect::<BTreeSet<_>>().len()
+            }
+            OutcomeName::Failed => self.sent().len() - self.acknowledged().len(),
+            OutcomeName::WriteOutage => return self.write_outage(),
+            OutcomeName::ReadOutage => return self.read_outage(&group),
+            OutcomeName::Offline => {
+                let read: BTreeSet<i32> = log.iter().map(|poll| poll.partition.partition.0).collect();
+                self.sent().values().map(|(_, (_, index))| *index).collect::<BTreeSet<_>>().difference(&read).count()
+            }
+            OutcomeName::LeaderChanges => self.leader_changes(),
+        };
+        count as u64
+    }
+}
+
+#[test]
+fn each_outcome_is_positive_in_some_scenario_and_equals_its_recount_in_all() {
+    let mut positive = BTreeSet::new();
+    for (file, text) in SCENARIOS.iter().filter(|(file, _)| file.starts_with("outcomes/")) {
+        let (outcome, history) = record(Scenario::parse(text).expect("the scenario is valid"));
+        assert!(outcome.failure.is_none(), "{file}: {}", outcome.verdict());
+        for name in OutcomeName::ALL {
+            let Some(measured) = outcome.outcomes.get(name) else { continue };
+            // The history does not show when a partition that stays offline would have responded.
+            if name.is_time() && outcome.outcomes.offline != Some(0) {
+                continue;
+            }
+            assert_eq!(measured, history.recount(name), "{} in {file}", name.key());
+            positive.extend((measured > if name.is_time() { 1_000 } else { 0 }).then_some(name));
+        }
+    }
+    assert_eq!(positive, BTreeSet::from(OutcomeName::ALL));
+}

@@ -1,0 +1,145 @@
+//! Pure. The result of a run: whether it passed, what its clients experienced, and why.
+//!
+//! All times in seconds count from the start of the timeline, as the times in a scenario file do.
+
+use crate::recording::RecordingEntry;
+use history::outcomes::{OutcomeName, Outcomes};
+use scenario::MissedExpectation;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The result of a run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RunOutcome {
+    /// The hash of all events.
+    pub hash: String,
+    /// The hash after every 1,024th event.
+    pub checkpoints: Vec<String>,
+    /// The number of events.
+    pub events: u64,
+    /// The duration of the run in virtual seconds, from the start of the first node.
+    pub virtual_seconds: f64,
+    /// The virtual seconds from the start of the first node to the start of the timeline.
+    pub setup_seconds: f64,
+    /// The failure, if the run failed.
+    pub failure: Option<RunFailure>,
+    /// What the clients experienced.
+    pub outcomes: Outcomes,
+    /// The outcomes that differ from their expectations. It is empty after a violation, which ends a run early.
+    pub missed: Vec<MissedExpectation>,
+    /// The causes of the outcomes that are not zero, also in a run that passed. Those of missed expectations are first.
+    pub findings: Vec<Finding>,
+    /// Each optional step that did not happen, with the reason. In a generated timeline, all steps are optional.
+    pub omitted_steps: Vec<String>,
+    /// The lines of the event log.
+    pub event_log: Vec<String>,
+    /// The number of faults started, by kind.
+    pub faults: BTreeMap<String, u64>,
+    /// The number of leader changes, including those of internal topics.
+    pub leader_changes: u64,
+    /// The hit count of each `sometimes!` and `reachable!` that was reached.
+    pub reached: BTreeMap<String, u64>,
+    /// The number of times that a mutated branch changed a result.
+    pub diverged: u64,
+    /// A summary of the client history.
+    pub history: String,
+    /// The CPU time of the run's process, in seconds.
+    pub cpu_seconds: f64,
+    /// For each executed timeline step, by index: the conditions that it could have waited for instead of a time.
+    pub just_true: BTreeMap<usize, Vec<String>>,
+    /// The events in the range `RunOptions::keep`, as text. The second word of a line is its time since the start of
+    /// the first node.
+    pub kept: Vec<String>,
+    /// The recording, if one was requested.
+    #[serde(skip)]
+    pub recorded: Vec<RecordingEntry>,
+    /// The times of the records, for the report's chart.
+    #[serde(skip)]
+    pub record_times: RecordTimes,
+}
+
+/// When the records of a run were acknowledged and consumed, in seconds and in ascending order.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RecordTimes {
+    /// The acknowledgement of each record, including the lost ones.
+    pub acknowledged: Vec<f64>,
+    /// The first time that any consumer received each record.
+    pub consumed: Vec<f64>,
+    /// The acknowledgement of each record that was lost.
+    pub lost: Vec<f64>,
+}
+
+/// The explanation of an outcome.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Finding {
+    /// The outcome that this explains.
+    pub outcome: OutcomeName,
+    /// What happened, in one sentence: `271 acknowledged records of orders-0 were lost.`
+    pub summary: String,
+    /// Why it happened and what prevents it, in up to three sentences. It may be empty.
+    pub cause: String,
+    /// The partition that was affected most, such as `orders-0`.
+    pub partition: String,
+    /// The broker of the decisive event.
+    pub node: Option<i32>,
+    /// When the first affected record was acknowledged, or the outage began.
+    pub from_seconds: f64,
+    /// The time of the decisive event, such as the truncation, or the end of the outage.
+    pub at_seconds: f64,
+}
+
+/// Whose failure a failed run is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FailureKind {
+    /// gregor has a bug: it violated an invariant, panicked or got stuck.
+    #[default]
+    Violation,
+    /// The run did not do what the file says: a step did not happen, or a topic could not be created.
+    Scenario,
+    /// The clients experienced something that the scenario does not allow.
+    Expectation,
+    /// The program under test returned an error.
+    Service,
+}
+
+/// The reason why a run failed.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RunFailure {
+    /// Whose failure it is.
+    pub kind: FailureKind,
+    /// What two runs that fail in the same way have in common: the name of the violated invariant; `panic`,
+    /// `deadlock`, `time-limit` or `stuck`; `setup` or `step`; the key of the first missed expectation; or `service`.
+    pub name: String,
+    /// A description of the failure.
+    pub what: String,
+    /// The time of the failure.
+    pub at_seconds: f64,
+    /// The number of faults that had started.
+    pub after_faults: u64,
+}
+
+impl RunOutcome {
+    /// Returns the number of violated invariants. The first violation ends a run, so there is at most one.
+    pub fn violations(&self) -> u64 {
+        u64::from(self.failure.as_ref().is_some_and(|failure| failure.kind == FailureKind::Violation))
+    }
+
+    /// Returns the number of faults that started. A step counts once for each of its nodes and repetitions.
+    pub fn faults_injected(&self) -> u64 {
+        self.faults.values().sum()
+    }
+
+    /// Returns the result in one sentence, which says whose failure it is.
+    pub fn verdict(&self) -> String {
+        let Some(RunFailure { kind, name, what, at_seconds, .. }) = &self.failure else {
+            return "Passed: gregor violated no invariant, and every outcome is as expected.".into();
+        };
+        match kind {
+            FailureKind::Violation => format!("Bug in gregor: {name} at {at_seconds:.1} s: {what}."),
+            FailureKind::Scenario => format!("The scenario did not run as written: {what}."),
+            FailureKind::Expectation => format!("This configuration misses an expectation: {what}."),
+            FailureKind::Service => format!("The program under test failed: {what}."),
+        }
+    }
+}

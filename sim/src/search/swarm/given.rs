@@ -1,0 +1,124 @@
+//! Pure. Generates random faults for a cluster and workloads that a user's scenario gives.
+
+use super::{KeyedRng, draw_strength, with_strength};
+use crate::world::faults;
+use history::outcomes::OutcomeName;
+use scenario::{Budget, Generated, Scenario, TimeSpan, TimelineStep, fault::TargetKind};
+
+/// The faults that replace a leader. Every timeline starts with one of them.
+const FAILOVERS: [&str; 5] = ["kill", "power-loss", "pause", "restart", "isolate"];
+/// The other faults that a production cluster meets, and that need no special configuration.
+const OTHERS: [&str; 17] = [
+    "rolling-restart",
+    "crash-loop",
+    "partition",
+    "one-way-cut",
+    "client-cut",
+    "slow-link",
+    "loss",
+    "clog",
+    "reset",
+    "flapping-link",
+    "disk-slow",
+    "disk-stall",
+    "disk-full",
+    "disk-error",
+    "disk-replaced",
+    "client-pause",
+    "client-kill",
+];
+/// The shortest fault, in milliseconds.
+const DURATION_MS_MIN: u64 = 500;
+
+/// Returns the scenario with random faults within the budget instead of its timeline. It keeps its expectations,
+/// including the default ones.
+pub fn faults_over(given: &Scenario, seed: u64) -> Scenario {
+    let draws = KeyedRng { seed };
+    let generated = Some(Generated { budget: Budget::Within });
+    let mut scenario = Scenario { seeds: vec![seed], pins: Vec::new(), generated, ..given.clone() };
+    for name in OutcomeName::ALL {
+        scenario.expect.set(name, Some(given.expectation(name)).filter(|bounds| *bounds != scenario::Bounds::ANY));
+    }
+    let total_ms = given.duration.0.as_millis() as u64;
+    // Some faults must outlast every timeout that could end them.
+    let timeouts = ["broker.session.timeout.ms", "replica.lag.time.max.ms"].map(|name| given.cluster.longest(name));
+    let longest_ms = (3 * timeouts[0].max(timeouts[1]) / 2).min(total_ms / 2).max(DURATION_MS_MIN);
+    let has_others = given.cluster.nodes().len() > 1;
+    let is_possible = |name: &&str| {
+        let spec = scenario::fault::find(name).expect("the fault exists");
+        has_others || (spec.target != TargetKind::Link && *name != "isolate")
+    };
+    let failovers: Vec<&str> = FAILOVERS.into_iter().filter(is_possible).collect();
+    let others = OTHERS.into_iter().filter(|name| is_possible(name) && draws.chance(name, 0, 50));
+    let enabled: Vec<&str> = failovers.iter().copied().chain(others).collect();
+    let gap_ms = draws.log_between("gap", 0, total_ms / 20, total_ms / 4).max(1);
+    let mut at = draws.between("first", 0, total_ms / 20, total_ms / 5);
+    scenario.timeline.clear();
+    for nth in 0.. {
+        let kinds = if nth == 0 { &failovers } else { &enabled };
+        let kind = kinds[draws.draw("kind", nth) as usize % kinds.len()];
+        let duration = draws.log_between("duration", nth, (longest_ms / 20).max(DURATION_MS_MIN), longest_ms);
+        scenario.timeline.push(step(&draws, given, (nth, kind), (at, duration)));
+        // Half of the time, the next fault may overlap this one.
+        at += draws.between("pause", nth, gap_ms.div_ceil(2), gap_ms * 3 / 2);
+        at += if draws.chance("overlap", nth, 50) { 0 } else { duration };
+        if at >= total_ms * 9 / 10 {
+            break;
+        }
+    }
+    scenario
+}
+
+/// Returns a fault on a random target. `at` and `duration` are in milliseconds.
+fn step(draws: &KeyedRng, given: &Scenario, (nth, name): (u64, &str), (at, duration): (u64, u64)) -> TimelineStep {
+    let pick = |key, count: usize| draws.draw(key, nth) as usize % count;
+    let (spec, kind) = scenario::fault::find(name).zip(faults::find(name)).expect("the fault exists");
+    let nodes =
+        if spec.target == TargetKind::Broker { (1..=given.cluster.brokers).collect() } else { given.cluster.nodes() };
+    let topic = &given.topics[pick("topic", given.topics.len())];
+    let leader = format!("leader of {}-{}", topic.name, pick("partition", topic.partitions as usize));
+    let racks = &given.cluster.racks;
+    let node = match pick("target", 8) {
+        _ if spec.target == TargetKind::Client || name == "rolling-restart" => None,
+        _ if nth == 0 => Some(leader),
+        0..=2 => Some(leader),
+        3 if given.first_group().is_some() => Some("group coordinator".into()),
+        4 if spec.target != TargetKind::Broker => Some("active controller".into()),
+        5 if racks.len() > 1 && FAILOVERS.contains(&name) => Some(format!("rack {}", racks[pick("rack", racks.len())])),
+        _ => Some(nodes[pick("node", nodes.len())].to_string()),
+    };
+    let step = TimelineStep {
+        at: Some(TimeSpan::millis(at)),
+        fault: Some(name.into()),
+        node,
+        other: (spec.target == TargetKind::Link).then(|| nodes[pick("other", nodes.len())].to_string()),
+        duration: spec.has_duration.then(|| TimeSpan::millis(duration)),
+        ..TimelineStep::default()
+    };
+    with_strength(step, draw_strength(draws, "strength", nth, kind))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use scenario::Bounds;
+
+    #[test]
+    fn generated_faults_keep_cluster_workloads_and_default_expectations() {
+        for cluster in ["brokers = 1", "brokers = 6, racks = ['a', 'b', 'c']"] {
+            let given = Scenario::parse(&format!(
+                "title = 't'\nduration = '60s'\ncluster = {{ {cluster} }}\ntopic = [{{ name = 'a' }}]\n\
+                 workload = [{{ kind = 'produce', topic = 'a' }}]\nexpect.duplicated = 'any'"
+            ))
+            .unwrap();
+            for seed in 1..50 {
+                let scenario = faults_over(&given, seed);
+                assert_eq!((&scenario.cluster, &scenario.workloads), (&given.cluster, &given.workloads));
+                assert_eq!(scenario.expectation(OutcomeName::Lost), Bounds::exactly(0));
+                assert_eq!(scenario.expectation(OutcomeName::Duplicated), Bounds::ANY);
+                assert_eq!(scenario.timeline[0].node.as_deref(), Some("leader of a-0"));
+                assert_eq!(Scenario::parse(&scenario.to_toml()), Ok(scenario));
+            }
+        }
+    }
+}

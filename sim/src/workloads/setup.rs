@@ -1,0 +1,98 @@
+//! Creates a scenario's topics and ACLs before its clients start.
+
+use super::*;
+
+/// Why a scenario could not start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SetupError {
+    /// The cluster rejects a topic of the scenario.
+    Rejected(String),
+    /// The cluster did not become ready.
+    TimedOut(&'static str),
+}
+
+/// Creates the topics, and waits until every partition has a leader and all replicas in the ISR.
+///
+/// # Errors
+/// Fails if a topic is rejected, or the topics are not healthy by `deadline`.
+pub async fn prepare(world: &mut SimCluster, scenario: &Scenario, deadline: u64) -> Result<(), SetupError> {
+    let wanted = scenario.clone();
+    let created = run_client(world, |cluster| async move { create_topics(cluster, &wanted).await });
+    runtime::select! {
+        // A client that panicked has already failed the run.
+        result = created => result.unwrap_or(Ok(())).map_err(SetupError::Rejected)?,
+        () = sleep_until_ns(deadline) => return Err(SetupError::TimedOut("the topics were not created")),
+    }
+    while !is_ready(world, scenario) {
+        if now_ns() >= deadline {
+            return Err(SetupError::TimedOut("the topics did not get a leader and a full ISR for every partition"));
+        }
+        sleep_until_ns(now_ns() + TICK_NS).await;
+    }
+    Ok(())
+}
+
+fn is_ready(world: &SimCluster, scenario: &Scenario) -> bool {
+    let ledger = world.ledger();
+    // A broker denies the application's requests until it has the ACLs.
+    let has_acls = |id| !scenario.cluster.secured || ledger.has_all_metadata(BrokerId(id));
+    let is_healthy = |topic: &TopicSpec| {
+        ledger.image.topic_by_name(&topic.name).is_some_and(|found| {
+            let replicas = scenario.replicas(topic) as usize;
+            found.partition_count() == topic.partitions as usize
+                && found.partitions().all(|(_, state)| state.isr.len() == replicas && state.leader.is_some())
+        })
+    };
+    world.nodes().into_iter().all(has_acls) && scenario.topics.iter().all(is_healthy)
+}
+
+/// Creates a topic whose `replicas` is set, retrying until the cluster is up.
+pub(super) async fn create(admin: &Admin, topic: &TopicSpec) -> Result<(), String> {
+    let replicas = topic.replicas.expect("the replication factor was resolved");
+    let wanted = NewTopic { configs: topic.configs(), ..NewTopic::new(&topic.name, topic.partitions, replicas) };
+    loop {
+        let mut outcomes = admin.create_topics(std::slice::from_ref(&wanted), false).await.unwrap_or_default();
+        match outcomes.pop_first().map(|(_, outcome)| outcome.map_err(|error| (error.code(), error))) {
+            // An earlier attempt may have created the topic although its response was lost.
+            Some(Ok(_) | Err((Some(ErrorCode::TopicAlreadyExists), _))) => return Ok(()),
+            Some(Err((Some(ErrorCode::InvalidConfig | ErrorCode::InvalidTopicException), error))) => {
+                return Err(format!("the cluster rejects the topic {}: {error}", topic.name));
+            }
+            _ => time::sleep(Duration::from_millis(200)).await,
+        }
+    }
+}
+
+/// Returns a topic with the replication factor that it inherits from the scenario.
+pub(super) fn resolved(scenario: &Scenario, topic: &TopicSpec) -> TopicSpec {
+    TopicSpec { replicas: Some(scenario.replicas(topic)), ..topic.clone() }
+}
+
+/// Creates the scenario's topics and the application's ACLs, retrying until the cluster is up.
+///
+/// # Errors
+/// The cluster rejects the name or a config of a topic.
+pub async fn create_topics(cluster: Cluster, scenario: &Scenario) -> Result<(), String> {
+    let admin = Admin::new(cluster, ADMIN_TIMEOUT);
+    // A topic with fewer replicas than brokers would be placed only on the brokers, and racks, that registered first.
+    let brokers = scenario.cluster.brokers;
+    if scenario.topics.iter().any(|topic| i32::from(scenario.replicas(topic)) < brokers) {
+        while !admin.describe_cluster().await.is_ok_and(|cluster| cluster.brokers.len() >= brokers as usize) {
+            time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+    for topic in &scenario.topics {
+        create(&admin, &resolved(scenario, topic)).await?;
+    }
+    while scenario.cluster.secured && admin.create_acls(&application_acls(scenario)).await.is_err() {
+        time::sleep(Duration::from_millis(200)).await;
+    }
+    Ok(())
+}
+
+/// Returns the ACLs that allow producers and consumers everything on the scenario's topics.
+fn application_acls(scenario: &Scenario) -> Vec<AclBinding> {
+    let topics = scenario.topics.iter().map(|topic| (ResourceType::Topic, topic.name.as_str()));
+    let resources = topics.chain([(ResourceType::Group, WILDCARD), (ResourceType::TransactionalId, WILDCARD)]);
+    resources.map(|(kind, name)| allow(APPLICATION, AclOperation::All, kind, name)).collect()
+}

@@ -1,0 +1,65 @@
+//! Evaluates the selectors and conditions of a timeline against the simulated cluster.
+
+use super::SimCluster;
+use crate::event::FIRST_CLIENT;
+use client::PartitionName;
+use protocol::ids::{BrokerId, TopicPartition};
+use scenario::{ClusterView, NodeSelector, PartitionView, condition::Measure};
+
+impl SimCluster {
+    /// Returns the ids of the nodes, or of the client, that a selector matches now. The result is never empty.
+    ///
+    /// # Errors
+    /// Says why nothing matches.
+    pub fn resolve(&self, selector: &str) -> Result<Vec<i32>, String> {
+        let selector = NodeSelector::parse(selector)?;
+        if let NodeSelector::Client(number) = selector {
+            let known = FIRST_CLIENT.checked_add(number).filter(|id| self.clients.contains_key(id));
+            return known.map(|id| vec![id]).ok_or_else(|| format!("client {number} does not exist"));
+        }
+        let shared = self.shared.borrow();
+        let ledger = &shared.checker.ledger;
+        let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
+        let state = |tp: Option<TopicPartition>| ledger.image.partition(tp?);
+        let partition = state(selector.partition().and_then(|name| ledger.resolve_name(name))).map(|state| {
+            PartitionView { leader: state.leader.map(|id| id.0), replicas: ids(&state.replicas), isr: ids(&state.isr) }
+        });
+        let of_group = state(self.first_group.as_deref().and_then(|group| ledger.offsets_partition(group)));
+        let view = ClusterView {
+            partition,
+            active_controller: shared.timeline.active_controller(),
+            group_coordinator: of_group.and_then(|state| state.leader).map(|id| id.0),
+            transaction_coordinator: ledger.transactions.last_writer.map(|id| id.0),
+        };
+        selector.resolve(&self.cluster, &view)
+    }
+
+    /// Returns the current value of what a condition tests, or `None` if its partition does not exist.
+    pub fn measure(&self, measure: &Measure) -> Option<i64> {
+        let ledger = self.ledger();
+        let state = |name: &PartitionName| ledger.image.partition(ledger.resolve_name(name)?);
+        let transactions = || ledger.image.topic_by_name(protocol::transaction::TRANSACTION_STATE_TOPIC);
+        Some(match measure {
+            Measure::HighWatermark(name) => {
+                state(name)?;
+                ledger.true_high_watermark(ledger.resolve_name(name)?).0
+            }
+            Measure::LeaderEpoch(name) => i64::from(state(name)?.leader_epoch.0),
+            Measure::Isr(name) => state(name)?.isr.len() as i64,
+            Measure::PartitionEpoch(name) => i64::from(state(name)?.partition_epoch.0),
+            Measure::TransactionRecords(state) => transactions().map(|_| ledger.transactions.count(*state) as i64)?,
+            Measure::NextProducerIds => transactions().map(|_| ledger.transactions.next_producer_ids as i64)?,
+        })
+    }
+
+    /// Returns `when` conditions for the partition's current leader epoch and high watermark, in that order. Both
+    /// values only grow, so a step that starts now could wait for one of these conditions instead.
+    pub fn current_conditions(&self, name: &PartitionName) -> Vec<String> {
+        let growing = [
+            ("leader_epoch", Measure::LeaderEpoch(name.clone())),
+            ("high_watermark", Measure::HighWatermark(name.clone())),
+        ];
+        let measured = growing.into_iter().filter_map(|(word, measure)| Some((word, self.measure(&measure)?)));
+        measured.filter(|(_, value)| *value > 0).map(|(word, value)| format!("{word}({name}) >= {value}")).collect()
+    }
+}
