@@ -23,7 +23,7 @@ use metadata::record::Record;
 use protocol::ids::{BrokerId, TopicId, TopicPartition};
 use runtime::{observe::NodeId, simulation::net, sync::Lock};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::{BTreeMap, BTreeSet}, sync::Arc};
 
 /// The node id of entries that belong to neither a node nor a client: faults, operations and the verdict.
 pub const SIMULATOR: i32 = 0;
@@ -226,6 +226,25 @@ impl Recording {
         if !self.entries.iter().any(|entry| matches!(entry.what, RecordedEvent::Violation { .. })) {
             self.record_violation(at, invariant, message);
         }
+    }
+
+    /// Removes and returns the entries, except those about the partitions of internal topics that stayed empty.
+    pub fn take_entries(&mut self) -> Vec<RecordingEntry> {
+        let mut entries = std::mem::take(&mut self.entries);
+        let written = entries.iter().filter_map(|entry| match &entry.what {
+            RecordedEvent::HighWatermark { partition, log_end_offset: 1.., .. } => Some(partition.clone()),
+            _ => None,
+        });
+        let written: BTreeSet<String> = written.collect();
+        entries.retain(|entry| match &entry.what {
+            RecordedEvent::Committed { partition, .. }
+            | RecordedEvent::HighWatermark { partition, .. }
+            | RecordedEvent::Observed { partition: Some(partition), .. } => {
+                !partition.starts_with("__") || written.contains(partition)
+            }
+            _ => true,
+        });
+        entries
     }
 
     fn add(&mut self, at: u64, node: i32, what: RecordedEvent) {

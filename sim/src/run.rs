@@ -100,7 +100,7 @@ pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Op
         if let Some(failure) = outcome.failure.as_ref().filter(|failure| failure.kind == FailureKind::Violation) {
             recording.record_failure(run.virtual_ns, &failure.name, &failure.what);
         }
-        std::mem::take(&mut recording.entries)
+        recording.take_entries()
     });
     RunOutcome {
         recorded: recorded.unwrap_or_default(),

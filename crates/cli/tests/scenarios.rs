@@ -28,6 +28,10 @@ fn scenarios_pass_and_event_logs_match_snapshots() {
             let seed = scenario.seeds[0];
             let outcome = run::run(&scenario, seed, RunOptions::default());
             assert!(outcome.failure.is_none(), "{name}: {}", outcome.verdict());
+            // Otherwise a scenario could pass only because its faults have switched off the invariants that it tests.
+            let is_meant_to_exceed = name.starts_with("beyond/") || name.starts_with("outcomes/");
+            let exceeded = &outcome.unguaranteed_partitions;
+            assert!(is_meant_to_exceed || scenario.generated.is_some() || exceeded.is_empty(), "{name}: {exceeded:?}");
             let event_log = format!("{name}  seed {seed}\n{}", outcome.event_log.join("\n"));
             event_logs.lock().expect("the lock is not poisoned").insert(name, event_log);
         }

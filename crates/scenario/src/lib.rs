@@ -72,7 +72,7 @@ pub struct Scenario {
     /// The nodes and their configuration.
     #[serde(default, skip_serializing_if = "is_default")]
     pub cluster: ClusterSpec,
-    /// The topics, which are created after all brokers have registered.
+    /// The topics, which are created after all brokers are up.
     #[serde(rename = "topic")]
     pub topics: Vec<TopicSpec>,
     /// The clients.

@@ -89,12 +89,26 @@ impl Ledger {
 
     /// Returns whether a controller may elect a replica that lacks committed records without an operator's request.
     pub fn permits_unclean_election(&self, tp: TopicPartition) -> bool {
-        let Some(topic) = self.image.topic(tp.topic_id) else { return false };
-        self.controller_properties.iter().any(|properties| {
-            let config = ElectionConfig::resolve(&self.image, properties, &topic.name);
-            // Kafka elects the last known leader when the ISR and the ELR are empty, whatever its log has lost.
-            config.unclean_recovery_strategy == RecoveryStrategy::Aggressive || !config.compares_logs
-        })
+        // Kafka elects the last known leader when the ISR and the ELR are empty, whatever its log has lost.
+        self.enables_unclean_election(tp) || self.election_configs(tp).any(|config| !config.compares_logs)
+    }
+
+    /// Returns whether the topic has `unclean.leader.election.enable=true`, or the equivalent recovery strategy.
+    pub fn enables_unclean_election(&self, tp: TopicPartition) -> bool {
+        self.election_configs(tp).any(|config| config.unclean_recovery_strategy == RecoveryStrategy::Aggressive)
+    }
+
+    /// Returns the config of the partition's topic on each controller.
+    fn election_configs(&self, tp: TopicPartition) -> impl Iterator<Item = ElectionConfig> {
+        let topic = self.image.topic(tp.topic_id);
+        let resolve = move |properties| Some(ElectionConfig::resolve(&self.image, properties, &topic?.name));
+        self.controller_properties.iter().filter_map(resolve)
+    }
+
+    /// Returns the names of the partitions that have lost their durability guarantee, and still exist.
+    pub fn unguaranteed_partitions(&self) -> Vec<String> {
+        let name = |tp: &TopicPartition| Some(format!("{}-{}", self.image.topic(tp.topic_id)?.name, tp.partition));
+        self.unguaranteed.iter().filter_map(name).collect()
     }
 
     /// A partition that has never had a record has nothing to lose, and keeps its guarantee.

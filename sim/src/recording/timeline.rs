@@ -13,7 +13,7 @@ use crate::{
 use broker::event::ReplicaEvent;
 use controller::event::ControllerEvent;
 use metadata::record::Record;
-use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The state of a partition as of its last line in the timeline.
@@ -40,7 +40,7 @@ impl Timeline {
     pub fn begin(&mut self, now: u64, ledger: &Ledger) {
         self.lines.clear();
         self.began_at = Some(now);
-        let partitions: Vec<TopicPartition> = self.logged.keys().copied().collect();
+        let partitions: BTreeSet<TopicPartition> = ledger.image.partitions().map(|(tp, _)| tp).collect();
         self.logged.clear();
         partitions.into_iter().for_each(|partition| self.partition(now, partition, ledger));
     }
@@ -118,6 +118,10 @@ impl Timeline {
         else {
             return;
         };
+        // By default each internal topic has 50 partitions, and most of them stay empty.
+        if topic.name.starts_with("__") && ledger.true_high_watermark(partition) == Offset::ZERO {
+            return;
+        }
         let isr = state.isr.iter().copied().collect();
         let now = LoggedState { leader: state.leader, leader_epoch: state.leader_epoch, isr };
         let before = self.logged.insert(partition, now.clone());

@@ -151,13 +151,14 @@ impl Explainer<'_> {
         let mut finding = self.of_records(OutcomeName::Lost, lost, words, String::new());
         let nothing = PartitionCauses::default();
         let partition = self.causes.partitions.get(&lost.tp).unwrap_or(&nothing);
-        // Several leaders may have lost records. The one that lost most is explained.
-        let mut by_leader: BTreeMap<BrokerId, Vec<(&MeasuredRecord, &Acknowledgement)>> = BTreeMap::new();
-        for (record, response) in lost.records.iter().filter_map(|one| Some((*one, partition.acknowledgement_of(one)?)))
-        {
-            by_leader.entry(response.broker).or_default().push((record, response));
+        // Several leaders may have lost records, and each several times. The largest loss is explained.
+        let mut losses: BTreeMap<(BrokerId, Option<u64>), Vec<(&MeasuredRecord, &Acknowledgement)>> = BTreeMap::new();
+        for record in &lost.records {
+            let Some(response) = partition.acknowledgement_of(record) else { continue };
+            let removal = record.offset.and_then(|offset| partition.removal_after(response, offset));
+            losses.entry((response.broker, removal.map(|removal| removal.at))).or_default().push((record, response));
         }
-        let Some((broker, acknowledged)) = by_leader.into_iter().max_by_key(|(_, all)| all.len()) else {
+        let Some(((broker, _), acknowledged)) = losses.into_iter().max_by_key(|(_, all)| all.len()) else {
             let period = self.period(lost.records[0].sent_at, lost.records[lost.records.len() - 1].sent_at);
             finding.cause =
                 format!("They were sent {period} with acks=0, which no broker confirms. acks=all prevents this.");
@@ -169,6 +170,7 @@ impl Explainer<'_> {
         let election = partition.leaderships.iter().find(|change| change.is_unclean && change.at >= first.at);
         let which = match acknowledged.len() {
             count if count == lost.count => plural(count, "it", "them").to_owned(),
+            count if lost.records.len() == lost.count => format!("{count} of them"),
             count => format!("{count} of them, in {},", lost.name),
         };
         let mut cause = format!("Broker {broker} acknowledged {which} {}", self.period(first.at, last.at));
@@ -177,7 +179,10 @@ impl Explainer<'_> {
         cause.push('.');
         if let Some(Leadership { at, leader: Some(leader), .. }) = election {
             let at = self.time(*at);
-            cause += &format!(" At {at} an unclean election made broker {leader} the leader, which did not have them.");
+            cause += &match self.ledger.enables_unclean_election(lost.tp) || self.has_manual_election() {
+                true => format!(" At {at} an unclean election made broker {leader} the leader, without them."),
+                false => format!(" At {at} no replica was known to be complete, and broker {leader} took over without them."),
+            };
         }
         cause.extend(self.prevention(lost.tp, (record, middle), removal, election).map(|advice| format!(" {advice}")));
         let decisive = match (election, removal) {
@@ -191,6 +196,11 @@ impl Explainer<'_> {
         Finding { cause, node: node.map(|id| id.0), from_seconds, at_seconds, ..finding }
     }
 
+    fn has_manual_election(&self) -> bool {
+        let mut operations = self.scenario.timeline.iter().filter_map(|step| step.operation.as_deref());
+        operations.any(|operation| operation.ends_with("uncleanly"))
+    }
+
     fn replicas(&self, tp: TopicPartition) -> usize {
         self.ledger.image.partition(tp).map_or(0, |state| state.replicas.len())
     }
@@ -201,8 +211,8 @@ impl Explainer<'_> {
             (fault.from..fault.to).contains(&response.at) && fault.nodes.contains(&response.broker.0)
         };
         let is_alone = response.in_sync == 1 && self.replicas(tp) > 1;
-        let alone = is_alone.then_some("was the only in-sync replica");
-        alone.or_else(|| self.causes.faults.values().filter(is_active).find_map(condition_under))
+        let under_fault = self.causes.faults.values().filter(is_active).find_map(condition_under);
+        is_alone.then_some("was the only in-sync replica").or(under_fault)
     }
 
     fn describe_removal(&self, removal: &Removal) -> String {
@@ -235,12 +245,12 @@ impl Explainer<'_> {
                 "There is no other replica. Three replicas, or flush.messages=1, prevent this.".into()
             }
             _ if self.replicas(tp) == 1 => "There is no other replica. Three replicas prevent this.".into(),
-            _ if election.is_some() && kept_them && self.ledger.permits_unclean_election(tp) => format!(
+            _ if election.is_some() && kept_them && self.ledger.enables_unclean_election(tp) => format!(
                 "unclean.leader.election.enable=false{with_acks} prevents this: the partition then waits for broker {}.",
                 response.broker
             ),
             _ if election.is_some() && kept_them => return None,
-            _ if response.in_sync == 1 => {
+            _ if response.in_sync == 1 && self.ledger.effective_min_isr(tp) == 1 => {
                 format!("min.insync.replicas=2{with_acks} prevents this, by rejecting such writes.")
             }
             _ if !record.is_acks_all && election.is_none() => "acks=all prevents this.".into(),

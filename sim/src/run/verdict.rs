@@ -99,6 +99,7 @@ impl Runner {
             omitted_steps: optional.into_iter().map(|omitted| self.describe(omitted)).collect(),
             faults: ledger.faults.iter().map(|(kind, count)| (kind.to_string(), *count)).collect(),
             leader_changes,
+            unguaranteed_partitions: ledger.unguaranteed_partitions(),
             history: shared.summary(),
             just_true: self.just_true.clone(),
             record_times: RecordTimes {

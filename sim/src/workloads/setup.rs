@@ -74,9 +74,10 @@ pub(super) fn resolved(scenario: &Scenario, topic: &TopicSpec) -> TopicSpec {
 /// The cluster rejects the name or a config of a topic.
 pub async fn create_topics(cluster: Cluster, scenario: &Scenario) -> Result<(), String> {
     let admin = Admin::new(cluster, ADMIN_TIMEOUT);
-    // A topic with fewer replicas than brokers would be placed only on the brokers, and racks, that registered first.
+    // The brokers that are up first would lead all partitions, and with few replicas also be the only ones to store
+    // them. `stress` keeps the race with the startup where only the leaders depend on it.
     let brokers = scenario.cluster.brokers;
-    if scenario.topics.iter().any(|topic| i32::from(scenario.replicas(topic)) < brokers) {
+    if !scenario.stress || scenario.topics.iter().any(|topic| i32::from(scenario.replicas(topic)) < brokers) {
         while !admin.describe_cluster().await.is_ok_and(|cluster| cluster.brokers.len() >= brokers as usize) {
             time::sleep(Duration::from_millis(50)).await;
         }

@@ -11,7 +11,6 @@ use crate::{
     search::token::SCENARIOS,
     world::faults,
 };
-use history::outcomes::OutcomeName;
 use std::time::Duration;
 
 /// The folders that are not in the corpus: scenarios that were generated from a failing seed, and those with the
@@ -41,8 +40,8 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
     timeline.retain(|step| !loses_node(step));
     let budget = match base.timeline.iter().any(loses_node) {
         true => Budget::Edge,
-        false if base.expectation(OutcomeName::Lost).max == Some(0) => Budget::Within,
-        false => Budget::Beyond,
+        false if name.starts_with("beyond/") => Budget::Beyond,
+        false => Budget::Within,
     };
     let mut workloads = base.workloads;
     for (nth, workload) in workloads.iter_mut().enumerate() {

@@ -209,8 +209,7 @@ impl OutcomeTable {
         let wrap_at = room(&columns, is_stacked).max(LABEL_WIDTH_MIN);
         let labels: Vec<Vec<String>> = self.labels.cells.iter().map(|label| lines_within(label, wrap_at)).collect();
         let widths = labels.iter().flatten().chain([&self.labels.heading]).map(|label| length(label));
-        // A word that is too long gets a line of its own, instead of widening every row.
-        let label_width = widths.max().unwrap_or(0).min(wrap_at);
+        let label_width = widths.max().unwrap_or(0);
         let line = |label: &str, cells: Vec<&str>, status: &str| {
             let padded = |(cell, column): (&str, &Column)| format!("{GAP}{cell:>0$}", column.width(is_stacked));
             let cells: String = cells.into_iter().zip(&columns).map(padded).collect();
@@ -220,7 +219,7 @@ impl OutcomeTable {
         let mut text = if above.concat().is_empty() { String::new() } else { line("", above, "") };
         text += &line(&self.labels.heading, below, "");
         for (row, (mut label, status)) in labels.into_iter().zip(&self.statuses).enumerate() {
-            let last = label.pop_if(|last| length(last) <= label_width).unwrap_or_default();
+            let last = label.pop().unwrap_or_default();
             text.extend(label.into_iter().map(|part| part + "\n"));
             text += &line(&last, columns.iter().map(|column| column.cells[row].as_str()).collect(), status);
         }
