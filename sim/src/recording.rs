@@ -23,7 +23,10 @@ use metadata::record::Record;
 use protocol::ids::{BrokerId, TopicId, TopicPartition};
 use runtime::{observe::NodeId, simulation::net, sync::Lock};
 use serde::{Deserialize, Serialize};
-use std::{collections::{BTreeMap, BTreeSet}, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The node id of entries that belong to neither a node nor a client: faults, operations and the verdict.
 pub const SIMULATOR: i32 = 0;

@@ -334,7 +334,7 @@ impl<'a> Planner<'a> {
     fn lagging(&self, in_sync: u64) -> Result<Vec<TimelineStep>, String> {
         self.several_replicas()?;
         if self.lag > FAULT_MAX {
-            return Err("replica.lag.time.max.ms is too long".into());
+            return Err("such a long replica.lag.time.max.ms".into());
         }
         let hold = |number| TimelineStep {
             api: Some("Fetch".into()),

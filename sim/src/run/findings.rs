@@ -62,8 +62,14 @@ impl Explainer<'_> {
         let all = [
             self.affected(&measured.lost).map(|lost| self.loss(&lost)),
             self.offline(offline),
-            self.affected(&measured.skipped)
-                .map(|affected| self.of_records(OutcomeName::Skipped, &affected, skipped, self.why_skipped(&affected))),
+            self.affected(&measured.skipped).map(|affected| {
+                self.of_records(
+                    OutcomeName::Skipped,
+                    &affected,
+                    skipped,
+                    self.why_skipped(&affected, measured.lost.len()),
+                )
+            }),
             self.affected(&measured.duplicated).map(|affected| {
                 let cause = self.why_retried(&affected, "The producer retried a write that had succeeded.", RETRIES);
                 self.of_records(OutcomeName::Duplicated, &affected, duplicated, cause)
@@ -132,10 +138,13 @@ impl Explainer<'_> {
         }
     }
 
-    fn why_skipped(&self, affected: &Affected<'_>) -> String {
+    fn why_skipped(&self, affected: &Affected<'_>, lost: usize) -> String {
         let mut groups = self.scenario.workloads.iter().filter(|load| *load.topic == *affected.name.topic);
         let cause = if groups.any(|load| load.delivers == DeliverySemantics::AtMostOnce) {
             "The members commit before they process. Committing afterwards prevents this, and reprocesses instead."
+        } else if !self.ledger.is_durable(affected.tp) && affected.count > lost {
+            "The log lost records that the group had read, so its position was invalid and it restarted at the end. \
+             auto.offset.reset=earliest prevents this."
         } else if !self.ledger.is_durable(affected.tp) {
             "The log lost records that the group had read, and new records took their offsets below its position."
         } else if !self.ledger.are_offsets_durable() {
@@ -181,7 +190,9 @@ impl Explainer<'_> {
             let at = self.time(*at);
             cause += &match self.ledger.enables_unclean_election(lost.tp) || self.has_manual_election() {
                 true => format!(" At {at} an unclean election made broker {leader} the leader, without them."),
-                false => format!(" At {at} no replica was known to be complete, and broker {leader} took over without them."),
+                false => {
+                    format!(" At {at} no replica was known to be complete, and broker {leader} took over without them.")
+                }
             };
         }
         cause.extend(self.prevention(lost.tp, (record, middle), removal, election).map(|advice| format!(" {advice}")));

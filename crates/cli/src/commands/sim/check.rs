@@ -19,6 +19,8 @@ use sim::{
     search::driver,
 };
 use std::{
+    cmp::Reverse,
+    collections::BTreeMap,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -224,9 +226,6 @@ impl Row {
 
     /// Returns the words at the end of the row.
     fn remark(&self) -> String {
-        if let Err(reason) = &self.failure.scenario {
-            return format!("not run: {reason}");
-        }
         if let Some((_, outcome)) = self.failed_run() {
             return results::status(outcome.failure.as_ref()).into();
         }
@@ -245,7 +244,7 @@ impl Row {
     }
 
     /// Returns the heading and the paragraphs under the table, if the row needs an explanation.
-    fn explanation(&self) -> Option<(String, Vec<String>)> {
+    fn explanation(&self, with_outage: bool) -> Option<(String, Vec<String>)> {
         let title = &self.failure.scenario.as_ref().ok()?.title;
         let paragraphs: Vec<String> = match self.failed_run() {
             Some((_, outcome)) => {
@@ -254,7 +253,10 @@ impl Row {
                     format!("To repeat it: gregor sim run {}", self.failed_path().display()),
                 ]
             }
-            None => EXPLAINED.into_iter().flat_map(|name| self.findings(name)).map(results::paragraph).collect(),
+            None => {
+                let names = EXPLAINED.into_iter().chain(with_outage.then_some(OutcomeName::WriteOutage));
+                names.flat_map(|name| self.findings(name)).map(results::paragraph).collect()
+            }
         };
         (!paragraphs.is_empty()).then(|| (format!("{}: {title}.", self.failure.name), paragraphs))
     }
@@ -274,16 +276,38 @@ fn save(folder: &Path, rows: &[Row], seeds: &[u64]) -> Result<String, CliError> 
 }
 
 fn table(rows: &[Row]) -> OutcomeTable {
-    let remarks: Vec<String> = rows.iter().map(Row::remark).collect();
+    let rows: Vec<&Row> = rows.iter().filter(|row| row.failure.scenario.is_ok()).collect();
+    let remarks: Vec<String> = rows.iter().map(|row| row.remark()).collect();
     let shown = |row: &Row| Outcomes { leader_changes: None, ..row.worst() };
     let cells = rows.iter().zip(&remarks).map(|(row, remark)| (row.failure.name.into(), shown(row), remark.as_str()));
-    let length = |row: &Row| row.fault_seconds().map_or("-".into(), |seconds| format!("{seconds} s"));
+    let length = |row: &&Row| row.fault_seconds().map_or("-".into(), |seconds| format!("{seconds} s"));
     OutcomeTable::new("FAILURE", &cells.collect::<Vec<_>>()).with_column("LASTS", rows.iter().map(length).collect())
+}
+
+/// Returns a line for each reason for which failures did not run.
+fn not_run(rows: &[Row]) -> Vec<String> {
+    let mut names: BTreeMap<&String, Vec<&str>> = BTreeMap::new();
+    for StandardFailure { name, scenario } in rows.iter().map(|row| &row.failure) {
+        if let Err(reason) = scenario {
+            names.entry(reason).or_default().push(name);
+        }
+    }
+    names.into_iter().map(|(reason, names)| format!("Not run with {reason}: {}", names.join(", "))).collect()
+}
+
+/// Returns the heading and the paragraphs of each row that needs an explanation. Of the write outages that end while
+/// their fault lasts, the longest is explained, because a timeout decides it.
+fn explanations(rows: &[Row]) -> Vec<(String, Vec<String>)> {
+    let ends_early = |row: &&Row| !row.lasts_until_fault_ends(OutcomeName::WriteOutage);
+    let longest = rows.iter().filter(ends_early).min_by_key(|row| Reverse(row.worst().write_outage_ms));
+    let is_longest = |row: &Row| longest.is_some_and(|longest| longest.failure.name == row.failure.name);
+    rows.iter().filter_map(|row| row.explanation(is_longest(row))).collect()
 }
 
 fn text(rows: &[Row], saved: Option<&str>) -> String {
     let mut text = table(rows).text();
-    for (heading, paragraphs) in rows.iter().filter_map(Row::explanation) {
+    text.extend(not_run(rows).iter().map(|line| results::wrap(line, "")));
+    for (heading, paragraphs) in explanations(rows) {
         text += &format!("\n{heading}\n");
         text.extend(paragraphs.iter().map(|paragraph| results::wrap(paragraph, "  ")));
     }
@@ -295,7 +319,8 @@ fn markdown(assumptions: &[(&str, String)], rows: &[Row]) -> String {
     let mut text = "## What each failure costs\n\n".to_owned();
     text.extend(assumptions.iter().map(|(label, line)| format!("- **{label}:** {line}\n")));
     text += &format!("\n{}", table(rows).markdown());
-    for (heading, paragraphs) in rows.iter().filter_map(Row::explanation) {
+    text.extend(not_run(rows).iter().map(|line| format!("\n{line}\n")));
+    for (heading, paragraphs) in explanations(rows) {
         text += &format!("\n**{heading}** {}\n", results::escape_markdown(&paragraphs.join(" ")));
     }
     text
