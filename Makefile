@@ -61,6 +61,7 @@ test: export RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(getconf _NPROCESSORS_O
 test: build ## Run all tests that need only Rust: unit, property, golden, tidy, real cluster, scenarios, determinism
 	$(CARGO) test $(DEVELOPMENT) --quiet
 	$(GREGOR) sim run --pins-only
+	$(GREGOR) sim run examples/ci/scenarios
 	$(GREGOR) sim sweep --seeds 10 --twice
 
 check: check-format check-production check-lints check-docs ## Check formatting, the production build, lints and docs
