@@ -34,7 +34,6 @@ mod slices;
 mod topics;
 mod users;
 
-pub use partitions::is_unclean_election;
 pub use sessions::{BrokerSessions, ProbeResult, SessionEffect};
 
 use draft::MetadataDraft;

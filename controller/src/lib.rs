@@ -73,6 +73,7 @@ pub struct Controller {
     node_id: BrokerId,
     address: SocketAddr,
     raft: Raft,
+    decisions: ControllerHandle,
     stop_event_loop: ShutdownTrigger,
     stop_serving: Arc<ShutdownTrigger>,
     event_loop: JoinHandle<()>,
@@ -161,7 +162,17 @@ impl Controller {
         tasks.push(spawn_vital("controller-background", &raft, run_background_tasks(raft.clone(), prober, serving)));
         let event_loop =
             spawn_vital("controller-event-loop", &raft, run_event_loop(active_controller, stop_serving.clone()));
-        Ok(Self { node_id, address, raft, stop_event_loop, stop_serving, event_loop, serving: tasks, _lock: lock })
+        Ok(Self {
+            node_id,
+            address,
+            raft,
+            decisions,
+            stop_event_loop,
+            stop_serving,
+            event_loop,
+            serving: tasks,
+            _lock: lock,
+        })
     }
 
     /// Returns the listener's local address.
@@ -187,6 +198,11 @@ impl Controller {
     /// Returns this node's view of the current term and leader.
     pub fn leadership(&self) -> Leadership {
         self.raft.leadership().current()
+    }
+
+    /// Returns the number of unclean leader elections that this controller has decided since it started.
+    pub fn unclean_elections(&self) -> u64 {
+        self.decisions.unclean_elections()
     }
 
     /// Returns whether this controller votes. It does not while it catches up after starting with an empty disk or a

@@ -6,6 +6,10 @@
 //! After a clean shutdown, the broker lists the logs that failed to open or are missing records when it registers
 //! (`CleanShutdownProof`). The controller removes those replicas from the ISR and the ELR. `crates/storage/src/recovery.rs`
 //! recovers each log.
+//!
+//! A partition can have logs in two log directories, after a crash during a move or after a run without one of the
+//! disks. If one log contains the other, the broker quarantines the shorter one. Otherwise it refuses to start, as
+//! Kafka does for any duplicate (`LogManager.loadLog`): a log with a later leader epoch may have started empty.
 
 use super::{
     Checkpoints, CleanerStatus, FetcherCommand, LogDirectory, Moves, OpenFailure, ReplicaManager, ReplicaMap,
@@ -91,6 +95,14 @@ pub enum LogDirLoadError {
         node_id: BrokerId,
         /// The cluster id in its `meta.properties`.
         cluster_id: String,
+    },
+    /// A partition has two logs, and each may have records that the other is missing.
+    #[error("{first} and {second} are different logs of one partition: move one of them out of its log directory")]
+    DuplicateLog {
+        /// The path and the offsets of one log.
+        first: String,
+        /// The path and the offsets of the other log.
+        second: String,
     },
     /// A log directory cannot be locked, read or written.
     #[error("cannot use log directory {directory}")]
@@ -419,26 +431,57 @@ fn incomplete_logs<'a>(
     incomplete_logs
 }
 
-/// Indexes the logs by partition. A crash during a move between directories, or a directory that was temporarily
-/// offline, can leave two logs of one partition: this keeps the more complete log and quarantines the other.
+/// Indexes the logs by partition, and quarantines each log that another one contains.
+///
+/// # Errors
+/// `DuplicateLog` for the first partition with two different logs. All of them are logged, and none is renamed.
 async fn deduplicate_logs(
     logs: Vec<Arc<Partition>>,
     opened: &[OpenedDirectory],
 ) -> Result<BTreeMap<TopicPartition, Arc<Partition>>, LogDirLoadError> {
+    let describe = |log: &Partition| {
+        let (root, status) = (opened[log.directory()].directory.disk.root(), log.status());
+        format!("{root}/{} (offsets {} to {})", log.directory_name(), status.log_start_offset, status.log_end_offset)
+    };
     let mut found: BTreeMap<TopicPartition, Arc<Partition>> = BTreeMap::new();
+    let (mut redundant, mut conflict) = (Vec::new(), None);
     for log in logs {
         let Some(other) = found.insert(log.id(), log.clone()) else { continue };
         reachable!("a log was found in two directories");
-        let (kept, lost) =
-            if log.extent().is_more_complete_than(&other.extent()) { (log, other) } else { (other, log) };
-        found.insert(kept.id(), kept);
-        let directory = &opened[lost.directory()].directory;
-        let root = directory.disk.root();
-        tracing::warn!(partition = %lost.id(), topic = %lost.topic(), directory = %root, "quarantining duplicate log as stray");
-        let renamed = directory::quarantine(&directory.disk, &lost.directory_name()).await;
-        renamed.map_err(|cause| LogDirLoadError::Log { directory: root, cause })?;
+        if contains(&other, &log) {
+            found.insert(other.id(), other);
+            redundant.push(log);
+        } else if contains(&log, &other) {
+            redundant.push(other);
+        } else {
+            let (first, second) = (describe(&other), describe(&log));
+            tracing::error!(first, second, "partition has two different logs");
+            conflict.get_or_insert(LogDirLoadError::DuplicateLog { first, second });
+        }
+    }
+    if let Some(conflict) = conflict {
+        return Err(conflict);
+    }
+    for log in redundant {
+        tracing::warn!(log = describe(&log), "quarantining duplicate log as stray: another log has all its records");
+        let directory = &opened[log.directory()].directory;
+        let renamed = directory::quarantine(&directory.disk, &log.directory_name()).await;
+        renamed.map_err(|cause| LogDirLoadError::Log { directory: directory.disk.root(), cause })?;
+        directory.strays.fetch_add(1, Ordering::Relaxed);
     }
     Ok(found)
+}
+
+/// Returns whether `log` continues `other` without a gap. Two logs that have the same leader epoch at an offset are
+/// equal up to that offset (KIP-101). A log under another name is an operator's copy, and never counts.
+fn contains(log: &Partition, other: &Partition) -> bool {
+    let (outer, inner) = (log.extent(), other.extent());
+    let epoch_at_end = outer.epochs.iter().rfind(|(_, start)| *start < inner.end).map(|(epoch, _)| *epoch);
+    let is_empty = other.status().log_start_offset == inner.end;
+    log.topic() == other.topic()
+        && outer.missing == 0
+        && outer.end >= inner.end
+        && (is_empty || (epoch_at_end.is_some() && epoch_at_end == inner.last_epoch))
 }
 
 /// The location of a log: its directory name, its partition and the index of its log directory.

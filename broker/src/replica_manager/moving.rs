@@ -9,7 +9,7 @@
 //! [`crate::partition::moving`], not this module, decides whether an append is allowed.
 //!
 //! A crash during the swap leaves one complete log, or two identical ones. If the next start finds two logs, it keeps
-//! the more complete one (`broker/src/replica_manager/loading.rs`).
+//! the one that contains the other (`broker/src/replica_manager/loading.rs`).
 
 use super::ReplicaManager;
 use crate::partition::Partition;

@@ -3,6 +3,7 @@
 mod compaction;
 mod corruption;
 mod creation;
+mod loading;
 mod moving;
 
 use super::*;
@@ -164,6 +165,7 @@ impl Fixture {
 use storage::directory;
 
 /// Returns a record that sets the leader and ISR of partition 0. With an empty ISR, this broker is the last known ELR.
+/// The election of a sole ISR member from outside the previous ISR is unclean.
 pub(crate) fn leader_change(topic: u128, leader: Option<i32>, isr: &[i32]) -> Record {
     Record::PartitionChange {
         topic_id: topic_id(topic),
@@ -172,7 +174,10 @@ pub(crate) fn leader_change(topic: u128, leader: Option<i32>, isr: &[i32]) -> Re
         elr: None,
         last_known_elr: isr.is_empty().then(|| vec![LOCAL]),
         leader: Some(leader.map(BrokerId)),
-        leader_recovery_state: None,
+        leader_recovery_state: Some(match isr {
+            [_] => LeaderRecoveryState::Recovering,
+            _ => LeaderRecoveryState::Recovered,
+        }),
         replicas: None,
         adding_replicas: None,
         removing_replicas: None,

@@ -1,8 +1,8 @@
 //! Unclean recovery, broker side: reports the log ends of leaderless partitions to the active controller until they
 //! have a leader, so that it can elect the most complete replica (KIP-966, "Unclean recovery").
 //!
-//! A replica whose log is offline or cannot be created is reported as having no log, so that the controller does not
-//! wait for it. Reports are repeated every second.
+//! A replica whose log is offline or cannot be created is reported as having no log, so that an operator's election
+//! does not wait for it. Reports are repeated every second.
 
 use crate::controller_link::ControllerLink;
 use crate::partition::isr::BrokerLookup;

@@ -1,6 +1,5 @@
 //! Metadata invariants that the unit tests check after every record.
 
-use super::partitions::is_unclean_election;
 use metadata::config::{Properties, TopicConfig};
 use metadata::image::{BrokerImage, Image, PartitionImage};
 use metadata::record::{LeaderRecoveryState, Record};
@@ -138,6 +137,6 @@ fn unclean_elections_are_marked(before: &Image, record: &Record, after: &Image) 
     let joined_isr = replicas.is_some()
         && new.leader_recovery_state == LeaderRecoveryState::Recovered
         && isr.as_ref().is_some_and(|isr| isr.contains(leader));
-    assert_eq!(complete || joined_isr, !is_unclean_election(old, record), "election of {leader} in {tp}: {old:?}");
+    assert_eq!(complete || joined_isr, old.unclean_leader(record).is_none(), "election of {leader} in {tp}: {old:?}");
     assert!(after.is_active(*leader), "inactive broker {leader} was elected leader of {tp}");
 }

@@ -271,20 +271,6 @@ fn push_change(draft: &mut MetadataDraft<'_>, tp: TopicPartition, old: &Partitio
     }
 }
 
-/// Returns whether a record is an unclean leader election: the leader is from outside the ISR and the ELR of `before`.
-/// Such a record declares that committed records may be lost.
-#[instrumentation::mutate]
-pub fn is_unclean_election(before: &PartitionImage, record: &Record) -> bool {
-    match record {
-        Record::PartitionChange { leader: Some(Some(leader)), leader_recovery_state, .. } => {
-            let state = leader_recovery_state.unwrap_or(before.leader_recovery_state);
-            let complete = before.isr.contains(leader) || before.elr.contains(leader);
-            state == LeaderRecoveryState::Recovering && !complete
-        }
-        _ => false,
-    }
-}
-
 #[instrumentation::mutate]
 fn new_change<'a>(
     config: ElectionConfig,

@@ -7,7 +7,11 @@
 use crate::control::{ControllerState, Decision, operations::Operation};
 use bytes::Bytes;
 use metadata::{delta, image::Image, record::Record};
-use protocol::{error_code::ErrorCode, ids::MonotonicMillis, messages::BrokerHeartbeatRequest};
+use protocol::{
+    error_code::ErrorCode,
+    ids::{MonotonicMillis, TopicPartition},
+    messages::BrokerHeartbeatRequest,
+};
 use runtime::sync::oneshot;
 use std::collections::VecDeque;
 
@@ -138,7 +142,25 @@ impl RequestQueue {
 pub struct DecisionBatch {
     /// The encoded records of all requests, in order.
     pub records: Vec<Bytes>,
+    /// The number of unclean leader elections among the records.
+    pub unclean_elections: u64,
     responses: Vec<Completion>,
+}
+
+/// Logs a record if it is an unclean leader election, and returns whether it is. `image` precedes the record. The line
+/// is written before the commit, so that a failure of this controller cannot hide an election.
+fn log_unclean_election(image: &Image, record: &Record) -> bool {
+    let Record::PartitionChange { topic_id, partition, .. } = *record else { return false };
+    let Some((topic, state)) = image.topic(topic_id).zip(image.partition(TopicPartition { topic_id, partition }))
+    else {
+        return false;
+    };
+    let Some(leader) = state.unclean_leader(record) else { return false };
+    tracing::warn!(
+        topic = %topic.name, %partition, %leader, leader_epoch = %state.leader_epoch.next(),
+        "electing a leader uncleanly: it may be missing committed records"
+    );
+    true
 }
 
 impl DecisionBatch {
@@ -156,6 +178,7 @@ impl DecisionBatch {
             let Some(request) = queue.pop() else { break };
             let decision = request.handle(control, &image, now);
             for record in &decision.records {
+                batch.unclean_elections += u64::from(log_unclean_election(&image, record));
                 let offset = image.offset();
                 delta::apply(&mut image, offset, record);
             }
@@ -261,6 +284,42 @@ mod tests {
         assert!(matches!(registered.blocking_recv().unwrap(), Ok(r) if r.broker_epoch == 0));
         assert!(matches!(unfenced.blocking_recv().unwrap(), Ok(r) if !r.is_fenced));
         assert_eq!((created(first), created(second)), (ErrorCode::None, ErrorCode::TopicAlreadyExists));
+    }
+
+    /// Decides one operation in a batch and applies its records. Returns the number of unclean elections.
+    fn commit(
+        control: &mut ControllerState,
+        image: &mut Image,
+        operation: impl Operation,
+        now: MonotonicMillis,
+    ) -> u64 {
+        let mut queue = RequestQueue::default();
+        queue.push_internal(operation);
+        let batch = DecisionBatch::decide(control, image.clone(), &mut queue, now);
+        for record in &batch.records {
+            let offset = image.offset();
+            delta::apply(image, offset, &Record::decode(record).unwrap());
+        }
+        batch.unclean_elections
+    }
+
+    #[test]
+    fn batch_counts_election_of_crashed_replica_as_unclean() {
+        let (mut control, mut image) = (control(), Image::default());
+        let heartbeat = |image: &Image| {
+            let epoch = image.brokers().next().unwrap().1.epoch.0;
+            let request = BrokerHeartbeatRequest::default().with_broker_id(1.into());
+            request.with_broker_epoch(epoch).with_current_metadata_offset(epoch)
+        };
+        commit(&mut control, &mut image, registration(), NOW);
+        let unfence = heartbeat(&image);
+        commit(&mut control, &mut image, unfence, NOW);
+        assert_eq!(commit(&mut control, &mut image, creation(1), NOW), 0);
+        control.activate(&image, NOW);
+        let (restarted, later) = (registration().with_incarnation_id(Uuid::from_u128(2)), NOW.plus(60_000));
+        assert_eq!(commit(&mut control, &mut image, restarted, later), 0);
+        let unfence = heartbeat(&image);
+        assert_eq!(commit(&mut control, &mut image, unfence, later), 1);
     }
 
     #[test]

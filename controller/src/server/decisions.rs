@@ -34,7 +34,7 @@ use std::{
     pin::Pin,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -72,18 +72,24 @@ pub enum ControllerCommand {
 pub struct ControllerHandle {
     commands: mpsc::Sender<ControllerCommand>,
     is_active: Arc<AtomicBool>,
+    unclean_elections: Arc<AtomicU64>,
 }
 
 impl ControllerHandle {
     /// Creates a handle and the receiver for the event loop.
     pub fn channel() -> (Self, mpsc::Receiver<ControllerCommand>) {
         let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
-        (Self { commands: sender, is_active: Arc::default() }, receiver)
+        (Self { commands: sender, is_active: Arc::default(), unclean_elections: Arc::default() }, receiver)
     }
 
     /// Returns whether this controller is active. The metadata of any other one may be arbitrarily old.
     pub fn is_active(&self) -> bool {
         self.is_active.load(Ordering::Acquire)
+    }
+
+    /// Returns the number of unclean leader elections that this controller has decided since it started.
+    pub fn unclean_elections(&self) -> u64 {
+        self.unclean_elections.load(Ordering::Relaxed)
     }
 
     /// Submits a request and waits until its records are committed and applied.
@@ -301,6 +307,7 @@ impl ActiveController {
         let image = self.raft.applied().image();
         let first = image.offset();
         let batch = DecisionBatch::decide(&mut self.control, image, queue, now());
+        self.handle.unclean_elections.fetch_add(batch.unclean_elections, Ordering::Relaxed);
         runtime::sometimes!(batch.requests() > 1, "controller: a batch contains several requests");
         if runtime::mutated!(
             "registration-not-committed",

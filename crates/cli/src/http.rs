@@ -238,6 +238,11 @@ fn quorum_samples(controller: &Controller) -> Vec<Sample> {
             "1 if this node is the active controller, otherwise 0",
             active,
         ),
+        Sample::counter(
+            "kafka_controller_controllerstats_uncleanleaderelections_total",
+            "Leaders that this controller elected although they may be missing committed records",
+            controller.unclean_elections(),
+        ),
         Sample::gauge(
             "kafka_server_raftmetrics_current_leader",
             "ID of the current quorum leader, or -1 if unknown",

@@ -296,8 +296,7 @@ fn change_partition(image: &mut Image, record: &Record) {
         unreachable!("expected a PartitionChange record")
     };
     let state = bump_partition_epoch(image, *topic_id, *partition, record);
-    let is_complete = |replica: &BrokerId| state.isr.contains(replica) || state.elr.contains(replica);
-    let is_unclean = leader.is_some_and(|leader| leader.is_some_and(|leader| !is_complete(&leader)));
+    let is_unclean = state.unclean_leader(record).is_some();
     if let Some(isr) = isr {
         state.isr.clone_from(isr);
     }

@@ -2,14 +2,15 @@
 //!
 //! `meta.properties` identifies the cluster and the node, `.lock` excludes other processes, and `.kafka_cleanshutdown`
 //! records a clean shutdown. A partition's directory is named `<topic>-<partition>`, and gets a suffix when it is
-//! deleted or stray.
+//! deleted or stray. A directory with any other name, or without the files of a log, is not the broker's and is never
+//! changed.
 
 mod kafka;
 
 use crate::error::LogError;
 use crate::recovery::{read_if_present, remove_if_present};
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, PartitionIndex, TopicId, WallMillis};
-use runtime::disk::{DirectoryLock, Disk, OpenMode};
+use runtime::disk::{DirectoryLock, Disk};
 use std::io;
 use uuid::Uuid;
 
@@ -229,11 +230,11 @@ pub fn parse_name(name: &str) -> Option<(&str, PartitionIndex)> {
 pub fn list(disk: &Disk) -> Result<Vec<(String, SubdirectoryKind)>, LogError> {
     let entries = disk.list("").map_err(|error| LogError::io("list", disk.root(), error))?;
     let kind = |name: &str| {
-        if name.ends_with(DELETED_SUFFIX) {
+        if parse_renamed(name, DELETED_SUFFIX).is_some() {
             SubdirectoryKind::Deleted
-        } else if name.ends_with(STRAY_SUFFIX) {
+        } else if parse_renamed(name, STRAY_SUFFIX).is_some() {
             SubdirectoryKind::Stray
-        } else if let Some((topic, partition)) = parse_future_name(name) {
+        } else if let Some((topic, partition, _)) = parse_renamed(name, FUTURE_SUFFIX) {
             SubdirectoryKind::Future { topic: topic.to_owned(), partition }
         } else if let Some((topic, partition)) = parse_name(name) {
             SubdirectoryKind::Log { topic: topic.to_owned(), partition }
@@ -256,10 +257,12 @@ pub fn future_name(directory: &str, unique: Uuid) -> String {
     renamed(directory, unique, FUTURE_SUFFIX)
 }
 
-/// Parses the directory name of a future replica.
-fn parse_future_name(name: &str) -> Option<(&str, PartitionIndex)> {
-    let (directory, _unique) = name.strip_suffix(FUTURE_SUFFIX)?.rsplit_once('.')?;
-    parse_name(directory)
+/// Parses a name of the form `<topic>-<partition>.<32 hex digits><suffix>`. The suffix alone does not show that a
+/// broker chose the name (`LocalLog.parseTopicPartitionName`).
+fn parse_renamed<'a>(name: &'a str, suffix: &str) -> Option<(&'a str, PartitionIndex, Uuid)> {
+    let (directory, unique) = name.strip_suffix(suffix)?.rsplit_once('.')?;
+    let (topic, partition) = parse_name(directory)?;
+    Some((topic, partition, unique.parse::<uuid::fmt::Simple>().ok()?.into_uuid()))
 }
 
 /// Returns a new name for a quarantined log, or part of one. Its 32 hex digits are a version 7 UUID, which records the
@@ -274,8 +277,8 @@ pub fn stray_name(directory: &str) -> String {
 
 /// Returns when a stray log was quarantined, if its name records that. Names that Kafka chose do not.
 fn quarantined_at(name: &str) -> Option<WallMillis> {
-    let (_, unique) = name.strip_suffix(STRAY_SUFFIX)?.rsplit_once('.')?;
-    let (seconds, nanos) = Uuid::try_parse(unique).ok()?.get_timestamp()?.to_unix();
+    let (.., unique) = parse_renamed(name, STRAY_SUFFIX)?;
+    let (seconds, nanos) = unique.get_timestamp()?.to_unix();
     let millis = seconds.checked_mul(1_000)?.checked_add(u64::from(nanos / 1_000_000))?;
     i64::try_from(millis).ok().map(WallMillis)
 }
@@ -330,13 +333,7 @@ pub fn has_log(disk: &Disk, directory: &str) -> bool {
 
 /// Whether a partition directory holds neither a log nor part of one, as after a crash before its first record.
 pub fn is_without_log(disk: &Disk, directory: &str) -> bool {
-    let is_record = |name: &str| {
-        let path = format!("{directory}/{name}");
-        name.ends_with(".log")
-            && disk.open(&path, OpenMode::Existing).and_then(|file| file.is_empty()).is_ok_and(|empty| !empty)
-    };
-    !has_log(disk, directory)
-        && disk.list(directory).is_ok_and(|entries| !entries.iter().any(|entry| is_record(&entry.name)))
+    crate::recovery::exists(disk, directory).is_ok_and(|exists| !exists)
 }
 
 /// Deletes a stray directory if it is a copy that a crash interrupted, and returns whether it was.

@@ -57,7 +57,7 @@ const SCAN_BYTES: usize = 1 << 20;
 pub(crate) fn exists(disk: &Disk, directory: &str) -> std::io::Result<bool> {
     let has_records = |name: &str| {
         let path = format!("{directory}/{name}");
-        name.ends_with(".log")
+        name.strip_suffix(".log").and_then(parse_offset).is_some()
             && disk.open(&path, OpenMode::Existing).and_then(|file| file.len()).is_ok_and(|size| size > 0)
     };
     Ok(disk.list(directory)?.iter().any(|entry| entry.name == PARTITION_METADATA || has_records(&entry.name)))

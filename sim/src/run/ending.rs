@@ -105,15 +105,16 @@ impl Runner {
     /// Waits until the cluster has recovered.
     async fn await_recovery(&mut self, operator_delay: u64) -> Result<(), AbortReason> {
         let settles_within = self.scenario.settles_within().as_nanos() as u64;
-        let (began_at, mut operator_acted) = (now_ns(), operator_delay == 0);
+        let (began_at, mut operator_acted) = (now_ns(), false);
+        let mut elects_at = (operator_delay > 0).then_some(began_at + operator_delay);
         let mut checks_throttles_at = Some(began_at + settles_within / 3);
         while let Some(why) = self.unhealthy_reason() {
             if checks_throttles_at.take_if(|at| now_ns() >= *at).is_some() {
                 self.remove_late_throttles();
             }
-            if !operator_acted && now_ns() >= began_at + operator_delay {
-                operator_acted = true;
-                self.elect_unclean_leaders();
+            if elects_at.is_some_and(|at| now_ns() >= at) {
+                self.elect_unclean_leaders(operator_acted);
+                (elects_at, operator_acted) = (Some(now_ns() + operator_delay), true);
             }
             self.tick_or_fail(began_at + operator_delay + settles_within, || why).await?;
         }
@@ -343,8 +344,9 @@ impl Runner {
     }
 
     /// Requests an unclean election for each leaderless partition without a live ISR member, as an operator would, and
-    /// accepts the data loss.
-    fn elect_unclean_leaders(&mut self) {
+    /// accepts the data loss. A repetition covers only the partitions that wait for a missing log directory, whose
+    /// brokers may have returned too late for the first request.
+    fn elect_unclean_leaders(&mut self, is_repeated: bool) {
         let operations: Vec<AdminOperation> = {
             let ledger = self.cluster.ledger();
             let partitions =
@@ -353,8 +355,11 @@ impl Runner {
             let may_lead = |id: &BrokerId| ledger.is_current(*id) && ledger.image.is_active(*id);
             let leaderless =
                 partitions.filter(|(_, (_, state))| state.leader.is_none() && !state.isr.iter().any(may_lead));
+            let lacks_directory =
+                |state: &PartitionImage| state.replicas.iter().any(|id| !ledger.image.is_online(state, *id));
             let name = |topic: &str, partition| PartitionName::new(topic, partition);
             leaderless
+                .filter(|(_, (_, state))| !is_repeated || lacks_directory(state))
                 .map(|(topic, (partition, _))| AdminOperation::ElectUncleanly(name(&topic.name, partition)))
                 .collect()
         };

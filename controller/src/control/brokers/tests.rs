@@ -464,7 +464,7 @@ fn replica_on_replaced_disk_is_not_elected_while_another_may_have_records() {
 }
 
 #[test]
-fn unclean_recovery_does_not_wait_for_replica_in_removed_directory() {
+fn replica_in_removed_directory_is_given_up_only_by_operator() {
     let mut fixture = Fixture::with_brokers(&[("min.insync.replicas", "2")], 2);
     fixture.topic("orders", &[&[1, 2]], &[]);
     let epoch = fixture.epoch(1);
@@ -480,11 +480,18 @@ fn unclean_recovery_does_not_wait_for_replica_in_removed_directory() {
     fixture.restart(2, 2, None);
     fixture.send_heartbeat(2);
     fixture.report_log_end(2, "orders", (0, 10));
+    assert_eq!(fixture.partition("orders").leader, None);
+    elect_uncleanly(&mut fixture);
     assert_eq!(fixture.partition("orders").leader, Some(BrokerId(2)));
 }
 
+fn elect_uncleanly(fixture: &mut Fixture) {
+    let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
+    fixture.decide(ElectLeaders { request, version: 2 });
+}
+
 #[test]
-fn empty_replica_is_elected_when_all_disks_were_replaced() {
+fn empty_replica_is_elected_only_by_operator_when_all_disks_were_replaced() {
     let mut fixture = Fixture::with_brokers(&[], 2);
     fixture.topic("orders", &[&[1, 2]], &[]);
     let directories = [1, 2].map(|id| (id, replace_disk(&mut fixture, id)));
@@ -493,6 +500,9 @@ fn empty_replica_is_elected_when_all_disks_were_replaced() {
     let (id, directory) = directories[1];
     let epoch = fixture.epoch(id);
     assert_eq!(assign_as(&mut fixture, (id, epoch), directory, topic).1, [ErrorCode::None]);
+    fixture.report_log_end(id, "orders", (-1, 0));
+    assert_eq!(fixture.partition("orders").leader, None);
+    elect_uncleanly(&mut fixture);
     insta::assert_snapshot!(super::super::fixture::line(fixture.partition("orders")), @"leader 2 epoch 3  isr 2  recovering");
 }
 

@@ -6,7 +6,7 @@
 //! replica has the same broker epoch, so only a new leader epoch discards the leader's record of its progress. If no
 //! other replica has all committed records, the controller rejects the report and the corrupt log is kept.
 
-use super::{ChangeBuilder, change_record, is_electable, new_change, recovery};
+use super::{ChangeBuilder, change_record, is_electable, new_change};
 use crate::control::draft::MetadataDraft;
 use metadata::image::PartitionImage;
 use metadata::record::Record;
@@ -66,8 +66,7 @@ pub(in crate::control) fn mark_replica_lost(
 }
 
 /// Handles a replica that was recreated empty because its directory is offline: removes it from the ELR and the last
-/// known ELR. If all replicas have lost their logs, there is no better candidate to wait for, and this replica is
-/// elected.
+/// known ELR. As in Kafka, the empty log is then elected if the partition has no other replica.
 #[instrumentation::mutate]
 pub(in crate::control) fn reset_replica(draft: &mut MetadataDraft<'_>, tp: TopicPartition, broker_id: BrokerId) {
     let image = draft.image().clone();
@@ -76,24 +75,14 @@ pub(in crate::control) fn reset_replica(draft: &mut MetadataDraft<'_>, tp: Topic
     let mut next = state.clone();
     next.elr.retain(|replica| *replica != broker_id);
     next.last_known_elr.retain(|replica| *replica != broker_id);
-    let has = |replica| next.elr.contains(&replica) || image.is_online(state, replica);
-    let may_have = |replica: &BrokerId| *replica != broker_id && has(*replica);
-    let is_all_lost = state.leader.is_none() && !state.replicas.iter().any(may_have);
-    if is_all_lost {
-        (next.elr, next.last_known_elr) = (Vec::new(), vec![broker_id]);
-    }
     if let Some(record) = change_record(tp, state, &next) {
         draft.push(record);
     }
-    if is_all_lost {
-        recovery::elect(draft, tp, broker_id);
-    } else {
-        elect_if_leaderless(draft, tp, &topic.name);
-    }
+    elect_if_leaderless(draft, tp, &topic.name);
 }
 
-/// Removes a restarted broker from the ELRs of the partitions whose directories it no longer has, so that elections do
-/// not wait for it.
+/// Removes a restarted broker from the ELRs of the partitions whose directories it no longer has: it cannot show
+/// that those logs are intact. Unclean recovery still waits for them.
 #[instrumentation::mutate]
 pub(in crate::control) fn remove_offline_from_elr(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
     let image = draft.image().clone();
@@ -187,13 +176,12 @@ mod tests {
     }
 
     #[test]
-    fn fenced_recreated_replica_becomes_last_known_leader_when_all_logs_are_lost() {
+    fn recreated_replica_is_not_elected_when_all_other_directories_are_missing() {
         let mut fixture = cluster(&[1, 2]);
         [1, 2].into_iter().for_each(|id| fail_directory(&mut fixture, id));
         fixture.fence(2);
         fixture.wait(TIMEOUT);
         fixture.decide(fixture.registration(2, 2, None).with_log_dirs(vec![spare_directory(2)]));
-        fixture.fence(1);
-        assert_eq!(assign(&mut fixture, 1, spare_directory(1)).unwrap(), "leader none epoch 2  last 1");
+        assert_eq!(assign(&mut fixture, 1, spare_directory(1)).unwrap(), "leader none epoch 2  last 2");
     }
 }

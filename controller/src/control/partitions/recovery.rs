@@ -15,7 +15,9 @@
 //! `unclean.recovery.strategy` determines when the controller holds one:
 //!
 //! - `None`: only when an operator requests it.
-//! - `Balanced`: when the ISR and the ELR are empty, and every replica that may have records has reported.
+//! - `Balanced`: when the ISR and the ELR are empty, and every replica on a registered broker has reported its log.
+//!   A log that is in a missing directory or cannot be opened may be the most complete one, and may return: only an
+//!   operator can give it up.
 //! - `Aggressive`: when the active replicas have reported or three seconds have passed, even if a complete replica is
 //!   offline. `unclean.leader.election.enable=true` selects this strategy.
 //!
@@ -36,7 +38,7 @@ use crate::control::recoveries::{PartitionReports, RecoveryTracker, ReplicaRepor
 use metadata::config::RecoveryStrategy;
 use metadata::image::{Image, PartitionImage};
 use protocol::error_code::ErrorCode;
-use protocol::ids::{BrokerId, MonotonicMillis, Offset, TopicPartition};
+use protocol::ids::{BrokerId, DirectoryId, MonotonicMillis, Offset, TopicPartition};
 use protocol::internal::{LogExtent, ReplicaLogInfoRequest, ReplicaLogInfoResponse};
 use std::collections::BTreeMap;
 
@@ -79,9 +81,9 @@ pub(in crate::control) fn recover(
     ReplicaLogInfoResponse { error_code: ErrorCode::None.code() }
 }
 
-/// Elects `leader` by unclean recovery, without comparing its log with the others.
+/// Elects the `leader` that unclean recovery has chosen.
 #[instrumentation::mutate]
-pub(super) fn elect(draft: &mut MetadataDraft<'_>, tp: TopicPartition, leader: BrokerId) {
+fn elect(draft: &mut MetadataDraft<'_>, tp: TopicPartition, leader: BrokerId) {
     let image = draft.image().clone();
     let (topic, state) = image.topic(tp.topic_id).zip(image.partition(tp)).expect("the caller looked up the partition");
     let acceptable = |replica| is_electable(&image, state, replica);
@@ -104,7 +106,9 @@ fn choose_leader(
         RecoveryStrategy::Balanced => {
             let is_known_complete = !state.isr.is_empty() || !state.elr.is_empty();
             let may_have = |replica| may_have_records(image, state, replica);
-            let is_decided = !is_known_complete && !is_any_awaited(image, state, reports, may_have);
+            let has_log = |replica| matches!(reported(image, reports, replica), Some(ReplicaReport::Log { .. }));
+            let is_decided =
+                !is_known_complete && state.replicas.iter().copied().filter(|replica| may_have(*replica)).all(has_log);
             // Also wait for a broker that has registered again but is not yet active.
             let most_complete = is_decided.then(|| most_complete(image, state, reports, may_have)).flatten();
             most_complete.filter(|most_complete| is_electable(image, state, *most_complete))
@@ -188,11 +192,11 @@ fn is_any_unreported(
     state.replicas.iter().any(|replica| filter(*replica) && reported(image, reports, *replica).is_none())
 }
 
-/// Returns whether a replica may still have records: its broker is registered, and is not running without the replica's
-/// log directory.
+/// Returns whether a replica may still have records: its broker is registered, and has not given up the log as corrupt
+/// in favour of a complete replica (`controller/src/control/partitions/lost.rs`).
 #[instrumentation::mutate]
 fn may_have_records(image: &Image, state: &PartitionImage, replica: BrokerId) -> bool {
-    image.broker(replica).is_some() && (!image.is_active(replica) || image.is_online(state, replica))
+    image.broker(replica).is_some() && (!image.is_active(replica) || state.directory_of(replica) != DirectoryId::LOST)
 }
 
 /// Returns a replica's report, if it was sent with the broker's current epoch.
@@ -407,17 +411,14 @@ mod tests {
     }
 
     #[test]
-    fn recovery_skips_replicas_without_usable_log() {
+    fn recovery_waits_for_replica_without_usable_log() {
         let mut fixture = crashed(&[], &[1, 2, 3]);
-        assert_eq!(leaders_after(&mut fixture, &[(1, (-1, -1)), (2, (-1, 0)), (3, (-1, -1))]), [None, None, Some(2)]);
-        assert_eq!(
-            leaders_after(&mut crashed(&[], &[1, 2, 3]), &[(1, (-1, -1)), (2, (-1, -1)), (3, (-1, -1))]),
-            [None; 3]
-        );
+        assert_eq!(leaders_after(&mut fixture, &[(1, (-1, -1)), (2, (0, 10)), (3, (0, 20))]), [None; 3]);
+        assert_eq!(leaders_after(&mut fixture, &[(1, (0, 30))]), [Some(1)]);
     }
 
     #[test]
-    fn recovery_skips_reported_replica_after_its_directory_fails() {
+    fn recovery_waits_when_directory_of_most_complete_replica_fails() {
         let mut fixture = crashed(&[], &[1, 2]);
         let (orders, other) = (fixture.partition("orders").directories[2].0, uuid::Uuid::from_u128(9_999));
         fixture.now = fixture.now.plus(TIMEOUT);
@@ -427,7 +428,7 @@ mod tests {
         fixture.send_heartbeat(3);
         let request = fixture.heartbeat_request(3).with_offline_log_dirs(vec![orders]);
         fixture.send(request);
-        assert_eq!(leaders_after(&mut fixture, &[(2, (0, 20))]), [Some(2)]);
+        assert_eq!(leaders_after(&mut fixture, &[(2, (0, 20))]), [None]);
     }
 
     #[test]
@@ -497,13 +498,16 @@ mod tests {
     }
 
     #[test]
-    fn recovery_waits_for_broker_without_its_directory_until_unfenced() {
+    fn recovery_waits_for_missing_directory_until_it_returns() {
         let mut fixture = crashed(&[], &[1, 2]);
         fixture.wait(TIMEOUT);
         fixture.decide(fixture.registration(3, 3, None).with_log_dirs(vec![uuid::Uuid::from_u128(9_999)]));
         assert_eq!(leaders_after(&mut fixture, &[(1, (0, 10)), (2, (0, 20))]), [None; 2]);
         fixture.send_heartbeat(3);
-        assert_eq!(leaders_after(&mut fixture, &[(1, (0, 10))]), [Some(2)]);
+        assert_eq!(leaders_after(&mut fixture, &[(3, (-1, -1)), (1, (0, 10))]), [None; 2]);
+        fixture.restart(3, 4, None);
+        fixture.send_heartbeat(3);
+        assert_eq!(leaders_after(&mut fixture, &[(3, (0, 30))]), [Some(3)]);
     }
 
     #[test]

@@ -23,11 +23,12 @@ pub fn advise(topic: &str, partition: &PartitionDescription) -> Option<String> {
     Some(match offline.is_empty() {
         true => format!(
             "{prefix} and no eligible leader replica: unclean recovery elects the most complete replica within \
-             seconds. If unclean.recovery.strategy is None, {elect}"
+             seconds. If unclean.recovery.strategy is None, or a broker cannot open its log and you accept possible \
+             data loss, {elect}"
         ),
         false => format!(
             "{prefix} and no eligible leader replica: waiting for the offline replicas on brokers {}. Start \
-             them, or to accept possible data loss, {elect}",
+             them with all their log directories, or to accept possible data loss, {elect}",
             comma_list(offline)
         ),
     })
@@ -61,13 +62,14 @@ mod tests {
         insta::assert_snapshot!(
             advice(None, &[], &[2, 3]).unwrap(),
             @"orders-2 has no leader and no eligible leader replica: waiting for the offline replicas on brokers \
-                 2,3. Start them, or to accept possible data loss, run Apache Kafka's `kafka-leader-election.sh \
-                 --election-type unclean --topic orders --partition 2`"
+                 2,3. Start them with all their log directories, or to accept possible data loss, run Apache Kafka's \
+                 `kafka-leader-election.sh --election-type unclean --topic orders --partition 2`"
         );
         insta::assert_snapshot!(
             advice(None, &[], &[]).unwrap(),
             @"orders-2 has no leader and no eligible leader replica: unclean recovery elects the most complete \
-                 replica within seconds. If unclean.recovery.strategy is None, run Apache Kafka's \
+                 replica within seconds. If unclean.recovery.strategy is None, or a broker cannot open its log and \
+                 you accept possible data loss, run Apache Kafka's \
                  `kafka-leader-election.sh --election-type unclean --topic orders --partition 2`"
         );
     }

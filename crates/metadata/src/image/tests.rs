@@ -172,7 +172,10 @@ fn image_records_leader_epoch_of_unclean_election() {
         elr: None,
         last_known_elr: None,
         leader: leader.map(|leader| Some(BrokerId(leader))),
-        leader_recovery_state: None,
+        leader_recovery_state: Some(match isr {
+            [_] => crate::record::LeaderRecoveryState::Recovering,
+            _ => crate::record::LeaderRecoveryState::Recovered,
+        }),
         replicas: None,
         adding_replicas: None,
         removing_replicas: None,
@@ -194,6 +197,8 @@ fn image_records_leader_epoch_of_unclean_election() {
     let elected = |leader: i32| change(&[leader], Some(leader));
     let clean = Fixture(sample_image()).record(elected(replicas[0]));
     assert_eq!(unclean_epoch(&clean.0), None);
+    let joined = Fixture(clean.0.clone()).record(change(&replicas, Some(replicas[1])));
+    assert_eq!(unclean_epoch(&joined.0), None, "a reassignment may elect a replica as it joins the ISR");
     let unclean = clean.record(elected(replicas[1]));
     let epoch = unclean.0.partition(tp).map(|state| state.leader_epoch);
     assert_eq!((unclean_epoch(&unclean.0), &unclean.0.encode()[..2]), (epoch, &[0, 2][..]));

@@ -1,7 +1,7 @@
 //! Pure. Topics and their partitions: replica assignment, leader, ISR and ELR.
 
 use super::changed_keys;
-use crate::record::LeaderRecoveryState;
+use crate::record::{LeaderRecoveryState, Record};
 use imbl::OrdMap;
 use protocol::ids::{BrokerId, DirectoryId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
@@ -49,6 +49,18 @@ impl PartitionImage {
     /// Returns whether a reassignment is in progress (`PartitionReassignmentReplicas.isReassignmentInProgress`).
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
+    }
+
+    /// Returns the leader that a change of this partition elects uncleanly, if any: committed records may then be lost.
+    /// A leader from outside the ISR and the ELR is not enough, because the record that completes a reassignment may
+    /// elect the replica that it adds to the ISR (KIP-704).
+    pub fn unclean_leader(&self, change: &Record) -> Option<BrokerId> {
+        let Record::PartitionChange { leader: Some(Some(leader)), leader_recovery_state, .. } = change else {
+            return None;
+        };
+        let state = leader_recovery_state.unwrap_or(self.leader_recovery_state);
+        let is_complete = self.isr.contains(leader) || self.elr.contains(leader);
+        (state == LeaderRecoveryState::Recovering && !is_complete).then_some(*leader)
     }
 
     /// Returns a replica's log directory, or all zeroes if it is unknown.

@@ -78,7 +78,7 @@ fn election_is_unclean_only_when_recovering_leader_is_outside_isr_and_elr() {
     {
         let after = PartitionImage { leader: Some(BrokerId(leader)), leader_recovery_state, ..before.clone() };
         let record = change_record(tp, &before, &after).unwrap();
-        assert_eq!(is_unclean_election(&before, &record), is_unclean, "{record:?}");
+        assert_eq!(before.unclean_leader(&record).is_some(), is_unclean, "{record:?}");
     }
 }
 

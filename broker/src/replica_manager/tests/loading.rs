@@ -1,0 +1,74 @@
+//! Tests of a start with directories that the broker must not change or choose between.
+
+use super::*;
+use runtime::disk::OpenMode;
+
+#[test]
+fn load_leaves_directories_of_others_unchanged() {
+    run(|| async {
+        let mut fixture = Fixture::new();
+        let disk = Disk::simulated(fixture.disk.clone());
+        let paths = [
+            "backups-do-not-delete/precious",
+            "logs-2026/server.log",
+            "notes-stray/unfinished",
+            "orders-0.old-delete/precious",
+            "orders-0.plans-future/precious",
+        ];
+        for path in paths {
+            disk.create_directory(path.split_once('/').unwrap().0).unwrap();
+            disk.open(path, OpenMode::CreateNew).unwrap().append(b"text").unwrap();
+        }
+        fixture.start().await;
+        fixture.register();
+        fixture.partitions().quarantine_unassigned(0).await;
+        let mut files = fixture.disk.files();
+        files.retain(|path| path.contains('/'));
+        assert_eq!(files, paths);
+    });
+}
+
+/// Returns a stopped broker with two logs of one partition. The first has three records. The second started empty in a
+/// later leader epoch, while the first disk was left out, and has `records`.
+async fn with_two_logs(records: usize) -> Fixture {
+    let mut fixture = Fixture::new();
+    fixture.start().await;
+    fixture.register();
+    fixture.create_topic(1, 1);
+    let partition = fixture.await_leader(1).await;
+    (0..3).for_each(|_| append(&partition));
+    fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
+    let first = std::mem::replace(&mut fixture.disk, simulated::SimDisk::new(2));
+    fixture.start().await;
+    fixture.publish(&[leader_change(1, Some(1), &[1])]);
+    fixture.register();
+    let partition = fixture.await_leader(1).await;
+    (0..records).for_each(|_| append(&partition));
+    fixture.partitions().shutdown(Some(BrokerEpoch(8))).await;
+    fixture.other_disks = vec![first];
+    (fixture.partitions, fixture.channels) = (None, None);
+    fixture
+}
+
+#[test]
+fn load_fails_and_renames_nothing_when_partition_has_two_different_logs() {
+    for records in [1, 3, 5] {
+        run(move || async move {
+            let fixture = with_two_logs(records).await;
+            assert!(matches!(fixture.load(CLUSTER).await, Err(LogDirLoadError::DuplicateLog { .. })));
+            for disk in [&fixture.disk, &fixture.other_disks[0]] {
+                assert!(disk.files().iter().any(|path| path == "orders-0/partition.metadata"));
+            }
+        });
+    }
+}
+
+#[test]
+fn load_quarantines_duplicate_log_when_other_log_contains_it() {
+    run(|| async {
+        let mut fixture = with_two_logs(0).await;
+        fixture.start().await;
+        assert_eq!(fixture.partitions().replicas.lock().unclaimed[&tp(1)].status().log_end_offset, Offset(3));
+        assert_eq!(fixture.partitions().describe_directories()[0].strays, 1);
+    });
+}
