@@ -82,7 +82,7 @@ deny: ## Check the dependencies' licences, sources and advisories; needs cargo-d
 	$(CARGO) deny check
 
 scenarios: build ## Run every scenario twice with its seeds; ONLY=isr selects one folder
-	$(GREGOR) sim run $(ONLY) --twice
+	$(GREGOR) sim run $(if $(ONLY),scenarios/$(ONLY)) --twice
 
 sweep: build ## Run random scenarios twice and compare their trace hashes; SEEDS=500, FIRST_SEED=hex
 	$(GREGOR) sim sweep --seeds $(SEEDS) $(if $(FIRST_SEED),--from $(FIRST_SEED)) --twice

@@ -143,6 +143,8 @@ struct Runner {
     program_error: Option<String>,
     /// The leader changes of the scenario's topics, and of all topics, before the simulator's own last faults.
     leader_changes: Option<(u64, u64)>,
+    /// How long the cluster took to recover after the faults had ended.
+    recovery_time: Duration,
     /// The partitions that are offline after the recovery, once the final read of all others is complete.
     offline: Option<Vec<ending::OfflinePartition>>,
 }
@@ -171,6 +173,7 @@ async fn play(
         setup_error: None,
         program_error: None,
         leader_changes: None,
+        recovery_time: Duration::ZERO,
         offline: None,
     };
     let end = match runner.set_up().await {

@@ -31,8 +31,10 @@ fn check_shows_loss_of_single_node_and_saves_scenarios_that_pass() {
     assert_eq!(find("results", "broker-crash")["write_outage_until_fault_ends"], true);
     assert!(find("results", "lost-disk")["outcomes"]["lost"].as_u64() > Some(0));
     assert_eq!(find("not_run", "isolated-leader")["reason"], "one node");
-    fs::remove_file(folder.path().join("server.properties")).unwrap();
     sim(folder.path(), "run saved", 0);
+    assert!(sim(folder.path(), "check --config server.properties --save saved", 2).1.contains("--force"));
+    fs::write(folder.path().join("server.properties"), format!("{server}min.insync.replica=2")).unwrap();
+    assert!(sim(folder.path(), "run saved", 2).1.contains("server.properties:4"), "the scenarios read the file");
 }
 
 #[test]

@@ -115,8 +115,12 @@ fn mistakes_exit_with_code_2_and_one_line() {
     let project = Project::new();
     project.write("typo/orders.toml", &ISOLATED_LEADER.replace("duration = \"8s\"", "duraton = \"8s\""));
     project.write("empty/readme.txt", "");
+    project.write("isr/orders.yaml", "");
     for (arguments, expected) in [
         ("run typo", "typo/orders.toml:3: unknown key 'duraton'"),
+        ("run isr", "there is no scenario in isr"),
+        ("run --junit ci/orders.toml ci", "ci/orders.toml is a scenario"),
+        ("shrink ci/orders.toml --out typo/orders.toml", "typo/orders.toml exists"),
         ("run empty", "there is no scenario in empty"),
         ("sweep nowhere.toml", "nowhere.toml does not exist"),
         ("sweep --seeds 2 --shard 5/8", "this shard has none"),

@@ -115,6 +115,7 @@ impl Loader<'_> {
         };
         // After a missing backslash, the "key" is a line of a private key or a part of a password.
         let is_name = name.chars().all(|symbol| symbol.is_ascii_lowercase() || "0123456789.-_".contains(symbol));
+        let is_name = is_name && (name.contains('.') || !matches!(owner.classify(name), KeyUse::Unknown(_)));
         let shown = if is_name { name } else { "(a key with an invalid name)" };
         self.unused.entry((file.unwrap_or(self.context.name).to_owned(), reason)).or_default().insert(shown.into());
         Ok(false)

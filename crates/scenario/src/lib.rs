@@ -175,12 +175,18 @@ impl Scenario {
             && self.timeline.iter().all(|step| step.fault.as_deref() != Some("restore-quorum"))
     }
 
-    /// Returns the time within which the cluster must recover after the faults have ended.
+    /// Returns the time within which the cluster must recover after the faults have ended, unless it has a bug.
     pub fn settles_within(&self) -> Duration {
         /// The time for elections, registration and catching up, once the nodes have noticed the change.
         const RECOVERY: Duration = Duration::from_secs(15);
         let detection = if self.has_test_timeouts() { Duration::ZERO } else { self.cluster.detection_time() };
-        self.expect.settles_within.map_or(RECOVERY + detection, |limit| limit.0)
+        self.expect.settles_within.unwrap_or_default().0.max(RECOVERY + detection)
+    }
+
+    /// Describes a recovery that took longer than the file's `settles_within`.
+    pub fn late_recovery(&self, took: Duration) -> Option<String> {
+        let limit = self.expect.settles_within.filter(|limit| took > limit.0)?;
+        Some(format!("the cluster recovered after {:.1} s, expected within {limit}", took.as_secs_f64()))
     }
 
     /// Returns how long the timeouts of nodes and clients may keep a client waiting after a failure. It is zero for

@@ -12,7 +12,11 @@ use serde::{
     Deserialize, Deserializer, Serialize,
     de::{Error, IntoDeserializer, value},
 };
-use std::{borrow::Cow, collections::BTreeMap, str::FromStr};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    str::FromStr,
+};
 
 /// The most combinations that a matrix may have.
 const COMBINATIONS_MAX: usize = 256;
@@ -42,6 +46,9 @@ impl<'de> Deserialize<'de> for Matrix {
         };
         let flat = flatten(toml::Table::deserialize(deserializer)?).map_err(D::Error::custom)?;
         let matrix = Self(flat.into_iter().map(list).collect::<Result<_, String>>().map_err(D::Error::custom)?);
+        if let Some((key, _)) = matrix.0.iter().find(|(_, all)| BTreeSet::from_iter(*all).len() < all.len()) {
+            return Err(D::Error::custom(format!("'{key}' has the same value twice: remove one")));
+        }
         if matrix.0.values().map(Vec::len).fold(1, usize::saturating_mul) > COMBINATIONS_MAX {
             return Err(D::Error::custom(format!("the matrix has over {COMBINATIONS_MAX} combinations: remove some")));
         }

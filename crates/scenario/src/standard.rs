@@ -4,7 +4,7 @@
 //! file without faults, and [`failures`] adds each failure to the loaded file. A fault lasts longer than the timeouts
 //! that end its outage, so an outage that lasts until the fault ends is one that no timeout ends.
 
-use crate::{Bounds, ClusterSpec, Defaults, Expect, Scenario, TimeSpan, TimelineStep, WorkloadKind};
+use crate::{Bounds, ClusterSpec, Defaults, Expect, Scenario, TimeSpan, TimelineStep, TopicSpec, WorkloadKind};
 use client::producer::Acks;
 use history::outcomes::{OutcomeName, Outcomes};
 use metadata::config::file::split_list;
@@ -387,12 +387,23 @@ pub fn lasts_until_fault_ends(scenario: &Scenario, from: f64, to: f64) -> bool {
 
 /// Returns a scenario file that runs these seeds and expects outcomes no worse than `worst`. Outages and counts
 /// above zero get headroom, because each version of gregor schedules a run differently.
-pub fn saved_text(scenario: &Scenario, seeds: &[u64], worst: &Outcomes) -> String {
-    let without_expectations = Scenario { seeds: seeds.to_vec(), expect: Expect::default(), ..scenario.clone() };
+///
+/// The file names the checked properties files instead of copying them, so that a later change to one is checked too.
+/// `paths` lead to them from the new file.
+pub fn saved_text(scenario: &Scenario, paths: ConfigPaths<'_>, seeds: &[u64], worst: &Outcomes) -> String {
+    let mut saved = Scenario { seeds: seeds.to_vec(), expect: Expect::default(), ..scenario.clone() };
+    let inherited = scenario.replicas(&TopicSpec::new(TOPIC, 1));
+    saved.topics[0].replicas.take_if(|replicas| *replicas == inherited);
+    saved.cluster.properties.clear();
+    saved.cluster.config = paths.server.map(String::from);
+    for (workload, path) in saved.workloads.iter_mut().zip([paths.producer, paths.consumer]) {
+        workload.properties.clear();
+        workload.config = path.map(String::from);
+    }
     let mut text = format!(
-        "# Written by `gregor sim check --save`, with a copy of the checked properties.\n\
+        "# Written by `gregor sim check --save`.\n\
          # `gregor sim run` fails if an outcome is worse than [expect] allows.\n\n{}\n[expect]\n",
-        without_expectations.to_toml()
+        saved.to_toml()
     );
     for name in OutcomeName::ALL {
         let line = match (name, worst.get(name)) {
@@ -429,11 +440,15 @@ mod tests {
         ClusterShape::infer(&file::parse(server).unwrap(), stated)
     }
 
-    fn base(server: &str, stated: StatedShape) -> Scenario {
-        let paths = ConfigPaths { server: Some("server.properties"), ..ConfigPaths::default() };
-        let text = shape(server, stated).unwrap().base_text(Defaults::Gregor, paths);
+    const PATHS: ConfigPaths<'_> = ConfigPaths { server: Some("server.properties"), producer: None, consumer: None };
+
+    fn loaded(text: &str, server: &str) -> Scenario {
         let context = FileContext { read: &|_| Ok(server.to_owned()), ..FileContext::default() };
-        load(&text, &context).unwrap().into_single().unwrap()
+        load(text, &context).unwrap().into_single().unwrap()
+    }
+
+    fn base(server: &str, stated: StatedShape) -> Scenario {
+        loaded(&shape(server, stated).unwrap().base_text(Defaults::Gregor, PATHS), server)
     }
 
     fn brokers(count: i32) -> StatedShape {
@@ -475,7 +490,7 @@ mod tests {
         for (server, stated) in shapes {
             for scenario in failures(&base(server, stated)).into_iter().filter_map(|failure| failure.scenario.ok()) {
                 assert_eq!(scenario.check(), Ok(()), "{}", scenario.title);
-                let saved = Scenario::parse(&saved_text(&scenario, &[1, 2], &worst)).unwrap();
+                let saved = loaded(&saved_text(&scenario, PATHS, &[1, 2], &worst), server);
                 assert_eq!((&saved.timeline, &saved.cluster), (&scenario.timeline, &scenario.cluster));
                 assert_eq!(saved.missed_expectations(&worst), []);
                 assert_eq!(saved.missed_expectations(&Outcomes { lost: Some(6), ..worst }).len(), 1);

@@ -170,7 +170,11 @@ fn metadata_applied(offset: protocol::ids::MetadataOffset, record: &metadata::re
 
 fn acknowledged(base_offset: Offset, last_offset: Offset, acks: i16, high_watermark: Offset) -> String {
     let acks = if acks < 0 { "all".to_owned() } else { acks.to_string() };
-    format!("acknowledges {base_offset} to {last_offset} (acks={acks}, high watermark {high_watermark})")
+    let offsets = match base_offset == last_offset {
+        true => format!("offset {base_offset}"),
+        false => format!("offsets {base_offset} to {last_offset}"),
+    };
+    format!("acknowledges {offsets} (acks={acks}, high watermark {high_watermark})")
 }
 
 fn controller(event: &ControllerEvent) -> EventText {

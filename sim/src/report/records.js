@@ -122,6 +122,7 @@ class RecordsChart {
       [`${acknowledged} acknowledged`, "acknowledged", acknowledged],
       lost && [`${lost} lost`, "bad", acknowledged - lost / 2],
       consumed && [`${consumed} consumed`, "consumed", consumed],
+      lost && consumed > acknowledged - lost && ["(lost ones too)", "consumed", consumed],
     ];
     for (const [text, colour, count] of totals.filter(Boolean).sort((one, other) => other[2] - one[2])) {
       const style = { colour: plot.colours[colour], weight: 600 };

@@ -59,7 +59,9 @@ function addRows(list, rows) {
   }
 }
 
-const findingRow = (term, { summary, cause }) => [term, element("strong", "", summary), " " + cause];
+// Keeps a number on the same line as its unit or its broker.
+const unbroken = (text) => text.replace(/(\d) s\b/g, "$1\u00a0s").replace(/(roker) (\d)/g, "$1\u00a0$2");
+const findingRow = (term, { summary, cause }) => [term, element("strong", "", summary), " " + unbroken(cause)];
 
 function settingsRow() {
   const topics = Object.keys(run.topics);
@@ -82,7 +84,7 @@ function renderVerdict() {
     headline = `${subject} ${what}${where} at ${formatSeconds(failure.at)}.`;
     const name = element("span", "muted", ` Invariant ${failure.name}`);
     rows.push(
-      failure.guarantee && ["Guarantee", element("strong", "", sentence(failure.guarantee)), name],
+      failure.guarantee && ["Should hold", element("strong", "", sentence(failure.guarantee)), name],
       ["What happened", sentence(failure.what)],
     );
   }

@@ -61,7 +61,7 @@ impl Runner {
         };
         let has_operator =
             self.scenario.stress && self.scenario.budget() == Budget::Beyond && has_lost_data(&self.cluster.ledger());
-        self.await_recovery(if has_operator { OPERATOR_DELAY_NS } else { 0 }).await?;
+        self.recovery_time = self.await_recovery(if has_operator { OPERATOR_DELAY_NS } else { 0 }).await?;
         let violated = self.cluster.violated();
         runtime::select! {
             () = violated.notified() => return Err(None),
@@ -102,8 +102,8 @@ impl Runner {
         self.cluster.ledger().is_required_by_min_isr(BrokerId(node))
     }
 
-    /// Waits until the cluster has recovered.
-    async fn await_recovery(&mut self, operator_delay: u64) -> Result<(), AbortReason> {
+    /// Waits until the cluster has recovered, and returns how long that took.
+    async fn await_recovery(&mut self, operator_delay: u64) -> Result<Duration, AbortReason> {
         let settles_within = self.scenario.settles_within().as_nanos() as u64;
         let (began_at, mut operator_acted) = (now_ns(), operator_delay == 0);
         let mut checks_throttles_at = Some(began_at + settles_within / 3);
@@ -117,11 +117,11 @@ impl Runner {
             }
             self.tick_or_fail(began_at + operator_delay + settles_within, || why).await?;
         }
-        let deadline = now_ns() + OFFLINE_AFTER_NS;
+        let (took, deadline) = (Duration::from_nanos(now_ns() - began_at), now_ns() + OFFLINE_AFTER_NS);
         while now_ns() < deadline && self.cluster.ledger().image.partitions().any(|(_, state)| state.leader.is_none()) {
             self.tick_or_fail(u64::MAX, String::new).await?;
         }
-        Ok(())
+        Ok(took)
     }
 
     /// Waits until every live producer has a new record acknowledged in each partition of its topic, every group has

@@ -44,7 +44,7 @@ fn plural(count: usize, one: &'static str, many: &'static str) -> &'static str {
 /// Completes "while it ...", for a fault that lets a leader go on acknowledging.
 fn condition_under(fault: &FaultSpan) -> Option<&'static str> {
     match fault.kind {
-        "isolate" => Some("was isolated"),
+        "isolate" => Some("was isolated from the other nodes but not from its clients"),
         "data-cut" | "partition" | "one-way-cut" | "bridge" | "flapping-link" => Some("could not reach other nodes"),
         "heartbeat-cut" => Some("could not reach the controllers"),
         "clog" | "slow-link" | "narrow-link" | "loss" => Some("had a slow link"),
@@ -184,7 +184,11 @@ impl Explainer<'_> {
         };
         let mut cause = format!("Broker {broker} acknowledged {which} {}", self.period(first.at, last.at));
         cause.extend(self.condition_of(lost.tp, middle).map(|condition| format!(", while it {condition}")));
-        cause.extend(removal.map(|removal| format!(", and {}", self.describe_removal(removal))));
+        // A truncation that an election causes is told after that election.
+        let follows_election =
+            |removal: &&Removal| election.is_some() && matches!(removal.cause, RemovalCause::Truncation(_));
+        let own = removal.filter(|removal| !follows_election(removal));
+        cause.extend(own.map(|removal| format!(", and {}", self.describe_removal(removal))));
         cause.push('.');
         if let Some(Leadership { at, leader: Some(leader), .. }) = election {
             let at = self.time(*at);
@@ -195,6 +199,8 @@ impl Explainer<'_> {
                 }
             };
         }
+        let later = removal.filter(follows_election);
+        cause.extend(later.map(|removal| format!(" Broker {broker} {}.", self.describe_removal(removal))));
         cause.extend(self.prevention(lost.tp, (record, middle), removal, election).map(|advice| format!(" {advice}")));
         let decisive = match (election, removal) {
             (Some(election), Some(Removal { cause: RemovalCause::Truncation(_), .. }) | None) => {

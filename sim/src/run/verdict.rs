@@ -79,6 +79,8 @@ impl Runner {
             failure(FailureKind::Scenario, "step", what, first.at)
         } else if let Some(error) = &self.program_error {
             failure(FailureKind::Service, "service", error.clone(), ledger.now)
+        } else if let Some(late) = scenario.late_recovery(self.recovery_time).filter(|_| missed.is_empty()) {
+            failure(FailureKind::Expectation, "settles_within", late, ledger.now)
         } else {
             let what = missed.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
             missed.first().and_then(|first| failure(FailureKind::Expectation, first.name.key(), what, ledger.now))

@@ -74,6 +74,8 @@ pub struct BatchSpec<'a> {
     pub deadline: Option<time::Instant>,
     /// Whether a sufficiently long batch must reach every coverage point.
     pub checks_coverage: bool,
+    /// What has made the command fail before these runs, each in one sentence.
+    pub problems: Vec<String>,
 }
 
 impl BatchArgs {
@@ -131,19 +133,25 @@ impl BatchArgs {
         if let Err(error) = self.record_failures(&mut report) {
             eprintln!("warning: {error}");
         }
+        spec.scenarios.iter().try_for_each(SelectedScenario::check_unchanged)?;
         report.seconds = started_at.elapsed().as_secs_f64();
         let coverage = spec.checks_coverage.then(|| Coverage::of(report.runs.iter().map(|run| &run.done.outcome)));
+        let (count, required) = (report.runs.len(), spec.total.unwrap_or(1));
+        let misses_coverage =
+            count >= coverage::MIN_RUNS && coverage.as_ref().is_some_and(|it| !it.missing().is_empty());
+        report.problems = spec.problems.clone();
+        report
+            .problems
+            .extend((count < required).then(|| format!("the time limit expired after {count} of {required} runs")));
+        report.problems.extend(misses_coverage.then(|| "the search missed a coverage point".into()));
         junit.map(|file| file.write(&junit::xml(&report))).transpose()?;
         summary.map(|file| file.write(&report.markdown())).transpose()?;
         self.print(&report, coverage.as_ref())?;
-        let (count, required) = (report.runs.len(), spec.total.unwrap_or(1));
-        if count < required {
-            self.print_status(&format!("the time limit expired after {count} of {required} runs"));
-        }
-        let is_missing = coverage.is_some_and(|coverage| !coverage.missing().is_empty());
+        report.problems.iter().for_each(|problem| self.print_status(problem));
         Ok(match exit_code(&report.runs) {
             0 if count < required => EXIT_TOO_FEW_RUNS,
-            0 if is_missing && count >= coverage::MIN_RUNS => EXIT_COVERAGE_MISSED,
+            0 if misses_coverage => EXIT_COVERAGE_MISSED,
+            0 if !spec.problems.is_empty() => 1,
             code => code,
         })
     }

@@ -96,6 +96,7 @@ impl FinishedRun<'_> {
             "missed": outcome.missed,
             "findings": outcome.findings,
             "omitted_steps": outcome.omitted_steps,
+            "unguaranteed_partitions": outcome.unguaranteed_partitions,
             "hash": outcome.hash,
             "replay": self.replay(),
         })
@@ -129,6 +130,8 @@ pub struct BatchReport<'a> {
     pub runs: Vec<FinishedRun<'a>>,
     /// The run directories that earlier commands wrote for the same scenarios.
     pub earlier_folders: Vec<PathBuf>,
+    /// Why the command fails apart from its runs, each in one sentence.
+    pub problems: Vec<String>,
     /// The real time that the batch took, in seconds.
     pub seconds: f64,
 }
@@ -139,7 +142,13 @@ impl<'a> BatchReport<'a> {
         let index = |done: &JobResult| scenarios.iter().position(|selected| selected.source == done.job.source);
         all.sort_by_cached_key(|done| (index(done), done.job.seed, done.job.source.clone()));
         let run = |done| FinishedRun { selected: index(&done).map(|index| &scenarios[index]), done, folder: None };
-        Self { command, runs: all.into_iter().map(run).collect(), earlier_folders: Vec::new(), seconds: 0.0 }
+        Self {
+            command,
+            runs: all.into_iter().map(run).collect(),
+            earlier_folders: Vec::new(),
+            problems: Vec::new(),
+            seconds: 0.0,
+        }
     }
 
     /// Returns the runs of each variant.
@@ -278,6 +287,7 @@ impl<'a> BatchReport<'a> {
     pub fn markdown(&self) -> String {
         let mut text = format!("\n### gregor sim {}: {}\n\n", self.command, self.totals());
         text.extend(self.only_scenario().map(|only| escape_markdown(&only.scenario.title) + "\n\n"));
+        text.extend(self.problems.iter().map(|problem| format!("**FAIL:** {}\n\n", escape_markdown(problem))));
         text += &(self.table().markdown() + "\n");
         text.extend(self.is_aggregated().then(|| format!("{WORST_VALUES}\n\n")));
         for runs in self.failures() {
@@ -296,6 +306,7 @@ impl<'a> BatchReport<'a> {
             "results": self.runs.iter().map(FinishedRun::result).collect::<Vec<_>>(),
             "runs": self.runs.len(),
             "failed": failed(&self.runs),
+            "problems": self.problems,
             "run_twice": twice,
             "not_deterministic": self.count(|done| done.other_hash.is_some()),
             "virtual_minutes": self.sum(|done| done.outcome.virtual_seconds) / 60.0,

@@ -21,6 +21,7 @@ use sim::{
 use std::{
     cmp::Reverse,
     collections::BTreeMap,
+    io,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -90,6 +91,9 @@ pub struct CheckArgs {
     /// Write each failure to this directory, as a scenario that expects outcomes no worse than today's
     #[arg(long, value_name = "DIR")]
     save: Option<PathBuf>,
+    /// With --save, replace the scenarios that exist
+    #[arg(long, requires = "save")]
+    force: bool,
     /// Append the results as Markdown to this file, such as $GITHUB_STEP_SUMMARY
     #[arg(long, value_name = "FILE")]
     summary: Option<PathBuf>,
@@ -112,9 +116,8 @@ impl CheckArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         let (base, notes) = self.load()?;
         let summary = self.summary.as_deref().map(OutputFile::append).transpose()?;
-        if let Some(file) = self.save.as_deref().filter(|path| path.is_file()) {
-            return Err(CliError::usage(format!("{} is a file: give --save a directory", file.display())));
-        }
+        let failures = standard::failures(&base);
+        self.check_can_save(&failures)?;
         notes.iter().for_each(|note| eprint!("{}", results::wrap(&format!("note: {note}"), "")));
         let mut assumptions = standard::assumptions(&base).to_vec();
         if self.seeds > 1 {
@@ -125,11 +128,11 @@ impl CheckArgs {
             println!();
         }
         let seeds: Vec<u64> = (1..=self.seeds).collect();
-        let rows = execute(standard::failures(&base), &seeds, super::parallel(self.jobs))?;
+        let rows = execute(failures, &seeds, super::parallel(self.jobs))?;
         for row in &rows {
             row.keep_failed_scenario()?;
         }
-        let saved = self.save.as_deref().map(|folder| save(folder, &rows, &seeds)).transpose()?;
+        let saved = self.save.as_deref().map(|folder| self.save(folder, &rows, &seeds)).transpose()?;
         match self.output {
             OutputFormat::Table => print!("{}", text(&rows, saved.as_deref())),
             OutputFormat::Json => output::print_json(&to_json(&assumptions, &notes, &rows))?,
@@ -142,6 +145,45 @@ impl CheckArgs {
             true => super::EXIT_INTERNAL_ERROR,
             false => u8::from(rows.iter().any(|row| row.failed_run().is_some())),
         }))
+    }
+
+    fn check_can_save(&self, failures: &[StandardFailure]) -> Result<(), CliError> {
+        let Some(folder) = &self.save else { return Ok(()) };
+        if folder.is_file() {
+            return Err(CliError::usage(format!("{} is a file: give --save a directory", folder.display())));
+        }
+        let mut paths = failures.iter().filter(|one| one.scenario.is_ok()).map(|one| saved_path(folder, one));
+        match paths.find(|path| path.exists() && !self.force) {
+            Some(path) => Err(CliError::usage(format!(
+                "{} exists: give --save another directory, or add --force to replace it",
+                path.display()
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Writes the scenario of each row that has outcomes. Returns a sentence that says so.
+    fn save(&self, folder: &Path, rows: &[Row], seeds: &[u64]) -> Result<String, CliError> {
+        let base = resolved(folder)?;
+        let from_folder = |path: &Option<String>| -> Result<_, CliError> {
+            let Some(path) = path.as_deref().map(Path::new) else { return Ok(None) };
+            let relative = pathdiff::diff_paths(resolved(path)?, &base).expect("both paths are absolute");
+            Ok(Some(relative.display().to_string()))
+        };
+        let [server, producer, consumer] =
+            [&self.config, &self.producer_config, &self.consumer_config].map(from_folder);
+        let (server, producer, consumer) = (server?, producer?, consumer?);
+        let paths =
+            ConfigPaths { server: server.as_deref(), producer: producer.as_deref(), consumer: consumer.as_deref() };
+        let mut count = 0;
+        for row in rows.iter().filter(|row| row.failed_run().is_none()) {
+            let Ok(scenario) = &row.failure.scenario else { continue };
+            let text = standard::saved_text(scenario, paths, seeds, &row.worst());
+            block_on_real(folder::write(&saved_path(folder, &row.failure), text.as_bytes()))?;
+            count += 1;
+        }
+        let scenarios = results::counted(count, "scenario");
+        Ok(format!("Saved {scenarios} that expect these outcomes. To run them: gregor sim run {}", folder.display()))
     }
 
     /// Returns the scenario without faults, and the notes on the properties that it does not use.
@@ -170,6 +212,17 @@ impl CheckArgs {
         let notes = std::mem::take(&mut file.notes);
         Ok((file.into_single().map_err(located)?, notes))
     }
+}
+
+fn saved_path(folder: &Path, failure: &StandardFailure) -> PathBuf {
+    folder.join(format!("{}.toml", failure.name))
+}
+
+/// Returns an absolute path without links and `..`, as far as it exists.
+fn resolved(path: &Path) -> io::Result<PathBuf> {
+    let absolute = std::path::absolute(path)?;
+    let existing = absolute.ancestors().find(|ancestor| ancestor.exists()).expect("the root exists");
+    Ok(existing.canonicalize()?.components().chain(absolute.components().skip(existing.components().count())).collect())
 }
 
 /// A standard failure and its runs, each with its seed. It has none if it does not apply.
@@ -260,19 +313,6 @@ impl Row {
         };
         (!paragraphs.is_empty()).then(|| (format!("{}: {title}.", self.failure.name), paragraphs))
     }
-}
-
-/// Writes the scenario of each row that has outcomes. Returns a sentence that says so.
-fn save(folder: &Path, rows: &[Row], seeds: &[u64]) -> Result<String, CliError> {
-    let mut count = 0;
-    for row in rows.iter().filter(|row| row.failed_run().is_none()) {
-        let Ok(scenario) = &row.failure.scenario else { continue };
-        let path = folder.join(format!("{}.toml", row.failure.name));
-        block_on_real(folder::write(&path, standard::saved_text(scenario, seeds, &row.worst()).as_bytes()))?;
-        count += 1;
-    }
-    let scenarios = results::counted(count, "scenario");
-    Ok(format!("Saved {scenarios} that expect these outcomes. To run them: gregor sim run {}", folder.display()))
 }
 
 fn table(rows: &[Row]) -> OutcomeTable {

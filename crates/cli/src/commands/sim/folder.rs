@@ -32,6 +32,8 @@ pub const RUNS: &str = "gregor-runs";
 pub const REPORT: &str = "report.html";
 /// The name of the scenario in a run directory.
 pub const SCENARIO: &str = "scenario.toml";
+/// Stands for the directory of a file that is not below the working directory.
+const ELSEWHERE: &str = ".../";
 const RUN: &str = "run.json";
 const TIMELINE: &str = "timeline.jsonl";
 const EVENT_LOG: &str = "events.txt";
@@ -44,13 +46,16 @@ pub fn relative(path: &Path) -> PathBuf {
     here.components().skip(shared).map(|_| Component::ParentDir).chain(path.components().skip(shared)).collect()
 }
 
-/// Returns a path that says nothing about this host: relative if it is below the working directory, and otherwise only
-/// its last component.
+/// Returns a path that says nothing about this host: relative if it is below the working directory, and otherwise
+/// [`ELSEWHERE`] and its last component.
 pub fn portable(path: &Path) -> String {
     let path = relative(path);
     let outside = path.file_name().filter(|_| path.starts_with(".."));
-    let text = outside.unwrap_or(path.as_os_str()).to_string_lossy();
-    if text.is_empty() { ".".into() } else { text.into_owned() }
+    match outside {
+        Some(name) => format!("{ELSEWHERE}{}", name.display()),
+        None if path.as_os_str().is_empty() => ".".into(),
+        None => path.display().to_string(),
+    }
 }
 
 /// Returns what a run directory records as the source of a job: its portable name, without the variant's number.
@@ -65,12 +70,18 @@ pub fn quoted(text: &str) -> String {
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', "'\\''")) }
 }
 
+/// Returns the start of the directory names of a scenario's runs.
+fn stem(source: &str) -> String {
+    let name = ScenarioSource::parse(source).name;
+    let stem = name.strip_suffix(".toml").map_or(name, |path| path.rsplit('/').next().unwrap_or(path));
+    stem.replace(|symbol: char| !symbol.is_alphanumeric() && symbol != '_', "-")
+}
+
 /// Returns the directory name for a run, made from its scenario, variant, seed and mutant.
 fn name(job: &SimJob) -> String {
-    let ScenarioSource { name, variant, has_random_faults } = ScenarioSource::parse(&job.source);
-    let stem = name.strip_suffix(".toml").map_or(name, |path| path.rsplit('/').next().unwrap_or(path));
+    let ScenarioSource { variant, has_random_faults, .. } = ScenarioSource::parse(&job.source);
     let parts = [
-        Some(stem.replace(|symbol: char| !symbol.is_alphanumeric() && symbol != '_', "-")),
+        Some(stem(&job.source)),
         has_random_faults.then(|| "sweep".into()),
         variant.map(|number| format!("v{number}")),
         Some(if job.source == SWARM { format!("{:x}", job.seed) } else { job.seed.to_string() }),
@@ -88,7 +99,8 @@ pub fn free_path(parent: &Path, job: &SimJob, is_taken: impl Fn(&Path) -> bool) 
 }
 
 /// Removes the run directories in `parent` that these jobs supersede: those of the same scenario, seed and mutant. It
-/// keeps one that was renamed or edited. Returns the other directories of the same scenarios.
+/// keeps one that the user has named or edited, and one whose scenario may be another file of the same name.
+/// Returns the other directories of the same scenarios.
 pub fn remove_superseded<'a>(parent: &Path, jobs: impl Iterator<Item = &'a SimJob>) -> Result<Vec<PathBuf>, CliError> {
     if !parent.is_dir() {
         return Ok(Vec::new());
@@ -100,6 +112,8 @@ pub fn remove_superseded<'a>(parent: &Path, jobs: impl Iterator<Item = &'a SimJo
         let path = parent.join(&entry.name);
         let Ok(summary) = read_summary(&path) else { continue };
         let is_untouched = Path::new(&summary.token).ends_with(&entry.name)
+            && entry.name.starts_with(&format!("{}-", stem(&summary.source)))
+            && !summary.source.contains(ELSEWHERE)
             && !is_edited(&path, &summary)
             && disk.list(&entry.name)?.iter().all(|file| FILES.contains(&file.name.as_str()));
         if is_untouched && runs.contains(&(summary.source.clone(), summary.seed, summary.mutant)) {
@@ -113,6 +127,14 @@ pub fn remove_superseded<'a>(parent: &Path, jobs: impl Iterator<Item = &'a SimJo
 
 /// The files of a run directory. The summary is written last, so a directory that has one is complete.
 const FILES: [&str; 5] = [SCENARIO, TIMELINE, EVENT_LOG, REPORT, RUN];
+
+/// Returns a file of the user's that writing a run directory at `path` would replace.
+pub fn file_at_risk(path: &Path) -> Option<PathBuf> {
+    match read_summary(path) {
+        Ok(summary) => Some(path.join(SCENARIO)).filter(|file| file.exists() && is_edited(path, &summary)),
+        Err(_) => FILES.iter().map(|name| path.join(name)).find(|file| file.exists()),
+    }
+}
 
 /// Returns whether `path` is a run directory.
 pub fn is_run(path: &Path) -> bool {
@@ -169,6 +191,13 @@ impl OutputFile {
     }
 
     fn open(path: &Path, options: &mut OpenOptions) -> Result<Self, CliError> {
+        // An option whose value was forgotten takes the first scenario as its value.
+        if path.extension().is_some_and(|extension| extension == "toml") {
+            return Err(CliError::usage(format!(
+                "{} is a scenario: name another file for the results",
+                path.display()
+            )));
+        }
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.exists());
         let file = folder.map(Disk::real).transpose().and_then(|_| options.create(true).open(path));
         Ok(Self { path: path.to_owned(), file: file.map_err(|error| unwritable(path, &error))? })
@@ -279,6 +308,6 @@ mod tests {
         let here = std::env::current_dir().unwrap();
         let outside = here.parent().unwrap().join("other/my.toml");
         assert_eq!(relative(&outside), Path::new("../other/my.toml"));
-        assert_eq!([portable(&outside), portable(&here.join("a/my.toml"))], ["my.toml", "a/my.toml"]);
+        assert_eq!([portable(&outside), portable(&here.join("a/my.toml"))], [".../my.toml", "a/my.toml"]);
     }
 }

@@ -134,7 +134,8 @@ async fn observe(options: ClusterOptions) -> Result<ObservedCluster, CliError> {
     }
     let entries = configs.remove(&ConfigResource::Broker(Some(first))).unwrap_or_default();
     Ok(ObservedCluster {
-        is_kafka: !entries.keys().any(|name| name.starts_with("gregor.")),
+        // gregor always describes this key of KIP-966, which Kafka has not implemented.
+        is_kafka: !entries.contains_key("unclean.recovery.strategy"),
         brokers,
         voters: voters(&cluster).await.unwrap_or_default(),
         properties: set_values(entries, BROKER_SOURCES),

@@ -9,10 +9,15 @@ use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite};
 use sim::run::FailureKind;
 use std::time::Duration;
 
-/// Returns a test suite with one test case per run.
+/// Returns a test suite with one test case for each run, and one for each other reason to fail.
 pub fn xml(report: &BatchReport<'_>) -> String {
     let mut suite = TestSuite::new(format!("gregor sim {}", report.command));
     suite.set_time(Duration::from_secs_f64(report.seconds)).add_test_cases(report.runs.iter().map(test_case));
+    for problem in &report.problems {
+        let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
+        status.set_message(problem.as_str());
+        suite.add_test_case(TestCase::new(problem.as_str(), status));
+    }
     Report::unnamed().add_test_suite(suite).to_string().expect("writing to memory does not fail")
 }
 

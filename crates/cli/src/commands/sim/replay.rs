@@ -155,12 +155,8 @@ impl ReplayArgs {
     /// Repeats the run in this process, prints its event log and its result, and exits.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let run = self.run.locate()?;
-        if let Some(path) = self.out.as_ref().filter(|path| !folder::is_run(path)) {
-            let scenario = path.join(folder::SCENARIO);
-            if scenario.exists() {
-                let message = format!("--out would overwrite {}: write another directory", scenario.display());
-                return Err(CliError::usage(message));
-            }
+        if let Some(file) = self.out.as_deref().and_then(folder::file_at_risk) {
+            return Err(CliError::usage(format!("--out would overwrite {}: write another directory", file.display())));
         }
         let progress = Progress::start("replay");
         progress.set(format!("simulating {} of {}", run.variant.scenario.duration, run.source));

@@ -5,7 +5,7 @@ use crate::output::CliError;
 use runtime::disk::Disk;
 use sim::{
     loading,
-    scenario::Scenario,
+    scenario::{Scenario, Variant},
     search::{
         driver,
         token::{self, SCENARIOS, ScenarioSource},
@@ -28,6 +28,19 @@ pub struct SelectedScenario {
     pub variant: Option<String>,
     /// The scenario as the file states it.
     pub scenario: Scenario,
+}
+
+impl SelectedScenario {
+    /// Fails if the file, or a properties file that it names, has changed since it was loaded. Each run reads them
+    /// again, so the results would then be those of different scenarios.
+    pub fn check_unchanged(&self) -> Result<(), CliError> {
+        let name = ScenarioSource::parse(&self.source).name;
+        let is_same = |now: &Variant| now.name == self.variant && now.scenario == self.scenario;
+        match driver::load(name).is_ok_and(|file| file.variants.iter().any(is_same)) {
+            true => Ok(()),
+            false => Err(CliError::usage(format!("{name} or its properties changed during the runs: run it again"))),
+        }
+    }
 }
 
 /// The scenarios that a command line names.
@@ -92,7 +105,7 @@ impl ScenarioSelection {
                 self.note(format!("skipped, because they have no key of a scenario: {}", others.join(", ")));
             }
             let message = format!("there is no scenario in {name}: add a .toml file; `gregor sim init` writes one");
-            return [files, group].into_iter().find(|found| !found.is_empty()).ok_or(CliError::usage(message));
+            return if files.is_empty() { Err(CliError::usage(message)) } else { Ok(files) };
         }
         if name.ends_with(".toml") {
             return Ok(vec![name.strip_prefix("./").unwrap_or(name).to_owned()]);
@@ -111,15 +124,18 @@ fn builtin(prefix: &str) -> Vec<String> {
     SCENARIOS.iter().filter(|(name, _)| name.starts_with(prefix)).map(|(name, _)| (*name).to_owned()).collect()
 }
 
-/// Adds the paths of the `.toml` files below `parent`, in the order of their names.
+/// Adds the paths of the `.toml` files below `parent`, in the order of their names. It follows links.
 fn find_toml_files(parent: &Path, found: &mut Vec<String>) -> Result<(), CliError> {
     let entries = Disk::real_unchecked(parent).list("");
     let entries = entries.map_err(|error| CliError::usage(format!("cannot read {}: {error}", parent.display())))?;
     for entry in entries.into_iter().filter(|entry| !entry.name.starts_with('.')) {
         let path = parent.join(&entry.name);
-        if !entry.is_directory && entry.name.ends_with(".toml") {
+        let leads_back =
+            || parent.canonicalize().ok().zip(path.canonicalize().ok()).is_some_and(|(at, to)| at.starts_with(to));
+        let is_skipped = || SKIPPED_FOLDERS.contains(&entry.name.as_str()) || folder::is_run(&path) || leads_back();
+        if !path.is_dir() && entry.name.ends_with(".toml") {
             found.push(path.strip_prefix(".").unwrap_or(&path).to_string_lossy().into_owned());
-        } else if entry.is_directory && !SKIPPED_FOLDERS.contains(&entry.name.as_str()) && !folder::is_run(&path) {
+        } else if path.is_dir() && !is_skipped() {
             find_toml_files(&path, found)?;
         }
     }

@@ -22,6 +22,9 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 /// How many times the minimized scenario must reproduce the failure.
 const CONFIRMATION_RUNS: usize = 3;
 
+/// The start of a result's title. Only a file with such a title is replaced.
+const MINIMIZED: &str = "Minimized from";
+
 /// The arguments of `gregor sim shrink`.
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  gregor sim shrink gregor-runs/orders-sweep-7\n  gregor sim shrink orders.toml \
@@ -109,6 +112,9 @@ impl ShrinkArgs {
     async fn shrink(&self, run: &LocatedRun) -> Result<u8, CliError> {
         let (job, scenario) = (&run.job, folder::with_run(run.variant.scenario.clone(), &run.job));
         let runner = ScenarioRunner { parallel: parallel(self.jobs), mutant: job.mutant.clone() };
+        if loading::read_text(&self.out).is_ok_and(|text| !text.starts_with(&format!("title = \"{MINIMIZED}"))) {
+            return Err(CliError::usage(format!("{} exists: give --out another file", self.out.display())));
+        }
         let progress = Progress::start("shrink");
         progress.set("repeating the run");
         let first = runner.run(std::slice::from_ref(&scenario), |_| {}).await?.remove(0);
@@ -124,7 +130,7 @@ impl ShrinkArgs {
         let mut shrinker = shrink::Shrinker::new(scenario.clone());
         let is_complete = search.reduce(&mut shrinker).await?;
         let best = folder::with_run(search.replace_times_with_conditions(shrinker.best.clone()).await?, job);
-        let minimized = Scenario { title: format!("Minimized from {}, which {fails}", run.describe()), ..best };
+        let minimized = Scenario { title: format!("{MINIMIZED} {}, which {fails}", run.describe()), ..best };
         folder::write(&self.out, minimized.to_toml().as_bytes()).await?;
         search.progress.set("confirming the result");
         let reruns = search.runner.run(&vec![minimized.clone(); CONFIRMATION_RUNS], |_| {}).await?;

@@ -2,7 +2,7 @@
 
 use super::{
     batch::{BatchArgs, BatchSpec},
-    folder, guided, hexadecimal, parallel, runner,
+    folder, guided, hexadecimal, parallel, runner, seed_number,
     selection::{ScenarioSelection, SelectedScenario},
 };
 use crate::output::CliError;
@@ -65,9 +65,9 @@ pub struct SweepArgs {
     /// Time limit; with --seeds, exit with code 7 if it expires before all seeds have run
     #[arg(long = "for", value_name = "TIME", value_parser = TimeSpan::parse)]
     time_limit: Option<TimeSpan>,
-    /// First seed, in hexadecimal
-    #[arg(long, default_value = "1", value_parser = hexadecimal)]
-    from: u64,
+    /// First seed. Without a scenario it is hexadecimal, as in a replay token
+    #[arg(long, default_value = "1")]
+    from: String,
     /// Run only shard K of N of the seeds, such as 3/8
     #[arg(long, value_name = "K/N", value_parser = Shard::parse)]
     shard: Option<Shard>,
@@ -111,7 +111,7 @@ impl Shard {
 }
 
 impl SimRunArgs {
-    /// Runs the selected scenarios, and then checks that they catch their pinned mutants.
+    /// Checks that the selected scenarios catch their pinned mutants, and runs them.
     pub fn run(self) -> Result<ExitCode, CliError> {
         self.batch.map_for_bisect(self.run_scenarios())
     }
@@ -134,14 +134,18 @@ impl SimRunArgs {
             jobs.extend(self.seeds_of(selected).into_iter().map(job));
         }
         let total = Some(jobs.len());
-        let spec = BatchSpec { command: "run", scenarios, total, deadline: None, checks_coverage: false };
-        let code = if self.pins_only { 0 } else { self.batch.run_jobs(&spec, jobs.into_iter())? };
-        Ok(code.max(u8::from(self.check_pins(scenarios)? > 0)))
+        let problems = self.check_pins(scenarios)?;
+        if self.pins_only {
+            problems.iter().for_each(|problem| self.batch.print_status(problem));
+            return Ok(u8::from(!problems.is_empty()));
+        }
+        let spec = BatchSpec { command: "run", scenarios, total, deadline: None, checks_coverage: false, problems };
+        self.batch.run_jobs(&spec, jobs.into_iter())
     }
 
-    /// Runs each scenario with each of its pinned mutants, and prints the failure that catches it. Returns the number
-    /// of pins that are no longer caught, which means that the scenario is stale.
-    fn check_pins(&self, scenarios: &[SelectedScenario]) -> Result<usize, CliError> {
+    /// Runs each scenario with each of its pinned mutants, and prints the failure that catches it. Describes each pin
+    /// that is no longer caught, which means that the scenario is stale.
+    fn check_pins(&self, scenarios: &[SelectedScenario]) -> Result<Vec<String>, CliError> {
         // The untried seeds of each pin. A round runs the next seed of every uncaught pin, which keeps all cores busy.
         let mut uncaught = BTreeMap::new();
         for selected in scenarios {
@@ -173,11 +177,8 @@ impl SimRunArgs {
                 }
             }
         }
-        for (source, pin) in uncaught.keys() {
-            self.batch
-                .print_status(&format!("STALE {source}: none of its seeds catches {pin}; run `gregor sim repin`"));
-        }
-        Ok(uncaught.len())
+        let stale = |(source, pin)| format!("STALE {source}: none of its seeds catches {pin}; run `gregor sim repin`");
+        Ok(uncaught.into_keys().map(stale).collect())
     }
 }
 
@@ -195,7 +196,9 @@ impl SweepArgs {
         sources.extend(is_generated.then(|| SWARM.into()));
         let default = if is_generated { DEFAULT_SEEDS } else { DEFAULT_SEEDS_PER_VARIANT };
         let count = self.seeds.or(self.time_limit.is_none().then_some(default));
-        let (from, mutant, shard) = (self.from, self.mutant.clone(), self.shard);
+        let from = if is_generated { hexadecimal(&self.from) } else { seed_number(&self.from) };
+        let from = from.map_err(|message| CliError::usage(format!("invalid --from '{}': {message}", self.from)))?;
+        let (mutant, shard) = (self.mutant.clone(), self.shard);
         let end = count.unwrap_or(u64::MAX - from);
         let indexes = (0..end).filter(move |index| shard.is_none_or(|shard| shard.contains(*index)));
         let total = count.map(|_| indexes.clone().count() * sources.len());
@@ -204,7 +207,7 @@ impl SweepArgs {
         }
         let deadline = self.time_limit.map(|limit| time::now() + limit.0);
         let checks_coverage = is_generated && mutant.is_none();
-        let spec = BatchSpec { command: "sweep", scenarios, total, deadline, checks_coverage };
+        let spec = BatchSpec { command: "sweep", scenarios, total, deadline, checks_coverage, problems: Vec::new() };
         if self.guided {
             let (folder, parallel) = (folder::relative(&self.batch.out), parallel(self.batch.jobs));
             let (round, twice) = (self.round, self.batch.twice);

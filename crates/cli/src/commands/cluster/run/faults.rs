@@ -97,13 +97,11 @@ impl TimelinePlayer {
 
     /// Returns the nodes that were running.
     async fn pause(&self, step: &TimelineStep, nodes: &[i32]) -> Vec<i32> {
-        let paused: Vec<i32> = nodes.iter().copied().filter(|id| self.nodes.cluster.pause(*id)).collect();
+        let paused = self.nodes.pause(nodes).await;
         if !paused.is_empty() {
             self.record_fault("pause", &paused, "");
             self.hold(step).await;
-            for id in &paused {
-                self.nodes.cluster.resume(*id);
-            }
+            self.nodes.resume(&paused).await;
             self.log.print("END", &format!("pause {}", comma_list(&paused)));
         }
         paused

@@ -64,6 +64,8 @@ pub fn judge(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: Playe
         Some(RunFailure { at_seconds, ..failure(FailureKind::Violation, invariant, message) })
     } else if let Some(step) = played.timeline.failed_steps.first() {
         Some(failure(FailureKind::Scenario, "step", step.clone()))
+    } else if let Some(late) = scenario.late_recovery(played.recovery_time).filter(|_| missed.is_empty()) {
+        Some(failure(FailureKind::Expectation, "settles_within", late))
     } else {
         let all = missed.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
         missed.first().map(|first| failure(FailureKind::Expectation, first.name.key(), all))

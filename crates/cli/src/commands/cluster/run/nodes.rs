@@ -4,10 +4,22 @@ use super::{TICK, kafka::KafkaInstallation, limits::is_known_to_kafka};
 use crate::{local_cluster::LocalCluster, output::CliError};
 use runtime::{sync::AsyncMutex, time};
 use sim::scenario::ClusterSpec;
-use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    os::unix::process::CommandExt,
+    path::Path,
+    process::{Child, Command, Stdio},
+    sync::Arc,
+    time::Duration,
+};
 
 /// How long a process may be invisible while it starts: it has no command line during `exec`.
 const EXEC_TIME: Duration = Duration::from_millis(100);
+
+/// Kills the nodes in the directory `$0` when its input ends, which it does however this process dies. A pid may have
+/// been reused, so the command line must name the directory.
+const WATCHDOG: &str =
+    r#"read -r _; for pid in $(cat "$0"/*/pid); do grep -qF "$0" /proc/$pid/cmdline && kill -9 $pid; done"#;
 
 /// Starts and kills the nodes. Clones share them.
 #[derive(Clone)]
@@ -22,6 +34,9 @@ pub struct Nodes {
 #[derive(Default)]
 struct NodesState {
     killed: BTreeSet<i32>,
+    paused: BTreeSet<i32>,
+    /// Runs [`WATCHDOG`].
+    watchdog: Option<Child>,
     is_destroyed: bool,
 }
 
@@ -43,7 +58,11 @@ impl Nodes {
                 kafka.format(&cluster.node_folder(node.id), &cluster.cluster_id).await?;
             }
         }
-        Ok(Self { cluster: Arc::new(cluster), kafka: kafka.map(Arc::new), state: Arc::default() })
+        let mut shell = Command::new("sh");
+        shell.process_group(0).args(["-c", WATCHDOG]).arg(folder.canonicalize()?);
+        let watchdog = Some(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
+        let state = Arc::new(AsyncMutex::new(NodesState { watchdog, ..NodesState::default() }));
+        Ok(Self { cluster: Arc::new(cluster), kafka: kafka.map(Arc::new), state })
     }
 
     /// Starts a node, unless it is running. Returns whether it was down.
@@ -69,10 +88,29 @@ impl Nodes {
         let mut state = self.state.lock().await;
         let killed: Vec<i32> = ids.iter().copied().filter(|id| self.cluster.kill(*id)).collect();
         state.killed.extend(&killed);
+        state.paused.retain(|id| !killed.contains(id));
         while killed.iter().any(|id| self.cluster.pid(*id).is_some()) {
             time::sleep(TICK).await;
         }
         killed
+    }
+
+    /// Pauses the nodes. Returns those that were running, and not paused already.
+    pub async fn pause(&self, ids: &[i32]) -> Vec<i32> {
+        let mut state = self.state.lock().await;
+        let paused: Vec<i32> =
+            ids.iter().copied().filter(|id| !state.paused.contains(id) && self.cluster.pause(*id)).collect();
+        state.paused.extend(&paused);
+        paused
+    }
+
+    /// Resumes paused nodes.
+    pub async fn resume(&self, ids: &[i32]) {
+        let mut state = self.state.lock().await;
+        for id in ids {
+            state.paused.remove(id);
+            self.cluster.resume(*id);
+        }
     }
 
     /// Returns the nodes that have been killed at least once.
@@ -89,5 +127,8 @@ impl Nodes {
     pub async fn destroy(&self) {
         self.state.lock().await.is_destroyed = true;
         self.kill(&self.ids()).await;
+        if let Some(mut watchdog) = self.state.lock().await.watchdog.take() {
+            watchdog.kill().and_then(|()| watchdog.wait()).ok();
+        }
     }
 }

@@ -34,6 +34,8 @@ pub struct PlayedRun {
     pub timeline: TimelineResult,
     /// Why the cluster did not recover, or the final read did not finish.
     pub unsettled: Option<String>,
+    /// How long the cluster took to recover after the faults had ended.
+    pub recovery_time: Duration,
     /// The partitions of the scenario's topics that had no leader at the end.
     pub offline: Vec<PartitionName>,
     /// The times that a partition of the scenario's topics got another leader.
@@ -88,7 +90,7 @@ pub async fn play(
     running.stop_operators();
     log.print("HEAL", "all faults end");
     let mut played = PlayedRun { began_at: log.began_at.as_nanos(), timeline: steps.await?, ..PlayedRun::default() };
-    played.unsettled = settle(&player, running, &mut played.offline).await.err();
+    played.unsettled = settle(&player, running, &mut played).await.err();
     played.leader_changes = leader_changes() - changes_in_setup;
     let killed: BTreeSet<i32> = nodes.killed().await;
     let was_killed = |view: &PartitionView| view.replicas.iter().all(|id| killed.contains(id));
@@ -115,15 +117,12 @@ async fn set_up(
     Ok(running)
 }
 
-/// Waits for the cluster to recover, stops the clients and reads all records. Adds the partitions of the scenario's
-/// topics that stay without a leader to `offline`.
-async fn settle(
-    player: &TimelinePlayer,
-    running: RunningClients,
-    offline: &mut Vec<PartitionName>,
-) -> Result<(), String> {
+/// Waits for the cluster to recover, stops the clients and reads all records. Notes the time of the recovery in
+/// `played`, and the partitions of the scenario's topics that stay without a leader.
+async fn settle(player: &TimelinePlayer, running: RunningClients, played: &mut PlayedRun) -> Result<(), String> {
+    let PlayedRun { offline, recovery_time, .. } = played;
     let TimelinePlayer { scenario, nodes, monitor, log, .. } = player;
-    let limit = scenario.expect.settles_within.map_or(scenario.settles_within().max(PHASE_TIMEOUT), |limit| limit.0);
+    let limit = scenario.settles_within().max(PHASE_TIMEOUT);
     let healed_at = time::now();
     if let Err(reason) = wait_until_healthy(scenario, nodes, monitor, limit).await {
         let observed = monitor.observed();
@@ -135,6 +134,7 @@ async fn settle(
         }
         offline.iter().for_each(|tp| log.print("OFFLINE", &format!("{tp} has no leader")));
     }
+    *recovery_time = healed_at.elapsed();
     let limit = PHASE_TIMEOUT + scenario.failover_allowance();
     within(limit, "the clients did not finish", running.stop()).await??;
     let client = Cluster::new(ClusterOptions::new(nodes.cluster.bootstrap()));
