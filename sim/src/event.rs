@@ -131,6 +131,13 @@ pub enum ClusterEvent {
     Healed,
     /// The cluster has fully recovered.
     Settled,
+    /// A consumer without a group has restarted.
+    ConsumerRestarted {
+        /// Its new reader id.
+        reader: u32,
+        /// The reader id of its first process.
+        first_reader: u32,
+    },
 }
 
 impl Event for ClusterEvent {
@@ -152,6 +159,7 @@ impl Event for ClusterEvent {
             Self::Started { .. } => "started",
             Self::Healed => "healed",
             Self::Settled => "settled",
+            Self::ConsumerRestarted { .. } => "consumer-restarted",
         }
     }
 
@@ -203,6 +211,7 @@ impl Event for ClusterEvent {
             | Self::Exited { broker, .. }
             | Self::Stopped { broker }
             | Self::Started { broker } => into.i64(i64::from(*broker)),
+            Self::ConsumerRestarted { reader, .. } => into.u64(u64::from(*reader)),
             Self::Healed | Self::Settled => {}
         }
     }

@@ -457,6 +457,7 @@ impl Ledger {
             | ClusterEvent::Exited { .. }
             | ClusterEvent::NodeLost { .. }
             | ClusterEvent::Healed
+            | ClusterEvent::ConsumerRestarted { .. }
             | ClusterEvent::Settled => {}
         }
     }

@@ -333,11 +333,16 @@ impl ClientSpec {
     ) -> WorkloadClient {
         // Shared by all of the client's processes: the one that finishes reports completion, a killed one does not.
         let done = Arc::new(Lock::new(DONE_RANK, Some(done)));
+        let first = std::sync::OnceLock::new();
         WorkloadClient::new(!self.workload.kind.is_operator(), self.pending.clone(), move || {
             let (spec, done, cluster) = (self.clone(), done.clone(), cluster.clone());
             let number = numbers.fetch_add(1, Ordering::Relaxed);
             current.store(number, Ordering::Relaxed);
+            let first_reader = *first.get_or_init(|| number);
             Box::pin(async move {
+                if spec.workload.kind == WorkloadKind::Consume && number != first_reader {
+                    observe::emit(|| ClusterEvent::ConsumerRestarted { reader: number, first_reader });
+                }
                 if !member::is_steady(&spec.workload) && !spec.signals.begun.is_requested() {
                     spec.signals.begun.requested().await;
                 }

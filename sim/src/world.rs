@@ -402,10 +402,23 @@ async fn serve(node: Node, shutdown: sync::Shutdown) -> Result<(), NodeError> {
     node.start().await?.run_until(shutdown.requested(), |_| ()).await
 }
 
-fn push_or_pop(stack: &mut Vec<u64>, value: Option<u64>) {
-    match value {
-        Some(value) => stack.push(value),
-        None => drop(stack.pop()),
+/// The start or the end of one of several faults that may overlap, with its strength.
+#[derive(Clone, Copy, Debug)]
+pub enum Strength {
+    /// A fault of this strength starts.
+    Add(u64),
+    /// A fault of this strength ends.
+    Remove(u64),
+}
+
+impl Strength {
+    fn apply(self, active: &mut Vec<u64>) {
+        match self {
+            Self::Add(value) => active.push(value),
+            Self::Remove(value) => {
+                active.remove(active.iter().rposition(|one| *one == value).expect("the fault has started"));
+            }
+        }
     }
 }
 

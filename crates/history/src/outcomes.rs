@@ -28,7 +28,7 @@ pub struct Outcomes {
     /// Acknowledged records that are missing at the end, though no retention, compaction or deletion removed them. The
     /// records of a transaction count once it has committed.
     pub lost: Option<u64>,
-    /// Extra copies of records in the log.
+    /// Extra copies of records in the log, and extra committed outputs of a pipeline for one input.
     pub duplicated: Option<u64>,
     /// Records whose first copy is behind a later record of the same producer and partition.
     pub reordered: Option<u64>,

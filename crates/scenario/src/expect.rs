@@ -125,7 +125,7 @@ pub struct Expect {
     /// The default is 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost: Option<Expectation<false>>,
-    /// Extra copies of records in the log. The default is 0.
+    /// Extra copies of records in the log, and extra committed outputs of a pipeline for one input. The default is 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub duplicated: Option<Expectation<false>>,
     /// Records behind a later one of the same producer and partition. The default is 0.

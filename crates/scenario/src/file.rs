@@ -5,9 +5,12 @@
 use crate::{
     InvalidValue, PropertyMap, Scenario, ScenarioError,
     properties::{KeyUse, PropertyOwner},
+    topic::is_not_modelled,
 };
 use metadata::config::file;
 use std::collections::{BTreeMap, BTreeSet};
+
+const NOT_MODELLED: &str = "the run does not model";
 
 /// What [`load`] needs besides the text of the file.
 pub struct FileContext<'a> {
@@ -72,6 +75,9 @@ pub fn load(text: &str, context: &FileContext<'_>) -> Result<ScenarioFile, Scena
         let (owner, path) = (workload.kind.property_owner(), ["workload", &index.to_string()]);
         loader.merge(owner, &path, workload.config.take(), &mut workload.properties)?;
     }
+    for name in scenario.topics.iter().flat_map(|topic| topic.properties.keys()).filter(|name| is_not_modelled(name)) {
+        loader.unused.entry((context.name.to_owned(), NOT_MODELLED)).or_default().insert(name.clone());
+    }
     let matrix = std::mem::take(&mut scenario.matrix);
     let variant = |values: Vec<(&str, &str)>| loader.variant(scenario.clone(), &values);
     let variants = matrix.combinations().into_iter().map(variant).collect::<Result<_, _>>()?;
@@ -105,7 +111,7 @@ impl Loader<'_> {
         let reason = match owner.classify(name) {
             KeyUse::Used => return owner.check_value(name, value).map(|()| true),
             KeyUse::Replaced => "the run replaces",
-            KeyUse::NotModelled => "the run does not model",
+            KeyUse::NotModelled => NOT_MODELLED,
             KeyUse::Unknown(Some(nearest)) => {
                 return Err(format!("unknown property '{name}': did you mean '{nearest}'?"));
             }

@@ -5,7 +5,7 @@ use crate::{
     error::unknown,
     properties::{KeyUse, PropertyOwner, flatten},
     quantity::Scalar,
-    topic::check_config,
+    topic::{check_config, is_not_modelled},
 };
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{
@@ -101,10 +101,14 @@ impl Scenario {
             ("topic", name) => self.apply_to_topics(name, value)?,
             (role @ ("producer" | "consumer"), name) => {
                 let produces = role == "producer";
-                check_varies(PropertyOwner::Client { produces, consumes: !produces }, name, value)?;
+                check_varies(PropertyOwner::Client { produces, consumes: !produces, ignored: &[] }, name, value)?;
                 let has_role = |kind: crate::WorkloadKind| if produces { kind.produces() } else { kind.consumes() };
-                let mut clients = self.workloads.iter_mut().filter(|workload| has_role(workload.kind)).peekable();
-                clients.peek().ok_or_else(|| format!("the scenario has no {role}: add a [[workload]]"))?;
+                let uses =
+                    |kind: crate::WorkloadKind| has_role(kind) && kind.property_owner().classify(name) == KeyUse::Used;
+                let mut clients = self.workloads.iter_mut().filter(|workload| uses(workload.kind)).peekable();
+                clients
+                    .peek()
+                    .ok_or_else(|| format!("the scenario has no {role} that uses {name}: add a [[workload]]"))?;
                 clients.for_each(|workload| workload.properties.set(name, value));
             }
             (prefix, _) => {
@@ -123,6 +127,7 @@ impl Scenario {
                     topic.properties.remove("min.insync.replicas");
                     topic.min_insync_replicas = Some(number(name, value)?);
                 }
+                _ if is_not_modelled(name) => return Err(format!("'{name}' has no effect on a run: remove it")),
                 _ => check_config(name, value).map(|()| topic.properties.set(name, value))?,
             }
         }

@@ -123,7 +123,12 @@ const CONNECTION_PREFIXES: [&str; 9] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PropertyOwner {
     Server,
-    Client { produces: bool, consumes: bool },
+    Client {
+        produces: bool,
+        consumes: bool,
+        /// The properties that this kind of workload sets itself, or has no use for.
+        ignored: &'static [&'static str],
+    },
 }
 
 /// What a run does with a property.
@@ -150,7 +155,8 @@ impl PropertyOwner {
                 Some(_) => KeyUse::NotModelled,
                 None => KeyUse::Unknown(keys::did_you_mean(ConfigScope::Broker, name)),
             },
-            Self::Client { produces, consumes } => {
+            Self::Client { ignored, .. } if ignored.contains(&name) => KeyUse::NotModelled,
+            Self::Client { produces, consumes, .. } => {
                 let own = || clients::keys(produces, consumes);
                 match own().find(|(key, _)| *key == name) {
                     Some((_, key_use)) => key_use,

@@ -41,6 +41,11 @@ impl Scenario {
         TopicRemoval { deletes, compacts: has_policy("compact") }
     }
 
+    /// Returns whether a group may lack a valid position without a fault: records are deleted, or a partition is new.
+    pub fn may_invalidate_positions(&self) -> bool {
+        self.removal() == RecordRemoval::Deletion || self.changes_replicas()
+    }
+
     fn operations(&self) -> impl Iterator<Item = AdminOperation> {
         self.timeline.iter().filter_map(|step| AdminOperation::parse(step.operation.as_deref()?).ok())
     }

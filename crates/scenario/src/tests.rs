@@ -33,6 +33,8 @@ fn mistake_is_reported_with_its_line_and_what_to_write() {
         ("matrix.producer.ack = [1, 0]".into(), "did you mean 'acks'?"),
         ("matrix.consumer.max.poll.records = [1]".into(), "has no consumer"),
         ("timeline = [{ at = '30s', fault = 'kill', node = 1 }]".into(), "raise 'duration'"),
+        (step("fault = 'kill', node = 1, duration = '10m'"), "after the timeline"),
+        ("matrix.producer.acks = [1, 1]".into(), "the same value twice"),
         (step("fault = 'kill'"), "needs a target"),
         (step("fault = 'power-los', node = 1"), "did you mean 'power-loss'?"),
         (step("fault = 'kill', node = 4"), "the nodes are 1, 2, 3"),

@@ -41,7 +41,8 @@ pub struct TimelineStep {
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
     #[schemars(with = "Option<Scalar>")]
     pub node: Option<String>,
-    /// The second node of a fault between two nodes. The default is the node with the next id.
+    /// The other end of a fault between two nodes, written like `node`. With several nodes at an end, the fault affects
+    /// each pair. The default is the node with the next id.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
     #[schemars(with = "Option<Scalar>")]
     pub other: Option<String>,
@@ -110,6 +111,11 @@ impl TimelineStep {
     /// Returns the fault that the step injects.
     pub fn fault_spec(&self) -> Option<&'static FaultSpec> {
         self.fault.as_deref().and_then(fault::find)
+    }
+
+    /// Returns the end of the step's first fault, if it has a duration and starts as early as it can.
+    pub fn first_end(&self) -> Option<TimeSpan> {
+        Some(TimeSpan(self.at.unwrap_or_default().0 + self.after.unwrap_or_default().0 + self.duration?.0))
     }
 
     /// Returns the key of [`Self::api`].
@@ -287,6 +293,10 @@ impl Scenario {
         }
         if step.duration.is_some_and(|duration| duration.0.is_zero()) {
             return fail("duration", "the fault would end at once: write a duration such as \"10s\"");
+        }
+        if let Some(end) = step.first_end().filter(|end| *end > self.duration && step.until.is_none()) {
+            let message = format!("the fault would end at {end}, after the timeline: raise the scenario's 'duration'");
+            return fail("duration", &format!("{message}, or shorten the fault"));
         }
         let Some(spec) = step.fault_spec() else { return Ok(()) };
         let nodes = self.cluster.nodes().len();

@@ -1,7 +1,10 @@
 //! Pure. The topics of a scenario.
 
 use crate::{InvalidValue, PropertyMap, Scenario, is_default, is_one, one};
-use metadata::config::{keys::ConfigScope, values::lookup_key};
+use metadata::config::{
+    keys::{ConfigScope, KeyTreatment},
+    values::lookup_key,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -52,6 +55,11 @@ impl TopicSpec {
 /// Checks the name and the value of a topic config.
 pub(crate) fn check_config(name: &str, value: &str) -> Result<(), String> {
     lookup_key(ConfigScope::Topic, name).and_then(|key| key.check(value)).map_err(|error| error.to_string())
+}
+
+/// Returns whether gregor accepts a topic config, but does not follow it as Kafka does.
+pub(crate) fn is_not_modelled(name: &str) -> bool {
+    lookup_key(ConfigScope::Topic, name).is_ok_and(|key| key.treatment != KeyTreatment::Honoured)
 }
 
 impl Scenario {

@@ -26,7 +26,7 @@ pub struct TransactionSpec {
     pub protocol: TransactionProtocol,
     /// The percentage of transactions that the application aborts. The default is 20.
     pub abort_percent: u32,
-    /// The percentage of transactions in which the application pauses for longer than the timeout. The default is 1.
+    /// The percentage of transactions in which the application pauses for longer than the timeout. The default is 0.
     pub pause_percent: u32,
     /// The percentage of `transact` transactions that also send an offset to a group without members.
     pub offsets_percent: u32,
@@ -40,7 +40,7 @@ impl Default for TransactionSpec {
             topics: Vec::new(),
             protocol: TransactionProtocol::Automatic,
             abort_percent: 20,
-            pause_percent: 1,
+            pause_percent: 0,
             offsets_percent: 0,
             shares_id: false,
         }

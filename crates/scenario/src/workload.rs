@@ -13,6 +13,34 @@ use serde::{Deserialize, Serialize};
 const CLIENTS_MAX: i32 = 200;
 const RATE_PER_S: u32 = 20;
 const RATE_PER_S_MAX: u32 = 100_000;
+/// A pipeline reads all committed records in batches of its own size, and commits offsets in its transactions.
+const IGNORED_BY_PIPELINE: [&str; 11] = [
+    "auto.commit.interval.ms",
+    "auto.offset.reset",
+    "check.crcs",
+    "enable.auto.commit",
+    "fetch.max.bytes",
+    "fetch.max.wait.ms",
+    "fetch.min.bytes",
+    "isolation.level",
+    "max.block.ms",
+    "max.partition.fetch.bytes",
+    "max.poll.records",
+];
+/// A consumer without a group always starts at the beginning.
+const IGNORED_WITHOUT_GROUP: [&str; 11] = [
+    "auto.commit.interval.ms",
+    "auto.offset.reset",
+    "enable.auto.commit",
+    "group.id",
+    "group.instance.id",
+    "group.protocol",
+    "group.remote.assignor",
+    "heartbeat.interval.ms",
+    "max.poll.interval.ms",
+    "partition.assignment.strategy",
+    "session.timeout.ms",
+];
 
 /// A set of clients with the same behaviour. Each client has its own host.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -205,7 +233,13 @@ impl WorkloadKind {
     }
 
     pub(crate) fn property_owner(self) -> PropertyOwner {
-        PropertyOwner::Client { produces: self.produces(), consumes: self.consumes() }
+        let ignored: &[&str] = match self {
+            Self::Transact => &["max.block.ms"],
+            Self::Pipeline => &IGNORED_BY_PIPELINE,
+            Self::Consume | Self::Reread => &IGNORED_WITHOUT_GROUP,
+            _ => &[],
+        };
+        PropertyOwner::Client { produces: self.produces(), consumes: self.consumes(), ignored }
     }
 }
 
@@ -250,7 +284,7 @@ impl Scenario {
             return fail(key, format!("'{key}' has no effect on this kind of workload: remove it"));
         }
         let writes_keyless = workload.kind == WorkloadKind::Produce && workload.keys.is_none();
-        if writes_keyless && self.topic(&workload.topic).is_some_and(|topic| self.is_compacted(topic)) {
+        if writes_keyless && self.removal_from(&workload.topic).compacts {
             return fail("topic", "a compacted topic rejects records without a key: write keys = 100".into());
         }
         self.check_against_servers(workload, &options)

@@ -3,7 +3,6 @@
 use super::Ledger;
 use broker::group_coordinator::{OFFSETS_TOPIC, partition_for};
 use client::OffsetResetStrategy;
-use history::outcomes::RecordRemoval;
 use protocol::ids::TopicPartition;
 use scenario::{Scenario, WorkloadKind};
 
@@ -14,8 +13,8 @@ impl Ledger {
         self.server_properties = scenario.cluster.property_names();
         self.access.allows_unprotected = scenario.cluster.allows_unprotected();
         self.failover_allowance = scenario.failover_allowance().as_nanos() as u64;
-        // A group has no valid position if records were deleted, a partition is new, or it has not committed yet.
-        let may_reset = scenario.removal() == RecordRemoval::Deletion || scenario.changes_replicas();
+        // A group also has no valid position before its first commit.
+        let may_reset = scenario.may_invalidate_positions();
         for workload in scenario.workloads.iter().filter(|workload| workload.kind == WorkloadKind::Group) {
             let reset = workload.options(scenario.cluster.defaults).consumer().auto_offset_reset;
             if reset != Some(OffsetResetStrategy::Earliest)

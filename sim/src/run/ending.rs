@@ -10,7 +10,7 @@ use history::stats::HistoryStats;
 use metadata::{image::PartitionImage, record::ConfigResource};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use runtime::observe::emit;
-use scenario::{AdminOperation, Workload, WorkloadKind};
+use scenario::{AdminOperation, TopicSpec, Workload, WorkloadKind};
 use std::collections::BTreeSet;
 
 /// How long a client may take to make progress once the cluster has recovered. It exceeds the sum of a session timeout,
@@ -210,7 +210,8 @@ impl Runner {
         for load in self.scenario.workloads.iter().filter(|load| load.kind == WorkloadKind::Group) {
             let options = load.options(self.scenario.cluster.defaults).consumer();
             let is_held_back = may_hang && options.isolation_level == IsolationLevel::ReadCommitted;
-            let may_lack_position = options.auto_offset_reset.is_none() && !ledger.is_all_durable();
+            let may_lack_position = options.auto_offset_reset.is_none()
+                && (!ledger.is_all_durable() || self.scenario.may_invalidate_positions());
             let coordinator = ledger.offsets_partition(&load.group());
             let has_coordinator = offline.iter().all(|partition| Some(partition.tp) != coordinator);
             if is_held_back || may_lack_position || !is_written(&load.topic) || !has_coordinator {
@@ -363,14 +364,12 @@ impl Runner {
         }
     }
 
-    /// Removes leftover throttles. A `throttle` workload ends by removing its throttle, but an earlier request that
-    /// timed out may arrive later and set it again.
+    /// Removes the throttles that the timeline has left, or that a request has set again after it had timed out.
     fn remove_late_throttles(&mut self) {
-        for workload in self.scenario.workloads.iter().filter(|workload| workload.kind == WorkloadKind::Throttle) {
-            let topic = ConfigResource::Topic(workload.topic.clone());
+        for TopicSpec { name, .. } in &self.scenario.topics {
+            let topic = ConfigResource::Topic(name.clone());
             if self.cluster.ledger().image.configs.get(&topic, "leader.replication.throttled.replicas").is_some() {
-                let operation = AdminOperation::Throttle(workload.topic.clone(), None);
-                workloads::operate(&mut self.cluster, operation);
+                workloads::operate(&mut self.cluster, AdminOperation::Throttle(name.clone(), None));
             }
         }
     }
@@ -392,6 +391,7 @@ impl Runner {
                 }
                 let tp = TopicPartition { topic_id: topic.id, partition };
                 if isr != replicas && !ledger.has_permanent_loss(tp) {
+                    let [isr, replicas] = [isr, replicas].map(|ids| ids.iter().map(|id| id.0).collect::<Vec<_>>());
                     return Some(format!("{}-{partition} has ISR {isr:?} but replicas {replicas:?}", topic.name));
                 }
                 let is_stuck = ledger.has_permanent_loss(tp) || replicas.len() < state.replicas.len();

@@ -129,6 +129,9 @@ impl Explainer<'_> {
     }
 
     fn why_retried(&self, affected: &Affected<'_>, what: &str, advice: &str) -> String {
+        if affected.records[0].input.is_some() && !self.ledger.are_offsets_durable() {
+            return "The pipeline's group lost committed offsets, and processed the same input again.".into();
+        }
         let writers = self.scenario.workloads.iter().filter(|load| load.kind.produces());
         let mut options = writers.map(|load| load.options(self.scenario.cluster.defaults).producer());
         match options.all(|options| options.idempotent) {
@@ -169,8 +172,8 @@ impl Explainer<'_> {
         }
         let Some(((broker, _), acknowledged)) = losses.into_iter().max_by_key(|(_, all)| all.len()) else {
             let period = self.period(lost.records[0].sent_at, lost.records[lost.records.len() - 1].sent_at);
-            finding.cause =
-                format!("They were sent {period} with acks=0, which no broker confirms. acks=all prevents this.");
+            let advice = self.acks_all_advice(lost.tp);
+            finding.cause = format!("They were sent {period} with acks=0, which no broker confirms. {advice}");
             return finding;
         };
         let ((_, first), (record, last)) = (acknowledged[0], acknowledged[acknowledged.len() - 1]);
@@ -211,6 +214,13 @@ impl Explainer<'_> {
         let (at, node) = decisive.unwrap_or((last.at, Some(broker)));
         let (from_seconds, at_seconds) = (self.seconds(first.at), self.seconds(at));
         Finding { cause, node: node.map(|id| id.0), from_seconds, at_seconds, ..finding }
+    }
+
+    fn acks_all_advice(&self, tp: TopicPartition) -> &'static str {
+        match self.ledger.is_durable(tp) {
+            true => "acks=all prevents this.",
+            false => "acks=all prevents this only if another in-sync replica keeps its data.",
+        }
     }
 
     fn has_manual_election(&self) -> bool {
@@ -270,7 +280,7 @@ impl Explainer<'_> {
             _ if response.in_sync == 1 && self.ledger.effective_min_isr(tp) == 1 => {
                 format!("min.insync.replicas=2{with_acks} prevents this, by rejecting such writes.")
             }
-            _ if !record.is_acks_all && election.is_none() => "acks=all prevents this.".into(),
+            _ if !record.is_acks_all && election.is_none() => self.acks_all_advice(tp).into(),
             Some(RemovalCause::PowerLoss) => format!(
                 "No other replica kept them either. flush.messages=1{with_acks}, or replicas that do not lose power \
                  together, prevent this."
@@ -348,7 +358,9 @@ impl Explainer<'_> {
             let (at, count) = (self.time(state.at), state.in_sync);
             return Some(format!("From {at} the ISR had size {count}, but min.insync.replicas requires {min_isr}."));
         }
-        let outlasted = trigger.is_some_and(|fault| fault.to <= to && fault.to.saturating_add(REACTION_NS) >= to);
+        let outlasted = trigger
+            .filter(|fault| fault.kind != "node-loss")
+            .is_some_and(|fault| fault.to <= to && fault.to.saturating_add(REACTION_NS) >= to);
         let elected = changes.windows(2).rfind(|pair| pair[0].leader != pair[1].leader).map(|pair| pair[1]);
         let shrunk = changes.windows(2).rfind(|pair| pair[1].in_sync < pair[0].in_sync).map(|pair| pair[1]);
         match (elected, shrunk) {

@@ -133,7 +133,7 @@ impl Runner {
         }
     }
 
-    /// Records the steps that were never due, and the faults that only their `until` condition would have ended.
+    /// Records the steps that were never due, and the faults that should not have ended yet.
     fn omit_unfinished(&mut self, steps: &[PendingStep]) {
         for (number, pending) in steps.iter().enumerate().filter(|(_, pending)| !pending.was_due) {
             let reason = match (&pending.condition, &pending.step.when) {
@@ -141,6 +141,15 @@ impl Runner {
                 _ => "the timeline ended before it".into(),
             };
             self.steps.omit(number, reason);
+        }
+        let is_cut_short = |active: &&ActiveFault| {
+            let step = &self.scenario.timeline[active.step];
+            // A fault that is slow to end asks again after a tick.
+            let is_due_later = active.ends_at.is_some_and(|ends_at| ends_at > now_ns() + TICK_NS);
+            is_due_later && step.every.is_none() && self.scenario.generated.is_none()
+        };
+        for number in self.steps.active.iter().filter(is_cut_short).map(|active| active.step).collect::<Vec<_>>() {
+            self.steps.omit(number, "the timeline ended before the fault had lasted its duration");
         }
         let waiting = self.steps.active.iter().filter(|active| active.ends_at.is_none()).map(|active| active.step);
         for number in waiting.collect::<Vec<_>>() {
@@ -168,21 +177,24 @@ impl Runner {
         }
         let mut nodes = self.targets(step)?;
         let is_scripted = self.scenario.generated.is_none();
-        let other = match step.other.as_deref().map(|text| self.cluster.resolve(text)).transpose() {
+        let others: Vec<Option<i32>> = match step.other.as_deref().map(|text| self.cluster.resolve(text)).transpose() {
             Err(reason) if is_scripted => return Err(reason),
-            other => other.ok().flatten().map(|ids| ids[0]),
+            Ok(Some(ids)) => ids.into_iter().map(Some).collect(),
+            _ => vec![None],
         };
         let mut result = Ok(());
         while !nodes.is_empty() {
-            let node = nodes.remove(0);
-            let amount = step.amount().unwrap_or_default();
-            let target = FaultTarget { node, other, amount, clients: step.clients, api: step.api_key() };
-            let began = match is_scripted && other == Some(node) {
-                true => Err("'node' and 'other' select the same node"),
-                false => self.begin_fault((number, step), target, &mut nodes),
-            };
-            let name = if self.cluster.is_client(node) { String::new() } else { format!("on node {node}, ") };
-            result = result.and(began.map_err(|reason| format!("{name}{reason}")));
+            let (node, amount) = (nodes.remove(0), step.amount().unwrap_or_default());
+            // Two sets may overlap, as in `node = 1, other = "all"`.
+            for other in others.iter().copied().filter(|other| others.len() == 1 || *other != Some(node)) {
+                let target = FaultTarget { node, other, amount, clients: step.clients, api: step.api_key() };
+                let began = match is_scripted && other == Some(node) {
+                    true => Err("'node' and 'other' select the same node"),
+                    false => self.begin_fault((number, step), target, &mut nodes),
+                };
+                let name = if self.cluster.is_client(node) { String::new() } else { format!("on node {node}, ") };
+                result = result.and(began.map_err(|reason| format!("{name}{reason}")));
+            }
         }
         result
     }

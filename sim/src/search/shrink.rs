@@ -20,7 +20,17 @@ const PASSES: &[Pass] = &[shorter, fewer_steps, fewer_clients, smaller_cluster, 
 
 /// Returns the candidates of a pass that are valid scenarios.
 fn valid_candidates(pass: usize, base: &Scenario) -> Vec<Scenario> {
-    PASSES[pass](base).into_iter().filter(|candidate| candidate.check().is_ok()).collect()
+    PASSES[pass](base).into_iter().map(ending_in_time).filter(|candidate| candidate.check().is_ok()).collect()
+}
+
+/// Lets the faults of a scripted timeline end with it, if it has become shorter than they are.
+fn ending_in_time(mut scenario: Scenario) -> Scenario {
+    for step in scenario.timeline.iter_mut().filter(|step| scenario.generated.is_none() && step.every.is_none()) {
+        if step.first_end().is_some_and(|end| end > scenario.duration) {
+            step.duration = None;
+        }
+    }
+    scenario
 }
 
 /// The state of a minimization. The caller takes candidates, runs them, and reports which of them failed.

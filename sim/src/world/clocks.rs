@@ -24,10 +24,10 @@ impl SimCluster {
         simulation::set_clock(self.node(id), wall_offset_ms, rate_ppm);
     }
 
-    /// Slows a host down by `factor`. `None` removes the most recent slowdown. The largest active factor applies.
-    pub fn slow_down(&mut self, id: i32, factor: Option<u64>) {
+    /// Slows a host down by `factor`. The largest active factor applies.
+    pub fn slow_down(&mut self, id: i32, factor: Strength) {
         let all = self.slowdowns.entry(id).or_default();
-        push_or_pop(all, factor);
+        factor.apply(all);
         let worst = all.iter().max().copied().unwrap_or(1);
         simulation::set_slowness(self.node(id), worst);
     }

@@ -47,21 +47,21 @@ impl SimCluster {
         }
     }
 
-    /// Adds a delay to a link, in milliseconds. `None` removes the most recent delay.
-    pub fn delay_link(&mut self, from: i32, to: i32, delay_ms: Option<u64>) {
-        push_or_pop(self.link_delays.entry((from, to)).or_default(), delay_ms);
+    /// Adds a delay to a link, in milliseconds.
+    pub fn delay_link(&mut self, from: i32, to: i32, delay_ms: Strength) {
+        delay_ms.apply(self.link_delays.entry((from, to)).or_default());
         self.set_link(from, to);
     }
 
-    /// Adds packet loss to a link, in percent. `None` removes the most recent loss rate.
-    pub fn drop_packets(&mut self, from: i32, to: i32, percent: Option<u64>) {
-        push_or_pop(self.link_losses.entry((from, to)).or_default(), percent);
+    /// Adds packet loss to a link, in percent.
+    pub fn drop_packets(&mut self, from: i32, to: i32, percent: Strength) {
+        percent.apply(self.link_losses.entry((from, to)).or_default());
         self.set_link(from, to);
     }
 
-    /// Limits a link's bandwidth, in bytes per second. `None` removes the most recent limit.
-    pub fn limit_bandwidth(&mut self, from: i32, to: i32, bytes_per_s: Option<u64>) {
-        push_or_pop(self.bandwidths.entry((from, to)).or_default(), bytes_per_s);
+    /// Limits a link's bandwidth, in bytes per second.
+    pub fn limit_bandwidth(&mut self, from: i32, to: i32, bytes_per_s: Strength) {
+        bytes_per_s.apply(self.bandwidths.entry((from, to)).or_default());
         self.set_link(from, to);
     }
 
@@ -71,11 +71,10 @@ impl SimCluster {
         net::reset_connections(self.node(b), self.node(a));
     }
 
-    /// Delays each message of one API that a node sends or receives by `delay_ms` milliseconds. `None` removes the most
-    /// recent delay.
-    pub fn hold(&mut self, id: i32, at: HoldPoint, api: ApiKey, delay_ms: Option<u64>) {
+    /// Delays each message of one API that a node sends or receives by `delay_ms` milliseconds.
+    pub fn hold(&mut self, id: i32, at: HoldPoint, api: ApiKey, delay_ms: Strength) {
         let all = self.holds.entry((id, at, api)).or_default();
-        push_or_pop(all, delay_ms);
+        delay_ms.apply(all);
         let longest = all.iter().max().copied();
         simulation::hold(self.node(id), at, api.0, longest.map(Duration::from_millis));
     }

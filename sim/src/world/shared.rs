@@ -77,6 +77,9 @@ impl RunObservers {
                 self.history.count(event);
                 self.meter.observe_client(envelope.at, event);
             }
+            AnyEvent::Simulator(crate::event::ClusterEvent::ConsumerRestarted { reader, first_reader }) => {
+                self.meter.observe_restart(*reader, *first_reader);
+            }
             AnyEvent::Member(event) => self.meter.observe_member(event),
             AnyEvent::Transaction(event) => self.meter.observe_transaction(envelope.at, event),
             _ => {}

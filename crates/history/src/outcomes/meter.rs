@@ -40,6 +40,8 @@ pub struct MeasuredRecord {
     pub acknowledged_at: Option<u64>,
     /// Whether it was acknowledged with `acks=all`.
     pub is_acks_all: bool,
+    /// For the output of a pipeline: the offset and the tag of its input.
+    pub input: Option<(Offset, RecordTag)>,
     /// When the application could rely on the record: at the acknowledgement, or at the commit of its transaction.
     pub(super) promised_at: Option<u64>,
     pub(super) is_transactional: bool,
@@ -108,8 +110,8 @@ pub(super) struct FinalPartition {
     /// The tagged records, in offset order.
     pub records: Vec<(Offset, RecordTag)>,
     first_offset: Option<Offset>,
-    /// Whether the read reached the record that was produced to mark the end.
-    is_complete: bool,
+    /// The offset of the record that was produced to mark the end, if the read reached it.
+    end: Option<Offset>,
 }
 
 /// Collects the client history of a run.
@@ -118,6 +120,12 @@ pub struct OutcomeMeter {
     records: BTreeMap<RecordTag, MeasuredRecord>,
     /// The records of each transactional producer's open transaction.
     transactions: BTreeMap<u32, Vec<RecordTag>>,
+    /// The producer of each pipeline member, by the id of its consumer.
+    pipelines: BTreeMap<u32, u32>,
+    /// The input for which each pipeline member sends its next record.
+    inputs: BTreeMap<u32, (Offset, RecordTag)>,
+    /// Since when each transactional producer has waited for its coordinator.
+    coordinator_waits: BTreeMap<u32, u64>,
     waiting: BTreeMap<(u32, PartitionName), Waiting>,
     write_outage: Option<Outage>,
     failed: u64,
@@ -153,13 +161,16 @@ impl OutcomeMeter {
             ClientEvent::Polled { from, offset, tag, reader: ClientEvent::DRAIN } => {
                 let partition = self.final_partition(from, *offset);
                 match tag.writer {
-                    RecordTag::DRAIN_WRITER => partition.is_complete = true,
+                    RecordTag::DRAIN_WRITER => partition.end = Some(*offset),
                     _ if partition.records.last().is_some_and(|(last, _)| last >= offset) => {}
                     _ => partition.records.push((*offset, *tag)),
                 }
             }
             ClientEvent::PolledForeign { from, offset, reader: ClientEvent::DRAIN } => {
                 self.final_partition(from, *offset);
+            }
+            ClientEvent::Polled { offset, tag, reader, .. } if self.pipelines.contains_key(reader) => {
+                self.inputs.insert(self.pipelines[reader], (*offset, *tag));
             }
             // A transactional producer reads only now and then, as part of a transaction.
             ClientEvent::Polled { reader, .. } if self.transactions.contains_key(reader) => {}
@@ -173,8 +184,14 @@ impl OutcomeMeter {
         self.reads.observe_member(event);
     }
 
+    /// Records that a consumer without a group has restarted with a new reader id.
+    pub fn observe_restart(&mut self, reader: u32, first_reader: u32) {
+        self.reads.restarted(reader, first_reader);
+    }
+
     /// Records an event of a transactional client.
     pub fn observe_transaction(&mut self, at: u64, TransactionEvent { client, action }: &TransactionEvent) {
+        self.time_coordinator(at, *client, action);
         match action {
             TransactionAction::InitInvoked { .. } | TransactionAction::Began { .. } => {
                 self.transactions.insert(*client, Vec::new());
@@ -184,7 +201,29 @@ impl OutcomeMeter {
                     self.records.entry(tag).and_modify(|record| record.promised_at = Some(at));
                 }
             }
+            TransactionAction::ReadsCommitted { reader, group: Some(_) } if reader != client => {
+                self.pipelines.insert(*reader, *client);
+            }
             TransactionAction::ReadsCommitted { reader, .. } => self.reads.reads_committed(*reader),
+            _ => {}
+        }
+    }
+
+    /// A producer writes nothing while it waits for its coordinator, so that is an outage of its last partition.
+    fn time_coordinator(&mut self, at: u64, client: u32, action: &TransactionAction) {
+        use TransactionAction::{AbortInvoked, Aborted, CommitInvoked, Committed, InitInvoked, Initialized};
+        match action {
+            InitInvoked { .. } | CommitInvoked | AbortInvoked => {
+                self.coordinator_waits.entry(client).or_insert(at);
+            }
+            Initialized { .. } | Committed | Aborted => {
+                let own =
+                    RecordTag { writer: client, operation: 0 }..=RecordTag { writer: client, operation: u64::MAX };
+                let last = self.records.range(own).next_back().map(|(_, record)| record.partition.name());
+                if let (Some(since), Some(partition)) = (self.coordinator_waits.remove(&client), last) {
+                    Outage::keep_longest(&mut self.write_outage, &partition, since, at);
+                }
+            }
             _ => {}
         }
     }
@@ -198,6 +237,7 @@ impl OutcomeMeter {
             sent_at: at,
             acknowledged_at: None,
             is_acks_all: false,
+            input: self.inputs.remove(&tag.writer),
             promised_at: None,
             is_transactional: transaction.is_some(),
             key,
@@ -265,12 +305,13 @@ impl OutcomeMeter {
 
     /// Finds the duplicated and the reordered records. Returns all records that the final read found.
     fn check_order(&self, all: &mut Measurements) -> BTreeSet<RecordTag> {
-        let mut seen = BTreeSet::new();
+        let (mut seen, mut processed) = (BTreeSet::new(), BTreeSet::new());
         for partition in self.log.values() {
             let mut latest: BTreeMap<u32, u64> = BTreeMap::new();
             for (_, tag) in &partition.records {
                 let latest = latest.entry(tag.writer).or_default();
-                if !seen.insert(*tag) {
+                let input = self.records.get(tag).and_then(|record| record.promised_at.and(record.input));
+                if !seen.insert(*tag) || input.is_some_and(|input| !processed.insert(input)) {
                     all.duplicated.extend(self.records.get(tag).cloned());
                 } else if tag.operation < *latest {
                     all.reordered.extend(self.records.get(tag).cloned());
@@ -289,7 +330,7 @@ impl OutcomeMeter {
         all: &mut Measurements,
     ) -> BTreeSet<RecordTag> {
         let (mut unread, nothing) = (BTreeSet::new(), FinalPartition::default());
-        let overwritten_below = self.overwritten_below();
+        let (overwritten_below, owners) = (self.overwritten_below(), self.offset_owners());
         let mut first_kept: BTreeMap<(u32, PartitionName), u64> = BTreeMap::new();
         for record in in_log.iter().filter_map(|tag| self.records.get(tag)) {
             first_kept.entry((record.tag.writer, record.partition.name())).or_insert(record.tag.operation);
@@ -310,19 +351,34 @@ impl OutcomeMeter {
                 let below = overwritten_below.get(&(name.clone(), key.key));
                 key.is_tombstone || below.is_some_and(|below| record.offset.is_none_or(|offset| offset < *below))
             };
-            if found.topic_id.is_some_and(is_other_id)
-                || (removal.deletes && found.first_offset.is_some_and(is_before_start))
-                || (removal.compacts && record.key.is_some_and(is_overwritten))
-            {
+            // Retention and compaction never reuse an offset. Only a truncation does, so they excuse no such record.
+            let was_truncated = record.offset.is_some_and(|offset| {
+                owners[&(&record.partition, offset)] != record.tag || found.end.is_some_and(|end| offset >= end)
+            });
+            let may_be_removed = (removal.deletes && found.first_offset.is_some_and(is_before_start))
+                || (removal.compacts && record.key.is_some_and(is_overwritten));
+            if found.topic_id.is_some_and(is_other_id) || (may_be_removed && !was_truncated) {
                 continue;
             }
-            if !found.is_complete && (final_log.is_stored)(record) {
+            if found.end.is_none() && (final_log.is_stored)(record) {
                 unread.insert(record.tag);
             } else {
                 all.lost.push(record.clone());
             }
         }
         unread
+    }
+
+    /// Returns the record that has each acknowledged offset: the one in the log, or else the last one acknowledged.
+    fn offset_owners(&self) -> BTreeMap<(&NamedPartition, Offset), RecordTag> {
+        let mut acknowledged: Vec<&MeasuredRecord> = self.records.values().collect();
+        acknowledged.sort_by_key(|record| record.acknowledged_at);
+        let acknowledged = acknowledged.into_iter().filter_map(|record| Some((record, record.offset?)));
+        let in_log = self.log.values().flat_map(|partition| &partition.records);
+        let in_log = in_log.filter_map(|(offset, tag)| Some((self.records.get(tag)?, *offset)));
+        let mut owners = BTreeMap::new();
+        owners.extend(acknowledged.chain(in_log).map(|(record, offset)| ((&record.partition, offset), record.tag)));
+        owners
     }
 
     /// Returns, for each key, the offset below which compaction may remove its records: that of its last record in the

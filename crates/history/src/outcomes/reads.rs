@@ -29,6 +29,8 @@ pub(super) struct Reads {
     /// The group of each member.
     groups: BTreeMap<u32, String>,
     committed_readers: BTreeSet<u32>,
+    /// The first reader id of each consumer without a group that has restarted, by its later ids.
+    first_readers: BTreeMap<u32, u32>,
     partitions: BTreeMap<(Application, PartitionName), PartitionReads>,
     pub reprocessed: u64,
 }
@@ -57,10 +59,16 @@ impl Reads {
         self.committed_readers.insert(reader);
     }
 
+    pub fn restarted(&mut self, reader: u32, first_reader: u32) {
+        self.first_readers.insert(reader, first_reader);
+    }
+
     pub fn polled(&mut self, at: u64, reader: u32, from: &NamedPartition, offset: Offset, tag: RecordTag) {
         let application = match self.groups.get(&reader) {
             Some(group) => Application::Group(group.clone()),
-            None if reader < ClientEvent::FIRST_REREADER => Application::Standalone(reader),
+            None if reader < ClientEvent::FIRST_REREADER => {
+                Application::Standalone(self.first_readers.get(&reader).copied().unwrap_or(reader))
+            }
             // These readers go back to earlier offsets by design, or read only at the end.
             None => return,
         };

@@ -26,6 +26,15 @@ impl History {
         self
     }
 
+    fn act(mut self, millis: u64, action: TransactionAction) -> Self {
+        self.meter.observe_transaction(millis * MS, &TransactionEvent { client: 1, action });
+        self
+    }
+
+    fn init(self) -> Self {
+        self.act(0, TransactionAction::InitInvoked { transactional_id: "id".into() })
+    }
+
     fn send(self, millis: u64, operation: u64, key: Option<u32>) -> Self {
         let keyed = key.map(|key| RecordKey { key, is_tombstone: false });
         self.at(millis, &ClientEvent::SendInvoked { to: orders(), tag: tag(operation), safe: true, keyed })
@@ -93,14 +102,7 @@ fn records_of_offline_partition_are_lost_only_if_no_replica_stores_them() {
 
 #[test]
 fn transactional_record_can_be_lost_only_after_commit() {
-    let lost = |end| {
-        let mut history = History::default();
-        let init = TransactionAction::InitInvoked { transactional_id: "id".into() };
-        history.meter.observe_transaction(0, &TransactionEvent { client: 1, action: init });
-        history = history.write(&[None]);
-        history.meter.observe_transaction(MS, &TransactionEvent { client: 1, action: end });
-        history.ends_with(0, &[]).lost
-    };
+    let lost = |end| History::default().init().write(&[None]).act(1, end).ends_with(0, &[]).lost;
     assert_eq!((lost(TransactionAction::Committed), lost(TransactionAction::Aborted)), (Some(1), Some(0)));
 }
 
@@ -121,4 +123,46 @@ fn read_outage_begins_when_a_record_is_acknowledged() {
 fn outcomes_of_the_log_are_unknown_without_final_read() {
     let outcomes = History::default().write(&[None]).meter.finish(None).outcomes;
     assert_eq!((outcomes.acknowledged, outcomes.lost, outcomes.skipped), (Some(1), None, None));
+}
+
+#[test]
+fn removal_does_not_excuse_record_whose_offset_was_reused() {
+    let reuse = ClientEvent::SendAcknowledged { to: orders(), tag: tag(2), offset: Some(Offset(0)), safe: true };
+    for (deletes, compacts) in [(true, false), (false, true)] {
+        let history = History { removal: TopicRemoval { deletes, compacts }, ..History::default() };
+        let history = history.write(&[Some(7), Some(7)]).send(5, 2, Some(7)).at(5, &reuse);
+        assert_eq!(history.ends_with(1, &[1]).lost, Some(1));
+    }
+}
+
+#[test]
+fn pipeline_duplicates_input_only_if_both_transactions_commit() {
+    let duplicated = |second| {
+        let mut history = History::default();
+        let reads = TransactionAction::ReadsCommitted { reader: 9, group: Some("pipeline".into()) };
+        history = history.act(0, reads);
+        for (operation, end) in [(0, TransactionAction::Committed), (1, second)] {
+            let input = RecordTag { writer: 5, operation: 0 };
+            history =
+                history.init().poll(1, 9, 0, input).send(1, operation, None).acknowledge(1, operation).act(1, end);
+        }
+        history.ends_with(0, &[0, 1]).duplicated
+    };
+    assert_eq!((duplicated(TransactionAction::Committed), duplicated(TransactionAction::Aborted)), (Some(1), Some(0)));
+}
+
+#[test]
+fn wait_for_commit_is_write_outage() {
+    let history = History::default().init().act(0, TransactionAction::Aborted).write(&[None]);
+    let history = history.act(1_000, TransactionAction::CommitInvoked).act(21_000, TransactionAction::Committed);
+    assert_eq!(history.finish().write_outage_ms, Some(20_000));
+}
+
+#[test]
+fn restarted_consumer_ends_read_outage_of_its_predecessor() {
+    let mut history =
+        History::default().write(&[None]).poll(1, 2, 0, tag(0)).send(1_000, 1, None).acknowledge(1_000, 1);
+    history.meter.observe_restart(3, 2);
+    let history = history.poll(3_000, 3, 0, tag(0)).poll(3_000, 3, 1, tag(1)).send(50_000, 2, None);
+    assert_eq!(history.ends_with(0, &[0, 1]).read_outage_ms, Some(2_000));
 }

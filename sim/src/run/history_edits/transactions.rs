@@ -26,11 +26,10 @@ min_insync_replicas = 2
 [[workload]]
 kind = "transact"
 topic = "orders"
-transactions = { pause_percent = 0 }
 [[workload]]
 kind = "pipeline"
 topic = "orders"
-transactions = { topics = ["invoices"], pause_percent = 0 }
+transactions = { topics = ["invoices"] }
 "#;
 
 fn action(entry: &HistoryEntry, of: u32) -> Option<&TransactionAction> {

@@ -4,6 +4,7 @@
 //! Requires dedicated controllers: in combined mode the same links carry replication traffic.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::world::Strength;
 use crate::{event::Impairment, world::SimCluster};
 
 /// The `control-delay` fault, which delays both directions.
@@ -30,12 +31,12 @@ impl Fault for ControlDelay {
             return Err("it needs a broker and dedicated controllers");
         }
         self.links = controllers.into_iter().flat_map(|other| [(node, other), (other, node)]).collect();
-        self.links.iter().for_each(|(from, to)| cluster.delay_link(*from, *to, Some(self.delay_ms)));
+        self.links.iter().for_each(|(from, to)| cluster.delay_link(*from, *to, Strength::Add(self.delay_ms)));
         Ok(format!("{} ms between {node} and the controllers", self.delay_ms))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
-        self.links.drain(..).for_each(|(from, to)| cluster.delay_link(from, to, None));
+        self.links.drain(..).for_each(|(from, to)| cluster.delay_link(from, to, Strength::Remove(self.delay_ms)));
         EndResult::Done
     }
 

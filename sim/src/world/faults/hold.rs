@@ -6,6 +6,7 @@
 //! connection: the sender sees the connection close and retries, and the original arrives afterwards (KAFKA-17754).
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use crate::world::Strength;
 use crate::{
     event::{FIRST_CLIENT, Impairment},
     world::SimCluster,
@@ -70,7 +71,7 @@ impl Hold {
 impl Fault for Hold {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         let (api, delay_ms) = (self.api(), self.target.magnitude());
-        cluster.hold(self.target.node, self.at, api, Some(delay_ms));
+        cluster.hold(self.target.node, self.at, api, Strength::Add(delay_ms));
         let direction = match self.at {
             HoldPoint::Outbound => "requests",
             HoldPoint::Inbound => "answers",
@@ -84,7 +85,7 @@ impl Fault for Hold {
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
-        cluster.hold(self.target.node, self.at, self.api(), None);
+        cluster.hold(self.target.node, self.at, self.api(), Strength::Remove(self.target.magnitude()));
         EndResult::Done
     }
 

@@ -2,6 +2,7 @@
 //! reset.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use crate::world::Strength;
 use crate::{event::Impairment, world::SimCluster};
 
 /// The `loss` fault, which affects both directions.
@@ -20,15 +21,15 @@ impl Fault for Loss {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         let (other, percent) = (cluster.peer(self.target), self.target.magnitude());
         self.target.other = Some(other);
-        cluster.drop_packets(self.target.node, other, Some(percent));
-        cluster.drop_packets(other, self.target.node, Some(percent));
+        cluster.drop_packets(self.target.node, other, Strength::Add(percent));
+        cluster.drop_packets(other, self.target.node, Strength::Add(percent));
         Ok(format!("{percent} % loss between {} and {other}", self.target.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
         let other = cluster.peer(self.target);
-        cluster.drop_packets(self.target.node, other, None);
-        cluster.drop_packets(other, self.target.node, None);
+        cluster.drop_packets(self.target.node, other, Strength::Remove(self.target.magnitude()));
+        cluster.drop_packets(other, self.target.node, Strength::Remove(self.target.magnitude()));
         EndResult::Done
     }
 

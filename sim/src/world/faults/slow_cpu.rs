@@ -1,6 +1,7 @@
 //! CPU contention on one node: every task waits longer to be scheduled.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::world::Strength;
 use crate::{event::Impairment, world::SimCluster};
 
 /// The `slow-cpu` fault, with a default slowdown factor of 50.
@@ -18,12 +19,12 @@ struct SlowCpu {
 
 impl Fault for SlowCpu {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        cluster.slow_down(self.node, Some(self.factor));
+        cluster.slow_down(self.node, Strength::Add(self.factor));
         Ok(format!("{} is {} times as slow", self.node, self.factor))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
-        cluster.slow_down(self.node, None);
+        cluster.slow_down(self.node, Strength::Remove(self.factor));
         EndResult::Done
     }
 

@@ -1,6 +1,7 @@
 //! High network latency from one node to another.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use crate::world::Strength;
 use crate::{event::Impairment, world::SimCluster};
 
 /// The `slow-link` fault, which affects one direction of a link.
@@ -19,12 +20,12 @@ impl Fault for SlowLink {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         let (other, delay_ms) = (cluster.peer(self.target), self.target.magnitude());
         self.target.other = Some(other);
-        cluster.delay_link(self.target.node, other, Some(delay_ms));
+        cluster.delay_link(self.target.node, other, Strength::Add(delay_ms));
         Ok(format!("{delay_ms} ms from {} to {other}", self.target.node))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
-        cluster.delay_link(self.target.node, cluster.peer(self.target), None);
+        cluster.delay_link(self.target.node, cluster.peer(self.target), Strength::Remove(self.target.magnitude()));
         EndResult::Done
     }
 

@@ -176,18 +176,26 @@ impl TimelinePlayer {
 
     /// Injects a network fault.
     async fn disturb(&self, step: &TimelineStep, name: &str, nodes: &[i32], fault: LinkFault) -> Result<(), String> {
-        let other = match &step.other {
-            Some(selector) => self.resolve(selector).await?.first().copied(),
-            None => None,
+        let others = match &step.other {
+            Some(selector) => self.resolve(selector).await?,
+            None => Vec::new(),
         };
         let cluster = &self.scenario.cluster;
-        let of_nodes: Vec<Vec<Link>> = nodes.iter().map(|id| links(cluster, name, (*id, nodes), other)).collect();
+        let of_node = |id: &i32| match others.is_empty() {
+            true => links(cluster, name, (*id, nodes), None),
+            false => {
+                let others = others.iter().filter(|other| *other != id);
+                others.flat_map(|other| links(cluster, name, (*id, nodes), Some(*other))).collect()
+            }
+        };
+        let of_nodes: Vec<Vec<Link>> = nodes.iter().map(of_node).collect();
         if of_nodes.iter().any(Vec::is_empty) {
             return Err("no other node was on the other side".into());
         }
         let links = of_nodes.concat();
         self.proxy.add(&links, fault);
-        self.record_fault(name, nodes, &other.map(|id| format!(" and {id}")).unwrap_or_default());
+        let and_others = if others.is_empty() { String::new() } else { format!(" and {}", comma_list(&others)) };
+        self.record_fault(name, nodes, &and_others);
         self.hold(step).await;
         self.proxy.remove(&links, fault);
         for _ in 0..if name == "flapping-link" { EXTRA_FLAPS } else { 0 } {
