@@ -5,14 +5,18 @@ use crate::{
     error::unknown,
     properties::{KeyUse, PropertyOwner, flatten},
     quantity::Scalar,
-    topic::check_config,
+    topic::{check_config, is_not_modelled},
 };
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{
     Deserialize, Deserializer, Serialize,
     de::{Error, IntoDeserializer, value},
 };
-use std::{borrow::Cow, collections::BTreeMap, str::FromStr};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    str::FromStr,
+};
 
 /// The most combinations that a matrix may have.
 const COMBINATIONS_MAX: usize = 256;
@@ -42,6 +46,9 @@ impl<'de> Deserialize<'de> for Matrix {
         };
         let flat = flatten(toml::Table::deserialize(deserializer)?).map_err(D::Error::custom)?;
         let matrix = Self(flat.into_iter().map(list).collect::<Result<_, String>>().map_err(D::Error::custom)?);
+        if let Some((key, _)) = matrix.0.iter().find(|(_, all)| BTreeSet::from_iter(*all).len() < all.len()) {
+            return Err(D::Error::custom(format!("'{key}' has the same value twice: remove one")));
+        }
         if matrix.0.values().map(Vec::len).fold(1, usize::saturating_mul) > COMBINATIONS_MAX {
             return Err(D::Error::custom(format!("the matrix has over {COMBINATIONS_MAX} combinations: remove some")));
         }
@@ -94,10 +101,14 @@ impl Scenario {
             ("topic", name) => self.apply_to_topics(name, value)?,
             (role @ ("producer" | "consumer"), name) => {
                 let produces = role == "producer";
-                check_varies(PropertyOwner::Client { produces, consumes: !produces }, name, value)?;
+                check_varies(PropertyOwner::Client { produces, consumes: !produces, ignored: &[] }, name, value)?;
                 let has_role = |kind: crate::WorkloadKind| if produces { kind.produces() } else { kind.consumes() };
-                let mut clients = self.workloads.iter_mut().filter(|workload| has_role(workload.kind)).peekable();
-                clients.peek().ok_or_else(|| format!("the scenario has no {role}: add a [[workload]]"))?;
+                let uses =
+                    |kind: crate::WorkloadKind| has_role(kind) && kind.property_owner().classify(name) == KeyUse::Used;
+                let mut clients = self.workloads.iter_mut().filter(|workload| uses(workload.kind)).peekable();
+                clients
+                    .peek()
+                    .ok_or_else(|| format!("the scenario has no {role} that uses {name}: add a [[workload]]"))?;
                 clients.for_each(|workload| workload.properties.set(name, value));
             }
             (prefix, _) => {
@@ -116,6 +127,7 @@ impl Scenario {
                     topic.properties.remove("min.insync.replicas");
                     topic.min_insync_replicas = Some(number(name, value)?);
                 }
+                _ if is_not_modelled(name) => return Err(format!("'{name}' has no effect on a run: remove it")),
                 _ => check_config(name, value).map(|()| topic.properties.set(name, value))?,
             }
         }

@@ -10,7 +10,7 @@ use history::stats::HistoryStats;
 use metadata::{image::PartitionImage, record::ConfigResource};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use runtime::observe::emit;
-use scenario::{AdminOperation, Workload, WorkloadKind};
+use scenario::{AdminOperation, TopicSpec, Workload, WorkloadKind};
 use std::collections::BTreeSet;
 
 /// How long a client may take to make progress once the cluster has recovered. It exceeds the sum of a session timeout,
@@ -61,7 +61,7 @@ impl Runner {
         };
         let has_operator =
             self.scenario.stress && self.scenario.budget() == Budget::Beyond && has_lost_data(&self.cluster.ledger());
-        self.await_recovery(if has_operator { OPERATOR_DELAY_NS } else { 0 }).await?;
+        self.recovery_time = self.await_recovery(if has_operator { OPERATOR_DELAY_NS } else { 0 }).await?;
         let violated = self.cluster.violated();
         runtime::select! {
             () = violated.notified() => return Err(None),
@@ -102,8 +102,8 @@ impl Runner {
         self.cluster.ledger().is_required_by_min_isr(BrokerId(node))
     }
 
-    /// Waits until the cluster has recovered.
-    async fn await_recovery(&mut self, operator_delay: u64) -> Result<(), AbortReason> {
+    /// Waits until the cluster has recovered, and returns how long that took.
+    async fn await_recovery(&mut self, operator_delay: u64) -> Result<Duration, AbortReason> {
         let settles_within = self.scenario.settles_within().as_nanos() as u64;
         let (began_at, mut operator_acted) = (now_ns(), false);
         let mut elects_at = (operator_delay > 0).then_some(began_at + operator_delay);
@@ -118,11 +118,11 @@ impl Runner {
             }
             self.tick_or_fail(began_at + operator_delay + settles_within, || why).await?;
         }
-        let deadline = now_ns() + OFFLINE_AFTER_NS;
+        let (took, deadline) = (Duration::from_nanos(now_ns() - began_at), now_ns() + OFFLINE_AFTER_NS);
         while now_ns() < deadline && self.cluster.ledger().image.partitions().any(|(_, state)| state.leader.is_none()) {
             self.tick_or_fail(u64::MAX, String::new).await?;
         }
-        Ok(())
+        Ok(took)
     }
 
     /// Waits until every live producer has a new record acknowledged in each partition of its topic, every group has
@@ -211,7 +211,8 @@ impl Runner {
         for load in self.scenario.workloads.iter().filter(|load| load.kind == WorkloadKind::Group) {
             let options = load.options(self.scenario.cluster.defaults).consumer();
             let is_held_back = may_hang && options.isolation_level == IsolationLevel::ReadCommitted;
-            let may_lack_position = options.auto_offset_reset.is_none() && !ledger.is_all_durable();
+            let may_lack_position = options.auto_offset_reset.is_none()
+                && (!ledger.is_all_durable() || self.scenario.may_invalidate_positions());
             let coordinator = ledger.offsets_partition(&load.group());
             let has_coordinator = offline.iter().all(|partition| Some(partition.tp) != coordinator);
             if is_held_back || may_lack_position || !is_written(&load.topic) || !has_coordinator {
@@ -368,14 +369,12 @@ impl Runner {
         }
     }
 
-    /// Removes leftover throttles. A `throttle` workload ends by removing its throttle, but an earlier request that
-    /// timed out may arrive later and set it again.
+    /// Removes the throttles that the timeline has left, or that a request has set again after it had timed out.
     fn remove_late_throttles(&mut self) {
-        for workload in self.scenario.workloads.iter().filter(|workload| workload.kind == WorkloadKind::Throttle) {
-            let topic = ConfigResource::Topic(workload.topic.clone());
+        for TopicSpec { name, .. } in &self.scenario.topics {
+            let topic = ConfigResource::Topic(name.clone());
             if self.cluster.ledger().image.configs.get(&topic, "leader.replication.throttled.replicas").is_some() {
-                let operation = AdminOperation::Throttle(workload.topic.clone(), None);
-                workloads::operate(&mut self.cluster, operation);
+                workloads::operate(&mut self.cluster, AdminOperation::Throttle(name.clone(), None));
             }
         }
     }
@@ -397,6 +396,7 @@ impl Runner {
                 }
                 let tp = TopicPartition { topic_id: topic.id, partition };
                 if isr != replicas && !ledger.has_permanent_loss(tp) {
+                    let [isr, replicas] = [isr, replicas].map(|ids| ids.iter().map(|id| id.0).collect::<Vec<_>>());
                     return Some(format!("{}-{partition} has ISR {isr:?} but replicas {replicas:?}", topic.name));
                 }
                 let is_stuck = ledger.has_permanent_loss(tp) || replicas.len() < state.replicas.len();
