@@ -149,7 +149,10 @@ impl Partition {
                 AppendError::LeaderEpochDecreased { .. } => {
                     self.fail(&mut replica, &corrupt_epoch_error(self, error.to_string()));
                 }
-                AppendError::Producer(_) | AppendError::TooLarge { .. } | AppendError::Invalid(_) => {}
+                AppendError::Producer(_)
+                | AppendError::TooLarge { .. }
+                | AppendError::Invalid(_)
+                | AppendError::OffsetOverflow { .. } => {}
             }
             return Err(error.into());
         }

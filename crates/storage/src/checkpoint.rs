@@ -3,9 +3,15 @@
 //!
 //! A file has a version, a count, and a line `<topic> <partition> <offset>` for each partition
 //! (`OffsetCheckpointFile.java`).
+//!
+//! Kafka's file has no checksum, although one wrong digit can delete a log. gregor adds a last entry,
+//! `#crc32c:<checksum of the text before it> 0 0`, which no topic can have, and rejects a file without it.
 
 use crate::{error::LogError, recovery::read_if_present};
-use protocol::ids::{Offset, PartitionIndex};
+use protocol::{
+    ids::{Offset, PartitionIndex},
+    record_batch::crc32c,
+};
 use runtime::disk::Disk;
 use std::{collections::BTreeMap, fmt::Write};
 
@@ -42,27 +48,34 @@ impl Checkpoint {
 
     /// Returns the contents of the checkpoint file.
     pub fn encode(&self) -> String {
-        let mut text = format!("0\n{}\n", self.offsets.len());
+        let mut text = format!("0\n{}\n", self.offsets.len() + 1);
         for (topic, partition, offset) in self.iter() {
             writeln!(text, "{topic} {partition} {offset}").expect("writing to a string cannot fail");
         }
-        text
+        let checksum = checksum_entry(&text);
+        text + &checksum
     }
 
     /// Parses the contents of a checkpoint file. An empty file has no entries.
     ///
     /// # Errors
-    /// Describes an unsupported version, a malformed line, or an entry count that does not match the header.
+    /// Describes a missing or wrong checksum, an unsupported version, or a malformed line.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut checkpoint = Self::default();
+        if text.is_empty() {
+            return Ok(checkpoint);
+        }
+        let (text, checksum) = text.split_at(text.rfind('#').ok_or("the checksum is missing")?);
+        if checksum != checksum_entry(text) {
+            return Err("the checksum does not match".to_owned());
+        }
         let mut lines = text.lines();
-        let Some(version) = lines.next() else { return Ok(checkpoint) };
+        let version = lines.next().unwrap_or_default();
         if version != "0" {
             return Err(format!("unsupported version {version:?}, expected 0"));
         }
-        let Some(count) = lines.next() else { return Ok(checkpoint) };
-        let count: usize = count.parse().map_err(|_| format!("invalid entry count {count:?}"))?;
-        for line in lines {
+        // The checksum makes the count redundant.
+        for line in lines.skip(1) {
             let mut words = line.split(' ');
             let (topic, partition, offset) = (words.next(), words.next(), words.next());
             let numbers = partition.and_then(|word| word.parse().ok()).zip(offset.and_then(|word| word.parse().ok()));
@@ -71,15 +84,14 @@ impl Checkpoint {
             };
             checkpoint.set(topic, PartitionIndex(partition), Offset(offset));
         }
-        let read = checkpoint.offsets.len();
-        if read == count { Ok(checkpoint) } else { Err(format!("found {read} entries, expected {count}")) }
+        Ok(checkpoint)
     }
 
     /// Reads the checkpoint file `name` at the disk's root. A missing file has no entries.
     ///
     /// # Errors
     /// If the file is unreadable or malformed. The caller decides how to proceed: treating the offsets as unknown is
-    /// always safe (the whole log is recovered, and no high watermark is assumed).
+    /// always safe. The whole log is recovered, no high watermark is assumed, and the log starts at its first segment.
     pub fn read(disk: &Disk, name: &str) -> Result<Self, LogError> {
         let Some(bytes) = read_if_present(disk, name)? else { return Ok(Self::default()) };
         Self::parse(&String::from_utf8_lossy(&bytes))
@@ -97,6 +109,10 @@ impl Checkpoint {
     }
 }
 
+fn checksum_entry(text: &str) -> String {
+    format!("#crc32c:{:08x} 0 0\n", crc32c(text.as_bytes()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -107,16 +123,28 @@ mod tests {
         let mut checkpoint = Checkpoint::default();
         checkpoint.set("t1", PartitionIndex(1), Offset(2));
         checkpoint.set("__consumer_offsets", PartitionIndex(0), Offset(5));
-        assert_eq!(checkpoint.encode(), "0\n2\n__consumer_offsets 0 5\nt1 1 2\n");
-        assert_eq!(Checkpoint::parse("0\n4\nb 0 5\nt1 1 2\nc 0 43\nt1 0 28\n").map(|read| read.iter().count()), Ok(4));
-        assert_eq!(Checkpoint::parse("0\n0\n"), Ok(Checkpoint::default()));
+        let entries = "0\n3\n__consumer_offsets 0 5\nt1 1 2\n";
+        assert_eq!(checkpoint.encode(), format!("{entries}#crc32c:{:08x} 0 0\n", crc32c(entries.as_bytes())));
         assert_eq!(Checkpoint::parse(""), Ok(Checkpoint::default()));
     }
 
     #[test]
-    fn parse_rejects_torn_or_malformed_file() {
-        for text in ["1\n0\n", "0\n2\nt1 1 2\n", "0\n1\nt1 1\n", "0\n1\nt1 1 2 3\n", "0\nx\n"] {
-            assert!(Checkpoint::parse(text).is_err(), "{text:?}");
+    fn parse_rejects_file_when_any_bit_is_flipped_or_its_tail_is_lost() {
+        let mut checkpoint = Checkpoint::default();
+        checkpoint.set("t", PartitionIndex(0), Offset(100));
+        let text = checkpoint.encode();
+        for bit in 0..text.len() * 8 {
+            let mut bytes = text.clone().into_bytes();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            assert!(Checkpoint::parse(&String::from_utf8_lossy(&bytes)).is_err(), "bit {bit}");
+        }
+        assert!((1..text.len()).all(|length| Checkpoint::parse(&text[..length]).is_err()));
+    }
+
+    #[test]
+    fn parse_rejects_malformed_file_with_valid_checksum() {
+        for text in ["1\n1\n", "0\n2\nt1 1\n", "0\n2\nt1 1 2 3\n"] {
+            assert!(Checkpoint::parse(&format!("{text}{}", checksum_entry(text))).is_err(), "{text:?}");
         }
     }
 

@@ -10,7 +10,8 @@
 //! next batch's. A lost file loses only this check. The file is specific to gregor, Kafka ignores it, and a segment
 //! without gaps has none.
 //!
-//! Reads, the cleaner and recovery check batches against the file.
+//! Reads, the cleaner and recovery check batches against the file. The active segment's file is empty from its first
+//! gap until the segment or the log is closed.
 //!
 //! **Limitation.** A flipped base offset next to a gap goes undetected if the file is missing: Kafka wrote the segment,
 //! or the power failed before the file was synced.

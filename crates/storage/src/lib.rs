@@ -5,6 +5,50 @@
 //! records, without the log's lock. The log makes no replication decisions (leadership, high watermark): the broker
 //! does, and calls it under the partition's lock. An fsync is returned as a future, which is created under that lock
 //! and awaited outside it.
+//!
+//! # Data without a checksum
+//!
+//! Bytes without a verified checksum never decide a deletion, a truncation or an election alone, and never make another
+//! broker panic. A batch's CRC covers its records and its header from the attributes on. Producer snapshots have
+//! Kafka's checksum. gregor adds one to these files:
+//!
+//! - The four offset [`checkpoint`] files. A file that fails the check counts as missing.
+//! - `partition.metadata`. The log then fails to open, and its replica leaves the ISR. Kafka's file has no checksum and
+//!   is trusted.
+//! - `.txnindex`, in `.txnchecksum`. The index is then rebuilt.
+//! - `.gapindex`, in each entry. The entry is then ignored.
+//!
+//! Everything else is compared with a second source:
+//!
+//! | Field or file | Second source | On a mismatch |
+//! |---|---|---|
+//! | Batch length and magic | The CRC, which fails over any other range | The batch is corrupt |
+//! | Base offset | The neighbouring batches and segments; next to a gap, `.gapindex` | The batch is corrupt |
+//! | Base offset of the last batch | Producer snapshot, recovery point, `.gapindex` file | The batch is corrupt |
+//! | Leader epoch of a batch | The neighbouring batches, `leader-epoch-checkpoint` | The batch is corrupt |
+//! | Leader epoch of the last batch | After a crash, the metadata and the leader's log | The log is corrupt |
+//! | Offsets and epochs from the leader | The previous batch, the range of a segment | The follower rejects them |
+//! | Log end offset at a clean start | The offset of the last producer snapshot | The last segment is validated |
+//! | End offset of a `.swap` segment | The base offset of the next segment | It replaces no other segment |
+//! | `leader-epoch-checkpoint` | The batches at both ends of each epoch | It is rebuilt from the batches |
+//! | `.index` | The batch at the entry's position | The segment is scanned |
+//! | Last entry of `.timeindex` | Its batch, and the end of the segment | The larger timestamp counts |
+//! | Name and length of a segment | Its batches, the next segment, the recovery point | Records count as missing |
+//! | `meta.properties` | The configuration and the metadata | No start, or the disk counts as new |
+//! | `.kafka_cleanshutdown` | The broker epoch in the metadata | The broker leaves the ISR |
+//!
+//! Marker files are empty or cause only further checks. The other entries of `.timeindex` affect only lookups by
+//! timestamp.
+//!
+//! **Limitations.** These go undetected:
+//!
+//! - A base offset that moves within a gap whose `.gapindex` entries were never written: in a segment from Kafka, or in
+//!   the active segment of a follower that crashed while it replicated compacted records.
+//! - A batch's leader epoch that changes but stays in order, if recovery scans the batch. The epoch then starts one
+//!   batch earlier or later on this replica.
+//! - A `.timeindex` that is cut off between two entries, if the segment ends with timestamps no larger than the last
+//!   remaining entry's. Retention may then delete the segment early.
+//! - The producer fields of a header, when the producer state is replayed from batches that recovery did not scan.
 
 mod batch_reader;
 mod durability;

@@ -92,11 +92,8 @@ impl OffsetIndex {
             position: u32::try_from(position).expect("a segment rolls before a position overflows"),
         };
         let entries = self.entries.entries_mut();
-        assert!(
-            entries.last().is_none_or(|last| is_ordered(last, &entry)),
-            "{:?} must precede {entry:?}",
-            entries.last()
-        );
+        // An entry that was loaded from a corrupt file may be too high, and a truncation may have made it the last.
+        while entries.pop_if(|last| !is_ordered(last, &entry)).is_some() {}
         entries.push(entry);
     }
 
@@ -170,6 +167,12 @@ mod tests {
         let mut encoded = Vec::new();
         decoded.iter().for_each(|entry| entry.encode(&mut encoded));
         assert_eq!(encoded, bytes);
+    }
+
+    #[test]
+    fn append_replaces_entries_that_do_not_precede_it() {
+        let index = index_of(&[(5, 100), (70, 200), (15, 300)]);
+        assert_eq!((index.len(), index.lookup(Offset(170)).expect("the index is in memory")), (2, 300));
     }
 
     proptest! {

@@ -11,10 +11,13 @@
 //!
 //! `broker/src/replica_manager/loading.rs` decides which logs need recovery. [`leftovers`] completes interrupted operations,
 //! [`scan`] validates the batches, and [`epochs`], [`producers`] and [`transactions`] rebuild the derived state.
+//! [`cross_checks`] compares what has no checksum with a second source.
 
 mod corruption;
+mod cross_checks;
 mod epochs;
 mod leftovers;
+mod partition_metadata;
 mod producers;
 mod scan;
 mod survey;
@@ -23,11 +26,11 @@ mod validation;
 
 pub use leftovers::{is_unrecovered, mark_corrupt, mark_unrecovered};
 pub(crate) use leftovers::{mark_gaps, mark_truncated, unmark_truncated};
+pub(crate) use partition_metadata::{read_partition_metadata, write_partition_metadata};
 pub(crate) use producers::{load_producers, read_snapshot};
 
 use crate::{
     config::LogConfig,
-    directory,
     durability::{Durability, EPOCHS_FILE},
     error::LogError,
     event::LogEvent,
@@ -38,8 +41,9 @@ use crate::{
 };
 use corruption::{LoadError, LogDefect, repair};
 use epochs::assign_epoch;
+use partition_metadata::PARTITION_METADATA;
 use protocol::{
-    ids::{Offset, PartitionIndex, TopicId, TopicPartition, WallMillis},
+    ids::{Offset, TopicPartition, WallMillis},
     record_batch::BatchHeader,
 };
 use runtime::disk::{Disk, DiskWork, File, OpenMode};
@@ -49,7 +53,6 @@ use std::{
     sync::{Arc, atomic::AtomicU64},
 };
 
-const PARTITION_METADATA: &str = "partition.metadata";
 /// The read size of a recovery scan, in bytes.
 const SCAN_BYTES: usize = 1 << 20;
 
@@ -309,23 +312,21 @@ impl LogLoader {
                 bases.partition_point(|base| *base <= recovery_point).saturating_sub(1)
             }
         };
-        let scan_from = match self.is_corrupt {
+        let mut scan_from = match self.is_corrupt {
             true => scan_from.min(bases.partition_point(|base| *base < checked_below)),
             false => scan_from,
         };
         self.open_closed(&bases, scan_from)?;
+        let is_open = self.is_clean && !self.is_corrupt && self.open_last_cleanly(bases.get(scan_from).copied())?;
+        if is_open {
+            scan_from = bases.len();
+        }
         match &stored_epochs {
+            Some(stored) if self.contradicts(stored)? => (self.segments, scan_from) = (Vec::new(), 0),
             Some(stored) => self.epochs = stored.clone(),
             None => self.epochs_from_headers()?,
         }
-        if recovery != RecoveryMode::Clean
-            || self.is_corrupt
-            || !self.open_last_cleanly(bases.get(scan_from).copied())?
-        {
-            self.scan(&bases[scan_from..], stored_epochs.as_ref())?;
-        } else if stored_epochs.is_none() {
-            self.epochs_from_headers()?;
-        }
+        self.scan(&bases[scan_from..], stored_epochs.as_ref())?;
         if self.segments.is_empty() {
             let segment = Segment::open(&self.disk, &self.directory, Offset::ZERO, OpenMode::CreateNew, self.now)?;
             self.segments.push(segment);
@@ -395,6 +396,9 @@ impl LogLoader {
         };
         unsynced.into_iter().for_each(|(min_end_offset, file)| log.durability.register_aux_file(min_end_offset, file));
         log.mark_if_below_checkpoint()?;
+        if log.gaps && log.active().gap_index.bytes_in_memory() > 0 {
+            log.mark_gap_in_active_segment()?;
+        }
         log.rebuild_transaction_indexes(now)?;
         // A crashed process may have created or deleted files without an fsync of the directory. A power loss could
         // then lose a new segment with all its flushed records, or restore truncated segments after newer records.
@@ -442,7 +446,11 @@ impl LogLoader {
             // Treat an empty file as missing, because it may have lost its contents. If the log has no epochs, the
             // rebuild finds none.
             Ok(epochs) if epochs.entries().is_empty() => Ok(None),
-            Ok(epochs) => Ok(Some(epochs)),
+            Ok(epochs) if epochs.encode().as_bytes() == bytes => Ok(Some(epochs)),
+            Ok(_) => {
+                tracing::warn!(path, "leader epoch checkpoint has conflicting entries: rebuilding it from the log");
+                Ok(None)
+            }
             Err(reason) => {
                 tracing::warn!(path, reason, "leader epoch checkpoint is malformed: rebuilding it from the log");
                 Ok(None)
@@ -486,10 +494,10 @@ impl LogLoader {
     fn classify_corruption(&self, segment: &Segment, size: u64, after: &[Offset]) -> Result<LoadError, LogError> {
         let (base, next) = (segment.base_offset, after[0]);
         let known = self.initial_context(base, Some(next));
-        if !self.gaps && self.is_compacted(segment, size, &known)? {
+        let survey = self.survey(segment, size, &known)?;
+        if self.is_compacted(segment, size, &known, &survey)? {
             return Ok(LogDefect::Compacted.into());
         }
-        let survey = self.survey(segment, size, &known)?;
         self.check_format(segment, &survey)?;
         if survey.is_intact() {
             return Ok(LogDefect::Missing { from: survey.first.next_offset, to: Some(next) }.into());
@@ -514,7 +522,9 @@ impl LogLoader {
     fn open_last_cleanly(&mut self, base: Option<Offset>) -> Result<bool, LogError> {
         let Some(base) = base else { return Ok(true) };
         let mut segment = Segment::open(&self.disk, &self.directory, base, OpenMode::Existing, self.now)?;
-        let opened = segment.load_indexes(&self.disk, self.gaps)?;
+        // The end offset comes from a header that is not verified. A clean shutdown leaves a producer snapshot there.
+        let opened = segment.load_indexes(&self.disk, self.gaps)?
+            && (segment.size == 0 || self.snapshots.last() == Some(&segment.end_offset));
         if opened {
             self.open_transaction_index(&mut segment)?;
             segment.load_transaction_index()?;
@@ -538,37 +548,6 @@ impl LogLoader {
         }
         Ok(())
     }
-}
-
-/// Durably writes the directory's `partition.metadata`.
-pub(crate) async fn write_partition_metadata(
-    disk: &Disk,
-    directory: &str,
-    partition: TopicPartition,
-) -> Result<(), LogError> {
-    let contents = format!("version: 0\ntopic_id: {}", partition.topic_id);
-    let path = format!("{directory}/{PARTITION_METADATA}");
-    disk.write_atomically(&path, contents.as_bytes()).await.map_err(|error| LogError::io("write", path, error))
-}
-
-/// Reads the topic id from `partition.metadata`, and the partition index from the directory name.
-pub(crate) fn read_partition_metadata(disk: &Disk, directory: &str) -> Result<TopicPartition, LogError> {
-    let path = format!("{directory}/{PARTITION_METADATA}");
-    let bytes = disk.read(&path).map_err(|error| LogError::io("read", &path, error))?;
-    let text = String::from_utf8_lossy(&bytes);
-    let malformed = |reason: &str| LogError::Malformed { path: path.clone(), reason: reason.to_owned() };
-    let mut lines = text.lines().map(|line| line.split_once(": "));
-    if lines.next() != Some(Some(("version", "0"))) {
-        return Err(malformed("the first line must be version: 0"));
-    }
-    let Some(Some(("topic_id", topic_id))) = lines.next() else { return Err(malformed("topic_id is missing")) };
-    let topic_id = TopicId::parse(topic_id).ok_or_else(|| malformed("topic_id is not a valid id"))?;
-    let (_, partition) =
-        directory::parse_name(directory).ok_or_else(|| malformed("the directory name must be <topic>-<partition>"))?;
-    Ok(TopicPartition {
-        topic_id: runtime::mutated!("topic-id-lost-on-restart", topic_id, TopicId::ZERO),
-        partition: PartitionIndex(partition.0),
-    })
 }
 
 /// Parses the 20-digit offset of a file name.

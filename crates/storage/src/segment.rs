@@ -30,6 +30,8 @@ pub(crate) const INDEX_SUFFIXES: [&str; 5] = ["index", "timeindex", GAP_INDEX, T
 const RECENT_MAX: usize = 128;
 /// A segment that cannot roll until it is flushed may always grow to this size.
 const HARD_LIMIT_BYTES_MIN: u64 = 32 << 20;
+/// The number of bytes at the end of a segment whose batches are compared with the time index when it is opened.
+const TAIL_BYTES: u64 = 32 << 10;
 
 /// The offset range and the file range of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -237,14 +239,19 @@ impl Segment {
             || (self.time_index.len() as u64 + 2) * 12 > config.segment_index_bytes
             || self.gap_index.bytes_in_memory() > config.segment_index_bytes
             || self.transaction_index.bytes_in_memory() > config.segment_index_bytes
-            || last_offset.0 - self.base_offset.0 > i64::from(i32::MAX)
+            || !self.can_index(last_offset)
+    }
+
+    /// Returns whether `offset` fits the relative offsets of the indexes (`LogSegment.canConvertToRelativeOffset`).
+    pub fn can_index(&self, offset: Offset) -> bool {
+        offset.0 - self.base_offset.0 <= i64::from(i32::MAX)
     }
 
     /// Returns whether such an append would exceed the hard limit, which applies even while the segment cannot roll:
     /// the indexes store positions and relative offsets in 32 bits.
     pub fn exceeds_hard_limit(&self, config: &LogConfig, size: u64, last_offset: Offset) -> bool {
         let bytes_max = config.segment_bytes.saturating_mul(2).clamp(HARD_LIMIT_BYTES_MIN, i32::MAX as u64);
-        self.size > 0 && (self.size + size > bytes_max || last_offset.0 - self.base_offset.0 > i64::from(i32::MAX))
+        self.size > 0 && (self.size + size > bytes_max || !self.can_index(last_offset))
     }
 
     /// Returns the batch that contains `offset`, or the next one if compaction removed it. Returns `None` at or past
@@ -361,6 +368,12 @@ impl Segment {
         self.offset_index.lookup(offset).unwrap_or(0)
     }
 
+    /// Reads the header of one batch.
+    pub fn header(&self, span: &BatchSpan) -> Result<BatchHeader, LogError> {
+        let found = self.headers(span.position, span.end).next()?;
+        found.map(|(header, _)| header).ok_or_else(|| self.corrupt(span.position, "the batch is empty"))
+    }
+
     /// Reads one batch.
     pub fn read(&self, span: &BatchSpan) -> Result<Vec<u8>, LogError> {
         let mut bytes = vec![0; (span.end - span.position) as usize];
@@ -403,20 +416,44 @@ impl Segment {
         self.recompute_largest()
     }
 
-    /// Recomputes the largest timestamp and the gap index's last batch, scanning from the last time index entry.
+    /// Recomputes the largest timestamp and the gap index's last batch. Retention deletes by that timestamp, so unless
+    /// the log confirms the last time index entry, all batches from that entry on are scanned.
     fn recompute_largest(&mut self) -> Result<(), LogError> {
         let indexed = self.time_index.last().map_err(|error| LogError::io("read", self.path("timeindex"), error))?;
-        let mut largest = indexed.unwrap_or(TimestampOffset::NONE);
-        let position = indexed.map_or(Ok(0), |last| self.offset_index.lookup(last.offset));
-        let mut headers = self.headers(position.unwrap_or(0), self.size);
+        let from = indexed.map_or(Ok(0), |last| self.offset_index.lookup(last.offset)).unwrap_or(0);
+        let indexed = indexed.unwrap_or(TimestampOffset::NONE);
+        let tail = self.offset_index.floor_position(self.size.saturating_sub(TAIL_BYTES)).unwrap_or(0);
+        let is_confirmed = tail > from
+            && match self.confirm_largest(indexed, tail) {
+                Err(LogError::Corrupt { .. }) => false,
+                confirmed => confirmed?,
+            };
+        self.largest = if is_confirmed { indexed } else { self.scan_for_largest(indexed, from)? };
+        Ok(())
+    }
+
+    /// Returns whether the batch that `indexed` names has its timestamp, and none from the position `tail` on has a
+    /// larger one.
+    fn confirm_largest(&mut self, indexed: TimestampOffset, tail: u64) -> Result<bool, LogError> {
+        if indexed != TimestampOffset::NONE {
+            let Some(span) = self.find(indexed.offset)? else { return Ok(false) };
+            if self.header(&span)?.max_timestamp != indexed.timestamp {
+                return Ok(false);
+            }
+        }
+        Ok(self.scan_for_largest(indexed, tail)? == indexed)
+    }
+
+    /// Returns the larger of `largest` and the timestamps from `position` on, and shows those batches to the gap index.
+    fn scan_for_largest(&mut self, mut largest: TimestampOffset, position: u64) -> Result<TimestampOffset, LogError> {
+        let mut headers = self.headers(position, self.size);
         while let Some((header, position)) = headers.next()? {
             self.gap_index.on_append(&header, position, false);
             if header.max_timestamp > largest.timestamp {
                 largest = TimestampOffset { timestamp: header.max_timestamp, offset: header.last_offset() };
             }
         }
-        self.largest = largest;
-        Ok(())
+        Ok(largest)
     }
 
     /// Clears the derived state, except for the transaction index, before the segment is scanned again.
@@ -443,7 +480,7 @@ impl Segment {
                     format!("base offset is {}, expected at least {}", header.base_offset, self.end_offset),
                 ));
             }
-            if header.last_offset().0 - self.base_offset.0 > i64::from(i32::MAX) {
+            if !self.can_index(header.last_offset()) {
                 return Err(self.corrupt(
                     position,
                     format!("last offset {} overflows the segment's 32-bit relative offset", header.last_offset()),
@@ -464,7 +501,7 @@ impl Segment {
         while let Some((header, position)) = headers.next()? {
             let indexed = indexed.is_none_or(|last| position != last.position || header.last_offset() == last.offset);
             let is_gap = header.base_offset > end_offset && (position == 0 || !tail.is_empty());
-            if header.base_offset < end_offset || is_gap && !gaps || !indexed {
+            if header.base_offset < end_offset || is_gap && !gaps || !indexed || !self.can_index(header.last_offset()) {
                 return Err(self.corrupt(
                     position,
                     format!("unexpected base offset {} after end offset {end_offset}", header.base_offset),

@@ -10,8 +10,7 @@ use runtime::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
-/// The checkpoint files whose loss only costs recovery work. They are never scrambled, because a broker could not
-/// detect that.
+/// The checkpoint files whose loss only costs recovery work.
 const REBUILDABLE: [&str; 2] = ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"];
 /// The number of bits that are flipped to scramble a file.
 const FLIPS: u64 = 16;

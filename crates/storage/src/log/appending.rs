@@ -4,13 +4,16 @@ use super::{Log, LogAppendInfo};
 use crate::{
     error::{AppendError, LogError},
     event::{AppendOrigin, BatchKind, LogEvent},
+    gap_index::GAP_INDEX,
     producer_state::{AppendDecision, AppendSource},
+    segment::Segment,
 };
 use protocol::{
     ids::{LeaderEpoch, Offset, WallMillis},
     record_batch::{BatchHeader, EndTransactionMarker, TimestampType, patch, patch_log_append_time},
     transaction::TransactionVersion,
 };
+use runtime::disk::OpenMode;
 
 impl Log {
     /// Like [`Self::append_from`], for a client that does not use TV2.
@@ -107,20 +110,14 @@ impl Log {
     /// Validates and appends the leader's batches, keeping their offsets and epochs. Ignores a partial last batch.
     ///
     /// # Errors
-    /// `Invalid` if a batch is corrupt or does not start at the log end offset, `LeaderEpochDecreased` or `TooLarge`,
-    /// in which cases nothing is appended. `Log` on an I/O error, which takes the log offline.
+    /// `Invalid` if a batch is corrupt or does not start at the log end offset, `LeaderEpochDecreased` or
+    /// `OffsetOverflow`, in which cases nothing is appended. `Log` on an I/O error, which takes the log offline.
     pub fn append_as_follower(&mut self, batches: &[u8]) -> Result<LogAppendInfo, AppendError> {
         self.check_writable()?;
         let now = WallMillis(runtime::time::wall_now());
         let base_offset = self.log_end_offset();
         let headers = self.validate_fetched(batches)?;
-        let mut last_epoch = self.epochs.epoch_for(base_offset.plus(-1));
-        for header in &headers {
-            if let Some(last) = last_epoch.filter(|last| header.leader_epoch < *last) {
-                return Err(AppendError::LeaderEpochDecreased { last, got: header.leader_epoch });
-            }
-            last_epoch = Some(header.leader_epoch);
-        }
+        self.check_continuation(&headers)?;
         let (mut at, mut adopted) = (0, false);
         let mut rest = &headers[..];
         let mut end = self.log_end_offset();
@@ -130,15 +127,20 @@ impl Log {
                 Err(LogError::SyncPending { .. }) if at > 0 => break,
                 rolled => rolled?,
             }
-            let room = self.config.segment_bytes.saturating_sub(self.active().size);
-            let (count, size) = batches_that_fit(rest, room);
+            let (count, size) = batches_that_fit(rest, self.active(), self.config.segment_bytes);
+            let mut has_gap = false;
             let written = &batches[at..at + size];
             for header in &rest[..count] {
                 // If the leader lost records, their epoch is unknown. The new epoch starts at the beginning of the gap,
                 // so that a follower of this log truncates any records of an earlier epoch that it has there.
                 let start = if self.config.compacts { header.base_offset } else { end };
                 adopted |= self.adopt_epoch(header.leader_epoch, start);
+                has_gap |= header.base_offset > end;
                 end = header.next_offset();
+            }
+            if has_gap {
+                let marked = self.mark_gap_in_active_segment();
+                self.offline_on_error(marked)?;
             }
             self.write(written, rest[count - 1].last_offset().plus(1))?;
             let mut within = 0;
@@ -160,6 +162,34 @@ impl Log {
             log_start_offset: self.log_start_offset,
             duplicate: false,
         })
+    }
+
+    /// Checks the fields of the leader's batches that no CRC covers: leader epochs never decrease, and each batch fits
+    /// into a segment that starts where the previous batch ends.
+    fn check_continuation(&self, headers: &[BatchHeader]) -> Result<(), AppendError> {
+        let mut end = self.log_end_offset();
+        let mut last_epoch = self.epochs.epoch_for(end.plus(-1));
+        for header in headers {
+            if let Some(last) = last_epoch.filter(|last| header.leader_epoch < *last) {
+                return Err(AppendError::LeaderEpochDecreased { last, got: header.leader_epoch });
+            }
+            if header.last_offset().0 - end.0 > i64::from(i32::MAX) {
+                return Err(AppendError::OffsetOverflow { end, got: header.last_offset() });
+            }
+            (end, last_epoch) = (header.next_offset(), Some(header.leader_epoch));
+        }
+        Ok(())
+    }
+
+    /// Creates the active segment's gap index file, which shows after a crash that the segment has genuine offset gaps.
+    /// Its entries are written when the segment closes.
+    pub(crate) fn mark_gap_in_active_segment(&self) -> Result<(), LogError> {
+        let path = self.active().path(GAP_INDEX);
+        if !self.disk.exists(&path) {
+            self.disk.open(&path, OpenMode::Create).map_err(|error| LogError::io("create", path, error))?;
+            self.durability.dir_changed();
+        }
+        Ok(())
     }
 
     fn check_fits(&self, size: usize) -> Result<(), AppendError> {
@@ -239,11 +269,12 @@ fn marker_of(header: &BatchHeader, bytes: &[u8]) -> Option<EndTransactionMarker>
     if header.is_control() { EndTransactionMarker::from_batch(bytes) } else { None }
 }
 
-/// Returns the count and total size of the leading batches that fit into `room` bytes, but at least one batch.
-fn batches_that_fit(headers: &[BatchHeader], room: u64) -> (usize, usize) {
+/// Returns the count and total size of the leading batches that fit into `segment`, but at least one batch.
+fn batches_that_fit(headers: &[BatchHeader], segment: &Segment, segment_bytes: u64) -> (usize, usize) {
+    let room = segment_bytes.saturating_sub(segment.size);
     let (mut count, mut size) = (0, 0);
     for header in headers {
-        if count > 0 && (size + header.size()) as u64 > room {
+        if count > 0 && ((size + header.size()) as u64 > room || !segment.can_index(header.last_offset())) {
             break;
         }
         (count, size) = (count + 1, size + header.size());

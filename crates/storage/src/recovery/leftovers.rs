@@ -104,7 +104,7 @@ impl LogLoader {
         let mut listing = self.list_files()?;
         if !listing.swaps.is_empty() {
             for base in &listing.swaps {
-                self.complete_swap(*base, &listing.bases)?;
+                self.complete_swap(*base, &listing)?;
             }
             listing = self.list_files()?;
         }
@@ -165,18 +165,23 @@ impl LogLoader {
     }
 
     /// Deletes the segments that a `.swap` segment replaces, and removes its suffix.
-    fn complete_swap(&mut self, base: Offset, bases: &[Offset]) -> Result<(), LogError> {
+    fn complete_swap(&mut self, base: Offset, listing: &FileListing) -> Result<(), LogError> {
+        let FileListing { bases, swaps, .. } = listing;
         let stem = stem(&self.directory, base);
         let swap_path = format!("{stem}.log{SWAP_SUFFIX}");
-        let (end, is_valid) = self.read_end_offset(&swap_path)?;
+        // The end offset comes from a header that is not verified, so it counts only if the log continues there.
+        let is_confirmed = |end: &Offset| {
+            bases.contains(end) || swaps.contains(end) || self.missing.iter().any(|gap| gap.from == *end)
+        };
+        let end = self.read_end_offset(&swap_path)?.filter(is_confirmed);
         // Old segments are deleted in offset order: if the first one exists, all of them do.
-        if !is_valid && bases.contains(&base) {
+        if end.is_none() && bases.contains(&base) {
             tracing::error!(path = swap_path, "discarding corrupt swap segment: keeping the original segments");
             self.dir_changed = true;
             return remove_if_present(&self.disk, &swap_path);
         }
         tracing::info!(path = swap_path, "completing interrupted swap of a compacted segment");
-        let end = end.max(base.plus(1));
+        let end = end.unwrap_or(base).max(base.plus(1));
         for replaced in bases.iter().filter(|replaced| base <= **replaced && **replaced < end) {
             let is_first = *replaced == base;
             let stem = super::stem(&self.directory, *replaced);
@@ -198,17 +203,17 @@ impl LogLoader {
         Ok(())
     }
 
-    /// Returns the offset after the last readable batch of a segment file, and whether all batch headers were readable.
-    fn read_end_offset(&self, path: &str) -> Result<(Offset, bool), LogError> {
+    /// Returns the offset after the last batch of a segment file, or `None` if it is empty or a header is unreadable.
+    fn read_end_offset(&self, path: &str) -> Result<Option<Offset>, LogError> {
         let file = self.disk.open(path, OpenMode::Existing).map_err(|error| LogError::io("open", path, error))?;
         let size = file.len().map_err(|error| LogError::io("measure", path, error))?;
         let mut headers = HeaderIterator::new(file, path.strip_suffix(".log.swap").unwrap_or(path).into(), 0, size);
-        let mut end = Offset::ZERO;
+        let mut end = None;
         loop {
             match headers.next() {
-                Ok(Some((header, _))) => end = header.next_offset(),
-                Ok(None) => return Ok((end, true)),
-                Err(LogError::Corrupt { .. }) => return Ok((end, false)),
+                Ok(Some((header, _))) => end = Some(header.next_offset()),
+                Ok(None) => return Ok(end),
+                Err(LogError::Corrupt { .. }) => return Ok(None),
                 Err(error) => return Err(error),
             }
         }

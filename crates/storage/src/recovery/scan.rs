@@ -108,10 +108,10 @@ impl LogLoader {
         after: &[Offset],
     ) -> Result<(), LoadError> {
         let (base, next) = (segment.base_offset, after.first().copied());
-        if !self.gaps && self.is_compacted(segment, size, context)? {
+        let survey = self.survey(segment, size, context)?;
+        if self.is_compacted(segment, size, context, &survey)? {
             return Err(LogDefect::Compacted.into());
         }
-        let survey = self.survey(segment, size, context)?;
         if survey.is_intact() {
             return Ok(());
         }
@@ -158,15 +158,26 @@ impl LogLoader {
         }
     }
 
-    /// Returns whether a segment is valid except for offset gaps between its batches. Kafka does not mark a log as
-    /// compacted, so this must be inferred. A gap before the last batch alone is no evidence, because that batch's base
-    /// offset may be corrupt.
-    pub(super) fn is_compacted(&self, segment: &Segment, size: u64, context: &SurveyContext) -> Result<bool, LogError> {
+    /// Returns whether a segment, whose survey without offset gaps is `strict`, is valid except for such gaps. Kafka
+    /// does not mark a log as compacted, so this must be inferred. The base offset after the first gap may be corrupt,
+    /// so a later batch, the next segment or a producer snapshot must show that it fits.
+    pub(super) fn is_compacted(
+        &self,
+        segment: &Segment,
+        size: u64,
+        context: &SurveyContext,
+        strict: &SegmentSurvey,
+    ) -> Result<bool, LogError> {
+        if self.gaps || strict.is_intact() {
+            return Ok(false);
+        }
         let expected = BatchConstraints { allow_gaps: true, ..context.expected };
         let survey = self.survey(segment, size, &SurveyContext { expected, compacted: true, ..*context })?;
-        let mut headers = segment.headers(segment.size, size);
-        let first = headers.next().ok().flatten().map(|(header, position)| position + header.size() as u64);
-        Ok(survey.is_intact() && first.is_some_and(|end| end < size))
+        let after_gap = segment.headers(strict.first.end, size).next().ok().flatten();
+        let fits = after_gap.is_some_and(|(header, position)| position + (header.size() as u64) < size)
+            || expected.next.is_some()
+            || self.snapshots.contains(&survey.first.next_offset);
+        Ok(survey.is_intact() && fits)
     }
 
     /// Resolves an overlap, in which a segment has valid batches past the base offset of the next segment. If the next
@@ -216,6 +227,7 @@ impl LogLoader {
             torn_bytes_max: 0,
             batch_bytes_max,
             compacted: self.gaps,
+            moved_at: None,
         }
     }
 
@@ -269,6 +281,22 @@ impl LogLoader {
         Ok(())
     }
 
+    /// Returns the survey context for the next segment of a scan, which the segments `after` follow.
+    fn scan_context(&self, base: Offset, after: &[Offset]) -> Result<SurveyContext, LogError> {
+        let mut context = self.initial_context(base, after.first().copied());
+        for next in after {
+            context.next_epoch = self.first_epoch(*next)?;
+            if context.next_epoch.is_some() {
+                break;
+            }
+        }
+        if after.is_empty() && !self.is_clean {
+            context.torn_bytes_max = context.batch_bytes_max;
+        }
+        context.expected.last_epoch = self.latest_epoch();
+        Ok(context)
+    }
+
     /// Validates and indexes a segment's batches, and discards everything from the first invalid one. `previous_end`
     /// tracks the end offset of the previous batch. Returns the context for a survey that resumes at the last valid
     /// batch.
@@ -286,17 +314,7 @@ impl LogLoader {
         let gap_entries = self.stored_gap_entries(segment, size)?;
         segment.reset();
         let mut reader = BatchReader::new(segment.file.clone(), size, SCAN_BYTES);
-        let mut context = self.initial_context(segment.base_offset, after.first().copied());
-        for next in after {
-            context.next_epoch = self.first_epoch(*next)?;
-            if context.next_epoch.is_some() {
-                break;
-            }
-        }
-        if after.is_empty() && !self.is_clean {
-            context.torn_bytes_max = context.batch_bytes_max;
-        }
-        context.expected.last_epoch = self.latest_epoch();
+        let mut context = self.scan_context(segment.base_offset, after)?;
         let mut expected = context.expected;
         let written_at = segment.file.modified();
         let mut is_rewritten = false;
@@ -304,7 +322,13 @@ impl LogLoader {
             let read = reader.batch(segment.size).map_err(|error| LogError::io("read", segment.path("log"), error))?;
             let checked = read.and_then(|(header, batch)| {
                 gap_entries.check(&header, segment.size)?;
-                Ok((validate_batch(&header, batch, &expected)?, batch))
+                validate_batch(&header, batch, &expected)?;
+                let is_last = after.is_empty() && segment.size + batch.len() as u64 == size;
+                if is_last && self.is_last_batch_moved(segment, &header) {
+                    context.moved_at = Some(segment.size);
+                    return Err(format!("base offset is {}, expected {}", header.base_offset, expected.offset));
+                }
+                Ok((header, batch))
             });
             let header = match checked {
                 Ok((header, batch)) => {

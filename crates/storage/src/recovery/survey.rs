@@ -81,6 +81,8 @@ pub(super) struct SurveyContext {
     pub batch_bytes_max: u64,
     /// Whether an offset gap may precede any batch because the topic is compacted.
     pub compacted: bool,
+    /// The position of a batch that appears valid, but whose base offset is known to be corrupt.
+    pub moved_at: Option<u64>,
 }
 
 impl LogLoader {
@@ -232,7 +234,7 @@ impl Surveyor<'_> {
     }
 
     fn valid_batch_at(&mut self, position: u64, expected: &BatchConstraints) -> io::Result<Option<BatchHeader>> {
-        if position >= self.size {
+        if position >= self.size || self.context.moved_at == Some(position) {
             return Ok(None);
         }
         let header = self.reader.header(position)?;

@@ -22,8 +22,8 @@ pub(super) struct BatchConstraints {
 
 /// Validates a batch's header and CRC. Returns the header, or the reason why the batch is invalid.
 ///
-/// The CRC does not cover the base offset. If gaps are allowed, only the next segment and the gap index can reveal a
-/// corrupt base offset.
+/// The CRC does not cover the base offset. If gaps are allowed, only the next segment, the gap index and
+/// [`super::cross_checks`] can reveal a corrupt base offset.
 pub(super) fn validate_batch(
     header: &BatchHeader,
     batch: &[u8],

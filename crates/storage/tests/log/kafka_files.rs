@@ -89,10 +89,8 @@ fn rebuilt_indexes_are_identical_to_kafka_indexes() {
 fn partition_directory_matches_kafka_layout() {
     simulated(1, |disk, device| async move {
         let mut log = create(&disk, tiny_config()).await;
-        assert_eq!(
-            device.durable("orders-3/partition.metadata").as_deref(),
-            Some(&b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAKg"[..])
-        );
+        let metadata = device.durable("orders-3/partition.metadata").expect("file should be durable");
+        assert!(metadata.starts_with(b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAKg\n"));
         for at in 0..10 {
             leader_append(&mut log, producer_batch((1, 0, at * 3), 3, i64::from(at)), 0).expect("disk is healthy");
         }

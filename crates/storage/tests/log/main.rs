@@ -4,6 +4,7 @@
 mod compaction;
 mod corruption;
 mod crash;
+mod cross_checks;
 mod failures;
 mod gap_index;
 mod kafka_files;

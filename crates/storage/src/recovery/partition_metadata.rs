@@ -1,0 +1,51 @@
+//! `partition.metadata`: the id of the topic that a partition directory belongs to.
+//!
+//! With a wrong id the log would pass for that of a deleted topic, and an empty one would take its place in the ISR.
+//! gregor therefore adds a line with a checksum to Kafka's two, and Kafka ignores it (`PartitionMetadataReadBuffer`).
+
+use crate::{directory, error::LogError};
+use protocol::{
+    ids::{TopicId, TopicPartition},
+    record_batch::crc32c,
+};
+use runtime::disk::Disk;
+
+/// The name of the file.
+pub(super) const PARTITION_METADATA: &str = "partition.metadata";
+
+fn checksum_line(topic_id: &str) -> String {
+    format!("crc32c: {:08x}", crc32c(topic_id.as_bytes()))
+}
+
+/// Durably writes the directory's `partition.metadata`.
+pub(crate) async fn write_partition_metadata(
+    disk: &Disk,
+    directory: &str,
+    partition: TopicPartition,
+) -> Result<(), LogError> {
+    let topic_id = partition.topic_id.to_string();
+    let contents = format!("version: 0\ntopic_id: {topic_id}\n{}", checksum_line(&topic_id));
+    let path = format!("{directory}/{PARTITION_METADATA}");
+    disk.write_atomically(&path, contents.as_bytes()).await.map_err(|error| LogError::io("write", path, error))
+}
+
+/// Reads the topic id from `partition.metadata`, and the partition index from the directory name.
+pub(crate) fn read_partition_metadata(disk: &Disk, directory: &str) -> Result<TopicPartition, LogError> {
+    let path = format!("{directory}/{PARTITION_METADATA}");
+    let bytes = disk.read(&path).map_err(|error| LogError::io("read", &path, error))?;
+    let text = String::from_utf8_lossy(&bytes);
+    let malformed = |reason: &str| LogError::Malformed { path: path.clone(), reason: reason.to_owned() };
+    let mut lines = text.lines();
+    if lines.next() != Some("version: 0") {
+        return Err(malformed("the first line must be version: 0"));
+    }
+    let topic_id = lines.next().and_then(|line| line.strip_prefix("topic_id: "));
+    let topic_id = topic_id.ok_or_else(|| malformed("topic_id is missing"))?;
+    if lines.next().is_some_and(|line| line != checksum_line(topic_id)) {
+        return Err(malformed("the checksum does not match; write the topic's id, and delete the last line"));
+    }
+    let topic_id = TopicId::parse(topic_id).ok_or_else(|| malformed("topic_id is not a valid id"))?;
+    let (_, partition) =
+        directory::parse_name(directory).ok_or_else(|| malformed("the directory name must be <topic>-<partition>"))?;
+    Ok(TopicPartition { topic_id: runtime::mutated!("topic-id-lost-on-restart", topic_id, TopicId::ZERO), partition })
+}

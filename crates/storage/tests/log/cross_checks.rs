@@ -1,0 +1,203 @@
+//! Tests of the values that have no checksum: a flipped bit in one removes no other record, and sound values are not
+//! mistaken for corrupt ones.
+
+use crate::support::*;
+use gregor_storage::{AppendError, Log, LogConfig, LogError, RecoveryMode};
+use protocol::{
+    ids::{LeaderEpoch, Offset, WallMillis},
+    record_batch::{batches, patch},
+};
+use runtime::{
+    disk::{Disk, OpenMode},
+    simulation::disk::{FileCorruption, SimDisk},
+};
+
+const CHECK_ALL: RecoveryMode = RecoveryMode::Unclean { recovery_point: Offset(0) };
+
+fn compacted() -> LogConfig {
+    LogConfig { compacts: true, ..LogConfig::default() }
+}
+
+fn path(base: i64, suffix: &str) -> String {
+    format!("{DIRECTORY}/{base:020}.{suffix}")
+}
+
+/// Returns batches of one record at these offsets.
+fn batches_at(offsets: &[i64]) -> Vec<u8> {
+    let at = |offset: &i64| {
+        let mut batch = plain_batch(1, 0);
+        patch(&mut batch, Offset(*offset), LeaderEpoch(0));
+        batch
+    };
+    offsets.iter().flat_map(at).collect()
+}
+
+fn base_offsets(log: &Log) -> Vec<i64> {
+    let (mut at, mut found) = (log.log_start_offset(), Vec::new());
+    while at < log.log_end_offset() {
+        let read = log.read(at, log.log_end_offset(), 1 << 20, true).expect("offset should be in range");
+        read.check().expect("data should be valid");
+        let bytes = read.slice.read().expect("read should succeed");
+        found.extend(batches(&bytes).map(|batch| batch.expect("batch is complete").0.base_offset.0));
+        at = read.next_offset.max(at.plus(1));
+    }
+    found
+}
+
+async fn close(mut log: Log) {
+    log.close().expect("disk is healthy").await.expect("disk is healthy");
+}
+
+/// Flips a bit of a file. Bits count from the lowest one of the first byte.
+fn flip(device: &SimDisk, path: &str, bit: usize) {
+    assert!(device.corrupt(path, FileCorruption::FlipBit { position: bit as u64 / 8, bit: (bit % 8) as u8 }));
+}
+
+/// Replaces the segments of an empty log, as an operator does who copies them from Kafka.
+async fn install(disk: &Disk, segments: &[(i64, &[i64])]) {
+    close(create(disk, LogConfig::default()).await).await;
+    for (base, offsets) in segments {
+        for (suffix, bytes) in [("log", batches_at(offsets)), ("index", Vec::new()), ("timeindex", Vec::new())] {
+            disk.write_atomically(&path(*base, suffix), &bytes).await.expect("disk is healthy");
+        }
+    }
+}
+
+#[test]
+fn recovery_drops_only_last_batch_when_its_offsets_have_flipped_bit() {
+    // The bits of the base offset and of the last offset delta.
+    for bit in (0..64).chain(23 * 8..27 * 8) {
+        for recovery in [RecoveryMode::Clean, CHECK_ALL] {
+            simulated(1, move |disk, device| async move {
+                let mut log = create(&disk, compacted()).await;
+                log.append_as_follower(&batches_at(&[0, 1, 2])).expect("disk is healthy");
+                if recovery == RecoveryMode::Clean {
+                    close(log).await;
+                }
+                flip(&device, &path(0, "log"), batches_at(&[0, 1]).len() * 8 + bit);
+                let log = open(&disk, compacted(), recovery).await.expect("log should open");
+                assert_eq!((base_offsets(&log), log.log_end_offset()), (vec![0, 1], Offset(2)), "bit {bit}");
+                assert_eq!(log.is_missing_records(), recovery == RecoveryMode::Clean, "bit {bit}");
+            });
+        }
+    }
+}
+
+#[test]
+fn recovery_keeps_last_batch_when_gap_before_it_is_genuine() {
+    simulated(1, |disk, device| async move {
+        let mut log = create(&disk, compacted()).await;
+        log.append_as_follower(&batches_at(&[0, 1, 6])).expect("disk is healthy");
+        log.flush().await.expect("disk is healthy");
+        drop(log);
+        device.power_loss();
+        let log = open(&disk, compacted(), CHECK_ALL).await.expect("log should open");
+        assert_eq!(base_offsets(&log), [0, 1, 6]);
+    });
+}
+
+#[test]
+fn recovery_keeps_records_and_epochs_when_leader_epoch_checkpoint_has_flipped_bit() {
+    let (file, contents) = ("orders-3/leader-epoch-checkpoint", "0\n3\n1 0\n2 12\n4 24\n");
+    // Only the four lowest bits turn a digit into another.
+    for bit in (0..contents.len() * 8).filter(|bit| bit % 8 < 4) {
+        for recovery in [RecoveryMode::Clean, RecoveryMode::Unclean { recovery_point: Offset(36) }] {
+            simulated(1, move |disk, device| async move {
+                let (mut log, mut model) = (create(&disk, tiny_config()).await, LogModel::default());
+                for at in 0..18 {
+                    model.append(&plain_batch(2, at), 1 << (at / 6));
+                    leader_append(&mut log, plain_batch(2, at), 1 << (at / 6)).expect("disk is healthy");
+                }
+                close(log).await;
+                assert_eq!(device.written(file).as_deref(), Some(contents.as_bytes()));
+                flip(&device, file, bit);
+                let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
+                assert_eq!(LogModel::from_log(&log), model, "bit {bit}");
+                // The first entry may start later, as it does after records were deleted.
+                assert_eq!(log.epochs()[1..], model.epochs().entries()[1..], "bit {bit}");
+                assert_eq!(log.epochs()[0].leader_epoch, LeaderEpoch(1), "bit {bit}");
+            });
+        }
+    }
+}
+
+#[test]
+fn log_fails_to_open_when_topic_id_has_flipped_bit() {
+    simulated(1, |disk, device| async move {
+        create(&disk, tiny_config()).await;
+        flip(&device, "orders-3/partition.metadata", "version: 0\ntopic_id: ".len() * 8 + 1);
+        assert!(matches!(open(&disk, tiny_config(), CHECK_ALL).await, Err(LogError::Malformed { .. })));
+    });
+}
+
+#[test]
+fn recovery_keeps_segments_when_swap_segment_ends_at_flipped_offset() {
+    simulated(1, |disk, _| async move {
+        install(&disk, &[(0, &[0, 1]), (2, &[2, 3]), (4, &[4])]).await;
+        let swap = disk.open(&path(0, "log.swap"), OpenMode::CreateNew).expect("disk is healthy");
+        swap.append(&batches_at(&[1 + 64])).expect("disk is healthy");
+        let log = open(&disk, compacted(), CHECK_ALL).await.expect("log should open");
+        assert_eq!(base_offsets(&log), [0, 1, 2, 3, 4]);
+    });
+}
+
+#[test]
+fn recovery_keeps_all_batches_of_log_that_kafka_compacted() {
+    for first in [&[7, 52, 97][..], &[0, 52], &[52]] {
+        for recovery in [RecoveryMode::Clean, CHECK_ALL] {
+            simulated(1, move |disk, _| async move {
+                install(&disk, &[(0, first), (100, &[110, 199]), (200, &[200, 201])]).await;
+                let log = open(&disk, LogConfig::default(), recovery).await.expect("log should open");
+                assert_eq!(base_offsets(&log), [first, &[110, 199, 200, 201]].concat(), "{recovery:?}");
+            });
+        }
+    }
+}
+
+#[test]
+fn follower_rolls_before_relative_offset_overflows_and_rejects_larger_gap() {
+    simulated(1, |disk, _| async move {
+        let (mut log, offsets) = (create(&disk, compacted()).await, [0, 1 << 30, (1 << 31) + 5]);
+        log.append_as_follower(&batches_at(&offsets)).expect("disk is healthy");
+        let rejected = log.append_as_follower(&batches_at(&[1 << 40]));
+        assert!(matches!(rejected, Err(AppendError::OffsetOverflow { .. })));
+        let log = open(&disk, compacted(), CHECK_ALL).await.expect("log should open");
+        assert_eq!((base_offsets(&log), log.segment_count()), (offsets.to_vec(), 2));
+    });
+}
+
+/// Writes and closes a log of 100 KB whose records all have timestamp 1024. Returns the size of a batch.
+async fn write_equal_timestamps(disk: &Disk) -> usize {
+    let (mut log, batch) = (create(disk, LogConfig::default()).await, plain_batch(1, 1024));
+    for _ in 0..100_000 / batch.len() {
+        leader_append(&mut log, batch.clone(), 0).expect("disk is healthy");
+    }
+    close(log).await;
+    batch.len()
+}
+
+#[test]
+fn clean_start_skips_middle_of_segment_when_largest_timestamp_comes_early() {
+    simulated(1, |disk, device| async move {
+        let size = write_equal_timestamps(&disk).await;
+        // Recovery would notice this magic byte if it read the header.
+        flip(&device, &path(0, "log"), (300 * size + 16) * 8);
+        let log = open(&disk, LogConfig::default(), RecoveryMode::Clean).await.expect("log should open");
+        assert!(!log.is_missing_records());
+    });
+}
+
+#[test]
+fn retention_keeps_segment_when_time_index_understates_its_timestamp() {
+    for corruption in [FileCorruption::FlipBit { position: 6, bit: 2 }, FileCorruption::LoseTail { length: 0 }] {
+        simulated(1, move |disk, device| async move {
+            write_equal_timestamps(&disk).await;
+            assert!(device.corrupt(&path(0, "timeindex"), corruption));
+            let config = LogConfig { retention_ms: 1000, ..LogConfig::default() };
+            let mut log = open(&disk, config, RecoveryMode::Clean).await.expect("log should open");
+            let end = log.log_end_offset();
+            assert_eq!(delete_old_segments(&mut log, WallMillis(2024), end), 0);
+            assert_eq!(delete_old_segments(&mut log, WallMillis(2025), end), 1);
+        });
+    }
+}
