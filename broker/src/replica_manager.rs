@@ -11,6 +11,7 @@ mod loading;
 mod metadata_checkpoint;
 pub mod moving;
 mod removal;
+mod repairs;
 mod retention;
 
 pub use compaction::{CleanerStats, CleanerStatus};

@@ -6,8 +6,9 @@ use super::isr::{BrokerLookup, IsrProposal};
 use crate::expiry::ExpiryClock;
 use crate::throttle::Throttles;
 use metadata::image::Image;
-use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, MonotonicMillis, TopicPartition, WallMillis};
+use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, MonotonicMillis, TopicPartition, WallMillis};
 use runtime::sync::{Lock, Semaphore, mpsc};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,8 @@ use std::time::Duration;
 const RANK: u8 = 20;
 /// The lock-order rank of the expiry clock. No lock is taken under it.
 const EXPIRY_RANK: u8 = 100;
+/// The lock-order rank of the pending repairs. No lock is taken under it.
+const REPAIRS_RANK: u8 = 101;
 
 /// The most recently published metadata image.
 pub struct CurrentImage(Lock<Arc<Image>>);
@@ -88,6 +91,51 @@ pub struct ReplicaContext {
     pub expiry: SharedExpiryClock,
     /// One semaphore per log directory, which limits concurrent quarantine copies.
     pub quarantine_permits: Vec<Semaphore>,
+    /// The quarantined data of the replicas that are being re-replicated.
+    pub repairs: PendingRepairs,
+}
+
+/// Data that a replica quarantined in order to replicate it again. See `broker/src/replica_manager/repairs.rs`.
+#[derive(Clone, Debug)]
+pub struct PendingRepair {
+    /// The partition of the replica.
+    pub partition: TopicPartition,
+    /// The index of the log directory that holds the data.
+    pub directory: usize,
+    /// The name of the `-stray` directory.
+    pub stray: String,
+    /// The space that the new copy needs in addition, in bytes.
+    pub bytes: u64,
+    /// The leader epoch of the partition's last unclean election at the time.
+    pub unclean_epoch: Option<LeaderEpoch>,
+    /// Whether the data is from before that election, so that no other replica may have it.
+    pub predates_unclean_election: bool,
+}
+
+/// The pending repairs of all log directories, by the name of their `-stray` directory.
+pub struct PendingRepairs(Lock<BTreeMap<String, PendingRepair>>);
+
+impl Default for PendingRepairs {
+    fn default() -> Self {
+        Self(Lock::new(REPAIRS_RANK, BTreeMap::new()))
+    }
+}
+
+impl PendingRepairs {
+    /// Adds a repair.
+    pub fn insert(&self, repair: PendingRepair) {
+        self.0.lock().insert(repair.stray.clone(), repair);
+    }
+
+    /// Removes a repair, but not its data.
+    pub fn remove(&self, repair: &PendingRepair) {
+        self.0.lock().remove(&repair.stray);
+    }
+
+    /// Returns the repairs whose data is in the log directory with this index.
+    pub fn in_directory(&self, directory: usize) -> Vec<PendingRepair> {
+        self.0.lock().values().filter(|repair| repair.directory == directory).cloned().collect()
+    }
 }
 
 /// The maximum number of concurrent quarantine copies per log directory.

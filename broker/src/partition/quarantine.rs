@@ -9,7 +9,11 @@
 //! - There was an unclean election, and the log has no batch of that leader epoch or a later one
 //!   (`PartitionImage::unclean_epoch`) and has not matched a leader's log since.
 //! - The truncation goes below the high watermark.
+//!
+//! The records after a gap are quarantined too, but only until they are re-replicated
+//! (`broker/src/replica_manager/repairs.rs`).
 
+use super::context::PendingRepair;
 use super::state::ReplicaRole;
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
@@ -103,13 +107,25 @@ impl Partition {
         replica.log.size() > 0 && oldest_epoch < self.unclean_epoch()
     }
 
+    /// Describes the repair of this replica, whose data is now in `stray` and needs `bytes` more space to be copied.
+    pub fn pending_repair(&self, stray: String, bytes: u64) -> PendingRepair {
+        PendingRepair {
+            partition: self.id,
+            directory: self.directory(),
+            stray,
+            bytes,
+            unclean_epoch: self.unclean_epoch(),
+            predates_unclean_election: self.predates_unclean_election(),
+        }
+    }
+
     fn unclean_epoch(&self) -> Option<LeaderEpoch> {
         self.context.image.get().partition(self.id)?.unclean_epoch
     }
 
     async fn run_quarantine(self: Arc<Self>, from: Offset) {
         let state = match self.quarantine(from).await {
-            Ok(state) => state,
+            Ok((state, _)) => state,
             Err(error) => {
                 self.on_quarantine_failure(from, error).await;
                 QuarantineState::Idle
@@ -118,19 +134,26 @@ impl Partition {
         self.replica.lock().quarantine = state;
     }
 
-    /// Quarantines the records after the first gap before the follower truncates there. The leader may not have all of
-    /// them, or may fail before they are re-replicated. Returns whether the log may be truncated.
+    /// Quarantines the records from `restart_at`, or else those after the first gap, before the follower truncates
+    /// there. The leader may not have all of them, or may fail before they are re-replicated. Returns whether the log
+    /// may be truncated.
     ///
     /// If the disk is full, the truncation proceeds unless this may be the last copy.
-    pub(super) async fn quarantine_after_gap(&self, may_be_last_copy: bool) -> bool {
+    pub(super) async fn quarantine_after_gap(&self, restart_at: Option<Offset>, may_be_last_copy: bool) -> bool {
         let from = {
             let replica = self.replica.lock();
-            let from = replica.log.first_gap().map(|gap| gap.from);
+            let from = restart_at.or(replica.log.first_gap().map(|gap| gap.from));
             from.filter(|from| *from < replica.log.log_end_offset())
         };
         let Some(from) = from else { return true };
         match self.quarantine(from).await {
-            Ok(_) => true,
+            Ok((_, stray)) => {
+                if !may_be_last_copy {
+                    // The truncation frees the space that the new copy needs.
+                    self.context.repairs.insert(self.pending_repair(stray, 0));
+                }
+                true
+            }
             Err(QuarantineError::Log(error)) if error.is_disk_full() && !may_be_last_copy => {
                 tracing::warn!(
                     partition = %self.id, topic = %self.topic, %from, %error,
@@ -159,8 +182,8 @@ impl Partition {
         time::sleep(RETRY_BACKOFF).await;
     }
 
-    /// Copies the records starting at `from` to a new `-stray` directory.
-    async fn quarantine(&self, from: Offset) -> Result<QuarantineState, QuarantineError> {
+    /// Copies the records starting at `from` to a new `-stray` directory, and returns its name too.
+    async fn quarantine(&self, from: Offset) -> Result<(QuarantineState, String), QuarantineError> {
         // Many partitions may truncate at the same time, and they share the disk.
         let _permit = self.context.quarantine_permits[self.directory()].acquire().await;
         let (copy, start) = {
@@ -180,7 +203,7 @@ impl Partition {
             "quarantined records before truncation: the leader may not have them"
         );
         observe::emit(|| ReplicaEvent::Quarantined { partition: self.id, from });
-        Ok(QuarantineState::Copied { from, log_end_offset, truncations })
+        Ok((QuarantineState::Copied { from, log_end_offset, truncations }, directory))
     }
 
     async fn copy_to_stray(&self, mut copy: StrayCopy, from: Offset, start: CopyStart) -> Result<(), QuarantineError> {

@@ -97,6 +97,7 @@ fn context(local: i32) -> (Arc<ReplicaContext>, mpsc::UnboundedReceiver<QueuedIs
         throttles,
         expiry,
         quarantine_permits,
+        repairs: context::PendingRepairs::default(),
     };
     (Arc::new(context), receiver)
 }

@@ -89,6 +89,7 @@ impl ReplicaManager {
                     let is_due = time::now() >= retention_at;
                     self.checkpoint_log_starts(dir_index).await;
                     self.checkpoint_cleaner_offsets(dir_index).await;
+                    self.finish_repairs(dir_index).await;
                     self.delete_old_segments(dir_index, is_due).await;
                     self.write_metadata_checkpoint(dir_index).await;
                     start_at = time::now() + LOG_START_INTERVAL;

@@ -223,6 +223,7 @@ impl ReplicaManager {
         let existing = self.find_log(name).await;
         let dir_index = existing.unwrap_or_else(|| self.choose_directory(tp, state));
         let disk = &self.directories[dir_index].disk;
+        self.make_room_for_repair(tp, dir_index).await?;
         let config = log_config(&TopicConfig::resolve(&image, &self.properties, topic));
         let permit = self.directories[dir_index].creations.acquire().await;
         // The checkpoint entries of a log that could not be opened remain valid while that log exists.
@@ -254,7 +255,9 @@ impl ReplicaManager {
                     });
                 }
                 tracing::warn!(partition = %tp, %topic, "quarantining log that cannot be opened");
-                self.quarantine(dir_index, name);
+                if let Some(stray) = self.quarantine(dir_index, name).filter(|_| !is_other_topic) {
+                    self.begin_repair_of_unopened(tp, dir_index, stray);
+                }
                 observe_quarantine(tp);
                 Ok(None)
             }

@@ -18,7 +18,7 @@ use super::{
 use crate::partition::Partition;
 use crate::partition::context::DirAssignment;
 use crate::partition::context::{
-    CurrentImage, QUARANTINE_COPIES_MAX, QueuedIsrProposal, ReplicaContext, SharedExpiryClock, wall_now,
+    CurrentImage, PendingRepairs, QUARANTINE_COPIES_MAX, QueuedIsrProposal, ReplicaContext, SharedExpiryClock, wall_now,
 };
 use crate::throttle::Throttles;
 use futures_util::stream::{self, StreamExt};
@@ -152,6 +152,7 @@ impl ReplicaManager {
             throttles: Throttles::new(&config.properties),
             expiry: SharedExpiryClock::default(),
             quarantine_permits: opened.iter().map(|_| Semaphore::new(QUARANTINE_COPIES_MAX)).collect(),
+            repairs: PendingRepairs::default(),
         });
         let (mut logs, mut interrupted, mut corrupt_logs) = (Vec::new(), Vec::new(), BTreeSet::new());
         let mut proof = opened[0].broker_epoch.filter(|_| offline.is_empty());

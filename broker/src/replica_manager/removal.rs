@@ -2,7 +2,7 @@
 //!
 //! A replica that leaves the assignment quarantines its whole log if it has records from before an unclean leader
 //! election, because the elected log may have gaps. A corrupt log is quarantined once another replica with all
-//! committed records is the leader.
+//! committed records is the leader, and [`super::repairs`] decides for how long.
 
 use super::{FetcherCommand, HostedPartition, ReplicaManager};
 use crate::event::ReplicaEvent;
@@ -49,15 +49,18 @@ impl ReplicaManager {
         reachable!("a corrupt replica is re-replicated");
         tracing::warn!(partition = %corrupt.id(), topic = %corrupt.topic(), "quarantining corrupt log as stray");
         self.stop_copying(corrupt.id());
-        self.quarantine_replica(corrupt);
+        if let Some(stray) = self.quarantine_replica(corrupt) {
+            self.context.repairs.insert(corrupt.pending_repair(stray, corrupt.status().size));
+        }
     }
 
-    /// Stops serving a replica and quarantines its log.
-    fn quarantine_replica(self: &Arc<Self>, partition: &Partition) {
+    /// Stops serving a replica and quarantines its log. Returns the result of [`Self::quarantine`].
+    fn quarantine_replica(self: &Arc<Self>, partition: &Partition) -> Option<String> {
         partition.abandon();
         self.reserve_name_while_busy(partition);
-        self.quarantine(partition.directory(), &partition.directory_name());
+        let stray = self.quarantine(partition.directory(), &partition.directory_name());
         observe_quarantine(partition.id());
+        stray
     }
 
     fn stop_copying(&self, tp: TopicPartition) {
@@ -99,16 +102,17 @@ impl ReplicaManager {
         });
     }
 
-    /// Renames a log's directory to a `-stray` name, under which the broker never uses it again.
-    pub(super) fn quarantine(&self, number: usize, name: &str) {
-        let disk = self.directories[number].disk.clone();
+    /// Renames a log's directory to a `-stray` name, under which the broker never uses it again. Returns that name,
+    /// or `None` if the log directory has failed.
+    pub(super) fn quarantine(&self, number: usize, name: &str) -> Option<String> {
+        let (disk, stray) = (self.directories[number].disk.clone(), directory::stray_name(name));
         // `NotFound` means that an operator has removed the directory.
-        if let Err(error) = disk.rename(name, &directory::stray_name(name))
+        if let Err(error) = disk.rename(name, &stray)
             && error.kind() != ErrorKind::NotFound
         {
             tracing::error!(directory = name, %error, "failed to quarantine log as stray");
             self.fail_directory(number);
-            return;
+            return None;
         }
         self.directories[number].strays.fetch_add(1, Ordering::Relaxed);
         task::spawn("quarantine-sync", async move {
@@ -116,6 +120,7 @@ impl ReplicaManager {
                 tracing::warn!(%error, "failed to sync log directory: a power loss may restore a quarantined log");
             }
         });
+        Some(stray)
     }
 
     /// Renames the directory of a removed replica, and deletes it after `file.delete.delay.ms` so that in-flight

@@ -160,7 +160,7 @@ pub fn is_nearly_full(disk: &Disk) -> bool {
 }
 
 /// Whether the disk can take `bytes` more without becoming nearly full. Returns `true` if the free space is unknown.
-pub(crate) fn has_room(disk: &Disk, bytes: u64) -> bool {
+pub fn has_room(disk: &Disk, bytes: u64) -> bool {
     let (least, most) = NEARLY_FULL_BYTES;
     disk.space().map_or(true, |space| {
         let left = space.usable_bytes.saturating_sub(bytes);

@@ -314,3 +314,67 @@ fn unopenable_log_is_quarantined_after_topic_deletion() {
         assert!(directories.len() == 1 && directories[0].ends_with("-stray"), "{directories:?}");
     });
 }
+
+#[test]
+fn load_keeps_records_when_log_start_checkpoint_has_flipped_bit() {
+    run(|| async {
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
+        fixture.create_topic(1, 1);
+        let partition = fixture.await_leader(1).await;
+        (0..5).for_each(|_| append(&partition));
+        drop(partition.delete_records(Some(Offset(1))).expect("the broker leads"));
+        fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
+        // The offset 1 becomes 9.
+        let flip = FileCorruption::FlipBit { position: "0\n2\norders 0 ".len() as u64, bit: 3 };
+        assert!(fixture.disk.corrupt(storage::checkpoint::LOG_START, flip));
+        fixture.start().await;
+        let status = fixture.partitions().replicas.lock().unclaimed[&tp(1)].status();
+        assert_eq!((status.log_start_offset, status.log_end_offset), (Offset(0), Offset(5)));
+    });
+}
+
+/// Returns a broker that has just quarantined its corrupt log of topic 1, after a clean or an unclean election of
+/// broker 2.
+async fn replacing_corrupt_log(is_unclean: bool, no_space: bool) -> Fixture {
+    let (mut fixture, partition) = corrupt_leader().await;
+    read(&partition, 2).expect_err("the batch is corrupt");
+    let mut election = leader_change(1, Some(2), &[2]);
+    if let Record::PartitionChange { leader_recovery_state, .. } = &mut election {
+        *leader_recovery_state = is_unclean.then_some(LeaderRecoveryState::Recovering);
+    }
+    fixture.publish(&[lost_assignment(), election]);
+    fixture.disk.set_faults(simulated::DiskFaults { no_space, ..Default::default() });
+    settle().await;
+    fixture
+}
+
+fn has_stray(fixture: &Fixture) -> bool {
+    fixture.directories().iter().any(|name| name.ends_with("-stray"))
+}
+
+#[test]
+fn corrupt_log_is_deleted_when_replica_rejoins_isr_unless_election_was_unclean() {
+    for is_unclean in [false, true] {
+        run(move || async move {
+            let mut fixture = replacing_corrupt_log(is_unclean, false).await;
+            fixture.partitions().finish_repairs(0).await;
+            assert!(has_stray(&fixture), "the leader's log may be corrupt too");
+            fixture.publish(&[leader_change(1, Some(2), &[1, 2])]);
+            fixture.partitions().finish_repairs(0).await;
+            assert_eq!(has_stray(&fixture), is_unclean);
+        });
+    }
+}
+
+#[test]
+fn corrupt_log_is_deleted_when_its_replacement_needs_the_space_unless_election_was_unclean() {
+    for is_unclean in [false, true] {
+        run(move || async move {
+            let fixture = replacing_corrupt_log(is_unclean, true).await;
+            assert_eq!(has_stray(&fixture), is_unclean);
+            assert!(fixture.partitions().failed_directories().is_empty());
+        });
+    }
+}
