@@ -80,6 +80,10 @@ struct Replica {
     corruption_reported_at: Option<MonotonicMillis>,
     /// Whether the log is frozen because its future replica is about to replace it.
     is_frozen: bool,
+    /// Notified when the log is no longer frozen.
+    unfrozen: Arc<Notify>,
+    /// The number of moves that are copying the log. It is not compacted meanwhile.
+    compaction_pauses: usize,
     /// The number of segment removals that are not yet durable. The log rejects appends until they are.
     pending_syncs: usize,
     /// Whether a flush triggered by an append is running.
@@ -173,6 +177,8 @@ impl Partition {
             loads: BTreeMap::new(),
             corruption_reported_at: None,
             is_frozen: false,
+            unfrozen: Arc::default(),
+            compaction_pauses: 0,
             pending_syncs: 0,
             is_flushing: false,
             flush_ended: Arc::default(),

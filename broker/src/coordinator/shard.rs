@@ -416,7 +416,7 @@ fn require_active<S: CoordinatorShard>(state: &mut ShardState<S>) -> Result<&mut
 fn error_code_for(rejection: AppendRejection) -> ErrorCode {
     match rejection {
         AppendRejection::NotLeader | AppendRejection::Offline => ErrorCode::NotCoordinator,
-        AppendRejection::NotEnoughReplicas { .. } => ErrorCode::CoordinatorNotAvailable,
+        AppendRejection::NotEnoughReplicas { .. } | AppendRejection::Frozen => ErrorCode::CoordinatorNotAvailable,
         // The client retries with the same coordinator, which verifies the transaction again.
         AppendRejection::Unverified => ErrorCode::CoordinatorLoadInProgress,
     }

@@ -92,7 +92,7 @@ enum Rejection {
 }
 
 /// Appends the batches and responds immediately, unless the request must wait for replication (acks=all), a flush, an
-/// expensive validation, a transaction coordinator, or the leader of a new partition.
+/// expensive validation, a transaction coordinator, the leader of a new partition, or the end of a replica's move.
 ///
 /// With acks=0 there is no response; an error closes the connection, so that the client notices it (`KafkaApis`).
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ProduceRequest) -> HandlerResult {
@@ -183,10 +183,11 @@ async fn append(
                 (Some(_), Some(error)) => Some(Err(Rejection::Code(error))),
                 (Some(acks), None) => match validate(&services, image, tp, records, &mut validator).await {
                     Ok((replica, bytes, header)) if header.is_transactional() => {
-                        transactional.append(ValidBatch { replica, bytes, header, acks, position })
+                        transactional.append(ValidBatch { replica, bytes, header, acks, position }).await
                     }
                     Ok((replica, mut bytes, header)) => {
-                        let appended = replica.append_as_leader(&mut bytes, &[header], acks);
+                        let append = || replica.append_as_leader(&mut bytes, &[header], acks);
+                        let appended = replica.retry_if_frozen(append).await;
                         Some(
                             appended
                                 .inspect_err(|_| replica.traffic().failed_produces.add(1))

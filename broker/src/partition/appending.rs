@@ -152,7 +152,9 @@ impl Partition {
         acks: Acks,
     ) -> Result<LogAppendResult, AppendError> {
         let leader_epoch = replica.state.check_append(mutated!("rejected-after-append", acks == Acks::All, false))?;
-        replica.check_not_frozen().map_err(storage::AppendError::from)?;
+        if replica.is_frozen {
+            return Err(AppendRejection::Frozen.into());
+        }
         let before = replica.state.log_end_offset();
         let appended = replica.log.append_from(source, batches, headers, leader_epoch, wall_now());
         if let Err(storage::AppendError::Log(error)) = &appended {

@@ -1,19 +1,57 @@
 //! Log compaction: the steps that need the replica's lock.
 //!
 //! [`storage::cleaner`] decides which records to remove and works outside the lock. Driven by `partitions`.
+//!
+//! # Copies of a compacted log
+//!
+//! A tombstone or a transaction marker expires once the records that it applies to are gone from *this* log. A partial
+//! copy may still have them. If it continued without the tombstone or marker, a deleted key would return, aborted
+//! records would be read as committed, or a transaction would stay open for ever. Three rules prevent that:
+//!
+//! - A log is not compacted while it moves to another log directory (`LogManager.abortAndPauseCleaning`).
+//! - Tombstones and markers do not expire while a replica is outside the ISR. Kafka has no such rule.
+//! - A follower that has lost records of a compacted log replicates all of it again (`super::failure`).
+//!
+//! **Limitation.** A replica that starts empty can still miss one that had expired before, if the leader changes during
+//! its catch-up from a replica that has not compacted those records to one that has. So can a replica whose broker was
+//! offline from before it left the assignment until after it was added again.
 
-use super::Partition;
 use super::state::ReplicaRole;
+use super::{Partition, Replica};
 use protocol::ids::Offset;
+use std::sync::Arc;
 use storage::{
     CleanError, CleanableRange, CleanedSegment, CleanerConfig, DeletedFiles, LogCompaction, LogError, SyncTask,
 };
 
+/// A guard that keeps the cleaner away from a log until it is dropped.
+pub struct CompactionPause(Arc<Partition>);
+
+impl Drop for CompactionPause {
+    fn drop(&mut self) {
+        self.0.replica.lock().compaction_pauses -= 1;
+    }
+}
+
+impl Replica {
+    fn may_compact(&self) -> bool {
+        self.compaction_pauses == 0 && !matches!(self.state.role(), ReplicaRole::Offline)
+    }
+}
+
 impl Partition {
+    /// Aborts a running compaction, and prevents the next one until the guard is dropped.
+    pub fn pause_compaction(self: &Arc<Self>) -> CompactionPause {
+        let mut replica = self.replica.lock();
+        replica.compaction_pauses += 1;
+        replica.log.cancel_compaction();
+        CompactionPause(self.clone())
+    }
+
     /// Returns the cleanable range of the log if compaction is due (`LogCleanerManager.grabFilthiestCompactedLog`).
     pub fn due_compaction(&self) -> Option<CleanableRange> {
         let replica = self.replica.lock();
-        if matches!(replica.state.role(), ReplicaRole::Offline) {
+        if !replica.may_compact() {
             return None;
         }
         let cleanable = replica.log.cleanable(replica.state.high_watermark(), self.context.expiry.now())?;
@@ -34,14 +72,21 @@ impl Partition {
         (first_dirty > replica.log.log_start_offset()).then_some(first_dirty)
     }
 
-    /// Starts to compact the log, at most up to the high watermark. Returns `None` if the topic is no longer compacted
-    /// or the replica is offline.
+    /// Starts to compact the log, at most up to the high watermark. Returns `None` if the topic is no longer
+    /// compacted, compaction is paused or the replica is offline.
     pub fn begin_compaction(&self, cleaner: CleanerConfig) -> Option<LogCompaction> {
         let replica = self.replica.lock();
-        if matches!(replica.state.role(), ReplicaRole::Offline) {
+        if !replica.may_compact() {
             return None;
         }
-        replica.log.begin_compaction(cleaner, replica.state.high_watermark(), self.context.expiry.now())
+        let (high_watermark, now) = (replica.state.high_watermark(), self.context.expiry.now());
+        let mut compaction = replica.log.begin_compaction(cleaner, high_watermark, now)?;
+        // The members of the ISR have all records below the high watermark.
+        let image = self.context.image.get();
+        if image.partition(self.id).is_none_or(|state| state.isr.len() < state.replicas.len()) {
+            compaction.suspend_expiry();
+        }
+        Some(compaction)
     }
 
     /// Replaces the source segments with the cleaned segment. Returns their files, which the caller removes after

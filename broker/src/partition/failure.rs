@@ -14,12 +14,15 @@
 //! 3. If another replica has all committed records, the controller makes it the leader in a new leader epoch
 //!    (`controller/src/control/partitions/lost.rs`). Otherwise the corrupt log is the only copy, and stays in use.
 //! 4. The broker quarantines the log as `-stray` (`broker/src/replica_manager/removal.rs`), re-replicates it, and reports
-//!    its new directory.
+//!    its new directory. It then deletes the quarantined log (`broker/src/replica_manager/repairs.rs`).
 //!
 //! Corruption that log recovery finds at startup becomes a gap in the log (`crates/storage/src/recovery/corruption.rs`,
 //! `crates/storage/src/log/gaps.rs`). A follower fetches from the start of the gap. If the leader has the records, the
 //! follower quarantines its log from there on, truncates it and re-replicates the rest. A replica that is elected with
 //! gaps accepts them, and readers skip them.
+//!
+//! A compacted log is re-replicated from its start: the leader may have removed a tombstone or marker that the records
+//! before the gap still need ([`super::compaction`]).
 //!
 //! A corrupt transaction index is not corruption of the log. The fetch or compaction that finds it fails, the replica
 //! rebuilds the index from its own records, and the retry succeeds.
@@ -121,7 +124,8 @@ impl Partition {
     }
 
     /// Handles the response to a fetch from the start of the first gap. Accepts the gap if the leader is also missing
-    /// the records, and otherwise truncates the log to it. Returns whether the log had a gap.
+    /// the records, and otherwise truncates the log to it. A compacted log is truncated to its start if the leader has
+    /// any later record. Returns whether the log had a gap.
     pub(super) fn close_gap(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>, data: &LeaderData<'_>) -> bool {
         let Some(gap) = replica.log.first_gap() else { return false };
         let first_offset = BatchHeader::parse(data.records).ok().map(|first| first.base_offset);
@@ -130,7 +134,9 @@ impl Partition {
         if replica.is_truncating || replica.is_frozen || has_more {
             return true;
         }
-        if first_offset.is_some_and(|first_offset| first_offset >= gap.to) {
+        let restart_at =
+            (replica.log.config().compacts && first_offset.is_some()).then(|| replica.log.log_start_offset());
+        if restart_at.is_none() && first_offset.is_some_and(|first_offset| first_offset >= gap.to) {
             match replica.log.accept_missing(gap.to) {
                 Ok(Some(durable)) => drop(self.spawn_sync(replica, durable)),
                 Ok(None) => {}
@@ -140,12 +146,13 @@ impl Partition {
         }
         let may_be_last_copy = first_offset.is_none() || self.may_be_last_copy(replica);
         replica.is_truncating = true;
-        task::spawn("log-gap-truncation", self.clone().truncate_to_gap(may_be_last_copy));
+        task::spawn("log-gap-truncation", self.clone().truncate_to_gap(restart_at, may_be_last_copy));
         true
     }
 
-    async fn truncate_to_gap(self: Arc<Self>, may_be_last_copy: bool) {
-        if !self.quarantine_after_gap(may_be_last_copy).await {
+    /// Truncates the log to `restart_at`, or else to its first gap, and then removes the gap markers.
+    async fn truncate_to_gap(self: Arc<Self>, mut restart_at: Option<Offset>, may_be_last_copy: bool) {
+        if !self.quarantine_after_gap(restart_at, may_be_last_copy).await {
             self.replica.lock().is_truncating = false;
             return;
         }
@@ -154,7 +161,10 @@ impl Partition {
             let step = {
                 let mut replica = self.replica.lock();
                 let step = match replica.state.role() {
-                    ReplicaRole::Follower => replica.log.truncate_to_missing(),
+                    ReplicaRole::Follower => match restart_at.take() {
+                        Some(start) => replica.log.truncate_to(start).map(Some),
+                        None => replica.log.truncate_to_missing(),
+                    },
                     ReplicaRole::BecomingLeader(_) | ReplicaRole::Leader(_) | ReplicaRole::Offline => Ok(None),
                 };
                 match step {

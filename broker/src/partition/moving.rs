@@ -1,16 +1,23 @@
 //! Replica movement between log directories (KIP-113): reading the current log, and replacing it with the future
 //! replica.
 //!
-//! `replica_manager::moving` copies the data. During the final catch-up the log is frozen: appends and truncations fail, and
-//! producers and the fetcher retry.
+//! `replica_manager::moving` copies the data. During the final catch-up the log is frozen: appends and truncations
+//! fail. A Produce request waits for the end of that, and the coordinators' requests and the fetcher are retried.
 
+use super::appending::{AppendError, LogAppendResult};
+use super::rejection::AppendRejection;
 use super::state::ReplicaRole;
 use super::{Partition, Replica};
 use protocol::ids::Offset;
 use runtime::sync::LockGuard;
+use runtime::time;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use storage::{EpochEntry, Log, LogConfig, LogError, LogSlice};
+
+/// How long an append waits for a frozen log. A stalled target disk must not block the producer's connection for ever.
+const FROZEN_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// A snapshot of the source log of a move between log directories.
 #[derive(Clone, Debug)]
@@ -36,7 +43,9 @@ pub struct FreezeGuard(Arc<Partition>);
 
 impl Drop for FreezeGuard {
     fn drop(&mut self) {
-        self.0.replica.lock().is_frozen = false;
+        let mut replica = self.0.replica.lock();
+        replica.is_frozen = false;
+        replica.unfrozen.notify_waiters();
     }
 }
 
@@ -84,6 +93,38 @@ impl Partition {
         replica.log.read(from, end, bytes_max, true).map(Some)
     }
 
+    /// Returns the total size in bytes of the segments that end after `offset`.
+    pub fn size_from(&self, offset: Offset) -> u64 {
+        self.replica.lock().log.size_from(offset)
+    }
+
+    /// Calls `append`, and calls it again after the swap if it finds the log frozen. In Kafka an append waits for the
+    /// lock of the swap (`Partition.maybeReplaceCurrentWithFutureReplica`).
+    ///
+    /// # Errors
+    /// Those of `append`, which include `Frozen` only if the swap has stalled.
+    pub async fn retry_if_frozen(
+        &self,
+        mut append: impl FnMut() -> Result<LogAppendResult, AppendError>,
+    ) -> Result<LogAppendResult, AppendError> {
+        match append() {
+            Err(AppendError::Rejected(AppendRejection::Frozen)) => {}
+            result => return result,
+        }
+        // Boxed, so that other appends do not allocate room for this future.
+        Box::pin(self.wait_until_unfrozen()).await;
+        append()
+    }
+
+    async fn wait_until_unfrozen(&self) {
+        let unfrozen = self.replica.lock().unfrozen.clone();
+        let unfrozen = unfrozen.notified();
+        let is_frozen = self.replica.lock().is_frozen;
+        if is_frozen {
+            let _ = time::timeout(FROZEN_WAIT_MAX, unfrozen).await;
+        }
+    }
+
     /// Freezes the log. Returns `None` if the copy must restart.
     pub fn freeze(self: &Arc<Self>, view: &MoveSource) -> Option<FreezeGuard> {
         let mut replica = self.replica.lock();
@@ -98,14 +139,13 @@ impl Partition {
     /// (`ReplicaManager.maybeReplaceCurrentWithFutureReplica`).
     ///
     /// # Errors
-    /// Returns the copy if the replica is offline, or if the logs differ in start offset, end offset or latest leader
-    /// epoch.
-    pub fn replace_log(&self, copy: Log, directory: usize, _guard: &FreezeGuard) -> Result<Log, Box<Log>> {
+    /// Returns the copy if the replica is offline, or if the logs differ in end offset or latest leader epoch.
+    pub fn replace_log(&self, mut copy: Log, directory: usize, _guard: &FreezeGuard) -> Result<Log, Box<Log>> {
         let mut replica = self.replica.lock();
-        let same = replica.log.log_end_offset() == copy.log_end_offset()
-            && replica.log.log_start_offset() == copy.log_start_offset()
-            && replica.log.latest_epoch() == copy.latest_epoch();
-        if !same || !is_online(&replica) {
+        let same =
+            replica.log.log_end_offset() == copy.log_end_offset() && replica.log.latest_epoch() == copy.latest_epoch();
+        // Retention and DeleteRecords advance the start offset of a frozen log too.
+        if !same || !is_online(&replica) || copy.set_log_start_offset(replica.log.log_start_offset()).is_err() {
             return Err(Box::new(copy));
         }
         let config = replica.log.config().clone();

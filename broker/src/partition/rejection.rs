@@ -22,6 +22,9 @@ pub enum AppendRejection {
     /// The log is offline (`KAFKA_STORAGE_ERROR`).
     #[error("the log is offline")]
     Offline,
+    /// The last records are being copied to another log directory (`KAFKA_STORAGE_ERROR`).
+    #[error("the log is moving to another log directory")]
+    Frozen,
     /// A batch would open a transaction without a valid verification guard (`INVALID_TXN_STATE`).
     #[error("the partition is not verified to be in the transaction")]
     Unverified,
@@ -34,7 +37,7 @@ impl AppendRejection {
         match self {
             Self::NotLeader => ErrorCode::NotLeaderOrFollower,
             Self::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
-            Self::Offline => ErrorCode::KafkaStorageError,
+            Self::Offline | Self::Frozen => ErrorCode::KafkaStorageError,
             Self::Unverified => ErrorCode::InvalidTxnState,
         }
     }

@@ -4,7 +4,8 @@
 //! The log decides which records to remove. The first dirty offset is written to `cleaner-offset-checkpoint` only after
 //! the cleaned segments are durable. A log that changes during compaction is retried in the next round. A log with
 //! unreadable records is marked uncleanable, as in Kafka, until the broker restarts or the log is re-replicated.
-//! A log that is blocked by a transaction without a marker is skipped for the rest of the round.
+//! A log that is blocked by a transaction without a marker is skipped for the rest of the round, and one that is
+//! moving to another log directory until it has moved.
 
 use super::ReplicaManager;
 use crate::partition::Partition;

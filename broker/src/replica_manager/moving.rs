@@ -5,6 +5,9 @@
 //!  copy to future log -> controller records the directory -> block appends -> copy the rest -> swap logs
 //! ```
 //!
+//! The log is not compacted during the copy ([`crate::partition::compaction`]). As in Kafka, a move does not end while
+//! records arrive faster than its throttle allows.
+//!
 //! A move that a restart interrupts starts over: the unfinished future log identifies the target directory.
 //! [`crate::partition::moving`], not this module, decides whether an append is allowed.
 //!
@@ -27,8 +30,18 @@ use storage::{AppendError, Log, LogError, ReadError, RecoveryMode, directory};
 
 /// The maximum number of bytes to copy in one read.
 const CHUNK_BYTES: usize = 1 << 20;
+/// The maximum number of bytes that are left to copy when the log is frozen.
+const FROZEN_BYTES_MAX: u64 = 16 << 20;
 /// The poll interval while the throttle is exceeded or the metadata does not show the new directory yet.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Whether `replica.alter.log.dirs.io.max.bytes.per.second` slows a copy down.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pace {
+    Throttled,
+    /// Producers are waiting for the copy.
+    Unthrottled,
+}
 
 /// An ongoing move of a replica to another log directory. Dropping it cancels the move.
 pub(super) struct ReplicaMove {
@@ -96,7 +109,36 @@ fn report_unreadable(partition: &Partition, view: &MoveSource, error: ReadError)
     }
 }
 
+/// Reads and verifies the next batches from `from`, if any. Returns them with the offset at which a log must end to
+/// continue with them.
+async fn read_chunk(partition: &Partition, view: &MoveSource, from: Offset) -> Result<(Offset, Vec<u8>), MoveError> {
+    partition.prefetch(DiskWork::Maintenance, from..Offset(i64::MAX), CHUNK_BYTES).await;
+    let chunk = partition.read_to_copy(from, view, CHUNK_BYTES);
+    let chunk = chunk.map_err(|error| report_unreadable(partition, view, error))?.ok_or(MoveError::Changed)?;
+    // If the log has gaps, the next batch may start after the requested offset.
+    let start = chunk.base_offset.min(from);
+    if chunk.slice.is_empty() {
+        return Ok((start, Vec::new()));
+    }
+    let reading = move || chunk.check().map(|()| chunk.slice.read());
+    let bytes = match partition.disk().blocking(DiskWork::Maintenance, reading).await {
+        Ok(Ok(read)) => read,
+        Ok(Err(error)) => return Err(report_unreadable(partition, view, ReadError::Log(error))),
+        Err(error) => Err(error),
+    };
+    let bytes = bytes.map_err(|error| LogError::Malformed {
+        path: partition.directory_name(),
+        reason: format!("read failed: {error}"),
+    })?;
+    Ok((start, bytes))
+}
+
 impl MoveProgress {
+    fn record(&self, copy: &Log) {
+        self.end_offset.store(copy.log_end_offset().0, Ordering::Relaxed);
+        self.bytes.store(copy.size(), Ordering::Relaxed);
+    }
+
     fn check(&self, partition: &Partition) -> Result<(), MoveError> {
         if self.cancelled.load(Ordering::Relaxed) {
             return Err(MoveError::Cancelled);
@@ -234,13 +276,14 @@ impl ReplicaManager {
         if partition.is_missing_records() {
             return Err(MoveError::Changed);
         }
+        let _pause = partition.pause_compaction();
         let view = partition.move_source().ok_or(MoveError::Offline)?;
         let (disk, tp) = (self.directories[to].disk.clone(), partition.id());
         let mut copy = Log::create(&disk, name, tp.topic_id, tp.partition, view.config.clone(), wall_now()).await?;
         if view.has_gaps {
             copy.allow_gaps()?;
         }
-        self.catch_up(partition, &view, &mut copy, progress).await?;
+        self.converge(partition, &view, &mut copy, progress).await?;
         if self.directories.len() > 1 {
             self.assign(tp, to);
             while self.assigned_directory(&self.context.image.get(), tp) != Some(to) {
@@ -251,10 +294,9 @@ impl ReplicaManager {
                 time::sleep(POLL_INTERVAL).await;
             }
         }
-        self.catch_up(partition, &view, &mut copy, progress).await?;
-        copy.flush().await?;
+        self.converge(partition, &view, &mut copy, progress).await?;
         let held = partition.freeze(&view).ok_or(MoveError::Changed)?;
-        self.catch_up(partition, &view, &mut copy, progress).await?;
+        self.catch_up(partition, &view, &mut copy, progress, Pace::Unthrottled).await?;
         let latest = partition.move_source().ok_or(MoveError::Offline)?;
         let end = copy.log_end_offset();
         for epoch in latest.epochs.iter().filter(|epoch| epoch.start_offset >= end) {
@@ -306,8 +348,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Copies up to the current log end offset, throttled by `replica.alter.log.dirs.io.max.bytes.per.second`.
-    async fn catch_up(
+    /// Copies and flushes the future log, until so little arrives meanwhile that producers can wait for the rest.
+    async fn converge(
         &self,
         partition: &Arc<Partition>,
         view: &MoveSource,
@@ -315,40 +357,51 @@ impl ReplicaManager {
         progress: &MoveProgress,
     ) -> Result<(), MoveError> {
         loop {
+            let last = partition.status().log_end_offset.plus(-1);
+            let size = partition.size_from(last);
+            self.catch_up(partition, view, copy, progress, Pace::Throttled).await?;
+            copy.flush().await?;
+            if partition.size_from(last).saturating_sub(size) <= FROZEN_BYTES_MAX {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Copies up to the log end offset at the time of the call: under load the copy would never reach a later one.
+    /// Skips the records that retention or DeleteRecords removes before they are copied.
+    async fn catch_up(
+        &self,
+        partition: &Arc<Partition>,
+        view: &MoveSource,
+        copy: &mut Log,
+        progress: &MoveProgress,
+        pace: Pace,
+    ) -> Result<(), MoveError> {
+        let target = partition.status().log_end_offset;
+        while copy.log_end_offset() < target {
             progress.check(partition)?;
-            while self.context.throttles.moves.is_exceeded(monotonic_now()) {
+            while pace == Pace::Throttled && self.context.throttles.moves.is_exceeded(monotonic_now()) {
                 progress.check(partition)?;
                 time::sleep(POLL_INTERVAL).await;
             }
-            let from = copy.log_end_offset().max(view.log_start_offset);
-            partition.prefetch(DiskWork::Maintenance, from..Offset(i64::MAX), CHUNK_BYTES).await;
-            let chunk = partition.read_to_copy(from, view, CHUNK_BYTES);
-            let chunk = chunk.map_err(|error| report_unreadable(partition, view, error))?.ok_or(MoveError::Changed)?;
-            // If the log has gaps, the next batch may start after the requested offset.
-            let start = chunk.base_offset.min(from);
+            let from = copy.log_end_offset().max(partition.status().log_start_offset);
+            let (start, bytes) = match read_chunk(partition, view, from).await {
+                Err(_) if partition.status().log_start_offset > from => continue,
+                chunk => chunk?,
+            };
             if copy.log_end_offset() < start {
                 copy.truncate_fully_with_producers(partition.producers_below(start))?.await?;
             }
-            if chunk.slice.is_empty() {
-                progress.end_offset.store(copy.log_end_offset().0, Ordering::Relaxed);
-                return Ok(());
+            if bytes.is_empty() {
+                break;
             }
-            let reading = move || chunk.check().map(|()| chunk.slice.read());
-            let bytes = match partition.disk().blocking(DiskWork::Maintenance, reading).await {
-                Ok(Ok(read)) => read,
-                Ok(Err(error)) => return Err(report_unreadable(partition, view, ReadError::Log(error))),
-                Err(error) => Err(error),
-            };
-            let bytes = bytes.map_err(|error| LogError::Malformed {
-                path: partition.directory_name(),
-                reason: format!("read failed: {error}"),
-            })?;
             copy.append_as_follower(&bytes)?;
             copy.release_transactions(partition.status().high_watermark);
             self.context.throttles.moves.record(bytes.len() as u64, monotonic_now());
-            progress.end_offset.store(copy.log_end_offset().0, Ordering::Relaxed);
-            progress.bytes.store(copy.size(), Ordering::Relaxed);
+            progress.record(copy);
         }
+        progress.record(copy);
+        Ok(())
     }
 
     /// Deletes an unfinished future log.

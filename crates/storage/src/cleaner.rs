@@ -194,6 +194,11 @@ impl LogCompaction {
         &self.cleanable
     }
 
+    /// Keeps the tombstones and markers that would expire, and starts `delete.retention.ms` for none.
+    pub fn suspend_expiry(&mut self) {
+        self.filter.expires = false;
+    }
+
     /// Scans the batch headers for aborted transactions, and builds the offset map from the dirty records. This is
     /// I/O-heavy: do not call it on an async thread.
     ///

@@ -51,7 +51,7 @@ impl TransactionalAppends {
     }
 
     /// Appends a batch, or keeps it for [`Self::verify`].
-    pub fn append(&mut self, batch: ValidBatch) -> Outcome {
+    pub async fn append(&mut self, batch: ValidBatch) -> Outcome {
         let producer = ProducerIdAndEpoch::of_batch(&batch.header);
         let error = if self.transactional_id.is_none() {
             ErrorCode::TransactionalIdAuthorizationFailed
@@ -60,7 +60,7 @@ impl TransactionalAppends {
         } else if *self.producer.get_or_insert(producer) != producer {
             ErrorCode::InvalidProducerIdMapping
         } else {
-            return self.try_append(batch, None);
+            return self.try_append(batch, None).await;
         };
         Some(Err(Rejection::Code(error)))
     }
@@ -85,7 +85,7 @@ impl TransactionalAppends {
         for (batch, guard) in batches.into_iter().zip(verifier.verify(transaction, &replicas).await) {
             let position = batch.position;
             let outcome = match guard {
-                Ok(guard) => self.try_append(batch, Some(&guard)),
+                Ok(guard) => self.try_append(batch, Some(&guard)).await,
                 Err(error) => Some(Err(self.reject(&batch, error))),
             };
             outcomes.extend(outcome.map(|outcome| (position, outcome)));
@@ -100,9 +100,11 @@ impl TransactionalAppends {
         outcomes
     }
 
-    fn try_append(&mut self, mut batch: ValidBatch, guard: Option<&VerificationGuard>) -> Outcome {
+    async fn try_append(&mut self, mut batch: ValidBatch, guard: Option<&VerificationGuard>) -> Outcome {
         let version = self.operation.version();
-        match batch.replica.append_transactional(&mut batch.bytes, batch.header, batch.acks, version, guard) {
+        let append = || batch.replica.append_transactional(&mut batch.bytes, batch.header, batch.acks, version, guard);
+        let appended = batch.replica.retry_if_frozen(append).await;
+        match appended {
             Ok(appended) => Some(Ok(appended)),
             Err(AppendError::Rejected(AppendRejection::Unverified)) => {
                 self.unverified.push(batch);

@@ -1,6 +1,7 @@
 //! Tests of log compaction: the cleaner, its checkpoint and metrics, and recovery after a crash.
 
 use super::*;
+use crate::partition::replicating::LeaderData;
 use crate::partition::transactions::TransactionMarker;
 use crate::report::{self, Sample};
 use metadata::record::ConfigResource;
@@ -32,17 +33,25 @@ async fn compacted(directories: u64) -> (Fixture, Arc<Partition>) {
     (fixture, partition)
 }
 
-fn append_keyed(partition: &Arc<Partition>, key: u8) {
+fn keyed_batch(key: u8, value: Option<&[u8]>) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Compression::None);
-    builder.push(WallMillis(0), Some(&[key]), Some(b"value"), &[]);
-    let mut batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec();
+    builder.push(WallMillis(0), Some(&[key]), value, &[]);
+    builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec()
+}
+
+fn append_keyed(partition: &Arc<Partition>, key: u8) {
+    append_batch(partition, keyed_batch(key, Some(b"value")));
+}
+
+fn append_batch(partition: &Arc<Partition>, mut batch: Vec<u8>) {
     let header = BatchHeader::parse(&batch).unwrap();
     partition.append_as_leader(&mut batch, &[header], Acks::Leader).unwrap();
 }
 
-/// Returns the durable contents of the cleaner checkpoint in the first log directory.
-fn cleaner_checkpoint(fixture: &Fixture) -> String {
-    String::from_utf8(fixture.disk.durable("cleaner-offset-checkpoint").unwrap_or_default()).unwrap()
+/// Returns the durable entry of topic 1 in the cleaner checkpoint of the first log directory.
+fn cleaner_checkpoint(fixture: &Fixture) -> Option<Offset> {
+    let text = String::from_utf8(fixture.disk.durable("cleaner-offset-checkpoint").unwrap_or_default()).unwrap();
+    Checkpoint::parse(&text).unwrap().get("orders", PartitionIndex(0))
 }
 
 #[test]
@@ -57,7 +66,7 @@ fn cleaner_compacts_log_and_checkpoints_first_dirty_offset() {
         assert_eq!((after.log_start_offset, after.log_end_offset), (before.log_start_offset, before.log_end_offset));
         assert!(partition.due_compaction().is_none());
         let first_dirty = partition.first_dirty_offset().unwrap();
-        assert_eq!(cleaner_checkpoint(&fixture), format!("0\n1\norders 0 {first_dirty}\n"));
+        assert_eq!(cleaner_checkpoint(&fixture), Some(first_dirty));
         assert!(pending_deletions(&fixture) > 0);
         time::sleep(Duration::from_secs(61)).await;
         assert_eq!(pending_deletions(&fixture), 0);
@@ -76,8 +85,8 @@ fn cleaner_compacts_log_and_checkpoints_first_dirty_offset() {
         fixture.create_topic(2, 1);
         let next = fixture.await_leader(2).await;
         assert_eq!(
-            (cleaner_checkpoint(&fixture).as_str(), next.first_dirty_offset()),
-            ("0\n0\n", None),
+            (cleaner_checkpoint(&fixture), next.first_dirty_offset()),
+            (None, None),
             "the checkpoint belonged to the deleted topic"
         );
     });
@@ -194,6 +203,75 @@ fn compacted_log_with_gaps_moves_to_another_directory() {
         assert_eq!((after.size, after.log_start_offset), (before.size, before.log_start_offset));
         assert_eq!(after.log_end_offset, before.log_end_offset);
     });
+}
+
+#[test]
+fn cleaner_pauses_while_log_moves_to_another_directory() {
+    run(|| async {
+        let (mut fixture, partition) = compacted(2).await;
+        let size = partition.status().size;
+        let running = partition.begin_compaction(storage::CleanerConfig::default()).unwrap();
+        fixture.partitions().start_move(partition.clone(), 1);
+        time::sleep(Duration::from_secs(1)).await;
+        assert!(matches!(partition.end_compaction(&running), Err(storage::CleanError::Changed)));
+        fixture.partitions().compact_due_logs().await;
+        assert_eq!((partition.directory(), partition.status().size), (0, size));
+        moving::publish_assignments(&mut fixture);
+        time::sleep(Duration::from_secs(1)).await;
+        fixture.partitions().compact_due_logs().await;
+        assert!(partition.directory() == 1 && partition.status().size < size);
+    });
+}
+
+/// Returns whether the log has the record of the single-record batch at `offset`.
+fn has_record(partition: &Partition, offset: i64) -> bool {
+    let read = partition.read_to_copy(Offset(offset), &partition.move_source().unwrap(), 1).unwrap().unwrap();
+    let header = BatchHeader::parse(&read.slice.read().unwrap()).unwrap();
+    header.base_offset == Offset(offset) && header.record_count == 1
+}
+
+#[test]
+fn tombstone_expires_only_when_all_replicas_are_in_sync() {
+    run(|| async {
+        let (mut fixture, partition) = compacted(1).await;
+        fixture.publish(&[set("delete.retention.ms", "0")]);
+        append_batch(&partition, keyed_batch(9, None));
+        for (replicas, is_kept) in [(&[1, 2][..], true), (&[1], false)] {
+            fixture.publish(&[with_replicas(leader_change(1, Some(1), &[1]), replicas)]);
+            fixture.await_leader(1).await;
+            for _ in 0..2 {
+                (0..20).for_each(|at| append_keyed(&partition, at % 4));
+                fixture.partitions().compact_due_logs().await;
+            }
+            assert!(!has_record(&partition, 61), "a replaced value is removed in any case");
+            assert_eq!(has_record(&partition, 60), is_kept);
+        }
+    });
+}
+
+#[test]
+fn follower_replicates_compacted_log_from_its_start_after_losing_records() {
+    // The leader has a record of the gap, or has compacted all of them away.
+    for first_offset in [5, 50] {
+        run(move || async move {
+            let (mut fixture, _) = compacted(1).await;
+            fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
+            Disk::simulated(fixture.disk.clone()).remove_file("orders-0/00000000000000000005.log").unwrap();
+            fixture.start().await;
+            fixture.publish(&[leader_change(1, Some(2), &[2])]);
+            fixture.register();
+            time::sleep(Duration::from_secs(1)).await;
+            let partition = fixture.partitions().get(tp(1)).unwrap();
+            let position = partition.follower_position(LeaderEpoch(1)).unwrap();
+            assert_eq!(position.fetch_offset, Offset(5));
+            let mut records = keyed_batch(0, Some(b"value"));
+            protocol::record_batch::patch(&mut records, Offset(first_offset), LeaderEpoch(0));
+            let data = LeaderData { records: &records, high_watermark: Offset(60), log_start_offset: Offset(0) };
+            partition.append_as_follower(&position, &data).unwrap();
+            time::sleep(Duration::from_secs(1)).await;
+            assert_eq!((partition.status().log_end_offset, partition.is_missing_records()), (Offset(0), false));
+        });
+    }
 }
 
 #[test]

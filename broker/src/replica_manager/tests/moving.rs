@@ -180,3 +180,37 @@ fn move_stops_and_reports_corruption_when_batch_fails_check() {
         assert!(assigned.is_ok_and(|assigned| assigned.directory == protocol::ids::DirectoryId::LOST));
     });
 }
+
+#[test]
+fn move_completes_when_records_are_deleted_before_they_are_copied() {
+    run(|| async {
+        let (mut fixture, partition) = two_directories().await;
+        append(&partition);
+        fixture.partitions().start_move(partition.clone(), 1);
+        // The move has copied one record, and waits for the controller.
+        settle().await;
+        (0..9).for_each(|_| append(&partition));
+        partition.delete_records(Some(Offset(5))).unwrap();
+        publish_assignments(&mut fixture);
+        settle().await;
+        assert_eq!((partition.directory(), partition.status().log_start_offset), (1, Offset(5)));
+        assert_eq!(record_count(&partition), 5);
+    });
+}
+
+#[test]
+fn append_waits_while_log_is_frozen() {
+    run(|| async {
+        let (_fixture, partition) = two_directories().await;
+        let frozen = partition.freeze(&partition.move_source().unwrap()).unwrap();
+        let append = || partition.retry_if_frozen(|| try_append(&partition));
+        let stalled = append().await.expect_err("the wait is limited");
+        assert_eq!(stalled.error_code(), ErrorCode::KafkaStorageError);
+        let swap = async {
+            settle().await;
+            drop(frozen);
+        };
+        let (appended, ()) = futures_util::future::join(append(), swap).await;
+        assert_eq!(appended.unwrap().base_offset, Offset(0));
+    });
+}

@@ -10,9 +10,12 @@
 //!   batch of a segment and the last batch below the first uncleanable offset are retained too, to preserve their end
 //!   offsets.
 //!
-//! One rule is specific to gregor: the first batch of each leader epoch is retained, empty if necessary. A new replica
-//! learns epoch start offsets from the batches that it fetches. If it learned one that is too high and became leader, a
-//! returning follower would keep uncommitted records of the previous epoch (KIP-101; invariant
+//! While a replica is out of sync, no tombstone or marker gets a delete horizon or expires: see
+//! `broker/src/partition/compaction.rs`.
+//!
+//! Another rule is specific to gregor: the first batch of each leader epoch is retained, empty if necessary. A new
+//! replica learns epoch start offsets from the batches that it fetches. If it learned one that is too high and became
+//! leader, a returning follower would keep uncommitted records of the previous epoch (KIP-101; invariant
 //! `follower_log_is_leader_prefix`).
 //!
 //! **Limitation.** As in Kafka, this can still happen if the epoch's first batch is below the log start offset, or if
@@ -64,6 +67,8 @@ pub(crate) struct RecordFilter {
     pub now: WallMillis,
     /// `delete.retention.ms`: how long tombstones are retained.
     pub delete_retention_ms: i64,
+    /// Whether tombstones and markers get delete horizons, and are removed after them.
+    pub expires: bool,
     /// The offset at which compaction stops.
     pub first_uncleanable: Offset,
     pub producers: LastRecords,
@@ -116,8 +121,7 @@ impl RecordFilter {
         if header.base_offset > map.latest() || header.next_offset() > self.first_uncleanable {
             return Ok(FilterResult::Retain);
         }
-        let horizon_passed = header.delete_horizon().is_some_and(|horizon| horizon <= self.now);
-        let discards = can_discard && (!header.is_control() || horizon_passed);
+        let discards = can_discard && (!header.is_control() || self.is_expired(header));
         let retain_empty = (header.has_producer_id() && self.producers.is_last_batch(header))
             || header.next_offset() == self.first_uncleanable
             || batch.is_last
@@ -148,7 +152,7 @@ impl RecordFilter {
         // too early.
         let needs_horizon =
             (tombstones && header.last_offset() <= map.latest()) || (can_discard && header.is_control());
-        let horizon = (needs_horizon && header.delete_horizon().is_none())
+        let horizon = (self.expires && needs_horizon && header.delete_horizon().is_none())
             .then(|| WallMillis(self.now.0.saturating_add(self.delete_retention_ms)));
         if count == kept.len() && horizon.is_none() {
             return Ok(FilterResult::Retain);
@@ -163,7 +167,10 @@ impl RecordFilter {
         // A record without a key predates compaction of the topic. Kafka treats it as invalid and drops it.
         let Some(key) = record.key else { return false };
         let is_newest = map.get(key).is_none_or(|newest| offset >= newest);
-        let is_expired = header.delete_horizon().is_some_and(|horizon| self.now >= horizon);
-        is_newest && (record.value.is_some() || !is_expired)
+        is_newest && (record.value.is_some() || !self.is_expired(header))
+    }
+
+    fn is_expired(&self, header: &BatchHeader) -> bool {
+        self.expires && header.delete_horizon().is_some_and(|horizon| horizon <= self.now)
     }
 }

@@ -79,6 +79,11 @@ impl Log {
     /// Aborts a running compaction after a truncation, and marks the log as dirty from `to` on.
     pub(super) fn abort_compaction(&mut self, to: Offset) {
         self.first_dirty_offset = self.first_dirty_offset.min(to);
+        self.cancel_compaction();
+    }
+
+    /// Makes a running compaction fail with `Changed` before it replaces another segment.
+    pub fn cancel_compaction(&self) {
         self.truncations.fetch_add(1, Ordering::AcqRel);
     }
 
@@ -139,6 +144,7 @@ impl Log {
         let filter = RecordFilter {
             now,
             delete_retention_ms: runtime::mutated!("tombstone-removed-early", self.config.delete_retention_ms, 0),
+            expires: true,
             first_uncleanable: cleanable.first_uncleanable,
             producers: LastRecords::of(&self.producers),
             budget: DECOMPRESSED_BYTES_MAX,

@@ -5,7 +5,8 @@
 //!
 //! - The batch was uncommitted when a leader without it was elected, and a later leader has the batch and commits it. A
 //!   replica that still follows the intermediate leader truncates the batch and fetches it again.
-//! - The replica lost a record in the middle of its log, and truncates there to fetch it again.
+//! - The replica lost a record in the middle of its log, and truncates there to fetch it again. If the topic is
+//!   compacted, it truncates to its log start offset instead.
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
@@ -13,6 +14,7 @@ use crate::{
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
+use metadata::record::ConfigResource;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
 use storage::event::LogEvent;
@@ -53,6 +55,17 @@ fn is_hole(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset:
     is_committed && (!has || is_corrupt) && is_ineligible(ledger, broker, partition)
 }
 
+/// Returns whether a replica that is not electable empties a compacted log in which recovery found a gap.
+fn restarts_compacted_log(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, to: Offset) -> bool {
+    let topic = ledger.image.topic(partition.topic_id).map(|topic| ConfigResource::Topic(topic.name.to_string()));
+    let policy = topic.and_then(|topic| ledger.image.configs.get(&topic, "cleanup.policy"));
+    let is_compacted =
+        policy.map_or(ledger.server_properties.contains("log.cleanup.policy"), |policy| policy.contains("compact"));
+    let replica = ledger.replica(broker, partition);
+    let is_emptied = replica.is_some_and(|replica| !replica.missing.is_empty() && to <= replica.log_start_offset);
+    is_compacted && is_emptied && is_ineligible(ledger, broker, partition)
+}
+
 impl Invariant for NoTruncationOfCommitted {
     fn name(&self) -> &'static str {
         "no_truncation_of_committed"
@@ -82,7 +95,9 @@ impl Invariant for NoTruncationOfCommitted {
         else {
             return Ok(());
         };
-        if is_hole(ledger, observed.broker, *partition, to) {
+        if is_hole(ledger, observed.broker, *partition, to)
+            || restarts_compacted_log(ledger, observed.broker, *partition, to)
+        {
             return Ok(());
         }
         for batch in replica.log.between(to, Offset(i64::MAX)) {
