@@ -2,7 +2,8 @@
 //! response.
 //!
 //! Each refresh starts with a different broker, because a broker that is partitioned from the cluster keeps returning
-//! stale metadata. Runs as one task, spawned by `cluster`.
+//! stale metadata. A response with another id for a known topic causes the next refresh, which confirms or refutes it.
+//! Runs as one task, spawned by `cluster`.
 
 use super::{RefreshResult, Shared, connection, mismatch};
 use crate::cluster::ConnectionPurpose;
@@ -70,9 +71,12 @@ async fn refresh_loop(shared: Arc<Shared>) {
         let error = match result {
             Ok(response) => {
                 let view = &mut shared.state.lock().view;
-                match request.topics {
+                let is_disputed = match request.topics {
                     Some(_) => view.apply(&response),
                     None => view.apply_listing(&response),
+                };
+                if is_disputed {
+                    shared.refresh_requested.notify_one();
                 }
                 failures = 0;
                 None

@@ -1,8 +1,9 @@
 //! Pure. The client's metadata cache: the brokers, the topics and the leader of each partition.
 //!
 //! A partition's metadata is replaced only by metadata with the same or a later leader epoch (KIP-320). Topic ids
-//! (KIP-516) have no order, so a stale response can replace the current id with an old one: a replaced id is reinstated
-//! only when most responses contain it.
+//! (KIP-516) have no order, so one response cannot tell a recreated topic from a stale broker, and a wrong change
+//! costs producers their sequence numbers and consumers their positions. A topic's id therefore changes only when most
+//! responses contain the other one.
 
 use crate::PartitionName;
 use protocol::error_code::ErrorCode;
@@ -12,10 +13,9 @@ use protocol::messages::{MetadataResponse, WireBrokerId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A replaced topic id is reinstated when the Metadata responses that contain it outnumber the others by this margin.
-/// Each refresh goes to a different broker, so one stale broker cannot bring back a deleted topic while the others
-/// respond.
-const REINSTATE_AFTER_RESPONSES: u32 = 3;
+/// A topic's id changes when the Metadata responses with another id outnumber the rest by this margin. Each refresh
+/// goes to a different broker, so one stale broker cannot bring back a deleted topic while the others respond.
+const TOPIC_ID_MARGIN: u32 = 3;
 
 /// The advertised endpoint and rack of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,10 +81,7 @@ pub struct ClusterView {
     topics: BTreeMap<Arc<str>, Arc<TopicMetadata>>,
     /// The error that the latest response returned for each requested topic, if any.
     errors: BTreeMap<Arc<str>, ErrorCode>,
-    /// Topic ids that another id has replaced under the same name.
-    retired: BTreeSet<TopicId>,
-    /// For each topic, the retired id that recent responses contain, and the margin by which they outnumber the other
-    /// responses.
+    /// For each topic, another id that recent responses contain, and the margin by which they outnumber the rest.
     disputed: BTreeMap<Arc<str>, (TopicId, u32)>,
 }
 
@@ -133,13 +130,14 @@ impl ClusterView {
         self.errors.get(name) == Some(&ErrorCode::UnknownTopicOrPartition)
     }
 
-    /// Applies the response to a request for all topics. A cached topic that the response omits is marked as unknown.
-    pub fn apply_listing(&mut self, response: &MetadataResponse) {
-        self.apply(response);
+    /// Like [`Self::apply`], for a request for all topics. A cached topic that the response omits is marked as unknown.
+    pub fn apply_listing(&mut self, response: &MetadataResponse) -> bool {
+        let is_disputed = self.apply(response);
         let listed: BTreeSet<&str> =
             response.topics.iter().filter_map(|topic| topic.name.as_ref()).map(|name| name.as_str()).collect();
         let gone: Vec<Arc<str>> = self.topics.keys().filter(|name| !listed.contains(&***name)).cloned().collect();
         self.errors.extend(gone.into_iter().map(|name| (name, ErrorCode::UnknownTopicOrPartition)));
+        is_disputed
     }
 
     /// Returns the partition's leader if its address is known. A response with stale metadata may omit the leader from
@@ -151,8 +149,9 @@ impl ClusterView {
     }
 
     /// Applies a Metadata response. Its broker list replaces the cached one. Partition metadata is ignored if it has an
-    /// older leader epoch or a topic id that has been replaced.
-    pub fn apply(&mut self, response: &MetadataResponse) {
+    /// older leader epoch. Returns true if a topic was ignored because it has another id, which further responses must
+    /// confirm.
+    pub fn apply(&mut self, response: &MetadataResponse) -> bool {
         if let Some(cluster_id) = &response.cluster_id {
             self.cluster_id = Some(cluster_id.to_string());
         }
@@ -166,51 +165,54 @@ impl ClusterView {
                 })
                 .collect();
         }
+        let mut is_disputed = false;
         for topic in &response.topics {
-            self.apply_topic(topic);
+            is_disputed |= self.apply_topic(topic);
         }
+        is_disputed
     }
 
-    fn apply_topic(&mut self, metadata: &MetadataResponseTopic) {
-        let Some(name) = metadata.name.as_ref().filter(|name| !name.is_empty()) else { return };
-        let name = match self.topics.get_key_value(name.as_str()) {
-            Some((known, _)) => known.clone(),
-            None => Arc::from(name.as_str()),
+    /// Returns true if the topic was ignored because of its id.
+    fn apply_topic(&mut self, metadata: &MetadataResponseTopic) -> bool {
+        let Some(name) = metadata.name.as_ref().filter(|name| !name.is_empty()) else { return false };
+        let (name, known_id) = match self.topics.get_key_value(name.as_str()) {
+            Some((name, known)) => (name.clone(), known.topic_id),
+            None => (Arc::from(name.as_str()), TopicId::ZERO),
         };
         let code = ErrorCode::from_wire(metadata.error_code);
         if code != ErrorCode::None {
             self.errors.insert(name, code);
-            return;
+            return false;
         }
-        let topic_id = TopicId(metadata.topic_id);
-        let disputed = self.disputed.remove(&name);
-        if let Some((other, responses)) = disputed.filter(|(id, responses)| *id != topic_id && *responses > 1) {
-            // Clearing the count would let one stale broker of three block the right id forever.
-            self.disputed.insert(name.clone(), (other, responses - 1));
-            if self.retired.contains(&topic_id) {
-                return;
-            }
-        } else if self.retired.contains(&topic_id) {
-            let responses = disputed.filter(|(id, _)| *id == topic_id).map_or(1, |(_, responses)| responses + 1);
-            if responses < REINSTATE_AFTER_RESPONSES {
-                self.disputed.insert(name, (topic_id, responses));
-                return;
-            }
-            self.retired.remove(&topic_id);
+        // A response without ids (before version 10) does not mean that the topic was recreated.
+        let topic_id = Some(TopicId(metadata.topic_id)).filter(|id| *id != TopicId::ZERO).unwrap_or(known_id);
+        if known_id != TopicId::ZERO && !self.vote(&name, known_id, topic_id) {
+            return true;
         }
         self.errors.remove(&name);
         let known = Arc::make_mut(self.topics.entry(name).or_default());
-        // A response without ids (before version 10) does not mean that the topic was recreated.
-        if topic_id != TopicId::ZERO && known.topic_id != topic_id {
-            if known.topic_id != TopicId::ZERO {
-                self.retired.insert(known.topic_id);
-            }
+        if topic_id != known_id {
             *known = TopicMetadata { topic_id, ..TopicMetadata::default() };
         }
         known.is_internal = metadata.is_internal;
         for partition in &metadata.partitions {
             known.apply_partition(partition);
         }
+        false
+    }
+
+    /// Counts a response with `received` for a topic whose id is `known`. Returns whether `received` is now its id.
+    fn vote(&mut self, name: &Arc<str>, known: TopicId, received: TopicId) -> bool {
+        let (other, margin) = match self.disputed.remove(name) {
+            None => (received, u32::from(received != known)),
+            Some((other, margin)) if other == received => (other, margin + 1),
+            // Clearing the margin would let one stale broker of three block the right id forever.
+            Some((other, margin)) => (other, margin - 1),
+        };
+        if (1..TOPIC_ID_MARGIN).contains(&margin) {
+            self.disputed.insert(name.clone(), (other, margin));
+        }
+        received == known || margin == TOPIC_ID_MARGIN
     }
 
     /// Applies a leader hint from a Produce or Fetch error (KIP-951). Returns true if the hint has a later leader epoch
@@ -296,7 +298,7 @@ mod tests {
 
     fn leader_after(responses: &[MetadataResponse]) -> Option<(i32, i32)> {
         let mut view = ClusterView::default();
-        responses.iter().for_each(|response| view.apply(response));
+        responses.iter().for_each(|response| _ = view.apply(response));
         view.leader(&partition()).map(|leader| (leader.broker.0, leader.leader_epoch.0))
     }
 
@@ -320,27 +322,25 @@ mod tests {
 
     #[test]
     fn view_accepts_epoch_zero_when_topic_is_recreated() {
-        assert_eq!(leader_after(&[orders(1, 1, 4), orders(2, 2, 0)]), Some((2, 0)));
+        let mut view = ClusterView::default();
+        view.apply(&orders(1, 1, 4));
+        assert_eq!([(); 3].map(|()| view.apply(&orders(2, 2, 0))), [true, true, false]);
+        assert_eq!(view.leader(&partition()), Some(Leader { broker: BrokerId(2), leader_epoch: LeaderEpoch(0) }));
     }
 
     #[test]
-    fn view_keeps_new_topic_id_when_one_broker_stays_stale() {
+    fn view_keeps_topic_id_when_one_broker_is_stale() {
         let (old, new) = (orders(1, 1, 9), orders(2, 2, 0));
-        let responses = [&old, &new, &old, &new, &old, &new, &old].map(Clone::clone);
-        assert_eq!(leader_after(&responses), Some((2, 0)));
+        let responses = [&new, &old, &new, &old, &new, &old, &new, &old].map(Clone::clone);
+        for count in 1..=responses.len() {
+            assert_eq!(leader_after(&responses[..count]), Some((2, 0)), "{count} responses");
+        }
     }
 
     #[test]
-    fn view_reinstates_topic_id_when_stale_response_replaced_it() {
+    fn view_changes_topic_id_when_one_broker_of_three_stays_stale() {
         let (old, new) = (orders(1, 1, 9), orders(2, 2, 0));
-        assert_eq!(leader_after(&[&new, &old, &new, &new, &new].map(Clone::clone)), Some((2, 0)));
-        assert_eq!(leader_after(&[&new, &old, &new, &new, &new, &old].map(Clone::clone)), Some((2, 0)));
-    }
-
-    #[test]
-    fn view_reinstates_topic_id_when_one_broker_of_three_stays_stale() {
-        let (old, new) = (orders(1, 1, 9), orders(2, 2, 0));
-        let responses = [&new, &old, &new, &new, &old, &new, &new, &old, &new, &new, &old].map(Clone::clone);
+        let responses = [&old, &new, &new, &old, &new, &new, &old].map(Clone::clone);
         assert_eq!(leader_after(&responses), Some((2, 0)));
     }
 

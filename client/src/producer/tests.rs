@@ -380,8 +380,11 @@ fn producer_accepts_acknowledgement_when_topic_id_changed_in_flight() {
         let delivery = producer.enqueue(TOPIC, Some(P0), numbered(0)).await.expect("the record is enqueued");
         wait_until("the record is appended", || cluster.with_partition(P0, |partition| partition.end()) == Offset(1))
             .await;
+        let topic_id = || client.cached_topic(TOPIC).map(|topic| topic.topic_id);
+        let before = topic_id();
         cluster.recreate_topic();
-        client.refresh().await.expect("the broker responds");
+        client.request_refresh();
+        wait_until("the client has the new topic id", || topic_id() != before).await;
         delivery.await.expect("acknowledged");
         assert!(numbers(&cluster, 0).is_empty(), "the record is not resent to the new topic");
     });
