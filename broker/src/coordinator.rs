@@ -88,6 +88,12 @@ pub trait CoordinatorShard: Send + Sized + 'static {
     /// Observes a batch that is now in the log at these offsets, before its records are applied.
     fn on_batch_appended(_context: &ShardContext<Self>, _offsets: Range<Offset>, _records: &[Self::Record]) {}
 
+    /// Returns a record that would restore the present state after `record` is applied, if readers of
+    /// [`Shard::read_without_waiting`] need one.
+    fn undo(&self, _record: &Self::Record) -> Option<Self::Record> {
+        None
+    }
+
     /// Applies a record that an operation returned and that is now in the log.
     fn apply(&mut self, record: &Self::Record);
 

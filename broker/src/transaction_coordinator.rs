@@ -169,28 +169,31 @@ impl TransactionCoordinator {
         transactional_id: &str,
         deadline: Instant,
     ) -> Result<Option<Arc<TransactionMetadata>>, ErrorCode> {
-        read(&*self.shard_for(transactional_id)?, deadline, |shard| shard.get(transactional_id).cloned()).await
+        let shard = self.shard_for(transactional_id)?;
+        let (metadata, barrier) =
+            shard.execute(|hosted, _| (hosted.transactions.get(transactional_id).cloned(), Effects::default()))?;
+        barrier.committed(deadline.min(time::now() + COMMIT_TIMEOUT)).await?;
+        Ok(metadata)
     }
 
-    /// Returns the transactional ids of this broker whose state matches `filter`. A shard that has moved to another
-    /// broker meanwhile is skipped.
+    /// Returns the transactional ids of this broker whose committed state matches `filter`, also those of a partition
+    /// that cannot commit now. A shard that has moved to another broker meanwhile is skipped.
     ///
     /// # Errors
-    /// Those of the coordinator runtime, such as `COORDINATOR_LOAD_IN_PROGRESS` while any shard loads.
-    pub async fn list(
-        &self,
-        filter: impl Fn(&TransactionMetadata) -> bool,
-        deadline: Instant,
-    ) -> Result<StoredTransactions, ErrorCode> {
+    /// `COORDINATOR_LOAD_IN_PROGRESS` while any shard loads.
+    pub fn list(&self, filter: impl Fn(&TransactionMetadata) -> bool) -> Result<StoredTransactions, ErrorCode> {
         let mut listed = StoredTransactions::new();
         for shard in self.shards.all() {
-            let matching = read(&shard, deadline, |shard| {
-                let matching = shard.iter().filter(|(_, metadata)| filter(metadata));
-                matching.map(|(id, metadata)| (id.clone(), metadata.clone())).collect::<Vec<_>>()
+            let read = shard.read_without_waiting(|hosted, undo| {
+                let matching = hosted.transactions.iter().filter(|(_, metadata)| filter(metadata));
+                listed.extend(matching.map(|(id, metadata)| (id.clone(), metadata.clone())));
+                for record in undo {
+                    let metadata = record.metadata.clone().filter(|metadata| filter(metadata));
+                    TransactionRecord { id: record.id.clone(), metadata }.replay(&mut listed);
+                }
             });
-            match matching.await {
-                Ok(matching) => listed.extend(matching),
-                Err(ErrorCode::NotCoordinator) => {}
+            match read {
+                Ok(()) | Err(ErrorCode::NotCoordinator) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -261,17 +264,6 @@ impl TransactionCoordinator {
         let topic = image.topic_by_name(TRANSACTION_STATE_TOPIC).ok_or(ErrorCode::NotCoordinator)?;
         self.shards.shard(partition_for(transactional_id, topic.partition_count())).ok_or(ErrorCode::NotCoordinator)
     }
-}
-
-/// Reads from a shard, and waits until all that the read could observe is committed.
-async fn read<T>(
-    shard: &Shard<HostedTransactions>,
-    deadline: Instant,
-    read: impl FnOnce(&TransactionShard) -> T,
-) -> Result<T, ErrorCode> {
-    let (result, barrier) = shard.execute(|hosted, _| (read(&hosted.transactions), Effects::default()))?;
-    barrier.committed(deadline.min(time::now() + COMMIT_TIMEOUT)).await?;
-    Ok(result)
 }
 
 /// Returns the `__transaction_state` partition of a transactional id: the non-negative Java hash of the id, modulo the

@@ -2,7 +2,8 @@
 //!
 //! An operation runs and appends its records under one lock, so the log order matches the execution order. Every
 //! response, including that of a read, waits until the high watermark in that leader epoch has passed all records that
-//! the operation could observe. The next coordinator therefore never contradicts a response.
+//! the operation could observe. The next coordinator therefore never contradicts a response. Only a request that
+//! lists all shards uses [`Shard::read_without_waiting`], so that one stalled partition does not hide the others.
 //!
 //! An append that fails and leaves the log unchanged fails only its own operation. If the log may hold a part of the
 //! operation, the shard is reloaded. A response that depends on other clients, such as that of JoinGroup, is held until
@@ -35,7 +36,11 @@ use runtime::{
     sync::{Lock, Notify, oneshot},
     time::{self, Instant},
 };
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 /// The rank of the shard's lock. Only its partition's lock may be taken while it is held.
 const RANK: u8 = 4;
@@ -75,6 +80,8 @@ struct Active<S: CoordinatorShard> {
     machine: S,
     /// The offset after the last record that was loaded or appended.
     written_end: Offset,
+    /// The result of [`CoordinatorShard::undo`] for each record that may be uncommitted, with its operation's end.
+    undo_log: VecDeque<(Offset, S::Record)>,
     /// Requests whose response depends on a later operation or a timeout.
     waiting: BTreeMap<Ticket, oneshot::Sender<UncommittedResult<S::Response>>>,
     tickets: u64,
@@ -84,6 +91,25 @@ struct Active<S: CoordinatorShard> {
     deferred_retry_at: MonotonicMillis,
     /// The deadline that the shard's task is sleeping until.
     wakeup_at: Option<MonotonicMillis>,
+}
+
+impl<S: CoordinatorShard> Active<S> {
+    /// Applies a record of the operation that was appended last.
+    fn apply(&mut self, record: &S::Record) {
+        if let Some(undo) = self.machine.undo(record) {
+            self.undo_log.push_back((self.written_end, undo));
+        }
+        self.machine.apply(record);
+    }
+
+    /// Drops the committed part of the undo log.
+    fn trim_undo_log(&mut self, leader_epoch: LeaderEpoch) {
+        if !self.undo_log.is_empty()
+            && let Some(high_watermark) = self.replica.high_watermark_if_leader(leader_epoch)
+        {
+            self.undo_log.drain(..self.undo_log.partition_point(|(end, _)| *end <= high_watermark));
+        }
+    }
 }
 
 /// The offset that the high watermark must reach, in one leader epoch, before the result of an operation may be
@@ -108,7 +134,7 @@ impl CommitBarrier {
     /// # Errors
     /// `NOT_COORDINATOR` if the leader epoch ends first; `COORDINATOR_NOT_AVAILABLE` on timeout or with too few in-sync
     /// replicas. The operation may still take effect, and the client retries (`CoordinatorOperationExceptionHelper`).
-    pub async fn committed(self, deadline: Instant) -> Result<(), ErrorCode> {
+    pub async fn committed(&self, deadline: Instant) -> Result<(), ErrorCode> {
         let end = runtime::mutated!("coordinator-responds-before-commit", self.end, Offset::ZERO);
         let outcome = match self.replica.wait_committed(self.leader_epoch, end) {
             Ok(None) => Ok(()),
@@ -162,6 +188,7 @@ impl<S: CoordinatorShard> Shard<S> {
             replica,
             machine,
             written_end: end,
+            undo_log: VecDeque::new(),
             waiting,
             tickets: 0,
             deferred,
@@ -240,6 +267,19 @@ impl<S: CoordinatorShard> Shard<S> {
         Ok((result, self.apply_effects(&mut state, effects)?))
     }
 
+    /// Reads the state without waiting for a commit. `read` also gets the records that, applied in order, would undo
+    /// the uncommitted operations ([`CoordinatorShard::undo`]). As in Kafka, what was loaded counts as committed.
+    ///
+    /// # Errors
+    /// `COORDINATOR_LOAD_IN_PROGRESS` or `NOT_COORDINATOR`.
+    pub fn read_without_waiting<T>(&self, read: impl FnOnce(&S, &[&S::Record]) -> T) -> Result<T, ErrorCode> {
+        let mut state = self.state.lock();
+        let active = require_active(&mut state)?;
+        active.trim_undo_log(self.context.leader_epoch);
+        let undo: Vec<_> = active.undo_log.iter().rev().map(|(_, record)| record).collect();
+        Ok(read(&active.machine, &undo))
+    }
+
     /// Like [`Self::execute`], for an operation that writes records. It is rejected before it runs if the partition
     /// cannot accept an append.
     ///
@@ -311,7 +351,8 @@ impl<S: CoordinatorShard> Shard<S> {
         // An operation without records does not depend on the deferred ones, which stay queued.
         let appended = if records.is_empty() { Ok(()) } else { appended };
         if runtime::mutated!("applies-after-failed-append", appended.is_ok(), true) {
-            records.iter().for_each(|record| active.machine.apply(record));
+            records.iter().for_each(|record| active.apply(record));
+            active.trim_undo_log(self.context.leader_epoch);
             active.machine.on_applied(self.clock());
         } else {
             reachable!("coordinator keeps its state after a failed append");

@@ -230,7 +230,8 @@ fn add_in_transaction(shard: &Shard<Counter>, epoch: i16, record: u8, meanwhile:
     shard.execute_transactional(producer(epoch), &guard, |_, _| ((), vec![record])).err()
 }
 
-fn commit_transaction(shard: &Shard<Counter>, decided_at: i64) {
+/// Writes a marker, and returns the offset that its sender waits for.
+fn commit_transaction(shard: &Shard<Counter>, decided_at: i64) -> Offset {
     let marker = TransactionMarker {
         producer: producer(1),
         result: TransactionResult::Commit,
@@ -238,7 +239,7 @@ fn commit_transaction(shard: &Shard<Counter>, decided_at: i64) {
         version: TransactionVersion::V0,
         decided_at: Some(Offset(decided_at)),
     };
-    assert_eq!(shard.complete_transaction(&marker).err(), None);
+    shard.complete_transaction(&marker).unwrap().1.end()
 }
 
 #[test]
@@ -262,10 +263,21 @@ fn transactional_write_applies_nothing_when_overtaken_by_marker_or_fenced() {
     run(|| async {
         let broker = CounterBroker::start().await;
         let shard = broker.shard();
-        let overtaken = add_in_transaction(&shard, 1, 2, || commit_transaction(&shard, 10));
+        let overtaken = add_in_transaction(&shard, 1, 2, || _ = commit_transaction(&shard, 10));
         assert_eq!(overtaken, Some(ErrorCode::CoordinatorLoadInProgress));
         assert_eq!(add_in_transaction(&shard, 0, 3, || {}), Some(ErrorCode::InvalidProducerEpoch));
         commit_transaction(&shard, 11);
         assert_eq!(add(&shard, &[]).await, Ok((0, 0)));
+    });
+}
+
+#[test]
+fn repeated_marker_does_not_wait_for_later_records() {
+    run(|| async {
+        let broker = CounterBroker::start().await;
+        let shard = broker.shard();
+        let marker_end = commit_transaction(&shard, 10);
+        assert_eq!(add(&shard, &[1]).await, Ok((0, 0)));
+        assert_eq!(commit_transaction(&shard, 10), marker_end);
     });
 }

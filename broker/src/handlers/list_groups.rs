@@ -3,7 +3,6 @@
 use super::{
     Services,
     context::{HandlerResult, RequestContext, ResponseAction},
-    coordination::committed,
     view::text,
 };
 use groups::shard::GroupListing;
@@ -18,23 +17,22 @@ use std::{collections::BTreeSet, sync::Arc};
 /// `COORDINATOR_LOAD_IN_PROGRESS`; a shard that has moved to another broker meanwhile is skipped
 /// (`GroupCoordinatorService.listGroups`). Without `Describe` on the cluster, the response omits the groups that the
 /// principal may not describe.
+///
+/// The response waits for no commit, and shows each group as it is now. A failover can revert that state, as it always
+/// can for a classic group, whose rebalances are not in the log.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ListGroupsRequest) -> HandlerResult {
-    let (services, context) = (services.clone(), context.clone());
-    HandlerResult::Waiting(Box::pin(async move {
-        let (mut listed, matches_filter) = (Vec::new(), filter(&request));
-        for shard in services.coordinator.all() {
-            let pending = shard.execute(|groups, _| (groups.list(), Default::default()));
-            match committed(&services, pending).await {
-                Ok(groups) => listed.extend(groups.into_iter().filter(&matches_filter)),
-                Err(ErrorCode::NotCoordinator) => {}
-                Err(error) => return respond(&context, error, Vec::new()),
-            }
+    let (mut listed, matches_filter) = (Vec::new(), filter(&request));
+    for shard in services.coordinator.all() {
+        match shard.read_without_waiting(|groups, _| groups.list()) {
+            Ok(groups) => listed.extend(groups.into_iter().filter(&matches_filter)),
+            Err(ErrorCode::NotCoordinator) => {}
+            Err(error) => return HandlerResult::Done(respond(context, error, Vec::new())),
         }
-        if !context.is_authorized(AclOperation::Describe, Resource::Cluster) {
-            listed.retain(|listing| context.is_authorized(AclOperation::Describe, Resource::Group(&listing.group)));
-        }
-        respond(&context, ErrorCode::None, listed)
-    }))
+    }
+    if !context.is_authorized(AclOperation::Describe, Resource::Cluster) {
+        listed.retain(|listing| context.is_authorized(AclOperation::Describe, Resource::Group(&listing.group)));
+    }
+    HandlerResult::Done(respond(context, ErrorCode::None, listed))
 }
 
 /// Returns a predicate for the request's state and type filters. Names are case-insensitive, and an unknown name

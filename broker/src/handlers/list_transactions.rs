@@ -28,26 +28,23 @@ pub(super) fn handle(
     context: &RequestContext,
     request: ListTransactionsRequest,
 ) -> HandlerResult {
-    let (services, context) = (services.clone(), context.clone());
-    HandlerResult::Waiting(Box::pin(async move {
-        let response = ListTransactionsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
-        let listed = match list(&services, &context, &request).await {
-            Ok(listed) => listed,
-            Err(error) => return context.respond(&response.with_error_code(error.code())),
-        };
-        let known = || TransactionState::ALL.map(TransactionState::name).into_iter().chain(TRANSIENT_STATES);
-        let mut unknown = super::distinct(request.state_filters, Clone::clone);
-        unknown.retain(|name| known().all(|state| state != name.as_str()));
-        context.respond(&response.with_transaction_states(listed).with_unknown_state_filters(unknown))
-    }))
+    let response = ListTransactionsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
+    let listed = match list(services, context, &request) {
+        Ok(listed) => listed,
+        Err(error) => return HandlerResult::Done(context.respond(&response.with_error_code(error.code()))),
+    };
+    let known = || TransactionState::ALL.map(TransactionState::name).into_iter().chain(TRANSIENT_STATES);
+    let mut unknown = super::distinct(request.state_filters, Clone::clone);
+    unknown.retain(|name| known().all(|state| state != name.as_str()));
+    HandlerResult::Done(context.respond(&response.with_transaction_states(listed).with_unknown_state_filters(unknown)))
 }
 
-async fn list(
+fn list(
     services: &Services,
     context: &RequestContext,
     request: &ListTransactionsRequest,
 ) -> Result<Vec<wire::TransactionState>, ErrorCode> {
-    let stored = services.transactions.list(filter(request, wall_now()), context.deadline).await?;
+    let stored = services.transactions.list(filter(request, wall_now()))?;
     // The matcher of topic names has a bounded cost. In an id that is not ASCII, its `.` matches a single byte.
     let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
     let mut pattern = pattern.map(topic_regex::compile).transpose().map_err(|_| ErrorCode::InvalidRegularExpression)?;

@@ -24,6 +24,12 @@ impl Partition {
         is_leader_in(&replica, leader_epoch).then_some(end)
     }
 
+    /// Returns the high watermark if this replica is the leader in `leader_epoch`.
+    pub fn high_watermark_if_leader(&self, leader_epoch: LeaderEpoch) -> Option<Offset> {
+        let replica = self.replica.lock();
+        is_leader_in(&replica, leader_epoch).then(|| replica.state.high_watermark())
+    }
+
     /// Checks that an append with acks=all is possible in `leader_epoch`.
     ///
     /// # Errors

@@ -112,21 +112,18 @@ impl DecidedTransaction {
     /// Waits until the decision is committed, and returns an offset after its record and not after that of the next
     /// one.
     async fn commit_decision(&self, source: DecisionSource) -> Option<Offset> {
-        let mut is_appended = source == DecisionSource::Appended;
-        loop {
-            match self.append(|_| (!is_appended).then(|| self.decided.clone())) {
-                Ok((true, barrier)) => {
-                    is_appended = true;
-                    let end = barrier.end();
-                    if barrier.committed(time::now() + COMMIT_TIMEOUT).await.is_ok() {
-                        return Some(end);
-                    }
-                }
+        let barrier = loop {
+            match self.append(|_| (source == DecisionSource::Loaded).then(|| self.decided.clone())) {
+                Ok((true, barrier)) => break barrier,
                 Ok((false, _)) => return None,
-                Err(_) => {}
+                Err(_) => time::sleep(BACKOFF).await,
             }
+        };
+        // A new barrier for each attempt would stay ahead of a slow follower for as long as other producers write.
+        while barrier.committed(time::now() + COMMIT_TIMEOUT).await.is_err() {
             time::sleep(BACKOFF).await;
         }
+        Some(barrier.end())
     }
 
     /// Returns whether the shard still stores this decision, and if so appends the state that `next` returns, if any.

@@ -108,6 +108,10 @@ impl CoordinatorShard for HostedTransactions {
         });
     }
 
+    fn undo(&self, record: &TransactionRecord) -> Option<TransactionRecord> {
+        Some(TransactionRecord { id: record.id.clone(), metadata: self.transactions.get(&record.id).cloned() })
+    }
+
     fn apply(&mut self, record: &TransactionRecord) {
         self.transactions.apply(record, monotonic_now());
         let id = &record.id;

@@ -208,3 +208,22 @@ fn next_coordinator_completes_commit_and_answers_its_retry() {
         await_state(&connection, "CompleteCommit").await;
     });
 }
+
+#[test]
+fn list_returns_committed_state_when_partition_cannot_commit() {
+    run(1, || async {
+        let mut cluster = cluster(3).await;
+        let (id, connection) = coordinator(1, None).await;
+        let producer = init(&connection, 4, NEW_INSTANCE).await.unwrap();
+        assert_eq!(add(&connection, producer, "orders", &[0]).await, [ErrorCode::None]);
+        (1..=3).filter(|other| *other != id).for_each(|other| cluster.power_off(other));
+        assert!(time::timeout(Duration::from_millis(200), commit(&connection, 3, producer)).await.is_err());
+
+        let connection = Cluster::connect(id).await;
+        for (state, count) in [("Ongoing", 1), ("PrepareCommit", 0)] {
+            let request = ListTransactionsRequest::default().with_state_filters(vec![text(state)]);
+            let response = connection.call(&request).await.unwrap();
+            assert_eq!((response.error_code, response.transaction_states.len()), (0, count), "{state}");
+        }
+    });
+}

@@ -4,7 +4,7 @@
 //! Both go through the shard's lock, so the state machine sees them in log order. Each batch is applied as soon as it
 //! is appended, because the marker makes the records atomic, and not the batch.
 
-use super::{Active, BATCH_BYTES, Shard, ShardState, UncommittedResult, require_active};
+use super::{Active, BATCH_BYTES, CommitBarrier, Shard, ShardState, UncommittedResult, require_active};
 use crate::coordinator::{CoordinatorShard, ShardContext};
 use crate::partition::{
     Partition,
@@ -64,7 +64,8 @@ impl<S: TransactionalShard> Shard<S> {
         self.finish(&mut state, appended.map(|()| result))
     }
 
-    /// Appends a marker and applies it, unless the partition has it already.
+    /// Appends a marker and applies it, unless the partition has it already. The barrier ends with that marker: if it
+    /// covered later records, a sender that retries with a short timeout would never succeed on a busy partition.
     ///
     /// # Errors
     /// Those of [`Self::execute_write`]; `INVALID_PRODUCER_EPOCH` or `TRANSACTION_COORDINATOR_FENCED` if it is stale.
@@ -78,7 +79,8 @@ impl<S: TransactionalShard> Shard<S> {
             active.written_end = appended.last_offset.plus(1);
             active.machine.on_marker(&self.context, marker, appended.last_offset);
         }
-        self.finish(&mut state, appended.map(drop).map_err(|error| self.append_error_code(error)))
+        let (appended, barrier) = self.finish(&mut state, appended.map_err(|error| self.append_error_code(error)))?;
+        Ok(((), CommitBarrier { end: appended.last_offset.plus(1), ..barrier }))
     }
 
     fn append_transactional(
