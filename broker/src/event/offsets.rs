@@ -23,6 +23,8 @@ pub enum OffsetsAction {
         member: MemberId,
         /// The generation or member epoch in the request, or -1.
         generation: i32,
+        /// The accepted offsets.
+        records: Arc<[Record]>,
     },
     /// The shard appended a transactional batch.
     Written {

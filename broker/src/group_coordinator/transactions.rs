@@ -59,6 +59,7 @@ impl Shard<GroupShard> {
                     group: group.clone(),
                     member: committer.member.clone(),
                     generation: committer.generation_or_member_epoch,
+                    records: effects.records.as_slice().into(),
                 });
             }
             (codes, effects.records)

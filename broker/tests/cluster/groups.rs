@@ -416,6 +416,21 @@ async fn consumer_heartbeat(
 }
 
 #[test]
+fn list_returns_groups_when_partition_cannot_commit() {
+    run(1, || async {
+        let mut cluster = Cluster::start_with(3, &[("offsets.topic.num.partitions", "1")]);
+        cluster.await_brokers().await;
+        create_topic(&Cluster::connect(1).await, "orders", 1, 3, &[]).await;
+        let (id, connection) = coordinator(1, "g", None).await;
+        assert_eq!(commit(&connection, "g", ("", -1), 7, "").await.0, ErrorCode::None);
+        (1..=3).filter(|other| *other != id).for_each(|other| cluster.power_off(other));
+        assert!(time::timeout(Duration::from_millis(200), commit(&connection, "g", ("", -1), 8, "")).await.is_err());
+        let listed = Cluster::connect(id).await.call(&ListGroupsRequest::default()).await.unwrap();
+        assert_eq!((listed.error_code, listed.groups.len()), (0, 1));
+    });
+}
+
+#[test]
 fn consumer_group_reconciles_assignment_and_survives_coordinator_failover() {
     run(37, || async {
         let configs = [
@@ -439,7 +454,10 @@ fn consumer_group_reconciles_assignment_and_survives_coordinator_failover() {
         assert_eq!(consumer_heartbeat(&connection, "one", 1, Some(&kept)).await.1, 2);
         let (_, _, assigned) = consumer_heartbeat(&connection, "two", 2, None).await;
         assert_eq!(assigned.unwrap(), vec![1 - kept[0]]);
-        assert_eq!(commit(&connection, "g", ("one", 1), 7, "").await.0, ErrorCode::StaleMemberEpoch);
+        // The commit is for partition 0, which only the first member had in epoch 1.
+        assert_eq!(kept, [0]);
+        assert_eq!(commit(&connection, "g", ("two", 1), 7, "").await.0, ErrorCode::StaleMemberEpoch);
+        assert_eq!(commit(&connection, "g", ("one", 1), 7, "").await.0, ErrorCode::None);
         assert_eq!(commit(&connection, "g", ("one", 2), 7, "").await.0, ErrorCode::None);
 
         cluster.power_off(first);

@@ -3,8 +3,8 @@
 //! This module holds the replayed offset records. The group decides whether a member may commit. Source: Kafka's
 //! `OffsetMetadataManager`, `OffsetExpirationConditionImpl`.
 //!
-//! An offset is deleted with its topic. **Limitation:** an offset that Kafka wrote, or that was committed with its own
-//! retention time, has no topic id. It is deleted only if its shard is loaded when the topic is deleted.
+//! An offset is deleted with its topic. **Limitation:** an offset that Kafka wrote has no topic id until its group
+//! commits again. It is deleted only if its shard is loaded when the topic is deleted.
 
 mod map;
 mod pending;

@@ -15,6 +15,9 @@ pub use protocol::coordinator::wire::RecordError;
 /// A set of partitions, grouped by topic id.
 pub type TopicPartitions = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
 
+/// The member epoch in which each partition was assigned to its owner.
+pub type AssignmentEpochs = BTreeMap<(TopicId, PartitionIndex), MemberEpoch>;
+
 /// A record of `__consumer_offsets`. A `value` of `None` is a tombstone.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Record {
@@ -124,8 +127,7 @@ pub struct CommittedOffset {
     pub committed_at: WallMillis,
     /// The expiration time, if the client requested a retention time (OffsetCommit before version 5).
     pub expires_at: Option<WallMillis>,
-    /// The topic id at the time of the commit. `None` in records written by Kafka or by older versions, and if
-    /// `expires_at` is set.
+    /// The topic id at the time of the commit. `None` in records written by Kafka.
     pub topic_id: Option<TopicId>,
 }
 
@@ -213,7 +215,7 @@ pub struct ClassicMemberMetadata {
 /// The current assignment of a consumer group member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CurrentAssignmentValue {
-    /// The epoch that the member must send in its heartbeats and offset commits.
+    /// The epoch that the member must send in its heartbeats.
     pub member_epoch: MemberEpoch,
     /// The previous member epoch, which a member still sends if a response was lost.
     pub previous_member_epoch: MemberEpoch,
@@ -223,6 +225,8 @@ pub struct CurrentAssignmentValue {
     pub assigned: TopicPartitions,
     /// The partitions that the member must revoke.
     pub pending_revocation: TopicPartitions,
+    /// The epoch in which the member got each of these partitions, if that was before `member_epoch` (KIP-1251).
+    pub assignment_epochs: AssignmentEpochs,
 }
 
 /// The reconciliation state of a member (`MemberState`).

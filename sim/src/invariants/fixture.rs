@@ -318,6 +318,7 @@ pub fn assignment(member: &str, epoch: i32, assigned: &[i32], pending_revocation
         state: MemberState::Stable,
         assigned: partitions(assigned),
         pending_revocation: partitions(pending_revocation),
+        assignment_epochs: BTreeMap::new(),
     };
     GroupRecord::CurrentAssignment { group: "readers".into(), member: member.into(), value: Some(value) }
 }

@@ -12,7 +12,7 @@ use super::request::{HeartbeatError, HeartbeatRequest};
 use super::state::ReplicatedGroupState;
 use super::{ConsumerGroup, HeartbeatContext, regexes, topics};
 use crate::ids::{InstanceId, MemberEpoch, MemberId, TopicName};
-use crate::record::{CurrentAssignmentValue, MemberState, MemberValue, Record, TopicPartitions};
+use crate::record::{AssignmentEpochs, CurrentAssignmentValue, MemberState, MemberValue, Record, TopicPartitions};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -131,6 +131,7 @@ pub(super) fn replace_member(draft: &mut GroupDraft<'_>, before: &MemberId, afte
     let current = CurrentAssignmentValue {
         member_epoch: MemberEpoch::JOIN,
         previous_member_epoch: MemberEpoch::JOIN,
+        assignment_epochs: AssignmentEpochs::new(),
         ..draft.current(before)
     };
     draft.remove_member(before);

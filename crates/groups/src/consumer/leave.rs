@@ -7,7 +7,7 @@ use super::request::{HeartbeatError, HeartbeatRequest};
 use super::timers::MemberTimeout;
 use super::topics::Topics;
 use crate::ids::{InstanceId, MemberEpoch, MemberId};
-use crate::record::{CurrentAssignmentValue, Record, TopicPartitions};
+use crate::record::{AssignmentEpochs, CurrentAssignmentValue, Record, TopicPartitions};
 use protocol::ids::MonotonicMillis;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -72,6 +72,7 @@ impl ConsumerGroup {
         let current = CurrentAssignmentValue {
             member_epoch: MemberEpoch::LEAVE_STATIC,
             pending_revocation: TopicPartitions::new(),
+            assignment_epochs: AssignmentEpochs::new(),
             ..self.state().current(member)
         };
         Record::CurrentAssignment { group: self.state().id().clone(), member: member.clone(), value: Some(current) }

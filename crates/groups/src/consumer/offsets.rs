@@ -2,7 +2,10 @@
 
 use super::ConsumerGroup;
 use crate::ids::{MemberEpoch, MemberId};
-use protocol::error_code::ErrorCode;
+use protocol::{
+    error_code::ErrorCode,
+    ids::{PartitionIndex, TopicId},
+};
 
 /// The first version of OffsetCommit that supports `STALE_MEMBER_EPOCH` (KIP-848).
 const MEMBER_EPOCH_VERSION: i16 = 9;
@@ -57,9 +60,10 @@ impl OffsetValidationError {
 
 #[instrumentation::mutate]
 impl ConsumerGroup {
-    /// Validates an offset commit (`ConsumerGroup.validateOffsetCommit`). A member must send its current epoch. While
-    /// the group is empty, a commit without an epoch is also valid: it comes from an admin client or a consumer with
-    /// manual partition assignment.
+    /// Validates an offset commit (`ConsumerGroup.validateOffsetCommit`). A member must send its current epoch, or an
+    /// older one since which it has owned all of `partitions` (KIP-1251): a heartbeat can raise the epoch while a
+    /// commit is in flight. While the group is empty, a commit without an epoch is also valid: it comes from an admin
+    /// client or a consumer with manual partition assignment.
     ///
     /// # Errors
     /// If the member is unknown, has another epoch, or uses the consumer protocol with a version below 9 outside a
@@ -68,6 +72,7 @@ impl ConsumerGroup {
         &self,
         member: &MemberId,
         member_epoch: MemberEpoch,
+        partitions: impl ExactSizeIterator<Item = (TopicId, PartitionIndex)>,
         api_version: i16,
         transactional: bool,
     ) -> Result<(), OffsetValidationError> {
@@ -79,7 +84,23 @@ impl ConsumerGroup {
         if is_known && !transactional && !is_classic && api_version < MEMBER_EPOCH_VERSION {
             return Err(OffsetValidationError::UnsupportedVersion { got: api_version });
         }
+        if is_known && self.has_kept(member, member_epoch, partitions) {
+            return Ok(());
+        }
         self.validate_epoch(member, member_epoch)
+    }
+
+    /// Whether `since` is an older epoch of the member, in which it already had these partitions, and at least one.
+    fn has_kept(
+        &self,
+        member: &MemberId,
+        since: MemberEpoch,
+        mut partitions: impl ExactSizeIterator<Item = (TopicId, PartitionIndex)>,
+    ) -> bool {
+        let Some(current) = self.state().currents().get(member) else { return false };
+        since < current.member_epoch
+            && partitions.len() > 0
+            && partitions.all(|partition| current.assignment_epochs.get(&partition).is_some_and(|at| *at <= since))
     }
 
     /// Validates an offset fetch (`ConsumerGroup.validateOffsetFetch`). A member must send its current epoch; a request

@@ -10,11 +10,14 @@
 //!
 //! A member with partitions to revoke keeps its epoch until it acknowledges the revocation. A partition is assigned
 //! only when no other member owns it, and a partition that is pending revocation counts as owned.
+//!
+//! Each step keeps the *assignment epoch* of the partitions that stay with the member, against which offset commits
+//! with an older member epoch are validated (KIP-1251).
 
 use super::request::HeartbeatError;
 use super::state::ReplicatedGroupState;
 use crate::ids::{GroupEpoch, MemberEpoch, MemberId};
-use crate::record::{CurrentAssignmentValue, MemberState, TopicPartitions};
+use crate::record::{AssignmentEpochs, CurrentAssignmentValue, MemberState, TopicPartitions};
 use protocol::ids::TopicId;
 use std::collections::BTreeSet;
 
@@ -76,6 +79,20 @@ fn add(partitions: &mut TopicPartitions, more: TopicPartitions) {
     }
 }
 
+/// Returns the assignment epochs that a member has in `member_epoch` for the partitions of `current` that it keeps. A
+/// member that joins, or replaces a static member, has no earlier epoch.
+#[instrumentation::mutate]
+fn kept_epochs(
+    current: &CurrentAssignmentValue,
+    kept: &TopicPartitions,
+    member_epoch: MemberEpoch,
+) -> AssignmentEpochs {
+    let partitions =
+        kept.iter().flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)));
+    let epochs = partitions.map(|key| (key, *current.assignment_epochs.get(&key).unwrap_or(&current.member_epoch)));
+    epochs.filter(|(_, epoch)| MemberEpoch::JOIN < *epoch && *epoch < member_epoch).collect()
+}
+
 #[instrumentation::mutate]
 impl Reconciliation<'_> {
     /// Returns the member's next current assignment, which is unchanged if the member cannot advance yet.
@@ -127,18 +144,22 @@ impl Reconciliation<'_> {
                 state: MemberState::UnrevokedPartitions,
                 assigned,
                 pending_revocation,
+                assignment_epochs: kept_epochs(&self.current, &self.current.assigned, self.current.member_epoch),
             };
         }
         let has = |topic: &TopicId, partition: &_| assigned.get(topic).is_some_and(|set| set.contains(partition));
         let (_, missing) = split(&target, has);
         let (free, unreleased) = split(&missing, |topic, partition| self.is_free(topic, partition));
+        let member_epoch = MemberEpoch::from(self.target_epoch);
+        let assignment_epochs = kept_epochs(&self.current, &assigned, member_epoch);
         add(&mut assigned, free);
         CurrentAssignmentValue {
-            member_epoch: MemberEpoch::from(self.target_epoch),
+            member_epoch,
             previous_member_epoch,
             state: if unreleased.is_empty() { MemberState::Stable } else { MemberState::UnreleasedPartitions },
             assigned,
             pending_revocation: TopicPartitions::new(),
+            assignment_epochs,
         }
     }
 
@@ -156,7 +177,8 @@ impl Reconciliation<'_> {
             let state = MemberState::UnrevokedPartitions;
             CurrentAssignmentValue { previous_member_epoch, state, assigned, pending_revocation, ..self.current }
         } else {
-            CurrentAssignmentValue { previous_member_epoch, assigned, ..self.current }
+            let assignment_epochs = kept_epochs(&self.current, &assigned, self.current.member_epoch);
+            CurrentAssignmentValue { previous_member_epoch, assigned, assignment_epochs, ..self.current }
         }
     }
 }

@@ -8,8 +8,8 @@ use super::owners::{PartitionOwner, PartitionOwners};
 use super::topics::{TopicSpec, Topics};
 use crate::ids::{GroupEpoch, GroupId, InstanceId, MemberEpoch, MemberId, TopicName};
 use crate::record::{
-    ConsumerGroupValue, CurrentAssignmentValue, MemberState, MemberValue, Record, RegularExpressionValue,
-    TopicPartitions,
+    AssignmentEpochs, ConsumerGroupValue, CurrentAssignmentValue, MemberState, MemberValue, Record,
+    RegularExpressionValue, TopicPartitions,
 };
 use protocol::ids::{PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -208,6 +208,7 @@ impl ReplicatedGroupState {
             state: MemberState::Stable,
             assigned: TopicPartitions::new(),
             pending_revocation: TopicPartitions::new(),
+            assignment_epochs: AssignmentEpochs::new(),
         })
     }
 

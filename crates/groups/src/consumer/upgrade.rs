@@ -5,8 +5,8 @@ use crate::embedded;
 use crate::ids::{Generation, GroupEpoch, GroupId, MemberEpoch};
 use crate::migration::ConvertedMember;
 use crate::record::{
-    ClassicMemberMetadata, ConsumerGroupValue, CurrentAssignmentValue, MemberState, MemberValue, Record,
-    TopicPartitions,
+    AssignmentEpochs, ClassicMemberMetadata, ConsumerGroupValue, CurrentAssignmentValue, MemberState, MemberValue,
+    Record, TopicPartitions,
 };
 use std::collections::BTreeSet;
 
@@ -118,5 +118,6 @@ fn current(generation: Generation, assigned: TopicPartitions) -> CurrentAssignme
         state: MemberState::Stable,
         assigned,
         pending_revocation: TopicPartitions::new(),
+        assignment_epochs: AssignmentEpochs::new(),
     }
 }

@@ -1,13 +1,15 @@
 //! Pure. Serialization of `__consumer_offsets` records in Kafka's binary format.
 //!
-//! Two tagged fields are specific to gregor, and Kafka skips them:
+//! Three tagged fields are specific to gregor, and Kafka skips them:
 //!
 //! - The topic id of a committed offset, by which a shard drops the offsets of deleted topics when it loads.
+//! - The expiration time of such an offset: the one version that has a field for it has no tagged fields.
 //! - The time since which a consumer group has been empty, from which offset retention counts.
 
 use super::{
-    ClassicGroupValue, ClassicMemberMetadata, ClassicMemberValue, CommittedOffset, ConsumerGroupValue,
-    CurrentAssignmentValue, MemberState, MemberValue, Record, RegularExpressionValue,
+    AssignmentEpochs, ClassicGroupValue, ClassicMemberMetadata, ClassicMemberValue, CommittedOffset,
+    ConsumerGroupValue, CurrentAssignmentValue, MemberState, MemberValue, Record, RegularExpressionValue,
+    TopicPartitions,
 };
 use crate::ids::{Generation, GroupEpoch, MemberEpoch};
 use bytes::{BufMut, Bytes};
@@ -17,7 +19,10 @@ use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis};
 /// Tags of gregor-specific fields, which Kafka skips. Kafka's own topic id tag is not used: topics get new ids when
 /// their logs move from or to Kafka, and their offsets must survive that.
 const TOPIC_ID_TAG: usize = 10_000;
+const EXPIRES_AT_TAG: usize = 10_001;
 const EMPTY_SINCE_TAG: usize = 10_000;
+/// Kafka's tag of `AssignmentEpochs`, in each topic of a current assignment.
+const ASSIGNMENT_EPOCHS_TAG: usize = 0;
 
 type Decoded<T> = Result<T, RecordError>;
 
@@ -134,11 +139,11 @@ fn wall(millis: i64) -> Option<WallMillis> {
 
 #[instrumentation::mutate]
 fn offset_value(committed: &CommittedOffset) -> Bytes {
-    // Only version 1 has an expiration time, and it has no leader epoch.
-    let version = match (committed.expires_at, committed.topic_id) {
-        (Some(_), _) => 1,
+    // Only version 1 has a field for the expiration time, and it has no leader epoch.
+    let version = match (committed.topic_id, committed.expires_at) {
+        (Some(_), _) => 4,
+        (None, Some(_)) => 1,
         (None, None) => 3,
-        (None, Some(_)) => 4,
     };
     let mut writer = RecordWriter::new(version, version == 4);
     writer.bytes.put_i64(committed.offset.0);
@@ -147,10 +152,12 @@ fn offset_value(committed: &CommittedOffset) -> Bytes {
     }
     writer.string(&committed.metadata);
     writer.bytes.put_i64(committed.committed_at.0);
-    if let Some(expires_at) = committed.expires_at {
+    if let Some(topic_id) = committed.topic_id {
+        let expires_at = committed.expires_at.map(|expires_at| expires_at.0.to_be_bytes());
+        let expires_at = expires_at.as_ref().map(|bytes| &bytes[..]);
+        writer.tagged_values(&[(TOPIC_ID_TAG, Some(&topic_id.0.as_bytes()[..])), (EXPIRES_AT_TAG, expires_at)]);
+    } else if let Some(expires_at) = committed.expires_at {
         writer.bytes.put_i64(expires_at.0);
-    } else if let Some(topic_id) = committed.topic_id {
-        writer.tagged(TOPIC_ID_TAG, |writer| writer.bytes.put_slice(topic_id.0.as_bytes()));
     }
     writer.finish()
 }
@@ -162,11 +169,13 @@ fn read_offset(bytes: &[u8]) -> Decoded<CommittedOffset> {
     let leader_epoch = if version >= 3 { Some(LeaderEpoch(reader.i32()?)) } else { None };
     let metadata = reader.string()?.to_owned();
     let committed_at = WallMillis(reader.i64()?);
-    let expires_at = if version == 1 { wall(reader.i64()?) } else { None };
+    let mut expires_at = if version == 1 { wall(reader.i64()?) } else { None };
     let mut topic_id = None;
     reader.tagged(|tag, field| {
-        if tag == TOPIC_ID_TAG {
-            topic_id = Some(TopicId(field.uuid()?));
+        match tag {
+            TOPIC_ID_TAG => topic_id = Some(TopicId(field.uuid()?)),
+            EXPIRES_AT_TAG => expires_at = Some(WallMillis(field.i64()?)),
+            _ => {}
         }
         Ok(())
     })?;
@@ -319,7 +328,7 @@ fn read_target_epoch(bytes: &[u8]) -> Decoded<GroupEpoch> {
 }
 
 #[instrumentation::mutate]
-fn read_target(bytes: &[u8]) -> Decoded<super::TopicPartitions> {
+fn read_target(bytes: &[u8]) -> Decoded<TopicPartitions> {
     let (mut reader, _) = value(bytes, 0, 0)?;
     let partitions = reader.topic_partitions()?;
     reader.skip_tagged()?;
@@ -337,16 +346,51 @@ fn current_value(current: &CurrentAssignmentValue) -> Bytes {
         MemberState::UnreleasedPartitions => 2,
         MemberState::Unknown => 127,
     });
-    writer.topic_partitions(&current.assigned);
-    writer.topic_partitions(&current.pending_revocation);
+    write_owned(&mut writer, &current.assigned, current);
+    write_owned(&mut writer, &current.pending_revocation, current);
     writer.no_tagged();
     writer.finish()
+}
+
+/// Writes partitions of a current assignment. A topic has no assignment epochs if all equal the member epoch.
+#[instrumentation::mutate]
+fn write_owned(writer: &mut RecordWriter, owned: &TopicPartitions, current: &CurrentAssignmentValue) {
+    writer.list(owned.iter(), |writer, (topic, partitions)| {
+        writer.bytes.put_slice(topic.0.as_bytes());
+        writer.list(partitions.iter(), |writer, partition| writer.bytes.put_i32(partition.0));
+        let epochs = partitions.iter().map(|partition| current.assignment_epochs.get(&(*topic, *partition)));
+        if epochs.clone().all(|epoch| epoch.is_none()) {
+            return writer.no_tagged();
+        }
+        writer.tagged(ASSIGNMENT_EPOCHS_TAG, |writer| {
+            writer.list(epochs, |writer, epoch| writer.bytes.put_i32(epoch.unwrap_or(&current.member_epoch).0));
+        });
+    });
+}
+
+/// Reads partitions of a current assignment, and adds their assignment epochs, if any, to `epochs`.
+#[instrumentation::mutate]
+fn read_owned(reader: &mut RecordReader<'_>, epochs: &mut AssignmentEpochs) -> Decoded<TopicPartitions> {
+    let topics = reader.list(|reader| {
+        let topic = TopicId(reader.uuid()?);
+        let partitions = reader.list(|reader| reader.i32().map(PartitionIndex))?;
+        reader.tagged(|tag, field| {
+            if tag == ASSIGNMENT_EPOCHS_TAG {
+                let read = field.nullable_list(|field| field.i32().map(MemberEpoch))?.unwrap_or_default();
+                epochs.extend(partitions.iter().map(|partition| (topic, *partition)).zip(read));
+            }
+            Ok(())
+        })?;
+        Ok((topic, partitions.into_iter().collect()))
+    })?;
+    Ok(topics.into_iter().collect())
 }
 
 #[instrumentation::mutate]
 fn read_current(bytes: &[u8]) -> Decoded<CurrentAssignmentValue> {
     let (mut reader, _) = value(bytes, 0, 0)?;
-    let current = CurrentAssignmentValue {
+    let mut assignment_epochs = AssignmentEpochs::new();
+    let mut current = CurrentAssignmentValue {
         member_epoch: MemberEpoch(reader.i32()?),
         previous_member_epoch: MemberEpoch(reader.i32()?),
         state: match reader.i8()? {
@@ -355,9 +399,11 @@ fn read_current(bytes: &[u8]) -> Decoded<CurrentAssignmentValue> {
             2 => MemberState::UnreleasedPartitions,
             _ => MemberState::Unknown,
         },
-        assigned: reader.topic_partitions()?,
-        pending_revocation: reader.topic_partitions()?,
+        assigned: read_owned(&mut reader, &mut assignment_epochs)?,
+        pending_revocation: read_owned(&mut reader, &mut assignment_epochs)?,
+        assignment_epochs,
     };
+    current.assignment_epochs.retain(|_, epoch| *epoch < current.member_epoch);
     reader.skip_tagged()?;
     Ok(current)
 }

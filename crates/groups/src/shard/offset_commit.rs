@@ -90,7 +90,7 @@ impl GroupShard {
         clock: CoordinatorTime,
     ) -> (Result<Vec<ErrorCode>, ErrorCode>, Effects<DelayedResponse>) {
         let mut effects = Effects::default();
-        if let Err(error) = self.check_commit(group, committer, clock) {
+        if let Err(error) = self.check_commit(group, committer, &commits, clock) {
             return (Err(error), effects);
         }
         let too_large = |commit: &PartitionCommit| commit.metadata.len() > self.config.offset_metadata_bytes_max;
@@ -114,7 +114,7 @@ impl GroupShard {
                 metadata: commit.metadata,
                 committed_at: clock.wall,
                 expires_at,
-                topic_id: expires_at.is_none().then_some(commit.topic_id),
+                topic_id: Some(commit.topic_id),
             };
             let (topic, partition) = (commit.topic, commit.partition);
             effects.records.push(Record::Offset { group: group.clone(), topic, partition, value: Some(value) });
@@ -134,6 +134,7 @@ impl GroupShard {
         &mut self,
         group: &GroupId,
         committer: &Committer,
+        commits: &[PartitionCommit],
         clock: CoordinatorTime,
     ) -> Result<(), ErrorCode> {
         match self.groups.get_mut(group) {
@@ -151,7 +152,9 @@ impl GroupShard {
             Some(Group::Consumer(found)) => {
                 let epoch = MemberEpoch(committer.generation_or_member_epoch);
                 let Committer { member, api_version, is_transactional, .. } = committer;
-                found.validate_commit(member, epoch, *api_version, *is_transactional).map_err(|error| match error {
+                let partitions = commits.iter().map(|commit| (commit.topic_id, commit.partition));
+                let validated = found.validate_commit(member, epoch, partitions, *api_version, *is_transactional);
+                validated.map_err(|error| match error {
                     // A producer does not know this error, and aborts its transaction after `ILLEGAL_GENERATION`.
                     OffsetValidationError::StaleMemberEpoch { .. } if *is_transactional => ErrorCode::IllegalGeneration,
                     error => error.code(),

@@ -1,6 +1,7 @@
 //! Pure. Offset commit fencing: once a newer generation or member epoch is committed, the coordinator accepts no offset
 //! commit from an older one (`ClassicGroup.validateOffsetCommit`, `ConsumerGroup.validateOffsetCommit`).
-//! The same holds for a transactional commit that carries a generation or member epoch (KIP-447).
+//! The same holds for a transactional commit that carries a generation or member epoch (KIP-447). A member of a
+//! consumer group may use an older epoch for partitions that it has owned ever since (KIP-1251).
 
 use crate::{
     event::{
@@ -11,7 +12,7 @@ use crate::{
     ledger::Ledger,
 };
 use broker::event::{OffsetsAction, ReplicaEvent};
-use groups::record::Record;
+use groups::record::{CommittedOffset, CurrentAssignmentValue, Record};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::BTreeMap;
 
@@ -44,9 +45,10 @@ impl Invariant for CommitsAreFenced {
 
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         if let AnyEvent::Replica(ReplicaEvent::GroupOffsets { partition, action, .. }) = observed.event
-            && let OffsetsAction::CommitAccepted { group, member, generation: generation @ 0.. } = action
+            && let OffsetsAction::CommitAccepted { group, member, generation: generation @ 0.., records } = action
             && let Some(current) = logged_generation(ledger, observed.broker, *partition, group, member)
             && *generation < current
+            && !has_kept(logged_records(ledger, observed.broker, *partition, group), member, *generation, records)
         {
             let current = if current == REMOVED { "had been removed".to_owned() } else { format!("was in {current}") };
             return Err(format!(
@@ -77,7 +79,7 @@ impl Invariant for CommitsAreFenced {
                         "{member} committed in generation {sent_in}, after it had left or was removed"
                     ));
                 }
-                if sent_in < current {
+                if sent_in < current && !wrote_kept_partitions(ledger, member, &id, *attempt, sent_in) {
                     return Err(format!("{member} committed in generation {sent_in}, but the group was in {current}"));
                 }
             }
@@ -93,6 +95,49 @@ fn logged_generation(ledger: &Ledger, broker: BrokerId, log: TopicPartition, gro
     let batches = ledger.coordinator_log(broker, log, Offset(i64::MAX)).rev().map_while(|contents| contents);
     let mut records = batches.flat_map(|batch| batch.records().iter().rev()).filter(|it| **it.group() == *group);
     records.find_map(|record| epoch_in(record, id))?
+}
+
+/// Returns the known records of a group in a coordinator's log, latest first.
+fn logged_records<'a>(
+    ledger: &'a Ledger,
+    broker: BrokerId,
+    log: TopicPartition,
+    group: &'a str,
+) -> impl Iterator<Item = &'a Record> {
+    let batches = ledger.coordinator_log(broker, log, Offset(i64::MAX)).rev().flatten();
+    batches.flat_map(|batch| batch.records().iter().rev()).filter(move |it| **it.group() == *group)
+}
+
+/// Returns whether the commit is in the group's log, for partitions that the member had owned since epoch `since`.
+fn wrote_kept_partitions(ledger: &Ledger, committer: &GroupMember, id: &str, attempt: u64, since: i32) -> bool {
+    let metadata = committer.commit_metadata(attempt);
+    let is_commit =
+        |record: &&Record| matches!(record, Record::Offset { value: Some(value), .. } if *value.metadata == *metadata);
+    let records = || ledger.groups.records_of(&committer.group).rev().map(|(_, record)| record);
+    let from_commit = || records().skip_while(|record| !is_commit(record));
+    let offsets: Vec<Record> = from_commit().take_while(is_commit).cloned().collect();
+    has_kept(from_commit(), id, since, &offsets)
+}
+
+/// Returns whether each assignment of the member, back to one of epoch `since` or earlier, has the partitions of
+/// `offsets`. It does not rely on the assignment epochs that the coordinator has recorded.
+fn has_kept<'a>(latest_first: impl Iterator<Item = &'a Record>, id: &str, since: i32, offsets: &[Record]) -> bool {
+    let assignments = latest_first.filter_map(|record| match record {
+        Record::CurrentAssignment { member, value, .. } if **member == *id => Some(value.as_ref()),
+        _ => None,
+    });
+    let mut owning = assignments.map_while(|current| {
+        current.filter(|current| current.member_epoch.0 > 0 && offsets.iter().all(|offset| owns(current, offset)))
+    });
+    owning.any(|current| current.member_epoch.0 <= since)
+}
+
+fn owns(current: &CurrentAssignmentValue, offset: &Record) -> bool {
+    let Record::Offset { partition, value: Some(CommittedOffset { topic_id: Some(topic_id), .. }), .. } = offset else {
+        return false;
+    };
+    let owned = [&current.assigned, &current.pending_revocation];
+    owned.iter().any(|topics| topics.get(topic_id).is_some_and(|partitions| partitions.contains(partition)))
 }
 
 /// Returns the group's generation or the member's epoch at the position of the commit in the group's log.
@@ -119,7 +164,7 @@ fn epoch_in(record: &Record, id: &str) -> Option<Option<i32>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, assignment, commit, generation, member};
+    use crate::invariants::fixture::{Fixture, assignment, commit, generation, member, orders};
 
     fn commits(in_generation: i32, generation: i32) -> [MemberEvent; 2] {
         let (attempt, offsets) = (0, BTreeMap::new());
@@ -144,7 +189,12 @@ mod tests {
         for record in [generation(4), assignment("a", 4, &[], &[])] {
             for (generation, is_valid) in [(4, true), (-1, true), (3, false)] {
                 let fixture = Fixture::new(CommitsAreFenced::default()).cluster().offsets_log(0, None, record.clone());
-                let action = OffsetsAction::CommitAccepted { group: "readers".into(), member: "a".into(), generation };
+                let action = OffsetsAction::CommitAccepted {
+                    group: "readers".into(),
+                    member: "a".into(),
+                    generation,
+                    records: [].into(),
+                };
                 assert_eq!(fixture.offsets_action(action).verdict.is_ok(), is_valid, "{generation}");
             }
         }
@@ -163,6 +213,23 @@ mod tests {
         };
         assert!(verdict(4, "a").is_ok() && verdict(3, "b").is_ok());
         assert!(verdict(3, "a").is_err());
+    }
+
+    #[test]
+    fn check_allows_older_member_epoch_only_when_partition_was_kept() {
+        let verdict = |meanwhile: &[i32]| {
+            let mut offset = commit(5, &member(1).commit_metadata(0));
+            if let Record::Offset { value: Some(value), .. } = &mut offset {
+                value.topic_id = Some(orders().topic_id);
+            }
+            let assignments = [(3, &[0][..]), (4, meanwhile), (5, &[0])];
+            let mut records = assignments.map(|(epoch, assigned)| assignment("a", epoch, assigned, &[])).to_vec();
+            records.push(offset);
+            let fixture = Fixture::new(CommitsAreFenced::default()).cluster().groups(0, 1, records);
+            commits(3, 3).into_iter().fold(fixture, Fixture::member).verdict
+        };
+        assert!(verdict(&[0]).is_ok());
+        assert!(verdict(&[1]).is_err());
     }
 
     #[test]

@@ -4,10 +4,17 @@ use super::harness::{ConsumerFixture, as_instance, join, request};
 use crate::consumer::{ConsumerGroup, ConsumerGroupState, MemberType};
 use crate::ids::{MemberEpoch, MemberId};
 use crate::record::{ClassicMemberMetadata, Record};
-use protocol::error_code::ErrorCode;
+use protocol::{error_code::ErrorCode, ids::PartitionIndex};
 
 fn commit(fixture: &ConsumerFixture, member: &str, epoch: i32, version: i16, transactional: bool) -> Option<ErrorCode> {
-    fixture.group.validate_commit(&member.into(), MemberEpoch(epoch), version, transactional).err().map(|e| e.code())
+    let (member, epoch) = (member.into(), MemberEpoch(epoch));
+    fixture.group.validate_commit(&member, epoch, [].into_iter(), version, transactional).err().map(|e| e.code())
+}
+
+/// Returns whether the member may commit these partitions of topic `t` in the epoch.
+fn may_commit(fixture: &ConsumerFixture, member: &str, epoch: i32, partitions: &[i32]) -> bool {
+    let partitions = partitions.iter().map(|index| (fixture.cluster.id("t"), PartitionIndex(*index)));
+    fixture.group.validate_commit(&member.into(), MemberEpoch(epoch), partitions, 9, false).is_ok()
 }
 
 fn fetch(fixture: &ConsumerFixture, member: Option<&str>, epoch: i32) -> Option<ErrorCode> {
@@ -27,6 +34,40 @@ fn commit_requires_member_with_current_epoch() {
     assert_eq!(commit(&fixture, "a", 1, 8, false), Some(ErrorCode::UnsupportedVersion));
     assert_eq!(commit(&fixture, "a", 1, 3, true), None, "TxnOffsetCommit has separate version numbers");
     assert_eq!(commit(&fixture, "b", 1, 8, false), Some(ErrorCode::UnknownMemberId));
+}
+
+#[test]
+fn commit_with_older_epoch_succeeds_only_for_partitions_kept_since() {
+    let mut fixture = ConsumerFixture::new(&[("t", 2), ("other", 1)]);
+    fixture.send_ok(&join("a", &["t"]));
+    fixture.send_ok(&join("b", &["other"]));
+    assert_eq!(fixture.send_ok(&request("a", 1)), "a @2");
+    assert!(may_commit(&fixture, "a", 1, &[0, 1]));
+    assert!(!may_commit(&fixture, "a", 0, &[0]) && !may_commit(&fixture, "a", 3, &[0]));
+
+    fixture.send_ok(&join("c", &["t"]));
+    assert_eq!(fixture.send_ok(&request("a", 2)), "a @2 [t-0]");
+    assert!(may_commit(&fixture, "a", 1, &[0, 1]), "a partition is owned until it is revoked");
+    assert_eq!(fixture.send_owned("a", 2, &[("t", &[0])]), "a @3");
+    assert!(may_commit(&fixture, "a", 1, &[0]) && !may_commit(&fixture, "a", 2, &[0, 1]));
+
+    fixture.send_ok(&request("c", -1));
+    assert_eq!(fixture.send_ok(&request("a", 3)), "a @4 [t-0 t-1]");
+    fixture.reload();
+    assert!(may_commit(&fixture, "a", 1, &[0]));
+    assert!(!may_commit(&fixture, "a", 3, &[1]), "another member may have committed meanwhile");
+}
+
+#[test]
+fn commit_with_older_epoch_fails_when_static_member_has_rejoined_since() {
+    let mut fixture = ConsumerFixture::new(&[("t", 1), ("other", 1)]);
+    fixture.send_ok(&as_instance(join("a", &["t"]), "i"));
+    fixture.send_ok(&join("b", &["other"]));
+    fixture.send_ok(&request("a", 1));
+    fixture.send_ok(&as_instance(request("a", -2), "i"));
+    assert!(!may_commit(&fixture, "a", 1, &[0]));
+    assert_eq!(fixture.send_ok(&as_instance(join("a", &["t"]), "i")), "a @2 [t-0]");
+    assert!(!may_commit(&fixture, "a", 1, &[0]));
 }
 
 #[test]

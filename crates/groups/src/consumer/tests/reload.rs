@@ -3,7 +3,7 @@
 use super::harness::{ConsumerFixture, as_instance, join, replay, request};
 use crate::consumer::{HeartbeatRequest, MemberTimeout};
 use crate::ids::{GroupEpoch, GroupId, MemberEpoch};
-use crate::record::{CurrentAssignmentValue, MemberState, Record, TopicPartitions};
+use crate::record::{AssignmentEpochs, CurrentAssignmentValue, MemberState, Record, TopicPartitions};
 use protocol::ids::PartitionIndex;
 
 fn rebalancing() -> ConsumerFixture {
@@ -81,6 +81,7 @@ fn current(fixture: &ConsumerFixture, member: &str, epoch: i32, partitions: &[i3
         state: MemberState::Stable,
         assigned,
         pending_revocation: TopicPartitions::new(),
+        assignment_epochs: AssignmentEpochs::new(),
     };
     Record::CurrentAssignment { group: "g".into(), member: member.into(), value: Some(value) }
 }

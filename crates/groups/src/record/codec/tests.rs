@@ -181,9 +181,26 @@ fn assignment_values_have_kafka_layout() {
         state: MemberState::UnreleasedPartitions,
         assigned: partitions(),
         pending_revocation: [].into(),
+        assignment_epochs: AssignmentEpochs::new(),
     });
     let current = Record::CurrentAssignment { group: "g".into(), member: "m".into(), value };
     assert_layout(&format!("0000 00000003 00000002 02 {assigned} 01 00"), &current);
+}
+
+#[test]
+fn current_assignment_value_has_assignment_epochs_in_kafka_layout() {
+    let topic = TopicId(Uuid::from_u128(9));
+    let value = Some(CurrentAssignmentValue {
+        member_epoch: MemberEpoch(3),
+        previous_member_epoch: MemberEpoch(2),
+        state: MemberState::Stable,
+        assigned: [(topic, [4, 5].map(PartitionIndex).into())].into(),
+        pending_revocation: [].into(),
+        assignment_epochs: [((topic, PartitionIndex(5)), MemberEpoch(1))].into(),
+    });
+    let assigned = "02 00000000000000000000000000000009 03 00000004 00000005 01 00 09 03 00000003 00000001";
+    let current = Record::CurrentAssignment { group: "g".into(), member: "m".into(), value };
+    assert_layout(&format!("0000 00000003 00000002 00 {assigned} 01 00"), &current);
 }
 
 #[test]
@@ -283,6 +300,7 @@ fn record() -> impl Strategy<Value = Record> {
                 state: if pending.is_empty() { MemberState::Stable } else { MemberState::UnrevokedPartitions },
                 assigned,
                 pending_revocation: pending,
+                assignment_epochs: AssignmentEpochs::new(),
             }
         });
     let regex = proptest::collection::btree_set(names(), 0..4).prop_map(|topics| RegularExpressionValue {

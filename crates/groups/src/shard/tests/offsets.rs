@@ -54,6 +54,18 @@ fn remove_deleted_topics_removes_offset_only_when_its_topic_id_is_gone() {
 }
 
 #[test]
+fn offset_with_own_retention_time_is_removed_when_topic_was_recreated_before_load() {
+    let (_, effects) = shard().commit(&"g".into(), &non_member(), vec![commit(0, 7)], Some(5_000), &Orders, clock(0));
+    let (key, value) = effects.records[0].encode();
+    let decoded = Record::decode(&key, value.as_deref()).unwrap();
+    assert_eq!(decoded, effects.records[0]);
+    let mut next = shard();
+    next.load(decoded);
+    next.loaded(clock(0));
+    assert_eq!(next.remove_deleted_topics(&BTreeSet::new(), &Recreated), [orders_tombstone()]);
+}
+
+#[test]
 fn retention_check_keeps_classic_group_with_member_or_pending_member() {
     for member_id_required in [false, true] {
         let mut shard = shard();
