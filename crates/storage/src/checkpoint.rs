@@ -5,7 +5,8 @@
 //! (`OffsetCheckpointFile.java`).
 //!
 //! Kafka's file has no checksum, although one wrong digit can delete a log. gregor adds a last entry,
-//! `#crc32c:<checksum of the text before it> 0 0`, which no topic can have, and rejects a file without it.
+//! `#crc32c:<checksum of the text before it> 0 0`, which no topic can have. A file without it is Kafka's, and is
+//! trusted if its count is right: ignoring it would bring deleted records back.
 
 use crate::{error::LogError, recovery::read_if_present};
 use protocol::{
@@ -59,14 +60,14 @@ impl Checkpoint {
     /// Parses the contents of a checkpoint file. An empty file has no entries.
     ///
     /// # Errors
-    /// Describes a missing or wrong checksum, an unsupported version, or a malformed line.
+    /// Describes a wrong checksum, an unsupported version, a malformed line, or a wrong entry count.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut checkpoint = Self::default();
         if text.is_empty() {
             return Ok(checkpoint);
         }
-        let (text, checksum) = text.split_at(text.rfind('#').ok_or("the checksum is missing")?);
-        if checksum != checksum_entry(text) {
+        let (text, checksum) = text.split_at(text.rfind('#').unwrap_or(text.len()));
+        if !checksum.is_empty() && checksum != checksum_entry(text) {
             return Err("the checksum does not match".to_owned());
         }
         let mut lines = text.lines();
@@ -74,17 +75,25 @@ impl Checkpoint {
         if version != "0" {
             return Err(format!("unsupported version {version:?}, expected 0"));
         }
-        // The checksum makes the count redundant.
-        for line in lines.skip(1) {
+        let count = lines.next().unwrap_or_default();
+        for line in lines {
             let mut words = line.split(' ');
             let (topic, partition, offset) = (words.next(), words.next(), words.next());
             let numbers = partition.and_then(|word| word.parse().ok()).zip(offset.and_then(|word| word.parse().ok()));
             let (Some(topic), Some((partition, offset)), None) = (topic, numbers, words.next()) else {
                 return Err(format!("malformed line {line:?}, expected a topic, a partition and an offset"));
             };
+            if topic.contains(':') {
+                return Err("the checksum is damaged".to_owned());
+            }
             checkpoint.set(topic, PartitionIndex(partition), Offset(offset));
         }
-        Ok(checkpoint)
+        let read = checkpoint.offsets.len() + usize::from(!checksum.is_empty());
+        if count.parse() == Ok(read) {
+            Ok(checkpoint)
+        } else {
+            Err(format!("found {read} entries, expected {count:?}"))
+        }
     }
 
     /// Reads the checkpoint file `name` at the disk's root. A missing file has no entries.
@@ -125,6 +134,7 @@ mod tests {
         checkpoint.set("__consumer_offsets", PartitionIndex(0), Offset(5));
         let entries = "0\n3\n__consumer_offsets 0 5\nt1 1 2\n";
         assert_eq!(checkpoint.encode(), format!("{entries}#crc32c:{:08x} 0 0\n", crc32c(entries.as_bytes())));
+        assert_eq!(Checkpoint::parse("0\n2\n__consumer_offsets 0 5\nt1 1 2\n"), Ok(checkpoint));
         assert_eq!(Checkpoint::parse(""), Ok(Checkpoint::default()));
     }
 

@@ -12,7 +12,7 @@
 //! broker panic. A batch's CRC covers its records and its header from the attributes on. Producer snapshots have
 //! Kafka's checksum. gregor adds one to these files:
 //!
-//! - The four offset [`checkpoint`] files. A file that fails the check counts as missing.
+//! - The four offset [`checkpoint`] files. A file that fails the check counts as missing. Kafka's files are trusted.
 //! - `partition.metadata`. The log then fails to open, and its replica leaves the ISR. Kafka's file has no checksum and
 //!   is trusted.
 //! - `.txnindex`, in `.txnchecksum`. The index is then rebuilt.

@@ -77,8 +77,8 @@ keys! { KEYS
         "The transaction.version at which a new cluster starts. Specific to gregor.";
     internal honoured "gregor.unclean.recovery.enable", Boolean, Some("true"), Any,
         "Whether an unclean election compares the replicas' logs and elects the most complete one. If false, it elects \
-         the last known leader or, with unclean.leader.election.enable, the first available replica. Specific to \
-         gregor: Kafka's default is in effect false.";
+         the last known leader or, with unclean.leader.election.enable, the first available replica, and may so \
+         lose records that another replica has. Specific to gregor: Kafka's default is in effect false.";
     public honoured "group.consumer.assignors", List, Some("uniform,range"), EachOf(&["uniform", "range"]),
         "The server-side assignors available to consumer groups (KIP-848). The first is the default.";
     public honoured "group.consumer.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
