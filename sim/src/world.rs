@@ -307,7 +307,7 @@ impl SimCluster {
     /// Crashes a node, or returns why not: the fault budget forbids it, or the node is down.
     pub fn crash_within_budget(&mut self, id: i32, power: bool) -> Result<(), &'static str> {
         if !self.may_crash(id, power) {
-            return Err("it would exceed the fault budget");
+            return Err(OVER_BUDGET);
         }
         if self.crash(id, power) { Ok(()) } else { Err("the node is already down") }
     }
@@ -401,6 +401,9 @@ async fn serve(node: Node, shutdown: sync::Shutdown) -> Result<(), NodeError> {
     node.format(&cluster_id(), true, &[]).await?;
     node.start().await?.run_until(shutdown.requested(), |_| ()).await
 }
+
+/// The reason for which the fault budget withholds a generated fault.
+pub const OVER_BUDGET: &str = "it would exceed the fault budget";
 
 /// The start or the end of one of several faults that may overlap, with its strength.
 #[derive(Clone, Copy, Debug)]

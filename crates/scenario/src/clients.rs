@@ -134,6 +134,28 @@ const NOT_MODELLED: &[&str] = &[
     "transaction.two.phase.commit.enable",
 ];
 
+/// librdkafka's names for properties that change what a failure costs, each with Java's.
+const LIBRDKAFKA: [(&str, &str); 6] = [
+    ("fetch.wait.max.ms", "fetch.max.wait.ms"),
+    ("max.in.flight", "max.in.flight.requests.per.connection"),
+    ("message.send.max.retries", "retries"),
+    ("message.timeout.ms", "delivery.timeout.ms"),
+    ("queue.buffering.max.ms", "linger.ms"),
+    ("request.required.acks", "acks"),
+];
+
+/// Returns Java's name for a property of librdkafka, or for one with a framework's prefix such as
+/// `spring.kafka.producer.`.
+pub(crate) fn java_name(name: &str) -> Option<&'static str> {
+    let alias = LIBRDKAFKA.iter().find(|(alias, _)| *alias == name).map(|(_, java)| *java);
+    let dotted = name.replace('-', ".");
+    let is_prefixed = |key: &&str| {
+        let prefix = dotted.strip_suffix(*key).unwrap_or_default();
+        ["producer.", "consumer.", "properties.", "kafka."].iter().any(|end| prefix.ends_with(end))
+    };
+    alias.or_else(|| definitions(true, true).map(|(key, ..)| *key).find(is_prefixed))
+}
+
 /// Each assignor by its protocol name and by its Java class.
 const ASSIGNORS: [(&str, &str, Assignor); 3] = [
     ("range", "RangeAssignor", Assignor::Range),

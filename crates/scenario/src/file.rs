@@ -152,7 +152,15 @@ impl Loader<'_> {
             .map_err(|message| self.locate(InvalidValue::at(&[path, &["config"]].concat(), message)))?;
         let error = |line, message| ScenarioError { file: config.clone(), line, message };
         let overridden: BTreeSet<String> = properties.keys().cloned().collect();
-        for (line, name, value) in file::parse_lines(&text).map_err(|message| error(None, message))? {
+        let lines = file::parse_lines(&text).map_err(|message| error(None, message))?;
+        if let Some((line, name, _)) = lines.iter().find(|(_, name, _)| owner.classify(name) == KeyUse::OfOtherClient)
+            && !lines.iter().any(|(_, name, _)| owner.is_specific(name))
+        {
+            let message =
+                format!("'{name}' and the rest of this file are for the other kind of client: name another file");
+            return Err(error(Some(*line), message));
+        }
+        for (line, name, value) in lines {
             if !overridden.contains(&name)
                 && self.is_used(owner, Some(&config), &name, &value).map_err(|message| error(Some(line), message))?
             {

@@ -161,10 +161,19 @@ impl PropertyOwner {
                 match own().find(|(key, _)| *key == name) {
                     Some((_, key_use)) => key_use,
                     None if clients::keys(true, true).any(|(key, _)| key == name) => KeyUse::OfOtherClient,
-                    None => KeyUse::Unknown(nearest(name, own().map(|(key, _)| key))),
+                    None => {
+                        KeyUse::Unknown(clients::java_name(name).or_else(|| nearest(name, own().map(|(key, _)| key))))
+                    }
                 }
             }
         }
+    }
+
+    /// Returns whether only this kind of client has the property, and the other kind does not.
+    pub fn is_specific(self, name: &str) -> bool {
+        let Self::Client { produces, consumes, .. } = self else { return false };
+        let has = |produces, consumes| clients::keys(produces, consumes).any(|(key, _)| key == name);
+        has(produces, consumes) && !has(false, false)
     }
 
     /// Checks the value of a property that the run uses.

@@ -239,6 +239,12 @@ fn fault(at: u64, kind: &str, node: &str, length: u64) -> TimelineStep {
     }
 }
 
+/// Makes a step require that the ISR has shrunk. A saved scenario then fails, and does not pass in silence, if a longer
+/// `replica.lag.time.max.ms` keeps the followers in it.
+fn after_lag(in_sync: u64, step: TimelineStep) -> TimelineStep {
+    TimelineStep { when: Some(format!("isr({TOPIC}-0) <= {in_sync}")), ..step }
+}
+
 fn rolling_restart() -> TimelineStep {
     TimelineStep { at: Some(seconds(CALM)), fault: Some("rolling-restart".into()), ..TimelineStep::default() }
 }
@@ -348,7 +354,9 @@ impl<'a> Planner<'a> {
     fn lag_then_crash(&self) -> Plan {
         let in_sync = self.base.cluster.longest("min.insync.replicas").min(self.replicas - 1);
         let mut steps = self.lagging(in_sync)?;
-        steps.extend((1..=in_sync).map(|number| fault(CALM + self.lag, "kill", &replica(number), self.long)));
+        steps.extend(
+            (1..=in_sync).map(|number| after_lag(in_sync, fault(CALM + self.lag, "kill", &replica(number), self.long))),
+        );
         let (lagging, killed) =
             (self.replicas - in_sync, if in_sync == 1 { "the leader is" } else { "the others are" });
         let lag = if lagging == 1 { "A follower lags" } else { "The followers lag" };
@@ -358,7 +366,7 @@ impl<'a> Planner<'a> {
     /// The leader is the only in-sync replica when its disk fails. Only `min.insync.replicas` prevents a loss.
     fn lag_then_lost_disk(&self) -> Plan {
         let mut steps = self.lagging(1)?;
-        steps.push(fault(CALM + self.lag, "disk-replaced", &replica(1), CALM));
+        steps.push(after_lag(1, fault(CALM + self.lag, "disk-replaced", &replica(1), CALM)));
         Ok((format!("All followers lag for {} s, then the leader loses its disk", self.lag), steps))
     }
 
@@ -401,7 +409,7 @@ pub fn saved_text(scenario: &Scenario, paths: ConfigPaths<'_>, seeds: &[u64], wo
         workload.config = path.map(String::from);
     }
     let mut text = format!(
-        "# Written by `gregor sim check --save`.\n\
+        "# Written by `gregor sim check --save`. Its times follow from the timeouts: after changing one, save again.\n\
          # `gregor sim run` fails if an outcome is worse than [expect] allows.\n\n{}\n[expect]\n",
         saved.to_toml()
     );

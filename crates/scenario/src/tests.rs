@@ -55,6 +55,11 @@ fn mistake_is_reported_with_its_line_and_what_to_write() {
 fn mistake_in_properties_file_is_reported_with_that_file() {
     let error = load_with("", "# Comment\nacks=2", "").unwrap_err();
     assert!(error.starts_with("producer.properties:2: invalid acks"), "{error}");
+    for line in ["request.required.acks=1", "spring.kafka.producer.acks=1"] {
+        assert!(load_with("", line, "").unwrap_err().ends_with("did you mean 'acks'?"), "{line}");
+    }
+    assert!(load_with("", "group.id=billing", "").unwrap_err().contains("the other kind of client"));
+    assert!(load_with("", "group.id=billing\nacks=1", "").is_ok());
     let error = load_with("", "acks=1\nenable.idempotence=true", "").unwrap_err();
     assert!(error.starts_with("producer.properties:2: idempotence needs acks=all"), "{error}");
 }

@@ -317,8 +317,7 @@ impl Explainer<'_> {
         let faults = self.causes.faults.values().filter(|fault| fault.from <= *to && fault.to >= *from);
         let trigger =
             faults.min_by_key(|fault| (fault.from.abs_diff(*from) / REACTION_NS, Reverse(fault.from <= *from)));
-        let mut sentences =
-            Vec::from_iter(trigger.map(|fault| format!("The fault at {} was: {}.", self.time(fault.from), fault.what)));
+        let mut sentences = Vec::from_iter(trigger.map(|fault| self.describe_trigger(fault)));
         sentences.extend(self.why_unavailable(tp, changes, (is_write, *to), trigger));
         Some(Finding {
             outcome,
@@ -329,6 +328,19 @@ impl Explainer<'_> {
             from_seconds: self.seconds(*from),
             at_seconds: self.seconds(*to),
         })
+    }
+
+    /// Names a fault, and those that started with it on other nodes.
+    fn describe_trigger(&self, fault: &FaultSpan) -> String {
+        let together: Vec<&FaultSpan> = self.causes.faults.values().filter(|other| other.from == fault.from).collect();
+        let at = self.time(fault.from);
+        match together[..] {
+            [_] => format!("The fault at {at} was: {}.", fault.what),
+            _ => {
+                let all: Vec<&str> = together.iter().map(|one| one.what.as_str()).collect();
+                format!("The faults at {at} were: {}.", all.join("; "))
+            }
+        }
     }
 
     /// Describes the partition during an outage that ended at `to`. The first of `changes` is its state at the start.

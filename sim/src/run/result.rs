@@ -31,6 +31,8 @@ pub struct RunOutcome {
     pub findings: Vec<Finding>,
     /// Each optional step that did not happen, with the reason. In a generated timeline, all steps are optional.
     pub omitted_steps: Vec<String>,
+    /// How many of those steps the fault budget withheld, by the kind of fault.
+    pub withheld_faults: BTreeMap<String, u64>,
     /// The partitions that could lose committed records without a bug, because the faults exceeded what they tolerate
     /// or an unclean election was permitted. The invariants that rely on durability did not apply to them.
     pub unguaranteed_partitions: Vec<String>,

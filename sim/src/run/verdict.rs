@@ -1,9 +1,13 @@
 //! Judges a run that has ended. A violated invariant comes first, then a step that did not happen, then an expectation.
 
 use super::{FailureKind, RecordTimes, RunFailure, RunOutcome, Runner, findings::Explainer, timeline::OmittedStep};
-use crate::{invariants::RunEnd, world::RunObservers};
+use crate::{
+    invariants::RunEnd,
+    world::{OVER_BUDGET, RunObservers},
+};
 use history::outcomes::{FinalLog, Measurements, OutcomeName};
 use runtime::simulation::now_ns;
+use std::collections::BTreeMap;
 
 impl Runner {
     pub(super) fn verdict(&mut self, end: &RunEnd) -> RunOutcome {
@@ -55,6 +59,14 @@ impl Runner {
         format!("step {} ({written}) did not happen{when}: {reason}", step + 1)
     }
 
+    fn count_withheld(&self, omitted: &[OmittedStep]) -> BTreeMap<String, u64> {
+        let mut counts = BTreeMap::new();
+        for OmittedStep { step, .. } in omitted.iter().filter(|omitted| omitted.reason.ends_with(OVER_BUDGET)) {
+            *counts.entry(self.scenario.timeline[*step].fault.clone().unwrap_or_default()).or_default() += 1;
+        }
+        counts
+    }
+
     fn judge(&self, shared: &RunObservers, omitted: &[OmittedStep]) -> RunOutcome {
         let (ledger, scenario) = (&shared.checker.ledger, &self.scenario);
         let (own_changes, leader_changes) = self.leader_changes.unwrap_or_else(|| self.count_leader_changes());
@@ -101,6 +113,7 @@ impl Runner {
             omitted_steps: optional.into_iter().map(|omitted| self.describe(omitted)).collect(),
             faults: ledger.faults.iter().map(|(kind, count)| (kind.to_string(), *count)).collect(),
             leader_changes,
+            withheld_faults: self.count_withheld(omitted),
             unguaranteed_partitions: ledger.unguaranteed_partitions(),
             history: shared.summary(),
             just_true: self.just_true.clone(),

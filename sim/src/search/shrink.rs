@@ -6,7 +6,7 @@
 //! draws.
 
 use crate::world::faults;
-use scenario::{ClientSplit, ClusterSpec, Scenario, TimeSpan, TimelineStep, WorkloadKind};
+use scenario::{ClientSplit, ClusterSpec, Scenario, TimeSpan, TimelineStep, TopicSpec, WorkloadKind};
 use std::time::Duration;
 
 /// The lower bound for shortening a fault's duration.
@@ -20,7 +20,17 @@ const PASSES: &[Pass] = &[shorter, fewer_steps, fewer_clients, smaller_cluster, 
 
 /// Returns the candidates of a pass that are valid scenarios.
 fn valid_candidates(pass: usize, base: &Scenario) -> Vec<Scenario> {
-    PASSES[pass](base).into_iter().map(ending_in_time).filter(|candidate| candidate.check().is_ok()).collect()
+    let is_valid = |one: &Scenario| one.check().is_ok() && (base.stress || keeps_configuration(base, one));
+    PASSES[pass](base).into_iter().map(ending_in_time).filter(is_valid).collect()
+}
+
+/// Returns whether a candidate has the same properties. A missed expectation is about a user's configuration, and
+/// would be another one without them.
+fn keeps_configuration(base: &Scenario, candidate: &Scenario) -> bool {
+    let same_topic = |topic: &TopicSpec| base.topic(&topic.name).is_some_and(|old| old.configs() == topic.configs());
+    let (old, new) = (&base.cluster, &candidate.cluster);
+    (&old.properties, &old.node_properties) == (&new.properties, &new.node_properties)
+        && candidate.topics.iter().all(same_topic)
 }
 
 /// Lets the faults of a scripted timeline end with it, if it has become shorter than they are.

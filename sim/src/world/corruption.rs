@@ -118,7 +118,7 @@ impl SimCluster {
         let disks = &self.hosts[&id].log_disks;
         let all: Vec<Candidate> = disks.iter().flat_map(|disk| self.segments(id, disk, kind)).collect();
         if all.is_empty() {
-            return Err("the fault budget allows no segment on this broker to be corrupted");
+            return Err("it has no closed segment that may be corrupted");
         }
         let at = (pick / all.len() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16;
         let mut in_turn = all.iter().cycle().skip(pick as usize % all.len()).take(all.len());

@@ -1,6 +1,6 @@
 //! Disk faults on simulated hosts, and the data loss that they cause.
 
-use super::SimCluster;
+use super::{OVER_BUDGET, SimCluster};
 use crate::event::ClusterEvent;
 use protocol::ids::BrokerId;
 use runtime::{
@@ -102,7 +102,7 @@ impl SimCluster {
         self.disks.failing.entry(id).or_default().push(IoErrorFault { faults, loses_unsynced, io_errors });
         if !self.may_crash(id, loses_unsynced) {
             self.disks.failing.entry(id).or_default().pop();
-            return Err("the fault budget would be exceeded");
+            return Err(OVER_BUDGET);
         }
         self.add_disk_faults(id, selector, faults);
         Ok(())
@@ -158,7 +158,7 @@ impl SimCluster {
             return Err("the node is not a broker");
         }
         if !self.may_lose_disk(id) {
-            return Err("the fault budget would be exceeded");
+            return Err(OVER_BUDGET);
         }
         if !self.crash(id, true) {
             return Err("the node is already down");

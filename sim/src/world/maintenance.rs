@@ -1,13 +1,12 @@
 //! Disk maintenance on stopped brokers (replacement, backup, restore and swap), and broker startup with a failed log
 //! directory.
 
-use super::{SimCluster, disks::log_disk};
+use super::{OVER_BUDGET, SimCluster, disks::log_disk};
 use crate::event::{ClusterEvent, DiskChange};
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use runtime::{observe, simulation::disk};
 
 /// The reason for skipping a maintenance operation that could lose too much data.
-const OVER_BUDGET: &str = "the fault budget would be exceeded";
 
 fn emit_change(broker: i32, change: DiskChange) {
     observe::emit(|| ClusterEvent::DiskChanged { broker, change });

@@ -3,7 +3,7 @@
 //! In a scenario at the edge of the fault budget, the run removes as many nodes as `Ledger::tolerates_loss_of` and the
 //! quorum allow once the faults end. The remaining nodes must recover without them.
 
-use super::SimCluster;
+use super::{OVER_BUDGET, SimCluster};
 use crate::event::{Budget, ClusterEvent};
 use protocol::ids::BrokerId;
 use runtime::{observe, simulation};
@@ -33,7 +33,7 @@ impl SimCluster {
             return Err("the cluster would have no quorum or no broker for ever: write 'power-loss' for an outage");
         }
         if self.ledger().budget != Budget::Beyond && !self.tolerates_loss_of(id) {
-            return Err("it would exceed the fault budget");
+            return Err(OVER_BUDGET);
         }
         self.remove(id);
         Ok(())

@@ -2,6 +2,9 @@
 //! commit from an older one (`ClassicGroup.validateOffsetCommit`, `ConsumerGroup.validateOffsetCommit`).
 //! The same holds for a transactional commit that carries a generation or member epoch (KIP-447). A member of a
 //! consumer group may use an older epoch for partitions that it has owned ever since (KIP-1251).
+//!
+//! **Limitation:** a member that rejoins with epoch 0 has not kept its partitions, and the coordinator rejects its older
+//! epochs. The assignments in the log do not show such a rejoin, so this invariant would allow those commits.
 
 use crate::{
     event::{

@@ -6,7 +6,7 @@
 //! - The batch was uncommitted when a leader without it was elected, and a later leader has the batch and commits it. A
 //!   replica that still follows the intermediate leader truncates the batch and fetches it again.
 //! - The replica lost a record in the middle of its log, and truncates there to fetch it again. If the topic is
-//!   compacted, it truncates to its log start offset instead.
+//!   compacted, it may also truncate to its log start offset until it is back in the ISR.
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
@@ -16,7 +16,7 @@ use crate::{
 use broker::event::ReplicaEvent;
 use metadata::record::ConfigResource;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
 /// Detects truncations that remove committed batches.
@@ -26,6 +26,8 @@ pub struct NoTruncationOfCommitted {
     committed_in: BTreeMap<TopicPartition, BTreeMap<Offset, LeaderEpoch>>,
     /// The leader epoch in which each follower is fetching.
     follows_in: BTreeMap<(BrokerId, TopicPartition), LeaderEpoch>,
+    /// The replicas in which recovery found a gap, and that have not advanced as members of the ISR since.
+    repairing: BTreeSet<(BrokerId, TopicPartition)>,
 }
 
 impl NoTruncationOfCommitted {
@@ -55,14 +57,14 @@ fn is_hole(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset:
     is_committed && (!has || is_corrupt) && is_ineligible(ledger, broker, partition)
 }
 
-/// Returns whether a replica that is not electable empties a compacted log in which recovery found a gap.
+/// Returns whether a replica that is not electable empties a compacted log.
 fn restarts_compacted_log(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, to: Offset) -> bool {
     let topic = ledger.image.topic(partition.topic_id).map(|topic| ConfigResource::Topic(topic.name.to_string()));
     let policy = topic.and_then(|topic| ledger.image.configs.get(&topic, "cleanup.policy"));
     let is_compacted =
         policy.map_or(ledger.server_properties.contains("log.cleanup.policy"), |policy| policy.contains("compact"));
     let replica = ledger.replica(broker, partition);
-    let is_emptied = replica.is_some_and(|replica| !replica.missing.is_empty() && to <= replica.log_start_offset);
+    let is_emptied = replica.is_some_and(|replica| to <= replica.log_start_offset);
     is_compacted && is_emptied && is_ineligible(ledger, broker, partition)
 }
 
@@ -96,7 +98,8 @@ impl Invariant for NoTruncationOfCommitted {
             return Ok(());
         };
         if is_hole(ledger, observed.broker, *partition, to)
-            || restarts_compacted_log(ledger, observed.broker, *partition, to)
+            || (self.repairing.contains(&(observed.broker, *partition))
+                && restarts_compacted_log(ledger, observed.broker, *partition, to))
         {
             return Ok(());
         }
@@ -116,6 +119,14 @@ impl Invariant for NoTruncationOfCommitted {
 
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
+            AnyEvent::Log(LogEvent::Missing { partition, .. }) => {
+                self.repairing.insert((observed.broker, *partition));
+            }
+            AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leading: false, .. }) => {
+                if ledger.image.partition(*partition).is_some_and(|state| state.isr.contains(&observed.broker)) {
+                    self.repairing.remove(&(observed.broker, *partition));
+                }
+            }
             AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leader_epoch, leading: true, .. }) => {
                 if let Some((_, first)) = ledger.newly_committed.first() {
                     let epochs = self.committed_in.entry(*partition).or_default();

@@ -30,7 +30,7 @@ impl Fault for DisksSwapped {
         }
         // The simulator counts an exit caused by the wrong disks as an unclean shutdown.
         if !cluster.may_crash(node, false) || !cluster.may_crash(other, false) {
-            return Err("it would exceed the fault budget");
+            return Err(crate::world::OVER_BUDGET);
         }
         cluster.stop(node);
         cluster.stop(other);

@@ -8,7 +8,7 @@ use crate::{local_cluster::LocalCluster, output::CliError};
 use bytes::BytesMut;
 use runtime::{
     net::{Listener, ReadHalf, Stream, WriteHalf},
-    sync::{Lock, Notify},
+    sync::{AsyncMutex, Lock, Notify},
     task::{self, JoinHandle},
     time,
 };
@@ -146,38 +146,26 @@ impl FaultProxy {
         }
     }
 
+    /// Returns whether any link from or to this node has a fault.
+    fn affects(&self, node: i32) -> bool {
+        self.faults.lock().iter().any(|((from, to), active)| !active.is_empty() && [*from, *to].contains(&node))
+    }
+
     /// Proxies one accepted connection until it closes.
     async fn connect(self, inbound: Stream, source_port: u16, route: Arc<Route>) {
-        let (proxy, ports, to) = (self.clone(), (source_port, route.port), route.node);
-        // A connection of an unknown sender would bypass the faults, so it is closed.
-        let Ok(Some(from)) = task::blocking(move || proxy.sender(ports)).await else { return };
-        self.unblocked((from, to)).await;
-        self.unblocked((to, from)).await;
+        let (ports, sender) = ((source_port, route.port), Arc::new(AsyncMutex::new(None)));
+        let requests = Direction { proxy: self, ports, node: route.node, sender, is_inbound: true };
+        let responses = Direction { is_inbound: false, ..requests.clone() };
+        if requests.pass().await.is_none() || responses.pass().await.is_none() {
+            return;
+        }
         let Ok(outbound) = Stream::connect(&route.target).await else { return route.refused.notify_one() };
         let ((inbound_read, inbound_write), (outbound_read, outbound_write)) =
             (inbound.into_split(), outbound.into_split());
-        let requests = task::spawn("proxy-requests", self.clone().forward(inbound_read, outbound_write, (from, to)));
-        self.forward(outbound_read, inbound_write, (to, from)).await;
+        let requests = task::spawn("proxy-requests", requests.forward(inbound_read, outbound_write));
+        responses.forward(outbound_read, inbound_write).await;
         // The node's side has ended, so no further request would get a response.
         requests.abort();
-    }
-
-    async fn forward(self, mut read: ReadHalf, mut write: WriteHalf, link: Link) {
-        let mut buffer = BytesMut::with_capacity(1 << 16);
-        while let Ok(1..) = read.read(&mut buffer).await {
-            if let Some(delay) = self.delay(link) {
-                time::sleep(delay).await;
-            }
-            self.unblocked(link).await;
-            if write.send(&buffer, &[]).await.is_err() {
-                return;
-            }
-            buffer.clear();
-        }
-        // The end of a connection does not cross a blocked link either.
-        self.unblocked(link).await;
-        // The peer may have closed the connection already.
-        write.shutdown().await.ok();
     }
 
     /// Returns the node that has the connection with these source and destination ports, [`CLIENTS`] if this process
@@ -187,6 +175,64 @@ impl FaultProxy {
             let nodes = self.cluster.nodes.iter().filter_map(|node| Some((node.id, self.cluster.pid(node.id)?)));
             socket_owner(ports, [(CLIENTS, getpid())].into_iter().chain(nodes))
         })
+    }
+}
+
+/// One direction of a connection to a node.
+#[derive(Clone)]
+struct Direction {
+    proxy: FaultProxy,
+    /// The source and the destination port.
+    ports: (u16, u16),
+    node: i32,
+    /// Who opened the connection. The lookup reads every socket of the host, which on a busy one takes longer than a
+    /// node waits for a connection, so it is made only once a fault needs it.
+    sender: Arc<AsyncMutex<Option<i32>>>,
+    is_inbound: bool,
+}
+
+impl Direction {
+    /// Waits for as long as the faults hold the next bytes. Returns `None` if the sender is unknown, because its bytes
+    /// would bypass the faults.
+    async fn pass(&self) -> Option<()> {
+        if !self.proxy.affects(self.node) {
+            return Some(());
+        }
+        let sender = self.sender().await?;
+        let link = if self.is_inbound { (sender, self.node) } else { (self.node, sender) };
+        if let Some(delay) = self.proxy.delay(link) {
+            time::sleep(delay).await;
+        }
+        self.proxy.unblocked(link).await;
+        Some(())
+    }
+
+    async fn sender(&self) -> Option<i32> {
+        let mut sender = self.sender.lock().await;
+        if sender.is_none() {
+            let (proxy, ports) = (self.proxy.clone(), self.ports);
+            *sender = task::blocking(move || proxy.sender(ports)).await.ok()?;
+        }
+        *sender
+    }
+
+    async fn forward(self, mut read: ReadHalf, mut write: WriteHalf) {
+        let mut buffer = BytesMut::with_capacity(1 << 16);
+        while let Ok(1..) = read.read(&mut buffer).await {
+            if self.pass().await.is_none() || write.send(&buffer, &[]).await.is_err() {
+                break;
+            }
+            buffer.clear();
+        }
+        // The end of a connection does not cross a blocked link either. A sender that has closed its socket can no
+        // longer be identified, so its end waits for every fault of the node.
+        if self.pass().await.is_none() {
+            while self.proxy.affects(self.node) {
+                time::sleep(TICK).await;
+            }
+        }
+        // The peer may have closed the connection already.
+        write.shutdown().await.ok();
     }
 }
 
@@ -220,7 +266,7 @@ fn procfs_socket_name((source, destination): (u16, u16)) -> Option<String> {
     // In tcp6, an IPv4-mapped address ends with the IPv4 address.
     ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().find_map(|table| {
         let text = fs::read_to_string(table).ok()?;
-        text.lines().find_map(|line| {
+        text.lines().filter(|line| line.contains(&local)).find_map(|line| {
             let fields: Vec<&str> = line.split_whitespace().collect();
             let is_match = fields.get(1)?.ends_with(&local) && fields.get(2)?.ends_with(&remote);
             fields.get(9).filter(|inode| is_match && **inode != "0").map(|inode| format!("socket:[{inode}]"))

@@ -24,6 +24,10 @@ const LISTED_MAX: usize = 8;
 /// Explains a table that has one row for several runs.
 const WORST_VALUES: &str = "Each value is the worst of its runs: the fewest acknowledged, the highest of the others.";
 
+/// Explains a sweep that misses a limit on an outage.
+const OUTAGES_IN_SWEEP: &str = "Random faults can be longer than those of the file, and can overlap. To judge only what \
+                                happens to the records, sweep a copy without the limits on outages.";
+
 /// One run of a batch.
 pub struct FinishedRun<'a> {
     /// The scenario, unless it was generated from the seed.
@@ -96,6 +100,7 @@ impl FinishedRun<'_> {
             "missed": outcome.missed,
             "findings": outcome.findings,
             "omitted_steps": outcome.omitted_steps,
+            "withheld_faults": outcome.withheld_faults,
             "unguaranteed_partitions": outcome.unguaranteed_partitions,
             "hash": outcome.hash,
             "replay": self.replay(),
@@ -220,9 +225,21 @@ impl<'a> BatchReport<'a> {
             steps.values_mut().for_each(|runs| runs.dedup_by_key(|run| run.done.job.seed));
             sentences.extend(steps.iter().map(|(step, runs)| format!("Omitted in {}: {step}.", describe_runs(runs))));
         }
-        if generated > 0 {
-            let steps = counted(generated, "random step");
-            sentences.push(format!("Omitted {steps}, for the fault budget or for lack of a target."));
+        let mut withheld = BTreeMap::<&str, u64>::new();
+        for (kind, count) in self.runs.iter().flat_map(|run| &run.done.outcome.withheld_faults) {
+            *withheld.entry(kind).or_default() += count;
+        }
+        let without_target = generated.saturating_sub(withheld.values().sum::<u64>() as usize);
+        if without_target > 0 {
+            let steps = counted(without_target, "random step");
+            sentences.push(format!("Omitted {steps}, for lack of a target or a condition."));
+        }
+        if !withheld.is_empty() {
+            let counts: Vec<String> = withheld.iter().map(|(kind, count)| format!("{kind}={count}")).collect();
+            let advice = " This sweep says nothing about them: `gregor sim check` shows what they cost.";
+            let advice = if self.runs[0].selected.is_some() { advice } else { "" };
+            let counts = counts.join(" ");
+            sentences.push(format!("Withheld faults that the configuration may not survive: {counts}.{advice}"));
         }
         sentences
     }
@@ -262,6 +279,8 @@ impl<'a> BatchReport<'a> {
             text.extend(runs[0].folder.as_ref().map(report));
         }
         text.push('\n');
+        let misses_outage = |done: &JobResult| done.outcome.missed.iter().any(|missed| missed.name.is_time());
+        text.extend((self.is_sweep() && self.count(misses_outage) > 0).then(|| wrap(OUTAGES_IN_SWEEP, "")));
         text.extend(self.omissions().iter().map(|sentence| wrap(sentence, "")));
         if !self.earlier_folders.is_empty() {
             let paths = listed(self.earlier_folders.iter().map(|path| path.display().to_string()).collect());

@@ -18,6 +18,9 @@ const SCENARIOS: &str = "scenarios";
 /// The directory of the regression scenarios in gregor's source tree.
 const REGRESSIONS: &str = "scenarios/regressions";
 
+const HAS_COPY: &str = "The file has a copy of the properties that ran. To make it follow your own files, replace each \
+                        'properties' table with config = \"PATH\".";
+
 /// The arguments of `gregor sim pin`.
 #[derive(clap::Args)]
 #[command(
@@ -81,6 +84,9 @@ impl PinArgs {
             (None, None) => format!("It passes. {command} fails in CI if that changes."),
         };
         print!("{}", results::wrap(&prospect, ""));
+        if !is_builtin && !scenario.stress {
+            print!("{}", results::wrap(HAS_COPY, ""));
+        }
         if is_builtin {
             println!("Run `make bless` to build it into gregor and to record its event log.");
         }
