@@ -401,6 +401,11 @@ impl Partition {
         self.replica.lock().log.latest_epoch()
     }
 
+    /// Returns the leader epoch in which `offset` was written, if the log knows it.
+    pub fn epoch_for(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.replica.lock().log.epoch_for(offset)
+    }
+
     /// Returns the extent of the log, which the controller uses to find the most complete replica.
     pub fn extent(&self) -> LogExtent {
         let log = &self.replica.lock().log;

@@ -10,7 +10,8 @@
 //!
 //! - A log is not compacted while it moves to another log directory (`LogManager.abortAndPauseCleaning`).
 //! - Tombstones and markers do not expire while a replica is outside the ISR. Kafka has no such rule.
-//! - A follower that has lost records of a compacted log replicates all of it again (`super::failure`).
+//! - A follower that has lost records replicates the whole log again if the leader has cleaned them or any later ones
+//!   (`super::failure`).
 //!
 //! **Limitation.** A replica that starts empty can still miss one that had expired before, if the leader changes during
 //! its catch-up from a replica that has not compacted those records to one that has. So can a replica whose broker was

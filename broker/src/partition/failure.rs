@@ -21,8 +21,10 @@
 //! follower quarantines its log from there on, truncates it and re-replicates the rest. A replica that is elected with
 //! gaps accepts them, and readers skip them.
 //!
-//! A compacted log is re-replicated from its start: the leader may have removed a tombstone or marker that the records
-//! before the gap still need ([`super::compaction`]).
+//! In a compacted log, the leader may have removed a tombstone or marker that the records before the gap still need
+//! ([`super::compaction`]). So until the follower is back in the ISR, it starts again from the beginning of its log as
+//! soon as the leader sends anything that a cleaner has changed. Otherwise it keeps those records, because the leader's
+//! copy of them may be corrupt.
 //!
 //! A corrupt transaction index is not corruption of the log. The fetch or compaction that finds it fails, the replica
 //! rebuilds the index from its own records, and the retry succeeds.
@@ -34,11 +36,11 @@ use super::state::ReplicaRole;
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
 use protocol::ids::{DirectoryId, Offset};
-use protocol::record_batch::BatchHeader;
+use protocol::record_batch::{BatchHeader, batches};
 use runtime::sync::LockGuard;
 use runtime::{mutated, observe, task};
 use std::sync::Arc;
-use storage::LogError;
+use storage::{Log, LogError};
 
 /// The minimum interval between corruption reports to the controller, since a reader may retry immediately.
 const CORRUPTION_REPORT_INTERVAL_MS: u64 = 1_000;
@@ -109,10 +111,16 @@ impl Partition {
         self.replica.lock().log.is_missing_records()
     }
 
+    /// Returns whether the log has lost records, or may still have to start again because it had.
+    pub fn needs_repair(&self) -> bool {
+        let log = &self.replica.lock().log;
+        log.is_missing_records() || log.is_repairing()
+    }
+
     /// Accepts the gaps in the log on becoming leader, because no other electable replica has the missing records.
     pub(super) fn accept_gaps(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>) {
         let from = replica.log.first_gap().map(|gap| gap.from.0);
-        match replica.log.accept_missing(Offset(i64::MAX)) {
+        match replica.log.set_repairing(false).and_then(|()| replica.log.accept_missing(Offset(i64::MAX))) {
             Ok(None) => {}
             Ok(Some(durable)) => {
                 runtime::reachable!("replica became leader with gaps in its log");
@@ -125,17 +133,18 @@ impl Partition {
 
     /// Handles the response to a fetch from the start of the first gap. Accepts the gap if the leader is also missing
     /// the records, and otherwise truncates the log to it. A compacted log is truncated to its start if the leader has
-    /// any later record. Returns whether the log had a gap.
+    /// cleaned the records. Returns whether the response must not be appended.
     pub(super) fn close_gap(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>, data: &LeaderData<'_>) -> bool {
-        let Some(gap) = replica.log.first_gap() else { return false };
+        let Some(gap) = replica.log.first_gap() else { return self.continue_repair(replica, data) };
         let first_offset = BatchHeader::parse(data.records).ok().map(|first| first.base_offset);
         // A leader that has more records but sends none is throttled.
         let has_more = first_offset.is_none() && data.high_watermark > gap.from;
         if replica.is_truncating || replica.is_frozen || has_more {
             return true;
         }
+        let is_compacted = is_compacted(&replica.log);
         let restart_at =
-            (replica.log.config().compacts && first_offset.is_some()).then(|| replica.log.log_start_offset());
+            (is_compacted && shows_cleaning(data.records, gap.from)).then(|| replica.log.log_start_offset());
         if restart_at.is_none() && first_offset.is_some_and(|first_offset| first_offset >= gap.to) {
             match replica.log.accept_missing(gap.to) {
                 Ok(Some(durable)) => drop(self.spawn_sync(replica, durable)),
@@ -144,10 +153,39 @@ impl Partition {
             }
             return true;
         }
+        if is_compacted && let Err(error) = replica.log.set_repairing(true) {
+            self.fail(replica, &error);
+            return true;
+        }
         let may_be_last_copy = first_offset.is_none() || self.may_be_last_copy(replica);
         replica.is_truncating = true;
         task::spawn("log-gap-truncation", self.clone().truncate_to_gap(restart_at, may_be_last_copy));
         true
+    }
+
+    /// Handles a response for a compacted log that was truncated to a gap. Truncates the log to its start if the leader
+    /// has cleaned the records. Returns whether the response must not be appended.
+    fn continue_repair(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>, data: &LeaderData<'_>) -> bool {
+        if !replica.log.is_repairing() {
+            return false;
+        }
+        if replica.is_truncating || replica.is_frozen {
+            return true;
+        }
+        let (start, end) = (replica.log.log_start_offset(), replica.log.log_end_offset());
+        if start < end && shows_cleaning(data.records, end) {
+            replica.is_truncating = true;
+            task::spawn(
+                "log-gap-truncation",
+                self.clone().truncate_to_gap(Some(start), self.may_be_last_copy(replica)),
+            );
+            return true;
+        }
+        // A cleaner stops at the high watermark, which a member of the ISR has reached.
+        let image = self.context.image.get();
+        let is_in_isr = image.partition(self.id).is_some_and(|state| state.isr.contains(&self.context.local));
+        let is_finished = start == end || (is_in_isr && end >= data.high_watermark);
+        replica.log.set_repairing(!is_finished).inspect_err(|error| self.fail(replica, error)).is_err()
     }
 
     /// Truncates the log to `restart_at`, or else to its first gap, and then removes the gap markers.
@@ -219,4 +257,18 @@ impl Partition {
         // Sent under the lock, so that it cannot arrive after the directory assignment of the replacement log.
         let _ = self.context.assignments.send(DirAssignment { partition: self.id, directory: DirectoryId::LOST });
     }
+}
+
+/// Returns whether the topic is compacted, or was when the cleaner last worked on records that the log still has.
+fn is_compacted(log: &Log) -> bool {
+    log.config().compacts || log.is_repairing() || log.first_dirty_offset() > log.log_start_offset()
+}
+
+/// Returns whether a cleaner has removed records from the batches fetched at `from`, or set a delete horizon in them.
+fn shows_cleaning(records: &[u8], from: Offset) -> bool {
+    let mut expected = from;
+    batches(records).map_while(Result::ok).any(|(header, _)| {
+        let follows_gap = header.base_offset > std::mem::replace(&mut expected, header.next_offset());
+        follows_gap || header.record_count <= header.last_offset_delta || header.delete_horizon().is_some()
+    })
 }

@@ -8,8 +8,9 @@
 //! recovers each log.
 //!
 //! A partition can have logs in two log directories, after a crash during a move or after a run without one of the
-//! disks. If one log contains the other, the broker quarantines the shorter one. Otherwise it refuses to start, as
-//! Kafka does for any duplicate (`LogManager.loadLog`): a log with a later leader epoch may have started empty.
+//! disks. If one log continues the other, or starts after its end, the broker quarantines the older one. Otherwise it
+//! refuses to start, as Kafka does for any duplicate (`LogManager.loadLog`): a log with a later leader epoch may have
+//! started empty.
 
 use super::{
     Checkpoints, CleanerStatus, FetcherCommand, LogDirectory, Moves, OpenFailure, ReplicaManager, ReplicaMap,
@@ -432,7 +433,7 @@ fn incomplete_logs<'a>(
     incomplete_logs
 }
 
-/// Indexes the logs by partition, and quarantines each log that another one contains.
+/// Indexes the logs by partition, and quarantines each log that another one supersedes.
 ///
 /// # Errors
 /// `DuplicateLog` for the first partition with two different logs. All of them are logged, and none is renamed.
@@ -449,10 +450,12 @@ async fn deduplicate_logs(
     for log in logs {
         let Some(other) = found.insert(log.id(), log.clone()) else { continue };
         reachable!("a log was found in two directories");
-        if contains(&other, &log) {
+        // Of two logs with the same records, the one that was in use last has seen the later deletions and elections.
+        let progress = |log: &Partition| (log.status().log_start_offset, log.latest_epoch());
+        if supersedes(&other, &log) && !(supersedes(&log, &other) && progress(&log) > progress(&other)) {
             found.insert(other.id(), other);
             redundant.push(log);
-        } else if contains(&log, &other) {
+        } else if supersedes(&log, &other) {
             redundant.push(other);
         } else {
             let (first, second) = (describe(&other), describe(&log));
@@ -464,7 +467,7 @@ async fn deduplicate_logs(
         return Err(conflict);
     }
     for log in redundant {
-        tracing::warn!(log = describe(&log), "quarantining duplicate log as stray: another log has all its records");
+        tracing::warn!(log = describe(&log), "quarantining duplicate log as stray: another log supersedes it");
         let directory = &opened[log.directory()].directory;
         let renamed = directory::quarantine(&directory.disk, &log.directory_name()).await;
         renamed.map_err(|cause| LogDirLoadError::Log { directory: directory.disk.root(), cause })?;
@@ -473,16 +476,18 @@ async fn deduplicate_logs(
     Ok(found)
 }
 
-/// Returns whether `log` continues `other` without a gap. Two logs that have the same leader epoch at an offset are
-/// equal up to that offset (KIP-101). A log under another name is an operator's copy, and never counts.
-fn contains(log: &Partition, other: &Partition) -> bool {
+/// Returns whether `log` has every record of `other` that was not deleted since. Two logs that have the same leader
+/// epoch at an offset are equal up to that offset (KIP-101). A log under another name is an operator's copy, and never
+/// counts.
+fn supersedes(log: &Partition, other: &Partition) -> bool {
     let (outer, inner) = (log.extent(), other.extent());
-    let epoch_at_end = outer.epochs.iter().rfind(|(_, start)| *start < inner.end).map(|(epoch, _)| *epoch);
     let is_empty = other.status().log_start_offset == inner.end;
+    let continues = inner.last_epoch.is_some() && log.epoch_for(inner.end.plus(-1)) == inner.last_epoch;
+    let has_deleted_all = log.status().log_start_offset >= inner.end && log.latest_epoch() >= inner.last_epoch;
     log.topic() == other.topic()
         && outer.missing == 0
         && outer.end >= inner.end
-        && (is_empty || (epoch_at_end.is_some() && epoch_at_end == inner.last_epoch))
+        && (is_empty || continues || has_deleted_all)
 }
 
 /// The location of a log: its directory name, its partition and the index of its log directory.

@@ -273,7 +273,7 @@ impl ReplicaManager {
         progress: &MoveProgress,
     ) -> Result<(), MoveError> {
         progress.check(partition)?;
-        if partition.is_missing_records() {
+        if partition.needs_repair() {
             return Err(MoveError::Changed);
         }
         let _pause = partition.pause_compaction();

@@ -1,22 +1,26 @@
 //! The quarantined data of replicas that are re-replicated after corruption: when it is deleted, and how it is kept
 //! from filling the disk.
 //!
-//! A cleanly elected leader has all committed records, so the data is redundant. It is kept only in case the leader's
-//! log turns out to be corrupt too, and is deleted once the replica is back in the ISR, or as soon as the disk needs
-//! the space.
+//! A cleanly elected leader has all committed records, but its log may have corruption that nobody has read yet. So the
+//! data is deleted once the replica is back in the ISR, which shows that the leader could read all of it. If the disk
+//! needs the space earlier, the data is deleted only if two other replicas are in sync.
 //!
-//! After an unclean election the leader may be missing some of the records. The data then stays for
-//! `log.stray.retention.ms`, and the replica waits until the disk has room for a second copy.
+//! The data stays for `log.stray.retention.ms` if the replica is reassigned first, or after an unclean election, whose
+//! leader may be missing some of the records. While data that must be kept leaves no room for a second copy, the
+//! replica waits.
 //!
-//! **Limitation.** A restart forgets the pending repairs, so their data stays for that time too.
+//! **Limitation.** A restart forgets the pending repairs. Their data stays for that time too, and the replica no longer
+//! waits for room.
 
 use super::ReplicaManager;
 use crate::partition::context::PendingRepair;
-use metadata::image::Image;
-use protocol::ids::TopicPartition;
+use protocol::ids::{BrokerId, TopicPartition};
 use runtime::disk::{DiskWork, OpenMode};
 use std::io::ErrorKind;
 use storage::{LogError, directory};
+
+/// The number of other in-sync replicas that make quarantined data redundant before it is replicated again.
+const OTHER_COPIES_MIN: usize = 2;
 
 impl ReplicaManager {
     /// Records the repair of a log that could not be opened and is now in `stray`. The age of its records is unknown.
@@ -39,7 +43,7 @@ impl ReplicaManager {
     /// the log of `tp` is created there.
     ///
     /// # Errors
-    /// A full disk, if the quarantined log of `tp` must be kept and leaves no room.
+    /// A full disk, if the quarantined log of `tp` must be kept and there is no room for all the new copies.
     pub(super) async fn make_room_for_repair(&self, tp: TopicPartition, dir_index: usize) -> Result<(), LogError> {
         let disk = &self.directories[dir_index].disk;
         let pending = || {
@@ -48,29 +52,33 @@ impl ReplicaManager {
             repairs.retain(|repair| disk.exists(&repair.stray));
             repairs
         };
-        let repairs = pending();
-        let bytes = repairs.iter().map(|repair| repair.bytes).sum();
-        if repairs.iter().all(|repair| repair.partition != tp) || directory::has_room(disk, bytes) {
+        let blocked = |repairs: Vec<PendingRepair>| {
+            let copied = |tp| self.get(tp).map_or(0, |replica| replica.status().size);
+            let bytes: u64 = repairs.iter().map(|repair| repair.bytes.saturating_sub(copied(repair.partition))).sum();
+            let own = repairs.into_iter().find(|repair| repair.partition == tp)?;
+            (!directory::has_room(disk, bytes)).then_some((own.stray, bytes))
+        };
+        if blocked(pending()).is_none() {
             return Ok(());
         }
-        for repair in repairs {
+        for repair in pending() {
             self.delete_if_redundant(&repair).await;
         }
-        match pending().into_iter().find(|repair| repair.partition == tp && !directory::has_room(disk, repair.bytes)) {
+        match blocked(pending()) {
             None => Ok(()),
-            Some(PendingRepair { stray, bytes, .. }) => {
+            Some((stray, bytes)) => {
                 tracing::error!(
                     partition = %tp, directory = stray, bytes,
-                    "no space to re-replicate a corrupt log whose quarantined records the leader may not have: free \
-                     disk space, or move the quarantined log to another disk"
+                    "waiting for space to re-replicate a corrupt log, whose quarantined records may be the only valid \
+                     copy: free disk space, or move the quarantined log to another disk"
                 );
                 Err(LogError::io("replace", stray, ErrorKind::StorageFull.into()))
             }
         }
     }
 
-    /// Ends the repairs of a log directory whose replicas are in sync again or gone, and deletes their redundant data.
-    /// If the disk is nearly full, deletes that of the others too.
+    /// Ends the repairs of a log directory whose replicas are in sync again or gone. Deletes the redundant data of
+    /// these, and of the others too if the disk is nearly full.
     pub(super) async fn finish_repairs(&self, dir_index: usize) {
         let directory = &self.directories[dir_index];
         for repair in self.context.repairs.in_directory(dir_index) {
@@ -87,11 +95,25 @@ impl ReplicaManager {
     fn is_repair_finished(&self, tp: TopicPartition) -> bool {
         let (image, local) = (self.context.image.get(), self.context.local);
         let Some(state) = image.partition(tp).filter(|state| state.replicas.contains(&local)) else { return true };
-        state.isr.contains(&local) && self.get(tp).is_some_and(|replica| !replica.is_missing_records())
+        self.is_repaired(tp, &state.isr)
+    }
+
+    fn is_repaired(&self, tp: TopicPartition, isr: &[BrokerId]) -> bool {
+        isr.contains(&self.context.local) && self.get(tp).is_some_and(|replica| !replica.is_missing_records())
+    }
+
+    /// Returns whether the topic was deleted, or the records are safe without the quarantined data.
+    fn is_redundant(&self, repair: &PendingRepair) -> bool {
+        let (image, local) = (self.context.image.get(), self.context.local);
+        let Some(state) = image.partition(repair.partition) else { return true };
+        let is_clean = !repair.predates_unclean_election && state.unclean_epoch == repair.unclean_epoch;
+        let other_copies = state.isr.iter().filter(|member| **member != local).count();
+        let has_spares = state.replicas.contains(&local) && other_copies >= OTHER_COPIES_MIN;
+        state.leader.is_some() && is_clean && (has_spares || self.is_repaired(repair.partition, &state.isr))
     }
 
     async fn delete_if_redundant(&self, repair: &PendingRepair) {
-        if !is_redundant(repair, &self.context.image.get()) {
+        if !self.is_redundant(repair) {
             return;
         }
         tracing::info!(partition = %repair.partition, directory = repair.stray, "deleting redundant quarantined data");
@@ -103,11 +125,4 @@ impl ReplicaManager {
         // This also counts the remaining ones.
         self.remove_old_strays(repair.directory).await;
     }
-}
-
-/// Returns whether the topic was deleted, or its partition has a leader and no unclean election has lost the records.
-fn is_redundant(repair: &PendingRepair, image: &Image) -> bool {
-    image.partition(repair.partition).is_none_or(|state| {
-        state.leader.is_some() && !repair.predates_unclean_election && state.unclean_epoch == repair.unclean_epoch
-    })
 }

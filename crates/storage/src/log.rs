@@ -96,6 +96,8 @@ pub struct Log {
     pub(crate) gaps: bool,
     /// The ranges of lost records, as recorded by marker files in the directory.
     pub(crate) missing: Vec<Gap>,
+    /// Whether the directory has the marker file for an unfinished repair of a gap.
+    pub(crate) is_repairing: bool,
     /// Whether the directory has the marker file for a truncation since the recovery point was checkpointed.
     pub(crate) is_truncated: bool,
     /// The base offset of the last truncated segment. Its new length is durable once the recovery point reaches this.

@@ -25,7 +25,7 @@ mod transactions;
 mod validation;
 
 pub use leftovers::{is_unrecovered, mark_corrupt, mark_unrecovered};
-pub(crate) use leftovers::{mark_gaps, mark_truncated, unmark_truncated};
+pub(crate) use leftovers::{mark_gaps, mark_repairing, mark_truncated, unmark_truncated};
 pub(crate) use partition_metadata::{read_partition_metadata, write_partition_metadata};
 pub(crate) use producers::{load_producers, read_snapshot};
 
@@ -114,6 +114,7 @@ pub(crate) async fn create(
         durability,
         gaps: false,
         missing: Vec::new(),
+        is_repairing: false,
         is_truncated: false,
         truncated_segment: None,
         first_dirty_offset: Offset::ZERO,
@@ -196,6 +197,7 @@ async fn load(
         is_unrecovered: false,
         is_truncated: false,
         missing: Vec::new(),
+        is_repairing: false,
         orphans: Vec::new(),
         transaction_indexes: BTreeSet::new(),
         segments: Vec::new(),
@@ -281,6 +283,8 @@ struct LogLoader {
     is_truncated: bool,
     /// The ranges of lost records.
     missing: Vec<Gap>,
+    /// Whether the repair of a gap is unfinished.
+    is_repairing: bool,
     /// Index files whose segments do not exist.
     orphans: Vec<(Offset, String)>,
     /// The base offsets of the segments that have a transaction index or its checksum file.
@@ -388,6 +392,7 @@ impl LogLoader {
             durability,
             gaps,
             missing,
+            is_repairing: self.is_repairing,
             is_truncated: self.is_truncated,
             truncated_segment,
             first_dirty_offset: log_start_offset,

@@ -249,29 +249,53 @@ fn tombstone_expires_only_when_all_replicas_are_in_sync() {
     });
 }
 
-#[test]
-fn follower_replicates_compacted_log_from_its_start_after_losing_records() {
-    // The leader has a record of the gap, or has compacted all of them away.
-    for first_offset in [5, 50] {
-        run(move || async move {
-            let (mut fixture, _) = compacted(1).await;
-            fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
-            Disk::simulated(fixture.disk.clone()).remove_file("orders-0/00000000000000000005.log").unwrap();
-            fixture.start().await;
-            fixture.publish(&[leader_change(1, Some(2), &[2])]);
-            fixture.register();
-            time::sleep(Duration::from_secs(1)).await;
-            let partition = fixture.partitions().get(tp(1)).unwrap();
-            let position = partition.follower_position(LeaderEpoch(1)).unwrap();
-            assert_eq!(position.fetch_offset, Offset(5));
-            let mut records = keyed_batch(0, Some(b"value"));
-            protocol::record_batch::patch(&mut records, Offset(first_offset), LeaderEpoch(0));
-            let data = LeaderData { records: &records, high_watermark: Offset(60), log_start_offset: Offset(0) };
-            partition.append_as_follower(&position, &data).unwrap();
-            time::sleep(Duration::from_secs(1)).await;
-            assert_eq!((partition.status().log_end_offset, partition.is_missing_records()), (Offset(0), false));
-        });
+/// Restarts the broker as a follower of broker 2, without the segment at `lost` if there is one.
+async fn restart_as_follower(fixture: &mut Fixture, lost: Option<i64>) -> Arc<Partition> {
+    fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
+    if let Some(base) = lost {
+        Disk::simulated(fixture.disk.clone()).remove_file(&format!("orders-0/{base:020}.log")).unwrap();
     }
+    fixture.start().await;
+    fixture.publish(&[leader_change(1, Some(2), &[2])]);
+    fixture.register();
+    time::sleep(Duration::from_secs(1)).await;
+    fixture.partitions().get(tp(1)).unwrap()
+}
+
+/// Answers a follower's fetch with one record at `offset`, and returns the resulting log end offset.
+async fn receive(partition: &Arc<Partition>, offset: i64) -> i64 {
+    let position = partition.follower_position(partition.status().leader_epoch).unwrap();
+    let mut records = keyed_batch(0, Some(b"value"));
+    protocol::record_batch::patch(&mut records, Offset(offset), LeaderEpoch(0));
+    let data = LeaderData { records: &records, high_watermark: Offset(60), log_start_offset: Offset(0) };
+    partition.append_as_follower(&position, &data).unwrap();
+    time::sleep(Duration::from_secs(1)).await;
+    partition.status().log_end_offset.0
+}
+
+#[test]
+fn follower_replicates_compacted_log_from_its_start_when_leader_has_cleaned_lost_records() {
+    run(|| async {
+        let (mut fixture, _) = compacted(1).await;
+        let partition = restart_as_follower(&mut fixture, Some(5)).await;
+        assert_eq!(receive(&partition, 50).await, 0);
+        assert_eq!(receive(&partition, 50).await, 51);
+        assert!(!partition.needs_repair());
+    });
+}
+
+#[test]
+fn follower_keeps_start_of_compacted_log_until_leader_sends_cleaned_records() {
+    run(|| async {
+        let (mut fixture, _) = compacted(1).await;
+        let partition = restart_as_follower(&mut fixture, Some(5)).await;
+        assert_eq!(receive(&partition, 5).await, 5);
+        assert_eq!(receive(&partition, 5).await, 6);
+        fixture.publish(&[set("cleanup.policy", "delete")]);
+        let partition = restart_as_follower(&mut fixture, None).await;
+        assert_eq!(receive(&partition, 6).await, 7);
+        assert_eq!(receive(&partition, 9).await, 0);
+    });
 }
 
 #[test]

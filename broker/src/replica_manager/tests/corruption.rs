@@ -369,12 +369,27 @@ fn corrupt_log_is_deleted_when_replica_rejoins_isr_unless_election_was_unclean()
 }
 
 #[test]
-fn corrupt_log_is_deleted_when_its_replacement_needs_the_space_unless_election_was_unclean() {
+fn corrupt_log_is_deleted_for_space_only_after_clean_election_and_with_two_other_copies() {
     for is_unclean in [false, true] {
         run(move || async move {
-            let fixture = replacing_corrupt_log(is_unclean, true).await;
+            let mut fixture = replacing_corrupt_log(is_unclean, true).await;
+            fixture.partitions().finish_repairs(0).await;
+            assert!(has_stray(&fixture) && fixture.partitions().get(tp(1)).is_none(), "the replica waits for room");
+            fixture.publish(&[with_replicas(leader_change(1, Some(2), &[2, 3]), &[1, 2, 3])]);
+            settle().await;
+            fixture.partitions().finish_repairs(0).await;
             assert_eq!(has_stray(&fixture), is_unclean);
             assert!(fixture.partitions().failed_directories().is_empty());
         });
     }
+}
+
+#[test]
+fn corrupt_log_is_kept_when_replica_is_reassigned_before_its_repair() {
+    run(|| async {
+        let mut fixture = replacing_corrupt_log(false, false).await;
+        fixture.publish(&[with_replicas(leader_change(1, Some(2), &[2, 3]), &[2, 3])]);
+        fixture.partitions().finish_repairs(0).await;
+        assert!(has_stray(&fixture) && fixture.partitions().context.repairs.in_directory(0).is_empty());
+    });
 }

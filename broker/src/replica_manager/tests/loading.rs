@@ -72,3 +72,39 @@ fn load_quarantines_duplicate_log_when_other_log_contains_it() {
         assert_eq!(fixture.partitions().describe_directories()[0].strays, 1);
     });
 }
+
+/// Copies the log of topic 1 to a new disk.
+fn copy_log(fixture: &Fixture) -> simulated::SimDisk {
+    let copy = simulated::SimDisk::new(2);
+    let (from, to) = (Disk::simulated(fixture.disk.clone()), Disk::simulated(copy.clone()));
+    to.create_directory("orders-0").unwrap();
+    for path in fixture.disk.files().iter().filter(|path| path.starts_with("orders-0/")) {
+        to.open(path, OpenMode::CreateNew).unwrap().append(&from.read(path).unwrap()).unwrap();
+    }
+    copy
+}
+
+#[test]
+fn load_quarantines_stale_copy_after_deletions_and_elections() {
+    for (elections, start) in [(0, 2), (2, 4), (20, 0)] {
+        run(move || async move {
+            let mut fixture = Fixture::new();
+            fixture.start().await;
+            fixture.register();
+            fixture.create_topic(1, 1);
+            let partition = fixture.await_leader(1).await;
+            (0..3).for_each(|_| append(&partition));
+            let stale = copy_log(&fixture);
+            for _ in 0..elections {
+                fixture.publish(&[leader_change(1, Some(1), &[1])]);
+                append(&fixture.await_leader(1).await);
+            }
+            drop(partition.delete_records(Some(Offset(start))).unwrap());
+            fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
+            fixture.other_disks = vec![std::mem::replace(&mut fixture.disk, stale)];
+            fixture.start().await;
+            let status = fixture.partitions().replicas.lock().unclaimed[&tp(1)].status();
+            assert_eq!((status.log_start_offset, status.log_end_offset), (Offset(start), Offset(3 + elections)));
+        });
+    }
+}

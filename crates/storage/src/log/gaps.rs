@@ -138,6 +138,26 @@ impl Log {
         accepted.map(Some)
     }
 
+    /// Whether the log was truncated to a gap and has not caught up with a leader since, as recorded by
+    /// [`Self::set_repairing`].
+    pub fn is_repairing(&self) -> bool {
+        self.is_repairing
+    }
+
+    /// Records the start or the end of a repair in a marker file, which the next flush makes durable.
+    ///
+    /// # Errors
+    /// On an I/O error, which takes the log offline.
+    pub fn set_repairing(&mut self, is_repairing: bool) -> Result<(), LogError> {
+        if self.is_repairing != is_repairing {
+            self.check_online()?;
+            self.offline_on_error(recovery::mark_repairing(&self.disk, &self.directory, is_repairing))?;
+            self.durability.dir_changed();
+            self.is_repairing = is_repairing;
+        }
+        Ok(())
+    }
+
     fn change_gaps(
         &mut self,
         change: impl Fn(&Disk, &str, Gap) -> Result<Option<Gap>, LogError>,

@@ -8,6 +8,7 @@
 //!
 //! - `compacted`: the log may have offset gaps.
 //! - `damaged`: the running broker detected corruption, so the next start validates the whole log.
+//! - `repairing`: the log was truncated to a gap, and has not caught up with a leader since.
 //! - `unrecovered`: the log still needs recovery, even after a clean shutdown.
 //! - `truncated`: the last segment's new length may not be durable.
 
@@ -21,6 +22,7 @@ use crate::{
 };
 use protocol::ids::Offset;
 use runtime::disk::{Disk, File, OpenMode};
+use std::ops::Range;
 
 /// Marker file: the log may have offset gaps between batches, regardless of the topic configuration, which is not yet
 /// available during recovery.
@@ -75,6 +77,17 @@ pub fn mark_corrupt(disk: &Disk, directory: &str) -> Result<(), LogError> {
 /// Removes the [`CORRUPT_MARKER`] file.
 pub(super) fn unmark_corrupt(disk: &Disk, directory: &str) -> Result<(), LogError> {
     remove_if_present(disk, &format!("{directory}/{CORRUPT_MARKER}"))
+}
+
+/// Marker file: the log was truncated to a gap, and has not caught up with a leader since.
+const REPAIRING_MARKER: &str = "repairing";
+
+/// Creates or removes the [`REPAIRING_MARKER`] file.
+pub(crate) fn mark_repairing(disk: &Disk, directory: &str, is_repairing: bool) -> Result<(), LogError> {
+    match is_repairing {
+        true => create_marker(disk, directory, REPAIRING_MARKER).map(drop),
+        false => remove_if_present(disk, &format!("{directory}/{REPAIRING_MARKER}")),
+    }
 }
 
 /// The contents of the [`COMPACTED_MARKER`] file if Kafka compacted the log.
@@ -155,6 +168,7 @@ impl LogLoader {
                         self.disk.read(&path).is_ok_and(|contents| contents == COMPACTED_BY_KAFKA);
                 }
                 ("", _) if entry.name == CORRUPT_MARKER => self.is_corrupt = true,
+                ("", _) if entry.name == REPAIRING_MARKER => self.is_repairing = true,
                 ("", _) if entry.name == UNRECOVERED_MARKER => self.is_unrecovered = true,
                 ("", _) if entry.name == TRUNCATED_MARKER => self.is_truncated = true,
                 _ => {}
@@ -166,14 +180,13 @@ impl LogLoader {
 
     /// Deletes the segments that a `.swap` segment replaces, and removes its suffix.
     fn complete_swap(&mut self, base: Offset, listing: &FileListing) -> Result<(), LogError> {
-        let FileListing { bases, swaps, .. } = listing;
+        let bases = &listing.bases;
         let stem = stem(&self.directory, base);
         let swap_path = format!("{stem}.log{SWAP_SUFFIX}");
-        // The end offset comes from a header that is not verified, so it counts only if the log continues there.
-        let is_confirmed = |end: &Offset| {
-            bases.contains(end) || swaps.contains(end) || self.missing.iter().any(|gap| gap.from == *end)
+        let end = match self.read_end_offset(&swap_path)? {
+            Some(end) if self.confirms_swap(base..end, listing)? => Some(end),
+            _ => None,
         };
-        let end = self.read_end_offset(&swap_path)?.filter(is_confirmed);
         // Old segments are deleted in offset order: if the first one exists, all of them do.
         if end.is_none() && bases.contains(&base) {
             tracing::error!(path = swap_path, "discarding corrupt swap segment: keeping the original segments");
@@ -201,6 +214,18 @@ impl LogLoader {
         }
         self.dir_changed = true;
         Ok(())
+    }
+
+    /// Returns whether the other files confirm the end offset of a swap segment, which comes from a header that is not
+    /// verified: the log continues there, or the last replaced segment ends there. Kafka leaves gaps between segments.
+    fn confirms_swap(&self, offsets: Range<Offset>, listing: &FileListing) -> Result<bool, LogError> {
+        let (FileListing { bases, swaps, .. }, end) = (listing, offsets.end);
+        if bases.contains(&end) || swaps.contains(&end) || self.missing.iter().any(|gap| gap.from == end) {
+            return Ok(true);
+        }
+        // The active segment is never replaced.
+        let Some(last) = bases.iter().rev().skip(1).find(|base| offsets.contains(base)) else { return Ok(false) };
+        Ok(self.read_end_offset(&format!("{}.log", stem(&self.directory, *last)))? == Some(end))
     }
 
     /// Returns the offset after the last batch of a segment file, or `None` if it is empty or a header is unreadable.

@@ -142,6 +142,19 @@ fn recovery_keeps_segments_when_swap_segment_ends_at_flipped_offset() {
 }
 
 #[test]
+fn recovery_completes_swap_that_ends_in_gap_between_segments() {
+    simulated(1, |disk, _| async move {
+        install(&disk, &[(0, &[0, 1]), (2, &[2, 3]), (10, &[10, 11])]).await;
+        drop(open(&disk, LogConfig::default(), CHECK_ALL).await.expect("log should open"));
+        let swap = disk.open(&path(0, "log.swap"), OpenMode::CreateNew).expect("disk is healthy");
+        swap.append(&batches_at(&[1, 3])).expect("disk is healthy");
+        disk.remove_file(&path(0, "log")).expect("disk is healthy");
+        let log = open(&disk, compacted(), CHECK_ALL).await.expect("log should open");
+        assert_eq!((base_offsets(&log), log.segment_count()), (vec![1, 3, 10, 11], 2));
+    });
+}
+
+#[test]
 fn recovery_keeps_all_batches_of_log_that_kafka_compacted() {
     for first in [&[7, 52, 97][..], &[0, 52], &[52]] {
         for recovery in [RecoveryMode::Clean, CHECK_ALL] {

@@ -28,6 +28,8 @@ pub struct NoTruncationOfCommitted {
     follows_in: BTreeMap<(BrokerId, TopicPartition), LeaderEpoch>,
     /// The replicas in which recovery found a gap, and that have not advanced as members of the ISR since.
     repairing: BTreeSet<(BrokerId, TopicPartition)>,
+    /// The partitions that a cleaner has worked on, whatever their `cleanup.policy` is now.
+    cleaned: BTreeSet<TopicPartition>,
 }
 
 impl NoTruncationOfCommitted {
@@ -38,6 +40,18 @@ impl NoTruncationOfCommitted {
         let follows_in = self.follows_in.get(&(broker, partition));
         let is_stale = epochs.zip(follows_in).is_some_and(|((_, committed_in), follows_in)| follows_in < committed_in);
         is_stale && is_ineligible(ledger, broker, partition)
+    }
+
+    /// Returns whether a replica that is not electable empties a compacted log in which recovery found a gap.
+    fn restarts_compacted_log(&self, ledger: &Ledger, broker: BrokerId, partition: TopicPartition, to: Offset) -> bool {
+        let topic = ledger.image.topic(partition.topic_id).map(|topic| ConfigResource::Topic(topic.name.to_string()));
+        let policy = topic.and_then(|topic| ledger.image.configs.get(&topic, "cleanup.policy"));
+        let is_compacted =
+            policy.map_or(ledger.server_properties.contains("log.cleanup.policy"), |policy| policy.contains("compact"));
+        (is_compacted || self.cleaned.contains(&partition))
+            && self.repairing.contains(&(broker, partition))
+            && ledger.replica(broker, partition).is_some_and(|replica| to <= replica.log_start_offset)
+            && is_ineligible(ledger, broker, partition)
     }
 }
 
@@ -55,17 +69,6 @@ fn is_hole(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset:
     let has = ledger.replica(broker, partition).is_some_and(|replica| replica.log.containing(offset).is_some());
     let is_corrupt = ledger.is_corrupt_at(broker, partition, offset);
     is_committed && (!has || is_corrupt) && is_ineligible(ledger, broker, partition)
-}
-
-/// Returns whether a replica that is not electable empties a compacted log.
-fn restarts_compacted_log(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, to: Offset) -> bool {
-    let topic = ledger.image.topic(partition.topic_id).map(|topic| ConfigResource::Topic(topic.name.to_string()));
-    let policy = topic.and_then(|topic| ledger.image.configs.get(&topic, "cleanup.policy"));
-    let is_compacted =
-        policy.map_or(ledger.server_properties.contains("log.cleanup.policy"), |policy| policy.contains("compact"));
-    let replica = ledger.replica(broker, partition);
-    let is_emptied = replica.is_some_and(|replica| to <= replica.log_start_offset);
-    is_compacted && is_emptied && is_ineligible(ledger, broker, partition)
 }
 
 impl Invariant for NoTruncationOfCommitted {
@@ -98,8 +101,7 @@ impl Invariant for NoTruncationOfCommitted {
             return Ok(());
         };
         if is_hole(ledger, observed.broker, *partition, to)
-            || (self.repairing.contains(&(observed.broker, *partition))
-                && restarts_compacted_log(ledger, observed.broker, *partition, to))
+            || self.restarts_compacted_log(ledger, observed.broker, *partition, to)
         {
             return Ok(());
         }
@@ -119,13 +121,16 @@ impl Invariant for NoTruncationOfCommitted {
 
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
+            AnyEvent::Log(LogEvent::Cleaned { partition, .. }) => {
+                self.cleaned.insert(*partition);
+            }
             AnyEvent::Log(LogEvent::Missing { partition, .. }) => {
                 self.repairing.insert((observed.broker, *partition));
             }
-            AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leading: false, .. }) => {
-                if ledger.image.partition(*partition).is_some_and(|state| state.isr.contains(&observed.broker)) {
-                    self.repairing.remove(&(observed.broker, *partition));
-                }
+            AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leading: false, .. })
+                if ledger.image.partition(*partition).is_some_and(|state| state.isr.contains(&observed.broker)) =>
+            {
+                self.repairing.remove(&(observed.broker, *partition));
             }
             AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leader_epoch, leading: true, .. }) => {
                 if let Some((_, first)) = ledger.newly_committed.first() {
