@@ -125,8 +125,9 @@ impl ConsumerGroup {
         let subscription_changed = update_member(&mut draft, &member, after);
         draft.remove_unused_regexes();
         let changed = SubscriptionChange { subscription: subscription_changed, topics: false };
-        let result =
-            self.assign_and_reconcile(draft, &member, changed, Some(&owned), context).map_err(|error| error.code())?;
+        let result = self
+            .assign_and_reconcile(draft, &member, changed, Some(&owned), false, context)
+            .map_err(|error| error.code())?;
         let ReconcileResult { records, current, refreshed, .. } = result;
         let response = JoinResponse {
             error: ErrorCode::None,

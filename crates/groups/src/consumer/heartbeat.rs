@@ -281,8 +281,9 @@ impl ConsumerGroup {
         let subscription_changed = update_member(&mut draft, &member, after);
         let topics_changed = regexes::update(&mut draft, context)?;
         let changed = SubscriptionChange { subscription: subscription_changed, topics: topics_changed };
+        let has_abandoned = request.member_epoch == MemberEpoch::JOIN;
         let ReconcileResult { records, current, assignment_changed, refreshed } =
-            self.assign_and_reconcile(draft, &member, changed, request.owned.as_ref(), context)?;
+            self.assign_and_reconcile(draft, &member, changed, request.owned.as_ref(), has_abandoned, context)?;
         let send_assignment = request.is_full() || assignment_changed;
         let response = HeartbeatResponse {
             member: member.clone(),
@@ -294,13 +295,15 @@ impl ConsumerGroup {
     }
 
     /// Runs the steps that follow adding or updating the member: bumps the group epoch if needed, updates the target
-    /// assignment, and reconciles the member.
+    /// assignment, and reconciles the member. A member that `has_abandoned` its partitions may get the same ones back,
+    /// but has not kept them: its commits with an earlier epoch are stale.
     pub(super) fn assign_and_reconcile(
         &self,
         mut draft: GroupDraft<'_>,
         member: &MemberId,
         changed: SubscriptionChange,
         owned: Option<&TopicPartitions>,
+        has_abandoned: bool,
         context: &HeartbeatContext<'_>,
     ) -> Result<ReconcileResult, HeartbeatError> {
         // A new group leaves epoch 0 even if its first member has an empty subscription.
@@ -314,7 +317,10 @@ impl ConsumerGroup {
         draft.assign(context);
 
         let before = draft.current(member);
-        let current = reconcile_member(&draft, member, owned, context, changed.subscription)?;
+        let mut current = reconcile_member(&draft, member, owned, context, changed.subscription)?;
+        if has_abandoned {
+            current.assignment_epochs.clear();
+        }
         let assignment_changed = current.assigned != before.assigned;
         let records =
             if current == before { draft.into_records() } else { draft.into_records_with(member, current.clone()) };

@@ -59,6 +59,21 @@ fn commit_with_older_epoch_succeeds_only_for_partitions_kept_since() {
 }
 
 #[test]
+fn commit_with_older_epoch_fails_when_member_has_rejoined_since() {
+    for is_reconciled in [false, true] {
+        let mut fixture = ConsumerFixture::new(&[("t", 1), ("other", 1)]);
+        fixture.send_ok(&join("a", &["t"]));
+        fixture.send_ok(&join("b", &["other"]));
+        if is_reconciled {
+            fixture.send_ok(&request("a", 1));
+        }
+        assert_eq!(fixture.send_ok(&join("a", &["t"])), "a @2 [t-0]");
+        fixture.reload();
+        assert!(may_commit(&fixture, "a", 2, &[0]) && !may_commit(&fixture, "a", 1, &[0]));
+    }
+}
+
+#[test]
 fn commit_with_older_epoch_fails_when_static_member_has_rejoined_since() {
     let mut fixture = ConsumerFixture::new(&[("t", 1), ("other", 1)]);
     fixture.send_ok(&as_instance(join("a", &["t"]), "i"));
