@@ -265,6 +265,11 @@ impl Cluster {
         }
     }
 
+    /// Records that a broker returned `UNKNOWN_TOPIC_ID` to a request for the topic with `topic_id`.
+    pub(crate) fn reject_topic_id(&self, topic: &Arc<str>, topic_id: TopicId) {
+        self.handle.shared.state.lock().view.reject_topic_id(topic, topic_id);
+    }
+
     /// Requests a metadata refresh without waiting for it.
     pub fn request_refresh(&self) {
         self.handle.shared.refresh_requested.notify_one();

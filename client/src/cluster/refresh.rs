@@ -2,7 +2,7 @@
 //! response.
 //!
 //! Each refresh starts with a different broker, because a broker that is partitioned from the cluster keeps returning
-//! stale metadata. A response with another id for a known topic causes the next refresh, which confirms or refutes it.
+//! stale metadata. After a response with another id for a known topic, refreshes continue until they settle its id.
 //! Runs as one task, spawned by `cluster`.
 
 use super::{RefreshResult, Shared, connection, mismatch};

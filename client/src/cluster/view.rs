@@ -3,7 +3,7 @@
 //! A partition's metadata is replaced only by metadata with the same or a later leader epoch (KIP-320). Topic ids
 //! (KIP-516) have no order, so one response cannot tell a recreated topic from a stale broker, and a wrong change
 //! costs producers their sequence numbers and consumers their positions. A topic's id therefore changes only when most
-//! responses contain the other one.
+//! responses contain the other one, or when half of them do and a broker has rejected the cached id.
 
 use crate::PartitionName;
 use protocol::error_code::ErrorCode;
@@ -15,7 +15,10 @@ use std::sync::Arc;
 
 /// A topic's id changes when the Metadata responses with another id outnumber the rest by this margin. Each refresh
 /// goes to a different broker, so one stale broker cannot bring back a deleted topic while the others respond.
-const TOPIC_ID_MARGIN: u32 = 3;
+const TOPIC_ID_MARGIN: u32 = 3 * VOTE;
+/// The weight of a response. One with a rejected id has half of it: that breaks a tie, but does not let a stale leader
+/// outvote two other brokers.
+const VOTE: u32 = 2;
 
 /// The advertised endpoint and rack of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,6 +86,8 @@ pub struct ClusterView {
     errors: BTreeMap<Arc<str>, ErrorCode>,
     /// For each topic, another id that recent responses contain, and the margin by which they outnumber the rest.
     disputed: BTreeMap<Arc<str>, (TopicId, u32)>,
+    /// The topics whose cached id a broker has rejected, until Metadata responses confirm or replace it.
+    rejected: BTreeSet<Arc<str>>,
 }
 
 impl ClusterView {
@@ -149,8 +154,7 @@ impl ClusterView {
     }
 
     /// Applies a Metadata response. Its broker list replaces the cached one. Partition metadata is ignored if it has an
-    /// older leader epoch. Returns true if a topic was ignored because it has another id, which further responses must
-    /// confirm.
+    /// older leader epoch. Returns true if the id of a topic is in dispute, which further responses must settle.
     pub fn apply(&mut self, response: &MetadataResponse) -> bool {
         if let Some(cluster_id) = &response.cluster_id {
             self.cluster_id = Some(cluster_id.to_string());
@@ -172,7 +176,7 @@ impl ClusterView {
         is_disputed
     }
 
-    /// Returns true if the topic was ignored because of its id.
+    /// Returns true if the topic's id is in dispute.
     fn apply_topic(&mut self, metadata: &MetadataResponseTopic) -> bool {
         let Some(name) = metadata.name.as_ref().filter(|name| !name.is_empty()) else { return false };
         let (name, known_id) = match self.topics.get_key_value(name.as_str()) {
@@ -190,6 +194,7 @@ impl ClusterView {
             return true;
         }
         self.errors.remove(&name);
+        let is_disputed = self.disputed.contains_key(&name);
         let known = Arc::make_mut(self.topics.entry(name).or_default());
         if topic_id != known_id {
             *known = TopicMetadata { topic_id, ..TopicMetadata::default() };
@@ -198,21 +203,31 @@ impl ClusterView {
         for partition in &metadata.partitions {
             known.apply_partition(partition);
         }
-        false
+        is_disputed
     }
 
     /// Counts a response with `received` for a topic whose id is `known`. Returns whether `received` is now its id.
     fn vote(&mut self, name: &Arc<str>, known: TopicId, received: TopicId) -> bool {
+        let weight = if received == known && self.rejected.contains(name) { VOTE / 2 } else { VOTE };
         let (other, margin) = match self.disputed.remove(name) {
-            None => (received, u32::from(received != known)),
-            Some((other, margin)) if other == received => (other, margin + 1),
+            None => (received, if received == known { 0 } else { weight }),
+            Some((other, margin)) if other == received => (other, margin + weight),
             // Clearing the margin would let one stale broker of three block the right id forever.
-            Some((other, margin)) => (other, margin - 1),
+            Some((other, margin)) => (other, margin.saturating_sub(weight)),
         };
         if (1..TOPIC_ID_MARGIN).contains(&margin) {
             self.disputed.insert(name.clone(), (other, margin));
+        } else {
+            self.rejected.remove(name);
         }
-        received == known || margin == TOPIC_ID_MARGIN
+        received == known || margin >= TOPIC_ID_MARGIN
+    }
+
+    /// Records that a broker returned `UNKNOWN_TOPIC_ID` for `topic_id`, if that is still the topic's id.
+    pub fn reject_topic_id(&mut self, name: &Arc<str>, topic_id: TopicId) {
+        if self.topics.get(name).is_some_and(|topic| topic.topic_id == topic_id) {
+            self.rejected.insert(name.clone());
+        }
     }
 
     /// Applies a leader hint from a Produce or Fetch error (KIP-951). Returns true if the hint has a later leader epoch
@@ -342,6 +357,26 @@ mod tests {
         let (old, new) = (orders(1, 1, 9), orders(2, 2, 0));
         let responses = [&old, &new, &new, &old, &new, &new, &old].map(Clone::clone);
         assert_eq!(leader_after(&responses), Some((2, 0)));
+    }
+
+    #[test]
+    fn rejected_topic_id_loses_tie_but_not_majority() {
+        let id_after = |cycle: &[u128]| {
+            let (mut view, cached) = (ClusterView::default(), TopicId(Uuid::from_u128(1)));
+            view.apply(&orders(1, 1, 0));
+            for id in cycle.iter().cycle().take(12) {
+                view.reject_topic_id(&partition().topic, cached);
+                view.apply(&orders(*id, 1, 0));
+            }
+            view.topic("orders").map(|topic| topic.topic_id.0.as_u128())
+        };
+        assert_eq!([id_after(&[2, 1]), id_after(&[2, 1, 1])], [Some(2), Some(1)]);
+    }
+
+    #[test]
+    fn view_reports_dispute_until_it_is_settled() {
+        let mut view = ClusterView::default();
+        assert_eq!([1, 2, 2, 1, 1].map(|id| view.apply(&orders(id, 1, 0))), [false, true, true, true, false]);
     }
 
     #[test]

@@ -289,6 +289,9 @@ fn by_partition(
                 let requested_id = requested.map_or(topic_id, |(id, _)| *id);
                 shared.cluster.update_leader(&partition, requested_id, leader, addresses.get(&broker).cloned());
             }
+            if code_of(data.error_code) == Some(ErrorCode::UnknownTopicId) {
+                shared.cluster.reject_topic_id(&name, topic_id);
+            }
             results.insert(partition, (topic_id, data));
         }
     }

@@ -373,6 +373,11 @@ impl<T> RecordAccumulator<T> {
         self.queues.get_mut(partition).expect("a partition that had a batch has a queue")
     }
 
+    /// Returns whether `identity` has the producer id that the last sequence reset discarded.
+    pub fn is_discarded(&self, identity: ProducerIdAndEpoch) -> bool {
+        self.id_state.is_discarded(identity)
+    }
+
     /// Sets the producer id and epoch that InitProducerId returned.
     pub fn set_producer_id(&mut self, identity: ProducerIdAndEpoch) {
         self.id_state.set(identity);

@@ -299,6 +299,9 @@ fn handle_response(shared: &Shared, request: ReadyRequest<Waiter>, result: Resul
                         address,
                     );
                 }
+                if partition.error_code == ErrorCode::UnknownTopicId.code() {
+                    shared.cluster.reject_topic_id(&batch.partition().topic, batch.topic_id);
+                }
                 classify_partition(partition)
             }
             None => {
@@ -383,7 +386,12 @@ async fn init_producer_id(shared: &Shared) -> Result<ProducerIdAndEpoch, ClientE
     let response = connection.call_or_close(&request, INIT_PRODUCER_ID_TIMEOUT).await?;
     ClientError::check(response.error_code, None)?;
     let epoch = protocol::ids::ProducerEpoch(response.producer_epoch);
-    Ok(ProducerIdAndEpoch { id: response.producer_id.into(), epoch })
+    let identity = ProducerIdAndEpoch { id: response.producer_id.into(), epoch };
+    if shared.state.lock().batches.is_discarded(identity) {
+        let message = Some(format!("InitProducerId returned the discarded producer id {}", identity.id));
+        return Err(ClientError::Broker { code: ErrorCode::UnknownServerError, message });
+    }
+    Ok(identity)
 }
 
 /// Returns whether an InitProducerId error is permanent, so that a retry cannot succeed.

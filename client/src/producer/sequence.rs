@@ -5,7 +5,7 @@
 //! in one case: a batch that may have been appended never gets a new sequence number for the same topic id, where the
 //! Java client would risk a duplicate.
 
-use protocol::ids::{ProducerEpoch, Sequence};
+use protocol::ids::{ProducerEpoch, ProducerId, Sequence};
 use protocol::transaction::ProducerIdAndEpoch;
 
 /// The producer state in a batch header: the producer id, epoch and base sequence.
@@ -37,6 +37,7 @@ pub enum SequenceReset {
 #[derive(Clone, Debug, Default)]
 pub struct ProducerIdState {
     newest: Option<ProducerIdAndEpoch>,
+    discarded: Option<ProducerId>,
     /// Whether leaders require the first batch to have sequence zero, as in TV2 (KAFKA-18202). One that does not may
     /// accept a later batch, but then rejects the first, so the transaction cannot commit.
     pub is_start_checked: bool,
@@ -46,6 +47,11 @@ impl ProducerIdState {
     /// Returns the id and epoch for a partition's first batch, or `None` until InitProducerId has returned one.
     pub fn newest(&self) -> Option<ProducerIdAndEpoch> {
         self.newest
+    }
+
+    /// Returns whether `identity` has the producer id that the last sequence reset discarded, so it cannot replace it.
+    pub fn is_discarded(&self, identity: ProducerIdAndEpoch) -> bool {
+        self.discarded == Some(identity.id)
     }
 
     /// Sets the producer id and epoch that InitProducerId returned.
@@ -66,7 +72,10 @@ impl ProducerIdState {
             SequenceReset::BumpEpoch if newest.epoch.0 < i16::MAX => {
                 Some(ProducerIdAndEpoch { epoch: ProducerEpoch(newest.epoch.0 + 1), ..newest })
             }
-            SequenceReset::BumpEpoch | SequenceReset::NewProducerId => None,
+            SequenceReset::BumpEpoch | SequenceReset::NewProducerId => {
+                self.discarded = Some(newest.id);
+                None
+            }
         };
         self.newest
     }
@@ -159,7 +168,6 @@ impl PartitionSequences {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use protocol::ids::ProducerId;
 
     fn identity(producer_id: i64, producer_epoch: i16) -> ProducerIdAndEpoch {
         ProducerIdAndEpoch { id: ProducerId(producer_id), epoch: ProducerEpoch(producer_epoch) }
@@ -245,5 +253,6 @@ mod tests {
         id_state.set(identity(7, 3));
         assert_eq!(id_state.after_reset(identity(7, 3), SequenceReset::NewProducerId), None);
         assert_eq!(id_state.newest(), None);
+        assert!(id_state.is_discarded(identity(7, 0)) && !id_state.is_discarded(identity(8, 0)));
     }
 }
