@@ -55,9 +55,11 @@ impl<'a> ClusterView<'a> {
         partition.leader.filter(|leader| self.is_alive(*leader))
     }
 
-    /// Returns the replicas that clients cannot reach.
+    /// Returns the replicas that clients cannot reach, or whose log directory is offline or missing
+    /// (`KRaftMetadataCache.getOfflineReplicas`).
     pub fn offline(self, partition: &PartitionImage) -> Vec<WireBrokerId> {
-        partition.replicas.iter().filter(|replica| !self.is_alive(**replica)).map(|replica| (*replica).into()).collect()
+        let is_offline = |replica: &BrokerId| !self.is_alive(*replica) || !self.image.is_online(partition, *replica);
+        partition.replicas.iter().copied().filter(is_offline).map(Into::into).collect()
     }
 }
 

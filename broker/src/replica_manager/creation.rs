@@ -2,7 +2,8 @@
 //!
 //! A replaced disk is a different log directory, so an empty log on it is never mistaken for the old one
 //! (`Image::is_online`). The broker creates that log only if another replica is the leader, or if no other replica can
-//! have the records.
+//! have the records. In the second case only one replica creates its log, as the candidate of an operator's unclean
+//! election. The others report no log, so that unclean recovery keeps waiting for the missing directories.
 //!
 //! A full disk does not fail the log directory here: the creation is retried.
 
@@ -14,7 +15,7 @@ use crate::partition::Partition;
 use crate::partition::context::DirAssignment;
 use crate::partition::context::wall_now;
 use metadata::config::TopicConfig;
-use metadata::image::PartitionImage;
+use metadata::image::{Image, PartitionImage};
 use protocol::ids::{BrokerId, DirectoryId, PartitionEpoch, PartitionIndex, TopicPartition};
 use runtime::disk::{Disk, DiskWork};
 use runtime::{mutated, reachable, task, time};
@@ -184,14 +185,15 @@ impl ReplicaManager {
     }
 
     /// Returns whether the replica's log directory is missing, the partition has no leader, and another replica may
-    /// have the records. An empty log must not be elected ahead of that replica. An ELR member counts even if its
-    /// directory has failed.
+    /// have the records or is the one to start empty. An empty log must not be elected ahead of the records. An ELR
+    /// member counts even if its directory has failed.
     fn waits_for_leader(&self, tp: TopicPartition) -> bool {
         let (image, local) = (self.context.image.get(), self.context.local);
         let Some(state) = image.partition(tp).filter(|state| state.leader.is_none()) else { return false };
         let has = |replica| state.elr.contains(&replica) || image.is_online(state, replica);
         let may_have = |replica: &BrokerId| *replica != local && has(*replica);
-        let waits = !image.is_online(state, local) && state.replicas.iter().any(may_have);
+        let waits = !image.is_online(state, local)
+            && (state.replicas.iter().any(may_have) || replica_to_start_empty(&image, state) != Some(local));
         mutated!("replaced-disk-is-trusted", waits, false)
     }
 
@@ -301,6 +303,18 @@ impl ReplicaManager {
         let named = self.directories.iter().position(|directory| Some(directory.id) == assigned).filter(is_online);
         named.unwrap_or_else(|| self.replicas.lock().assign_least_loaded(tp, self.directories.len(), is_online))
     }
+}
+
+/// Returns the replica that creates an empty log when the log directories of all replicas are missing.
+///
+/// Unclean recovery no longer waits for that replica's old log, so the first choice is one that has already given its
+/// log up, and the last choice is the last known leader. Fenced brokers count, or else each broker in turn could find
+/// itself the only active one.
+fn replica_to_start_empty(image: &Image, state: &PartitionImage) -> Option<BrokerId> {
+    let registered = state.replicas.iter().copied().filter(|replica| image.broker(*replica).is_some());
+    registered.min_by_key(|replica| {
+        (state.directory_of(*replica) != DirectoryId::LOST, state.last_known_elr.contains(replica), *replica)
+    })
 }
 
 async fn has_log(disk: &Disk, name: &str) -> bool {

@@ -36,3 +36,41 @@ fn election_does_not_wait_for_pending_log_creations() {
         assert!(created < 500, "{created} logs were created first");
     });
 }
+
+#[test]
+fn only_one_replica_starts_empty_when_all_directories_are_missing() {
+    run(|| async {
+        let mut broker = Fixture::new();
+        broker.start().await;
+        broker.register();
+        broker.publish(&[Record::RegisterBroker {
+            broker_id: BrokerId(2),
+            incarnation_id: incarnation(9),
+            listeners: Vec::new(),
+            rack: None,
+            directories: Vec::new(),
+            fenced: true,
+            controlled_shutdown: false,
+            features: BTreeMap::new(),
+        }]);
+        for (topic, last_leader) in [(1, LOCAL), (2, BrokerId(2))] {
+            let partition = Record::Partition {
+                topic_id: topic_id(topic),
+                partition: PartitionIndex(0),
+                replicas: vec![LOCAL, BrokerId(2)],
+                directories: [901, 902].map(|id| DirectoryId(uuid::Uuid::from_u128(id))).to_vec(),
+                isr: Vec::new(),
+                elr: Vec::new(),
+                last_known_elr: vec![last_leader],
+                leader: None,
+                leader_epoch: LeaderEpoch(1),
+                partition_epoch: PartitionEpoch(1),
+                leader_recovery_state: LeaderRecoveryState::Recovered,
+            };
+            broker.publish(&[Record::Topic { name: format!("t{topic}"), topic_id: topic_id(topic) }, partition]);
+        }
+        time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(broker.partitions().without_log().into_keys().collect::<Vec<_>>(), [tp(1)]);
+        assert!(broker.partitions().get(tp(2)).is_some());
+    });
+}

@@ -17,9 +17,14 @@ pub fn advise(topic: &str, partition: &PartitionDescription) -> Option<String> {
             comma_list(eligible)
         ));
     }
-    let elect = format!(
-        "run Apache Kafka's `kafka-leader-election.sh --election-type unclean --topic {topic} --partition {index}`"
-    );
+    if offline.len() == partition.replicas.len() {
+        return Some(format!(
+            "{prefix} and no replica to elect: start brokers {} with all their log directories. If a broker is gone \
+             for good, accept the loss of its records with Apache Kafka's `kafka-cluster.sh unregister --id N`",
+            comma_list(offline)
+        ));
+    }
+    let elect = format!("run `gregor topic elect {topic} --partition {index} --unclean`");
     Some(match offline.is_empty() {
         true => format!(
             "{prefix} and no eligible leader replica: unclean recovery elects the most complete replica within \
@@ -62,15 +67,20 @@ mod tests {
         insta::assert_snapshot!(
             advice(None, &[], &[2, 3]).unwrap(),
             @"orders-2 has no leader and no eligible leader replica: waiting for the offline replicas on brokers \
-                 2,3. Start them with all their log directories, or to accept possible data loss, run Apache Kafka's \
-                 `kafka-leader-election.sh --election-type unclean --topic orders --partition 2`"
+                 2,3. Start them with all their log directories, or to accept possible data loss, run \
+                 `gregor topic elect orders --partition 2 --unclean`"
+        );
+        insta::assert_snapshot!(
+            advice(None, &[], &[1, 2, 3]).unwrap(),
+            @"orders-2 has no leader and no replica to elect: start brokers 1,2,3 with all their log directories. If \
+                 a broker is gone for good, accept the loss of its records with Apache Kafka's \
+                 `kafka-cluster.sh unregister --id N`"
         );
         insta::assert_snapshot!(
             advice(None, &[], &[]).unwrap(),
             @"orders-2 has no leader and no eligible leader replica: unclean recovery elects the most complete \
                  replica within seconds. If unclean.recovery.strategy is None, or a broker cannot open its log and \
-                 you accept possible data loss, run Apache Kafka's \
-                 `kafka-leader-election.sh --election-type unclean --topic orders --partition 2`"
+                 you accept possible data loss, run `gregor topic elect orders --partition 2 --unclean`"
         );
     }
 }

@@ -7,17 +7,17 @@ use crate::{
 };
 use clap::Subcommand;
 use client::{
-    PartitionName,
-    admin::{Admin, NewTopic},
+    ErrorCode, PartitionName,
+    admin::{Admin, ElectionType, NewTopic},
 };
 use protocol::ids::{Offset, PartitionIndex};
 use runtime::task::block_on_real;
 use std::{collections::BTreeMap, process::ExitCode};
 
-/// Create, list, describe, alter and delete topics
+/// Create, list, describe, alter and delete topics, and elect their leaders
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor topic create orders -p 3 -r 3 --config min.insync.replicas=2\n  gregor topic describe orders -o json\n  gregor topic alter orders --partitions 6\n  gregor topic delete-records orders --partition 0 --before-offset 1000"
+    after_help = "Examples:\n  gregor topic create orders -p 3 -r 3 --config min.insync.replicas=2\n  gregor topic describe orders -o json\n  gregor topic alter orders --partitions 6\n  gregor topic elect orders\n  gregor topic delete-records orders --partition 0 --before-offset 1000"
 )]
 pub struct TopicArgs {
     #[command(flatten)]
@@ -59,6 +59,17 @@ enum Command {
         /// New total number of partitions
         #[arg(long, short)]
         partitions: i32,
+    },
+    /// Make the preferred replicas the leaders, or with --unclean give a leader to partitions that have none
+    Elect {
+        /// Topic name
+        name: String,
+        /// Partition to elect a leader for (default: all partitions)
+        #[arg(long, short)]
+        partition: Option<i32>,
+        /// Elect the most complete available replica; acknowledged records that it does not have are lost
+        #[arg(long)]
+        unclean: bool,
     },
     /// Delete the records of a partition that precede an offset
     DeleteRecords {
@@ -114,6 +125,10 @@ impl TopicArgs {
                         println!("topic {name} now has {partitions} partitions");
                     }
                 }
+                Command::Elect { name, partition, unclean } => {
+                    let election = if unclean { ElectionType::Unclean } else { ElectionType::Preferred };
+                    elect(&admin, &name, partition.map(PartitionIndex), election, self.output).await?;
+                }
                 Command::DeleteRecords { name, partition, before_offset } => {
                     let before = (before_offset != -1).then_some(Offset(before_offset));
                     let offsets = BTreeMap::from([(PartitionName::new(&name, PartitionIndex(partition)), before)]);
@@ -133,6 +148,49 @@ impl TopicArgs {
             Ok::<_, CliError>(())
         })?;
         Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Runs an election for one partition of a topic, or for all, and prints the results. A partition that needs no
+/// election is not an error.
+async fn elect(
+    admin: &Admin,
+    name: &str,
+    only: Option<PartitionIndex>,
+    election: ElectionType,
+    format: OutputFormat,
+) -> Result<(), CliError> {
+    let mut partitions = Vec::new();
+    for outcome in admin.describe_topics(&[name.to_owned()]).await?.into_values() {
+        partitions.extend(outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?.partitions);
+    }
+    if let Some(only) = only {
+        partitions.retain(|partition| partition.partition == only);
+        if partitions.is_empty() {
+            return Err(CliError::new(format!("topic {name} has no partition {only}")));
+        }
+    }
+    let names: Vec<_> = partitions.iter().map(|partition| PartitionName::new(name, partition.partition)).collect();
+    let outcomes = admin.elect_leaders(election, &names).await?;
+    let (mut rows, mut advice, mut failed) = (Vec::new(), Vec::new(), 0);
+    for partition in &partitions {
+        let key = format!("{name}-{}", partition.partition);
+        let result = match outcomes.get(&key).ok_or_else(|| CliError::new(format!("the response omits {key}")))? {
+            Ok(()) => "elected".to_owned(),
+            Err(error) if error.code() == Some(ErrorCode::ElectionNotNeeded) => "no election needed".to_owned(),
+            Err(error) => {
+                failed += 1;
+                advice.extend(leaderless::advise(name, partition));
+                error.to_string()
+            }
+        };
+        rows.push(vec![name.to_owned(), partition.partition.to_string(), result]);
+    }
+    output::print_rows(format, &["TOPIC", "PARTITION", "RESULT"], &rows)?;
+    advice.iter().for_each(|line| eprintln!("gregor: {line}"));
+    match failed {
+        0 => Ok(()),
+        _ => Err(CliError::new(format!("the election failed for {failed} of {} partitions", rows.len()))),
     }
 }
 

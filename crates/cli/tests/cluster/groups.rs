@@ -159,6 +159,17 @@ fn consume_commits_start_position_when_partition_has_no_new_records() {
 }
 
 #[test]
+fn topic_elect_reports_partitions_that_need_no_election() {
+    let nodes = TestCluster::start("elect", 1);
+    nodes.ok("topic create orders -p 2");
+    nodes.produce("orders", "first\n");
+    let row = |partition: &str| json!({"topic": "orders", "partition": partition, "result": "no election needed"});
+    assert_eq!(nodes.json("topic elect orders"), json!([row("0"), row("1")]));
+    assert_eq!(nodes.json("topic elect orders --partition 1 --unclean"), json!([row("1")]));
+    assert!(nodes.error_line("topic elect orders --partition 2").contains("topic orders has no partition 2"));
+}
+
+#[test]
 fn reset_offsets_supports_every_target_and_clamps_to_log_range() {
     let nodes = TestCluster::start("resets", 1);
     nodes.ok("topic create orders -p 2");

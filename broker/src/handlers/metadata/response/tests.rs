@@ -1,5 +1,7 @@
 use super::*;
 use crate::handlers::fixture::{LISTENER, MetadataFixture, context, topic_id};
+use metadata::record::Record;
+use protocol::ids::{DirectoryId, PartitionIndex};
 use protocol::{api::METADATA, frame::encode_response, messages::StrBytes};
 use requests::authorizer::OPERATIONS_UNKNOWN;
 
@@ -84,6 +86,18 @@ fn fenced_replica_is_reported_offline_and_omitted_in_version_0() {
         show(&lookup(&cluster, &request, 0)),
         ["orders NONE [1 REPLICA_NOT_AVAILABLE replicas 1,2 isr 1,2 offline 3]"]
     );
+}
+
+#[test]
+fn replica_is_reported_offline_when_its_log_directory_is_missing() {
+    let cluster = MetadataFixture::with_brokers(2).topic(1, "orders", 1).with(Record::ReplicaDirectory {
+        topic_id: topic_id(1),
+        partition: PartitionIndex(0),
+        broker_id: BrokerId(2),
+        directory: DirectoryId(uuid::Uuid::from_u128(900)),
+    });
+    let shown = show(&lookup(&cluster, &by_names(&["orders"]), 9));
+    assert_eq!(shown, ["orders NONE [1 NONE replicas 1,2 isr 1,2 offline 2]"]);
 }
 
 #[test]
