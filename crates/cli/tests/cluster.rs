@@ -15,6 +15,8 @@ use std::{
 };
 use tempfile::TempDir;
 
+#[path = "cluster/bit_flips.rs"]
+mod bit_flips;
 #[allow(dead_code, reason = "shared with the fuzzer in fuzz/")]
 #[path = "../../protocol/tests/fuzz/enemy.rs"]
 mod enemy;

@@ -119,7 +119,7 @@ fn mistakes_exit_with_code_2_and_one_line() {
     for (arguments, expected) in [
         ("run typo", "typo/orders.toml:3: unknown key 'duraton'"),
         ("run isr", "there is no scenario in isr"),
-        ("run --junit ci/orders.toml ci", "ci/orders.toml is a scenario"),
+        ("run --junit ci/orders.toml outcomes/lost", "ci/orders.toml is a scenario"),
         ("shrink ci/orders.toml --out typo/orders.toml", "typo/orders.toml exists"),
         ("run empty", "there is no scenario in empty"),
         ("sweep nowhere.toml", "nowhere.toml does not exist"),

@@ -94,7 +94,8 @@ fn clean_history(scenario: &str) -> History {
             play(scenario, None, (false, Arc::default()), None)
         }
     });
-    assert!(run.result.is_ok_and(|outcome| outcome.failure.is_none()), "the unedited run must pass");
+    let outcome = run.result.expect("the run ends");
+    assert!(outcome.failure.is_none(), "the unedited run must pass: {}", outcome.verdict());
     let history = std::mem::take(&mut *history.lock());
     assert_eq!(first_violation(&history), None);
     history

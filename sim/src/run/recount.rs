@@ -4,7 +4,7 @@
 use super::*;
 use crate::{
     event::{ClientEvent, PartitionName, RecordTag},
-    search::token::SCENARIOS,
+    loading,
 };
 use broker::event::ReplicaEvent;
 use history::outcomes::OutcomeName;
@@ -149,8 +149,10 @@ impl History {
 #[test]
 fn each_outcome_is_positive_in_some_scenario_and_equals_its_recount_in_all() {
     let mut positive = BTreeSet::new();
-    for (file, text) in SCENARIOS.iter().filter(|(file, _)| file.starts_with("outcomes/")) {
-        let (outcome, history) = record(Scenario::parse(text).expect("the scenario is valid"));
+    for name in ["duplicated", "failed", "lost", "offline", "reordered", "reprocessed", "skipped"] {
+        let file = format!("{}/../scenarios/outcomes/{name}.toml", env!("CARGO_MANIFEST_DIR"));
+        let scenario = loading::load_file(&file).and_then(scenario::ScenarioFile::into_single);
+        let (outcome, history) = record(scenario.expect("the scenario is valid"));
         assert!(outcome.failure.is_none(), "{file}: {}", outcome.verdict());
         for name in OutcomeName::ALL {
             let Some(measured) = outcome.outcomes.get(name) else { continue };

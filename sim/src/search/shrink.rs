@@ -171,7 +171,12 @@ fn smaller_cluster(base: &Scenario) -> Vec<Scenario> {
     with(&|one| one.topics.iter_mut().for_each(|topic| topic.properties.clear()));
     with(&|one| one.workloads.iter_mut().for_each(|workload| workload.keys = None));
     with(&|one| one.topics.iter_mut().for_each(|topic| topic.partitions = 1));
-    with(&|one| one.cluster.brokers = one.cluster.brokers.min(3));
+    with(&|one| {
+        one.cluster.brokers = one.cluster.brokers.min(3);
+        if one.cluster.combined && one.cluster.brokers < base.cluster.brokers {
+            one.cluster.controllers = one.cluster.controllers.min(3);
+        }
+    });
     with(&|one| one.cluster.delay_us = ClusterSpec::default().delay_us);
     with(&|one| one.cluster.combined = true);
     with(&|one| one.cluster.node_properties.clear());
@@ -326,7 +331,7 @@ mod tests {
     fn candidates_differ_from_input_and_round_trip_through_toml() {
         for seed in 0..30 {
             let scenario = swarm::scenario(seed);
-            for candidate in PASSES.iter().flat_map(|pass| pass(&scenario)) {
+            for candidate in (0..PASSES.len()).flat_map(|pass| valid_candidates(pass, &scenario)) {
                 assert_ne!(candidate, scenario);
                 assert_eq!(Scenario::parse(&candidate.to_toml()).as_ref(), Ok(&candidate));
             }

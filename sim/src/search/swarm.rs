@@ -474,7 +474,9 @@ mod tests {
     fn swarm_generates_every_fault_kind() {
         let drawn: BTreeSet<String> =
             (0..200).flat_map(|seed| scenario(seed).timeline).filter_map(|step| step.fault).collect();
-        assert_eq!(drawn, faults::all().iter().map(|kind| kind.name.to_string()).collect());
+        // Generated scenarios lose nodes through the budget `edge`, after their timeline.
+        let kinds = faults::all().iter().map(|kind| kind.name).filter(|name| *name != faults::node_loss::KIND.name);
+        assert_eq!(drawn, kinds.map(String::from).collect());
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Pure. Measures the outcomes of a run from its client history. All times are in nanoseconds.
 
-use super::{Outcomes, reads::Reads};
+use super::{Outcomes, reads::ConsumerReads};
 use crate::event::{
     ClientEvent, MemberEvent, NamedPartition, PartitionName, RecordKey, RecordTag, TransactionAction, TransactionEvent,
 };
@@ -131,7 +131,7 @@ pub struct OutcomeMeter {
     failed: u64,
     last_send_at: u64,
     last_event_at: u64,
-    reads: Reads,
+    reads: ConsumerReads,
     log: BTreeMap<PartitionName, FinalPartition>,
 }
 

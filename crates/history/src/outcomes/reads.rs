@@ -25,7 +25,7 @@ struct PartitionReads {
 
 /// What all consumers have read before the final read.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Reads {
+pub(super) struct ConsumerReads {
     /// The group of each member.
     groups: BTreeMap<u32, String>,
     committed_readers: BTreeSet<u32>,
@@ -35,7 +35,7 @@ pub(super) struct Reads {
     pub reprocessed: u64,
 }
 
-impl Reads {
+impl ConsumerReads {
     pub fn observe_member(&mut self, MemberEvent { member, action }: &MemberEvent) {
         self.groups.entry(member.reader).or_insert_with(|| member.group.clone());
         let key = |partition: &PartitionName| (Application::Group(member.group.clone()), partition.clone());

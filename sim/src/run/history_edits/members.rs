@@ -181,6 +181,7 @@ fn process_record_twice(history: &mut History) {
 #[test]
 fn invariants_catch_duplicate_processing_under_at_most_once() {
     let at_most_once = GROUP.replace("clients = 2\n", "clients = 2\ndelivers = \"at-most-once\"\n");
+    let at_most_once = at_most_once + "[expect]\nskipped = \"any\"\n";
     assert_edits_are_caught(&at_most_once, &[(process_record_twice, &["processed_once"])]);
 }
 

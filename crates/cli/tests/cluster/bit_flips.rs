@@ -1,0 +1,178 @@
+//! Flips one bit in each field of each kind of file on one of three replicas. Each field has its own partition.
+
+use super::{TestCluster, run_tool};
+use protocol::record_batch::batches;
+use std::{
+    fs,
+    io::Write,
+    path::{Path, PathBuf},
+    process::Stdio,
+    time::Duration,
+};
+
+/// The position of the last byte of each field in a batch's header, and of the first byte of its records.
+const BATCH_FIELDS: [usize; 14] = [7, 11, 15, 16, 20, 22, 26, 34, 42, 50, 52, 56, 60, 61];
+/// The other files of a log, each with the position of a byte in each of its fields. A negative one counts from the end.
+const OTHER_FIELDS: [(&str, &[isize]); 7] = [
+    (".index", &[-5, -1]),
+    (".timeindex", &[-8, -5, -1]),
+    (".txnindex", &[1, 9, 17, 25, 33]),
+    (".txnchecksum", &[-1]),
+    (".snapshot", &[1, 5, 9, 17, 19, 23, 31, 35, 43, 47, 55]),
+    ("leader-epoch-checkpoint", &[0, 2, -4, -2]),
+    ("partition.metadata", &[9, 25, -2]),
+];
+const CHECKPOINTS: [&str; 3] =
+    ["log-start-offset-checkpoint", "recovery-point-offset-checkpoint", "replication-offset-checkpoint"];
+/// Enough records for every partition to get some in each round.
+const RECORDS_PER_ROUND: usize = 1_500;
+
+/// A byte in the directory of a log.
+#[derive(Clone, Copy, Debug)]
+enum Field {
+    /// In the second batch of the first segment, which is closed.
+    ClosedSegment(usize),
+    LastBatch(usize),
+    /// In the first file with this suffix that is not empty, or in the last snapshot.
+    Other(&'static str, isize),
+}
+
+fn fields() -> Vec<Field> {
+    let others = OTHER_FIELDS.iter().flat_map(|(suffix, all)| all.iter().map(|at| Field::Other(suffix, *at)));
+    let of_batches = BATCH_FIELDS.into_iter().flat_map(|at| [Field::ClosedSegment(at), Field::LastBatch(at)]);
+    of_batches.chain(others).collect()
+}
+
+fn files_with(folder: &Path, suffix: &str) -> Vec<PathBuf> {
+    let all = fs::read_dir(folder).expect("the log exists").map(|entry| entry.expect("the entry is readable").path());
+    let is_selected = |path: &PathBuf| path.to_string_lossy().ends_with(suffix) && path.metadata().unwrap().len() > 0;
+    let mut found: Vec<PathBuf> = all.filter(is_selected).collect();
+    found.sort();
+    assert!(!found.is_empty(), "{} has no {suffix}", folder.display());
+    found
+}
+
+fn flip(path: &Path, position: impl FnOnce(&[u8]) -> usize) {
+    let mut bytes = fs::read(path).expect("the file is readable");
+    let at = position(&bytes);
+    bytes[at] ^= 1;
+    fs::write(path, bytes).expect("the file is written");
+}
+
+fn flip_field(folder: &Path, field: Field) {
+    let sizes = |bytes: &[u8]| batches(bytes).map(|batch| batch.expect("it is intact").0.size()).collect::<Vec<_>>();
+    match field {
+        Field::ClosedSegment(at) => flip(&files_with(folder, ".log")[0], |bytes| sizes(bytes)[0] + at),
+        Field::LastBatch(at) => {
+            flip(&files_with(folder, ".log").pop().unwrap(), |bytes| bytes.len() - sizes(bytes).pop().unwrap() + at);
+        }
+        Field::Other(suffix, at) => {
+            let all = files_with(folder, suffix);
+            let path = if suffix == ".snapshot" { &all[all.len() - 1] } else { &all[0] };
+            flip(path, |bytes| at.rem_euclid(bytes.len() as isize) as usize);
+        }
+    }
+}
+
+/// Writes rounds of plain, aborted and committed records. Returns the values that a consumer must read, in order.
+fn write_records(nodes: &TestCluster) -> Vec<String> {
+    let (abort, commit) = (&["--transactional-id", "a", "--abort"][..], &["--transactional-id", "a"][..]);
+    let mut expected = Vec::new();
+    for (round, options) in [&[][..], abort, commit, &[], abort, &[], commit, &[]].into_iter().enumerate() {
+        let values: Vec<String> = (0..RECORDS_PER_ROUND).map(|key| format!("{round}-{key}")).collect();
+        let input: String = values.iter().enumerate().map(|(key, value)| format!("{key}:{value}\n")).collect();
+        let mut command = nodes.gregor(&["produce", "orders", "--key-separator", ":"]);
+        let mut producer = command.args(options).stdin(Stdio::piped()).spawn().expect("the binary runs");
+        producer.stdin.take().expect("stdin is piped").write_all(input.as_bytes()).expect("the input is written");
+        assert!(producer.wait().expect("the producer exits").success());
+        expected.extend(values.into_iter().filter(|_| options != abort));
+    }
+    expected.sort();
+    expected
+}
+
+/// Returns the lines of the partitions that lack a leader or a replica in their ISR.
+fn under_replicated(nodes: &TestCluster) -> String {
+    let (lines, is_success) = run_tool(nodes, "kafka-topics.sh", &["--describe", "--topic", "orders"], "");
+    let is_short = |line: &&str| {
+        let isr = line.split('\t').find_map(|field| field.strip_prefix("Isr: "));
+        !is_success || isr.is_some_and(|isr| isr.split(',').count() < 3)
+    };
+    lines.lines().filter(is_short).collect::<Vec<_>>().join("\n")
+}
+
+/// Starts the nodes, and checks that they serve the records, repair the replica and keep running.
+fn assert_recovers(nodes: &TestCluster, expected: &[String], needs_operator: &[usize]) {
+    nodes.cluster(&["start"]);
+    let await_repairs = || {
+        let is_repaired = |_| {
+            for partition in needs_operator.iter().map(ToString::to_string) {
+                // The election fails until the replicas have reported their logs.
+                let mut election = nodes.gregor(&["topic", "elect", "orders", "--unclean", "--partition", &partition]);
+                election.output().expect("the binary runs");
+            }
+            std::thread::sleep(Duration::from_millis(200));
+            under_replicated(nodes).is_empty()
+        };
+        assert!((0..300).any(is_repaired), "{}", under_replicated(nodes));
+    };
+    await_repairs();
+    let read = nodes.ok("consume orders --from-beginning --exit --isolation read_committed");
+    let mut read: Vec<&str> = read.lines().collect();
+    read.sort_unstable();
+    assert!(read == expected, "read {} of {} records", read.len(), expected.len());
+    await_repairs();
+    for node in 1..=3 {
+        let log = fs::read_to_string(nodes.folder.join(format!("node-{node}/server.log"))).expect("the log exists");
+        assert!(!log.contains("panicked"), "{log}");
+    }
+}
+
+fn flip_every_field(name: &str, stop: fn(&TestCluster), is_crash: bool) {
+    let (nodes, fields) = (TestCluster::start(name, 3), fields());
+    nodes.ok(&format!("install-tools {}", nodes.folder.join("bin").display()));
+    let assignment = vec!["1:2:3"; fields.len()].join(",");
+    let configs = ["min.insync.replicas=2", "internal.segment.bytes=1500", "index.interval.bytes=1"];
+    let mut arguments = vec!["--create", "--topic", "orders", "--replica-assignment", &assignment];
+    arguments.extend(configs.into_iter().flat_map(|config| ["--config", config]));
+    let (output, is_success) = run_tool(&nodes, "kafka-topics.sh", &arguments, "");
+    assert!(is_success, "{output}");
+    let (expected, data) = (write_records(&nodes), nodes.folder.join("node-1/data"));
+
+    stop(&nodes);
+    for (partition, field) in fields.iter().enumerate() {
+        flip_field(&data.join(format!("orders-{partition}")), *field);
+    }
+    // After a crash of all replicas, a log that cannot be opened may be the most complete one.
+    let is_unopened = |at: &usize| is_crash && matches!(fields[*at], Field::Other("partition.metadata", _));
+    assert_recovers(&nodes, &expected, &(0..fields.len()).filter(is_unopened).collect::<Vec<_>>());
+
+    // A clean stop writes the checkpoints, which a start then replaces only after a while.
+    assert!(nodes.cluster(&["stop"]).status.success());
+    if is_crash {
+        assert_recovers(&nodes, &expected, &[]);
+        stop(&nodes);
+    }
+    for name in CHECKPOINTS {
+        // The last digit before the checksum.
+        flip(&data.join(name), |bytes| bytes.iter().rposition(|byte| *byte == b'#').expect("it has a checksum") - 2);
+    }
+    assert_recovers(&nodes, &expected, &[]);
+}
+
+#[test]
+fn flipped_bits_on_one_replica_lose_no_record_after_clean_stop() {
+    flip_every_field("flips-clean", |nodes| assert!(nodes.cluster(&["stop"]).status.success()), false);
+}
+
+#[test]
+fn flipped_bits_on_one_replica_lose_no_record_after_crash_of_all() {
+    let kill_all = |nodes: &TestCluster| {
+        let pid = |node| fs::read_to_string(nodes.folder.join(format!("node-{node}/pid"))).expect("the node has run");
+        let pids = [1, 2, 3].map(|node| rustix::process::Pid::from_raw(pid(node).trim().parse().unwrap()).unwrap());
+        // No node may see another one die, or the last would be the only in-sync replica.
+        pids.iter().for_each(|pid| rustix::process::kill_process(*pid, rustix::process::Signal::STOP).unwrap());
+        ["1", "2", "3"].iter().for_each(|node| assert!(nodes.cluster(&["kill", node]).status.success()));
+    };
+    flip_every_field("flips-crash", kill_all, true);
+}
