@@ -114,7 +114,7 @@ impl InvalidValue {
 fn child<'a, 'i>(value: &'a Spanned<DeValue<'i>>, key: &str) -> Option<&'a Spanned<DeValue<'i>>> {
     match value.get_ref() {
         DeValue::Table(table) => table.iter().find(|(name, _)| name.get_ref() == key).map(|(_, inner)| inner),
-        DeValue::Array(items) => items.iter().nth(key.parse().ok()?),
+        DeValue::Array(items) => items.get(key.parse::<usize>().ok()?),
         _ => None,
     }
 }

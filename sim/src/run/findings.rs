@@ -7,7 +7,7 @@ use crate::{
 };
 use client::PartitionName;
 use history::outcomes::{MeasuredRecord, Measurements, Outage, OutcomeName};
-use protocol::ids::{BrokerId, TopicPartition};
+use protocol::ids::TopicPartition;
 use scenario::{DeliverySemantics, Scenario};
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -164,7 +164,7 @@ impl Explainer<'_> {
         let nothing = PartitionCauses::default();
         let partition = self.causes.partitions.get(&lost.tp).unwrap_or(&nothing);
         // Several leaders may have lost records, and each several times. The largest loss is explained.
-        let mut losses: BTreeMap<(BrokerId, Option<u64>), Vec<(&MeasuredRecord, &Acknowledgement)>> = BTreeMap::new();
+        let mut losses = BTreeMap::<_, Vec<(&MeasuredRecord, &Acknowledgement)>>::new();
         for record in &lost.records {
             let Some(response) = partition.acknowledgement_of(record) else { continue };
             let removal = record.offset.and_then(|offset| partition.removal_after(response, offset));

@@ -6,8 +6,6 @@ use crate::event::{ClusterEvent, DiskChange};
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use runtime::{observe, simulation::disk};
 
-/// The reason for skipping a maintenance operation that could lose too much data.
-
 fn emit_change(broker: i32, change: DiskChange) {
     observe::emit(|| ClusterEvent::DiskChanged { broker, change });
 }

@@ -1,7 +1,14 @@
 //! Flips one bit in each field of each kind of file on one of three replicas. Each field has its own partition.
 
-use super::{TestCluster, run_tool};
-use protocol::record_batch::batches;
+use super::{TestCluster, flood::send_request, process::connect, run_tool};
+use protocol::{
+    messages::{
+        DeleteRecordsRequest,
+        delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
+        topic_name,
+    },
+    record_batch::batches,
+};
 use std::{
     fs,
     io::Write,
@@ -45,7 +52,8 @@ fn fields() -> Vec<Field> {
 
 fn files_with(folder: &Path, suffix: &str) -> Vec<PathBuf> {
     let all = fs::read_dir(folder).expect("the log exists").map(|entry| entry.expect("the entry is readable").path());
-    let is_selected = |path: &PathBuf| path.to_string_lossy().ends_with(suffix) && path.metadata().unwrap().len() > 0;
+    let is_selected =
+        |path: &PathBuf| path.to_string_lossy().ends_with(suffix) && path.metadata().is_ok_and(|file| file.len() > 0);
     let mut found: Vec<PathBuf> = all.filter(is_selected).collect();
     found.sort();
     assert!(!found.is_empty(), "{} has no {suffix}", folder.display());
@@ -64,7 +72,8 @@ fn flip_field(folder: &Path, field: Field) {
     match field {
         Field::ClosedSegment(at) => flip(&files_with(folder, ".log")[0], |bytes| sizes(bytes)[0] + at),
         Field::LastBatch(at) => {
-            flip(&files_with(folder, ".log").pop().unwrap(), |bytes| bytes.len() - sizes(bytes).pop().unwrap() + at);
+            let segment = files_with(folder, ".log").pop().expect("there is a segment");
+            flip(&segment, |bytes| bytes.len() - sizes(bytes).pop().expect("it has a batch") + at);
         }
         Field::Other(suffix, at) => {
             let all = files_with(folder, suffix);
@@ -91,9 +100,21 @@ fn write_records(nodes: &TestCluster) -> Vec<String> {
     expected
 }
 
+/// Creates the topic `trimmed` with the offsets 20 to 24. Its entry is the last one in each checkpoint file.
+fn create_trimmed_topic(nodes: &TestCluster) {
+    let arguments = ["--create", "--topic", "trimmed", "--replica-assignment", "1:2:3"];
+    assert!(run_tool(nodes, "kafka-topics.sh", &arguments, "").1);
+    assert!(run_tool(nodes, "kafka-console-producer.sh", &["--topic", "trimmed"], &"x\n".repeat(25)).1);
+    let partition = DeleteRecordsPartition::default().with_offset(20);
+    let topic = DeleteRecordsTopic::default().with_name(topic_name("trimmed")).with_partitions(vec![partition]);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
+    let response = send_request(&mut connect(nodes.base_port), "test", 1, &request).expect("the node responds");
+    assert_eq!(response.topics[0].partitions[0].low_watermark, 20);
+}
+
 /// Returns the lines of the partitions that lack a leader or a replica in their ISR.
 fn under_replicated(nodes: &TestCluster) -> String {
-    let (lines, is_success) = run_tool(nodes, "kafka-topics.sh", &["--describe", "--topic", "orders"], "");
+    let (lines, is_success) = run_tool(nodes, "kafka-topics.sh", &["--describe", "--topic", "orders|trimmed"], "");
     let is_short = |line: &&str| {
         let isr = line.split('\t').find_map(|field| field.strip_prefix("Isr: "));
         !is_success || isr.is_some_and(|isr| isr.split(',').count() < 3)
@@ -121,6 +142,7 @@ fn assert_recovers(nodes: &TestCluster, expected: &[String], needs_operator: &[u
     let mut read: Vec<&str> = read.lines().collect();
     read.sort_unstable();
     assert!(read == expected, "read {} of {} records", read.len(), expected.len());
+    assert!(nodes.ok("consume trimmed --from-beginning --exit").lines().count() >= 5);
     await_repairs();
     for node in 1..=3 {
         let log = fs::read_to_string(nodes.folder.join(format!("node-{node}/server.log"))).expect("the log exists");
@@ -137,6 +159,7 @@ fn flip_every_field(name: &str, stop: fn(&TestCluster), is_crash: bool) {
     arguments.extend(configs.into_iter().flat_map(|config| ["--config", config]));
     let (output, is_success) = run_tool(&nodes, "kafka-topics.sh", &arguments, "");
     assert!(is_success, "{output}");
+    create_trimmed_topic(&nodes);
     let (expected, data) = (write_records(&nodes), nodes.folder.join("node-1/data"));
 
     stop(&nodes);
@@ -154,8 +177,8 @@ fn flip_every_field(name: &str, stop: fn(&TestCluster), is_crash: bool) {
         stop(&nodes);
     }
     for name in CHECKPOINTS {
-        // The last digit before the checksum.
-        flip(&data.join(name), |bytes| bytes.iter().rposition(|byte| *byte == b'#').expect("it has a checksum") - 2);
+        // The tens of the last offset: 20 becomes 30, which is after the end of the log.
+        flip(&data.join(name), |bytes| bytes.iter().rposition(|byte| *byte == b'#').expect("it has a checksum") - 3);
     }
     assert_recovers(&nodes, &expected, &[]);
 }

@@ -132,8 +132,8 @@ impl ClusterMonitor {
     /// Polls every broker until `shutdown` is requested.
     pub fn start(cluster: &LocalCluster, shutdown: &Shutdown) -> Self {
         let monitor = Self(Arc::new(Lock::new(RANK, ObservedCluster::default())));
-        for node in cluster.brokers().cloned() {
-            let (monitor, shutdown) = (monitor.clone(), shutdown.clone());
+        for node in cluster.brokers() {
+            let (node, monitor, shutdown) = (node.clone(), monitor.clone(), shutdown.clone());
             task::spawn("cluster-monitor", async move {
                 while !shutdown.is_requested() {
                     // The broker is down, paused or not ready.
