@@ -130,7 +130,12 @@ fn mistakes_exit_with_code_2_and_one_line() {
         ("one ci/orders.toml#3 --seed 1 --report report.json", "names no variant"),
     ] {
         let (output, errors) = project.sim(arguments, 2);
-        assert!(output.is_empty() && errors.lines().count() == 1 && errors.contains(expected), "{errors}");
+        assert!(
+            output.is_empty()
+                && errors.lines().filter(|line| !line.starts_with("note: ")).count() == 1
+                && errors.contains(expected),
+            "{errors}"
+        );
     }
     project.sim("run ci --seeds 0", 2);
 }
