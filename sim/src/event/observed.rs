@@ -2,6 +2,7 @@
 
 use crate::event::{ClientEvent, ClusterEvent, MemberEvent, TenantEvent, TransactionEvent};
 use broker::event::ReplicaEvent;
+use broker::transaction_coordinator::event::TransactionEvent as CoordinatorEvent;
 use controller::event::ControllerEvent;
 use protocol::ids::{BrokerId, TopicPartition};
 use storage::event::LogEvent;
@@ -14,7 +15,7 @@ pub enum AnyEvent<'a> {
     /// An event from a broker.
     Replica(&'a ReplicaEvent),
     /// An event from a transaction coordinator. It counts as a broker's event.
-    Coordinator(&'a broker::transaction_coordinator::event::TransactionEvent),
+    Coordinator(&'a CoordinatorEvent),
     /// An event from a controller.
     Controller(&'a ControllerEvent),
     /// A client's request or its result.
@@ -104,7 +105,7 @@ impl std::ops::BitOr for EventKinds {
 }
 
 impl AnyEvent<'_> {
-    /// Returns the partition that an event of a log or a replica concerns.
+    /// Returns the partition that an event of a log, a replica or a coordinator concerns.
     pub fn replica_partition(&self) -> Option<TopicPartition> {
         match self {
             Self::Log(
@@ -142,6 +143,9 @@ impl AnyEvent<'_> {
                 | ReplicaEvent::GroupsWritten { partition, .. }
                 | ReplicaEvent::GroupOffsets { partition, .. }
                 | ReplicaEvent::Stopped { partition, .. },
+            )
+            | Self::Coordinator(
+                CoordinatorEvent::Loaded { partition, .. } | CoordinatorEvent::Written { partition, .. },
             ) => Some(*partition),
             _ => None,
         }

@@ -1,4 +1,5 @@
 //! Tests that need whole simulated runs, and therefore link the optimised crate.
 
 mod fault_effects;
+mod guarantees;
 mod racks;

@@ -1,0 +1,47 @@
+//! Tests that a loss of data switches off only the invariants of the partitions that it affects.
+
+use gregor_sim::{
+    run::{self, FailureKind, RunOptions},
+    scenario::Scenario,
+};
+
+const TWO_TOPICS: &str = r#"
+title = "A topic with one replica loses its disk, and then the leader of another topic is isolated"
+duration = "14s"
+cluster = { defaults = "short" }
+topic = [{ name = "logs", replicas = 1 }, { name = "orders", min_insync_replicas = 2 }]
+workload = [{ kind = "produce", topic = "logs" }, { kind = "produce", topic = "orders" }]
+timeline = [
+  { at = "1s", fault = "stop-and-replace-disk", node = "leader of logs-0", duration = "1s" },
+  { at = "7s", fault = "isolate", node = "leader of orders-0", duration = "6s" },
+]
+expect = { lost = { min = 1 } }
+"#;
+
+const LOST_COORDINATOR: &str = r#"
+title = "The only transaction coordinator loses its disk"
+duration = "6s"
+cluster = { brokers = 1, defaults = "short" }
+topic = [{ name = "orders" }]
+workload = [{ kind = "transact", topic = "orders" }]
+timeline = [{ at = "3s", fault = "disk-replaced", node = 1, duration = "1s" }]
+expect = { lost = { min = 1 } }
+"#;
+
+#[test]
+fn bug_in_one_partition_is_caught_after_another_has_lost_its_guarantee() {
+    let scenario = Scenario::parse(TWO_TOPICS).expect("the scenario is valid");
+    let correct = run::run(&scenario, 1, RunOptions::default());
+    assert!(correct.failure.is_none(), "{}", correct.verdict());
+    let mutated =
+        run::run(&scenario, 1, RunOptions { mutant: Some("ack-after-stepdown".into()), ..Default::default() });
+    assert_eq!(mutated.unguaranteed_partitions, ["logs-0"]);
+    assert_eq!(mutated.failure.map(|failure| failure.kind), Some(FailureKind::Violation));
+}
+
+#[test]
+fn coordinator_that_loads_a_lost_log_violates_no_invariant() {
+    let outcome =
+        run::run(&Scenario::parse(LOST_COORDINATOR).expect("the scenario is valid"), 1, RunOptions::default());
+    assert!(outcome.failure.is_none(), "{}", outcome.verdict());
+}
