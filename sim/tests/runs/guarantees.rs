@@ -10,7 +10,10 @@ title = "A topic with one replica loses its disk, and then the leader of another
 duration = "14s"
 cluster = { defaults = "short" }
 topic = [{ name = "logs", replicas = 1 }, { name = "orders", min_insync_replicas = 2 }]
-workload = [{ kind = "produce", topic = "logs" }, { kind = "produce", topic = "orders" }]
+workload = [
+  { kind = "produce", topic = "logs" },
+  { kind = "produce", topic = "orders", properties.request.timeout.ms = 30000 },
+]
 timeline = [
   { at = "1s", fault = "stop-and-replace-disk", node = "leader of logs-0", duration = "1s" },
   { at = "7s", fault = "isolate", node = "leader of orders-0", duration = "6s" },
