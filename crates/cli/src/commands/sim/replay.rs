@@ -25,7 +25,7 @@ pub struct RunLocator {
     /// With a scenario, the seed (default: the scenario's first)
     #[arg(long, value_parser = seed_number)]
     seed: Option<u64>,
-    /// With a scenario that has a [matrix], the name or number of the variant (default: the first)
+    /// With a scenario that has a matrix, the name or number of the variant (default: the first)
     #[arg(long, value_name = "NAME")]
     variant: Option<String>,
 }
