@@ -173,7 +173,11 @@ impl Partition {
             return true;
         }
         let (start, end) = (replica.log.log_start_offset(), replica.log.log_end_offset());
-        if start < end && shows_cleaning(data.records, end) {
+        // A cleaner stops at the high watermark, which a member of the ISR has reached. Such a replica may be elected,
+        // so it must never empty its log, whatever a batch claims.
+        let image = self.context.image.get();
+        let is_in_isr = image.partition(self.id).is_some_and(|state| state.isr.contains(&self.context.local));
+        if !is_in_isr && start < end && shows_cleaning(data.records, end) {
             replica.is_truncating = true;
             task::spawn(
                 "log-gap-truncation",
@@ -181,9 +185,6 @@ impl Partition {
             );
             return true;
         }
-        // A cleaner stops at the high watermark, which a member of the ISR has reached.
-        let image = self.context.image.get();
-        let is_in_isr = image.partition(self.id).is_some_and(|state| state.isr.contains(&self.context.local));
         let is_finished = start == end || (is_in_isr && end >= data.high_watermark);
         replica.log.set_repairing(!is_finished).inspect_err(|error| self.fail(replica, error)).is_err()
     }
