@@ -3,7 +3,7 @@
 //! A partition's metadata is replaced only by metadata with the same or a later leader epoch (KIP-320). Topic ids
 //! (KIP-516) have no order, so one response cannot tell a recreated topic from a stale broker, and a wrong change
 //! costs producers their sequence numbers and consumers their positions. A topic's id therefore changes only when most
-//! responses contain the other one, or when half of them do and a broker has rejected the cached id.
+//! responses contain the other one, or when half of them do and a broker keeps rejecting the cached id.
 
 use crate::PartitionName;
 use protocol::error_code::ErrorCode;
@@ -16,8 +16,8 @@ use std::sync::Arc;
 /// A topic's id changes when the Metadata responses with another id outnumber the rest by this margin. Each refresh
 /// goes to a different broker, so one stale broker cannot bring back a deleted topic while the others respond.
 const TOPIC_ID_MARGIN: u32 = 3 * VOTE;
-/// The weight of a response. One with a rejected id has half of it: that breaks a tie, but does not let a stale leader
-/// outvote two other brokers.
+/// The weight of a response. Each rejection of the cached id halves the weight of the next response with that id:
+/// repeated rejections break a tie, but do not let a stale leader outvote two other brokers.
 const VOTE: u32 = 2;
 
 /// The advertised endpoint and rack of a broker.
@@ -86,7 +86,7 @@ pub struct ClusterView {
     errors: BTreeMap<Arc<str>, ErrorCode>,
     /// For each topic, another id that recent responses contain, and the margin by which they outnumber the rest.
     disputed: BTreeMap<Arc<str>, (TopicId, u32)>,
-    /// The topics whose cached id a broker has rejected, until Metadata responses confirm or replace it.
+    /// The topics whose cached id a broker has rejected since the last Metadata response with that id.
     rejected: BTreeSet<Arc<str>>,
 }
 
@@ -208,7 +208,7 @@ impl ClusterView {
 
     /// Counts a response with `received` for a topic whose id is `known`. Returns whether `received` is now its id.
     fn vote(&mut self, name: &Arc<str>, known: TopicId, received: TopicId) -> bool {
-        let weight = if received == known && self.rejected.contains(name) { VOTE / 2 } else { VOTE };
+        let weight = if received == known && self.rejected.remove(name) { VOTE / 2 } else { VOTE };
         let (other, margin) = match self.disputed.remove(name) {
             None => (received, if received == known { 0 } else { weight }),
             Some((other, margin)) if other == received => (other, margin + weight),
@@ -371,6 +371,17 @@ mod tests {
             view.topic("orders").map(|topic| topic.topic_id.0.as_u128())
         };
         assert_eq!([id_after(&[2, 1]), id_after(&[2, 1, 1])], [Some(2), Some(1)]);
+    }
+
+    #[test]
+    fn view_keeps_topic_id_in_tie_after_single_rejection() {
+        let (mut view, cached) = (ClusterView::default(), TopicId(Uuid::from_u128(1)));
+        view.apply(&orders(1, 1, 0));
+        view.reject_topic_id(&partition().topic, cached);
+        for id in [2, 1].into_iter().cycle().take(20) {
+            view.apply(&orders(id, 1, 0));
+            assert_eq!(view.topic("orders").map(|topic| topic.topic_id), Some(cached));
+        }
     }
 
     #[test]

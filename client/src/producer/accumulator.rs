@@ -317,6 +317,9 @@ impl<T> RecordAccumulator<T> {
             }
             return;
         }
+        if queue.resume_sequences() {
+            return;
+        }
         let Some(identity) = self.id_state.after_reset(current, reset) else { return };
         queue.sequences.as_mut().expect("a sequence reset is pending").complete_reset(identity);
         // A batch that may have been appended cannot be retried with new sequences: that could duplicate it.
@@ -362,7 +365,9 @@ impl<T> RecordAccumulator<T> {
         finished: &mut Vec<CompletedBatch<T>>,
     ) {
         self.unfinished.remove(&batch.id);
-        if self.queue(&batch.partition).slots.is_empty() {
+        let queue = self.queue(&batch.partition);
+        queue.on_batch_completed();
+        if queue.slots.is_empty() {
             self.active.remove(&batch.partition);
         }
         let ProducerBatch { partition, topic_id, records, .. } = batch;

@@ -18,6 +18,16 @@ pub(super) struct Queue<T> {
     pub(super) topic_id: TopicId,
     /// The newest `topic_id` that was not zero.
     last_known_topic_id: TopicId,
+    /// The sequence numbers under each topic id that the partition has left, until the next batch completes. The id
+    /// returns if the metadata that replaced it was stale.
+    suspended: BTreeMap<TopicId, SuspendedSequences>,
+}
+
+/// The sequence number state of a partition, and the stamp of each of its batches that has one.
+#[derive(Debug)]
+struct SuspendedSequences {
+    sequences: PartitionSequences,
+    stamps: BTreeMap<u64, SequenceStamp>,
 }
 
 #[derive(Debug)]
@@ -25,6 +35,15 @@ pub(super) struct Queue<T> {
 pub(super) enum Slot<T> {
     Waiting(ProducerBatch<T>),
     InFlight(Option<SequenceStamp>),
+}
+
+impl<T> Slot<T> {
+    fn stamp(&self) -> Option<SequenceStamp> {
+        match self {
+            Self::Waiting(batch) => batch.stamp,
+            Self::InFlight(stamp) => *stamp,
+        }
+    }
 }
 
 /// The condition that blocks a partition's next batch.
@@ -56,6 +75,7 @@ impl<T> Queue<T> {
             sequences: None,
             topic_id: TopicId::ZERO,
             last_known_topic_id: TopicId::ZERO,
+            suspended: BTreeMap::new(),
         }
     }
 
@@ -71,8 +91,37 @@ impl<T> Queue<T> {
         let before = std::mem::replace(&mut self.last_known_topic_id, topic_id);
         let is_recreated = before != topic_id && before != TopicId::ZERO;
         let Some(sequences) = self.sequences.as_mut().filter(|_| is_recreated) else { return false };
+        // With a reset pending, the sequence numbers cannot continue, or belong to an even earlier topic id.
+        if sequences.reset().is_none() {
+            let stamps = self.slots.iter().filter_map(|(id, slot)| Some((*id, slot.stamp()?))).collect();
+            self.suspended.insert(before, SuspendedSequences { sequences: sequences.clone(), stamps });
+        }
         sequences.request_reset(SequenceReset::NewProducerId);
         true
+    }
+
+    /// Continues the sequence numbers of a topic id that has returned, so that the leader can detect the batches that
+    /// it has already appended. Returns whether it did. No batch may be in flight.
+    pub(super) fn resume_sequences(&mut self) -> bool {
+        let Some(suspended) = self.suspended.remove(&self.last_known_topic_id) else { return false };
+        // An attempt without a topic id may have reached this topic under other sequence numbers.
+        let is_unaddressed =
+            |slot: &Slot<T>| matches!(slot, Slot::Waiting(batch) if batch.unresolved.contains(&TopicId::ZERO));
+        if self.slots.values().any(is_unaddressed) {
+            return false;
+        }
+        for (id, slot) in &mut self.slots {
+            if let Slot::Waiting(batch) = slot {
+                batch.stamp = suspended.stamps.get(id).copied();
+            }
+        }
+        self.sequences = Some(suspended.sequences);
+        true
+    }
+
+    /// Discards the sequence numbers of earlier topic ids, in which a completed batch may have left a gap.
+    pub(super) fn on_batch_completed(&mut self) {
+        self.suspended.clear();
     }
 
     pub(super) fn first_waiting(&self) -> Option<&ProducerBatch<T>> {
@@ -84,10 +133,7 @@ impl<T> Queue<T> {
 
     /// Returns the stamp of the oldest incomplete batch, if it has one.
     fn oldest_stamp(&self) -> Option<SequenceStamp> {
-        self.slots.values().next().and_then(|slot| match slot {
-            Slot::Waiting(batch) => batch.stamp,
-            Slot::InFlight(stamp) => *stamp,
-        })
+        self.slots.values().next().and_then(Slot::stamp)
     }
 
     /// Returns the condition that blocks the first waiting batch from being sent to `leader`.

@@ -5,6 +5,7 @@ use super::*;
 use crate::error::CloseCause;
 use crate::fake::FakePartition;
 use crate::producer::outcome::{classify_code, classify_error};
+use crate::producer::sequence::SequenceStamp;
 use bytes::Bytes;
 use proptest::prelude::*;
 use protocol::error_code::ErrorCode;
@@ -341,20 +342,40 @@ fn queue_detects_recreated_topic_after_route_without_topic_id() {
     assert!(fixture.plan().is_empty(), "the batch waits for a new producer id");
 }
 
-#[test]
-fn batch_is_not_sent_under_another_sequence_when_its_topic_id_returns() {
+/// Returns a producer that has sent record 1 to topic 1 with an unknown outcome, and again to topic 2 after the id
+/// changed. Returns the stamp of the first attempt too.
+fn retried_in_other_topic(result: AttemptResult) -> (Fixture, Option<SequenceStamp>) {
     let mut fixture = acknowledged_fixture();
     fixture.send(1);
     let batch = fixture.plan().pop().expect("one batch");
+    let stamp = batch.stamp;
     fixture.respond(batch, disconnected());
-    for (id, producer_id) in [(2, 8), (1, 9)] {
-        fixture.topic_id = topic_id(id);
-        assert!(fixture.plan().is_empty());
-        fixture.batches.set_producer_id(identity(producer_id));
-    }
-    fixture.advance(100);
+    fixture.topic_id = topic_id(2);
     assert!(fixture.plan().is_empty());
-    assert_eq!(fixture.outcomes(), [(1, "unknown".to_owned())]);
+    fixture.batches.set_producer_id(identity(8));
+    fixture.advance(100);
+    let batch = fixture.plan().pop().expect("one batch");
+    fixture.respond(batch, result);
+    fixture.topic_id = topic_id(1);
+    fixture.advance(100);
+    (fixture, stamp)
+}
+
+#[test]
+fn batch_is_retried_with_its_first_sequence_when_its_topic_id_returns() {
+    let (mut fixture, stamp) = retried_in_other_topic(rejected(ErrorCode::UnknownTopicId));
+    let batch = fixture.plan().pop().expect("one batch");
+    assert_eq!(batch.stamp, stamp);
+    fixture.respond(batch, appended(1));
+    fixture.send(2);
+    assert_eq!(sequences(&fixture.plan()), [(2, 0, 2)]);
+}
+
+#[test]
+fn sequences_restart_when_topic_id_returns_after_batch_completed_in_other_topic() {
+    let (mut fixture, _) = retried_in_other_topic(appended(0));
+    fixture.send(2);
+    assert!(fixture.plan().is_empty(), "the batch waits for a new producer id");
 }
 
 #[test]
