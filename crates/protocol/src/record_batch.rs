@@ -159,6 +159,9 @@ pub enum BatchError {
     /// A client sent a control batch.
     #[error("clients may not write control records")]
     ControlBatch,
+    /// A client sent a batch with a delete horizon.
+    #[error("clients may not set a delete horizon")]
+    DeleteHorizon,
     /// A batch has a producer id but a negative base sequence.
     #[error("producer {producer_id} sent sequence {base_sequence}")]
     BadSequence {
@@ -237,6 +240,7 @@ impl BatchError {
             | Self::BaseOffsetNotZero(_)
             | Self::BadCount { .. }
             | Self::ControlBatch
+            | Self::DeleteHorizon
             | Self::BadSequence { .. }
             | Self::NoKey { .. }
             | Self::BadRecord { .. } => ErrorCode::InvalidRecord,

@@ -66,6 +66,7 @@ fn validation_returns_kafka_error_code_for_each_defect() {
     case(with_header(valid(), |header| header.batch_length = -1), ErrorCode::CorruptMessage);
     case(with_header(valid(), |header| header.base_offset = Offset(5)), ErrorCode::InvalidRecord);
     case(with_header(valid(), |header| header.attributes |= CONTROL_BIT), ErrorCode::InvalidRecord);
+    case(with_header(valid(), |header| header.attributes |= DELETE_HORIZON_BIT), ErrorCode::InvalidRecord);
     case(with_header(valid(), |header| header.attributes |= LOG_APPEND_TIME_BIT), ErrorCode::InvalidTimestamp);
     case(with_header(valid(), |header| header.attributes |= 5), ErrorCode::UnsupportedCompressionType);
     case(with_header(valid(), |header| header.record_count = 1), ErrorCode::InvalidRecord);

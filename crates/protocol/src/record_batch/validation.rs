@@ -49,8 +49,9 @@ pub struct ProduceLimits {
 /// correct it ([`super::patch_max_timestamp`]), as `LogValidator` does, because indexes, timestamp lookups and
 /// retention rely on it.
 ///
-/// This is stricter than Kafka in one respect: it rejects any bytes after the batch, whereas Kafka drops a trailing
-/// partial batch.
+/// This is stricter than Kafka in two respects. It rejects any bytes after the batch, whereas Kafka drops a trailing
+/// partial batch. It also rejects a delete horizon, which only the cleaner sets: with one, a client's tombstones would
+/// bypass `delete.retention.ms`.
 ///
 /// # Errors
 /// The first check that fails. [`BatchError::error_code`] gives the error code for the response.
@@ -79,6 +80,9 @@ pub fn validate_produced_within(
     check_count(&header)?;
     if header.is_control() {
         return Err(BatchError::ControlBatch);
+    }
+    if header.delete_horizon().is_some() {
+        return Err(BatchError::DeleteHorizon);
     }
     if header.has_producer_id() && header.base_sequence.0 < 0 {
         return Err(BatchError::BadSequence { producer_id: header.producer_id, base_sequence: header.base_sequence });
