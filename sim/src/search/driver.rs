@@ -362,7 +362,9 @@ fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &Repo
     }
     // The report records a panic in the run, and a replay shows its location.
     let errors = NamedTempFile::new_in(scratch.directory.path())?;
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(errors.reopen()?);
+    command.stdout(Stdio::null()).stderr(errors.reopen()?);
+    // The pipe closes when this process ends, even if it is killed.
+    command.arg("--watch-stdin").stdin(Stdio::piped());
     if options.second && job.source == SWARM {
         command.current_dir("/");
     }

@@ -118,6 +118,8 @@ pub struct SingleRunArgs {
     folder: Option<PathBuf>,
     #[arg(long)]
     report: PathBuf,
+    #[arg(long)]
+    watch_stdin: bool,
 }
 
 /// Parses a seed in hexadecimal. It must fit into an integer of TOML, which is signed.
@@ -164,6 +166,9 @@ fn parallel(jobs: Option<usize>) -> usize {
 
 impl SingleRunArgs {
     fn run(self) -> Result<ExitCode, CliError> {
+        if self.watch_stdin {
+            exit_when_stdin_closes()?;
+        }
         let job = SimJob { source: self.source, seed: self.seed, mutant: self.mutant };
         let keep = self.keep.then_some(0..u64::MAX);
         let record = self.record || self.folder.is_some();
@@ -178,6 +183,15 @@ impl SingleRunArgs {
         // Exit directly, so that a stuck thread or leaked tasks of the run end with the process.
         std::process::exit(0)
     }
+}
+
+/// Ends this process as soon as the parent, which holds the other end of the standard input, has ended.
+fn exit_when_stdin_closes() -> std::io::Result<()> {
+    let watch = || {
+        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+        std::process::exit(1)
+    };
+    std::thread::Builder::new().spawn(watch).map(drop)
 }
 
 fn list(format: OutputFormat) -> Result<ExitCode, CliError> {
