@@ -96,6 +96,8 @@ struct Replica {
     quarantine: quarantine::QuarantineState,
     /// The last leader epoch in which this log was a prefix of the leader's.
     agreed_epoch: Option<LeaderEpoch>,
+    /// The leader epoch in which this follower last began to copy a compacted log from its start.
+    copy_epoch: Option<LeaderEpoch>,
     transactions: transactions::LeaderTransactions,
 }
 
@@ -184,6 +186,7 @@ impl Partition {
             flush_ended: Arc::default(),
             is_truncating: false,
             agreed_epoch: None,
+            copy_epoch: None,
             transactions: transactions::LeaderTransactions::default(),
             quarantine: quarantine::QuarantineState::default(),
         };
@@ -252,6 +255,7 @@ impl Partition {
             );
             return UpdateResult::BehindLog;
         }
+        self.clear_markers(&mut replica, update);
         let isr = replica.state.isr();
         match replica.state.on_metadata(update, monotonic_now()) {
             RoleTransition::Ignored => {

@@ -10,12 +10,13 @@
 //!
 //! - A log is not compacted while it moves to another log directory (`LogManager.abortAndPauseCleaning`).
 //! - Tombstones and markers do not expire while a replica is outside the ISR. Kafka has no such rule.
-//! - A follower that has lost records replicates the whole log again if the leader has cleaned them or any later ones
-//!   (`super::failure`).
+//! - A follower whose log may lack one that had expired before replicates the whole log again, as soon as the leader
+//!   sends anything that a cleaner has changed (`super::failure`). Until it is in the ISR, this applies to a follower
+//!   that has lost records, to one that started empty under an earlier leader or before a restart, and to an adding
+//!   replica that still has a log from an earlier assignment.
 //!
-//! **Limitation.** A replica that starts empty can still miss one that had expired before, if the leader changes during
-//! its catch-up from a replica that has not compacted those records to one that has. So can a replica whose broker was
-//! offline from before it left the assignment until after it was added again.
+//! **Limitation.** A replica can still miss one if a power loss or a restore from backup takes the end of its log back
+//! by more than `delete.retention.ms`.
 
 use super::state::ReplicaRole;
 use super::{Partition, Replica};

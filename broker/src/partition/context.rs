@@ -5,7 +5,7 @@
 use super::isr::{BrokerLookup, IsrProposal};
 use crate::expiry::ExpiryClock;
 use crate::throttle::Throttles;
-use metadata::image::Image;
+use metadata::image::{Image, PartitionImage};
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, MonotonicMillis, TopicPartition, WallMillis};
 use runtime::sync::{Lock, Semaphore, mpsc};
 use std::collections::BTreeMap;
@@ -18,6 +18,10 @@ const RANK: u8 = 20;
 const EXPIRY_RANK: u8 = 100;
 /// The lock-order rank of the pending repairs. No lock is taken under it.
 const REPAIRS_RANK: u8 = 101;
+
+/// The number of other in-sync replicas that make a local copy redundant. One is not enough, because its log may have
+/// corruption that nobody has read yet.
+const OTHER_COPIES_MIN: usize = 2;
 
 /// The most recently published metadata image.
 pub struct CurrentImage(Lock<Arc<Image>>);
@@ -93,6 +97,15 @@ pub struct ReplicaContext {
     pub quarantine_permits: Vec<Semaphore>,
     /// The quarantined data of the replicas that are being re-replicated.
     pub repairs: PendingRepairs,
+}
+
+impl ReplicaContext {
+    /// Returns whether this broker may discard its copy of a partition's committed records before it has replicated
+    /// them again.
+    pub fn has_spare_copies(&self, state: &PartitionImage) -> bool {
+        let other_copies = state.isr.iter().filter(|member| **member != self.local).count();
+        state.replicas.contains(&self.local) && other_copies >= OTHER_COPIES_MIN
+    }
 }
 
 /// Data that a replica quarantined in order to replicate it again. See `broker/src/replica_manager/repairs.rs`.

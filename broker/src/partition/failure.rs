@@ -32,7 +32,7 @@
 use super::appending::AckError;
 use super::context::{DirAssignment, monotonic_now, wall_now};
 use super::replicating::LeaderData;
-use super::state::ReplicaRole;
+use super::state::{PartitionUpdate, ReplicaRole};
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
 use protocol::ids::{DirectoryId, Offset};
@@ -111,16 +111,27 @@ impl Partition {
         self.replica.lock().log.is_missing_records()
     }
 
-    /// Returns whether the log has lost records, or may still have to start again because it had.
-    pub fn needs_repair(&self) -> bool {
-        let log = &self.replica.lock().log;
-        log.is_missing_records() || log.is_repairing()
+    /// Returns whether the log is an empty placeholder for one in a missing log directory.
+    pub fn is_placeholder(&self) -> bool {
+        self.replica.lock().log.is_placeholder()
+    }
+
+    /// Removes the marker of a placeholder once the partition has a leader, and that of a partial copy once the replica
+    /// is in the ISR.
+    pub(super) fn clear_markers(&self, replica: &mut LockGuard<'_, Replica>, update: &PartitionUpdate<'_>) {
+        if update.leader.is_none() || matches!(replica.state.role(), ReplicaRole::Offline) {
+            return;
+        }
+        let is_repairing = replica.log.is_repairing() && !update.isr.contains(&self.context.local);
+        if let Err(error) = replica.log.set_placeholder(false).and_then(|()| replica.log.set_repairing(is_repairing)) {
+            self.fail(replica, &error);
+        }
     }
 
     /// Accepts the gaps in the log on becoming leader, because no other electable replica has the missing records.
     pub(super) fn accept_gaps(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>) {
         let from = replica.log.first_gap().map(|gap| gap.from.0);
-        match replica.log.set_repairing(false).and_then(|()| replica.log.accept_missing(Offset(i64::MAX))) {
+        match replica.log.accept_missing(Offset(i64::MAX)) {
             Ok(None) => {}
             Ok(Some(durable)) => {
                 runtime::reachable!("replica became leader with gaps in its log");
@@ -163,30 +174,37 @@ impl Partition {
         true
     }
 
-    /// Handles a response for a compacted log that was truncated to a gap. Truncates the log to its start if the leader
-    /// has cleaned the records. Returns whether the response must not be appended.
+    /// Handles a response for a partial copy of a compacted log: one that was truncated to a gap, started empty or is
+    /// being added to the replicas. If the leader has cleaned the records, truncates the log to its start, unless all
+    /// of it came from this leader. Returns whether the response must not be appended.
     fn continue_repair(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>, data: &LeaderData<'_>) -> bool {
-        if !replica.log.is_repairing() {
-            return false;
-        }
-        if replica.is_truncating || replica.is_frozen {
-            return true;
+        if replica.is_truncating || data.records.is_empty() || !is_compacted(&replica.log) {
+            return replica.is_truncating;
         }
         let (start, end) = (replica.log.log_start_offset(), replica.log.log_end_offset());
-        // A cleaner stops at the high watermark, which a member of the ISR has reached. Such a replica may be elected,
-        // so it must never empty its log, whatever a batch claims.
-        let image = self.context.image.get();
-        let is_in_isr = image.partition(self.id).is_some_and(|state| state.isr.contains(&self.context.local));
-        if !is_in_isr && start < end && shows_cleaning(data.records, end) {
-            replica.is_truncating = true;
-            task::spawn(
-                "log-gap-truncation",
-                self.clone().truncate_to_gap(Some(start), self.may_be_last_copy(replica)),
-            );
+        let (image, local) = (self.context.image.get(), self.context.local);
+        let Some(state) = image.partition(self.id) else { return false };
+        // A cleaner stops at the high watermark, which a member of the ISR or the ELR has reached. Such a replica may
+        // be elected, so it must never empty its log, whatever a batch claims.
+        let is_electable = state.isr.contains(&local) || state.elr.contains(&local);
+        let is_partial = replica.log.is_repairing() || start == end || state.adding_replicas.contains(&local);
+        if is_electable || !is_partial {
+            return false;
+        }
+        if replica.is_frozen || replica.log.set_repairing(true).inspect_err(|error| self.fail(replica, error)).is_err()
+        {
             return true;
         }
-        let is_finished = start == end || (is_in_isr && end >= data.high_watermark);
-        replica.log.set_repairing(!is_finished).inspect_err(|error| self.fail(replica, error)).is_err()
+        let leader_epoch = Some(replica.state.leader_epoch());
+        if start == end {
+            replica.copy_epoch = leader_epoch;
+        }
+        if replica.copy_epoch == leader_epoch || !shows_cleaning(data.records, end) {
+            return false;
+        }
+        replica.is_truncating = true;
+        task::spawn("log-gap-truncation", self.clone().truncate_to_gap(Some(start), self.may_be_last_copy(replica)));
+        true
     }
 
     /// Truncates the log to `restart_at`, or else to its first gap, and then removes the gap markers.

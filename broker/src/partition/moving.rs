@@ -36,6 +36,8 @@ pub struct MoveSource {
     pub config: LogConfig,
     /// Whether the log may have gaps in its offsets.
     pub has_gaps: bool,
+    /// Whether the log is itself a partial copy of a compacted log.
+    pub is_repairing: bool,
 }
 
 /// A guard that blocks appends and truncations until it is dropped.
@@ -72,6 +74,7 @@ impl Partition {
             epochs: replica.log.epochs().to_vec(),
             config: replica.log.config().clone(),
             has_gaps: replica.log.has_gaps(),
+            is_repairing: replica.log.is_repairing(),
         })
     }
 

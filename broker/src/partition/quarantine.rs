@@ -119,6 +119,13 @@ impl Partition {
         }
     }
 
+    /// Returns whether the committed records of this log are safe without it.
+    fn is_redundant(&self) -> bool {
+        let image = self.context.image.get();
+        let has_spares = image.partition(self.id).is_some_and(|state| self.context.has_spare_copies(state));
+        has_spares && !self.predates_unclean_election()
+    }
+
     fn unclean_epoch(&self) -> Option<LeaderEpoch> {
         self.context.image.get().partition(self.id)?.unclean_epoch
     }
@@ -138,7 +145,7 @@ impl Partition {
     /// there. The leader may not have all of them, or may fail before they are re-replicated. Returns whether the log
     /// may be truncated.
     ///
-    /// If the disk is full, the truncation proceeds unless this may be the last copy.
+    /// If the disk is full, the truncation proceeds only if enough other replicas are known to have the records.
     pub(super) async fn quarantine_after_gap(&self, restart_at: Option<Offset>, may_be_last_copy: bool) -> bool {
         let from = {
             let replica = self.replica.lock();
@@ -154,7 +161,7 @@ impl Partition {
                 }
                 true
             }
-            Err(QuarantineError::Log(error)) if error.is_disk_full() && !may_be_last_copy => {
+            Err(QuarantineError::Log(error)) if error.is_disk_full() && !may_be_last_copy && self.is_redundant() => {
                 tracing::warn!(
                     partition = %self.id, topic = %self.topic, %from, %error,
                     "no space to quarantine records; truncating and re-replicating them from the leader"

@@ -49,6 +49,15 @@ pub enum FollowerAppendError {
         /// The leader epoch of the batch.
         received: LeaderEpoch,
     },
+    /// A batch follows a gap of more offsets than a segment can span, above the leader's high watermark. Compaction
+    /// leaves no such gap, so its base offset is corrupt.
+    #[error("received a batch at offset {received} instead of {expected}: the leader's log is corrupt")]
+    OffsetOverflow {
+        /// The offset after the previous batch.
+        expected: Offset,
+        /// The base offset of the batch.
+        received: Offset,
+    },
     /// The log rejected the batch, or failed.
     #[error(transparent)]
     Append(#[from] AppendError),
@@ -61,7 +70,7 @@ impl FollowerAppendError {
     /// Returns the corresponding Kafka error code.
     pub fn error_code(&self) -> ErrorCode {
         match self {
-            Self::LaterEpoch { .. } => ErrorCode::CorruptMessage,
+            Self::LaterEpoch { .. } | Self::OffsetOverflow { .. } => ErrorCode::CorruptMessage,
             Self::Append(error) => error.error_code(),
             Self::Log(error) => error.error_code(),
         }
@@ -133,7 +142,7 @@ impl Partition {
         if self.close_gap(&mut replica, data) {
             return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() });
         }
-        let records = up_to_epoch(data.records, position.leader_epoch)?;
+        let records = appendable(data, position)?;
         replica.check_not_frozen()?;
         replica.agreed_epoch = Some(position.leader_epoch);
         let before = replica.log.log_end_offset();
@@ -149,10 +158,7 @@ impl Partition {
                 AppendError::LeaderEpochDecreased { .. } => {
                     self.fail(&mut replica, &corrupt_epoch_error(self, error.to_string()));
                 }
-                AppendError::Producer(_)
-                | AppendError::TooLarge { .. }
-                | AppendError::Invalid(_)
-                | AppendError::OffsetOverflow { .. } => {}
+                AppendError::Producer(_) | AppendError::TooLarge { .. } | AppendError::Invalid(_) => {}
             }
             return Err(error.into());
         }
@@ -282,9 +288,10 @@ fn corrupt_epoch_error(partition: &Partition, reason: String) -> LogError {
     LogError::Malformed { path: partition.directory_name(), reason }
 }
 
-/// Returns the batches before the first one of a later leader epoch.
-fn up_to_epoch(records: &[u8], requested: LeaderEpoch) -> Result<&[u8], FollowerAppendError> {
-    let mut size = 0;
+/// Returns the batches before the first one of a later leader epoch. Rejects a base offset that is far too high.
+fn appendable<'a>(data: &LeaderData<'a>, position: &FollowerPosition) -> Result<&'a [u8], FollowerAppendError> {
+    let (records, requested) = (data.records, position.leader_epoch);
+    let (mut size, mut expected) = (0, position.fetch_offset);
     for batch in batches(records) {
         // Leave a malformed batch to the log, which reports the precise error.
         let Ok((header, _)) = batch else { break };
@@ -297,7 +304,10 @@ fn up_to_epoch(records: &[u8], requested: LeaderEpoch) -> Result<&[u8], Follower
                 Err(FollowerAppendError::LaterEpoch { requested, received })
             };
         }
-        size += header.size();
+        if header.base_offset > data.high_watermark.max(expected.plus(i64::from(i32::MAX))) {
+            return Err(FollowerAppendError::OffsetOverflow { expected, received: header.base_offset });
+        }
+        (size, expected) = (size + header.size(), expected.max(header.next_offset()));
     }
     Ok(records)
 }

@@ -3,7 +3,8 @@
 //! A replaced disk is a different log directory, so an empty log on it is never mistaken for the old one
 //! (`Image::is_online`). The broker creates that log only if another replica is the leader, or if no other replica can
 //! have the records. In the second case only one replica creates its log, as the candidate of an operator's unclean
-//! election. The others report no log, so that unclean recovery keeps waiting for the missing directories.
+//! election. It reports that log as a placeholder and the others report no log, so that unclean recovery keeps waiting
+//! for all the missing directories.
 //!
 //! A full disk does not fail the log directory here: the creation is retried.
 
@@ -22,7 +23,7 @@ use runtime::{mutated, reachable, task, time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::{Log, LogError, directory};
+use storage::{Log, LogConfig, LogError, directory};
 
 /// The poll interval while an earlier topic of the same name still occupies the directory name.
 const NAME_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -234,7 +235,10 @@ impl ReplicaManager {
             false => self.remove_checkpoints(dir_index, topic, tp.partition).await,
         };
         let created = match cleared {
-            Ok(()) => Log::create(disk, name, tp.topic_id, tp.partition, config, wall_now()).await,
+            Ok(()) => {
+                let is_placeholder = state.is_some_and(|state| is_placeholder(&image, state, local));
+                create_empty(disk, name, tp, config, is_placeholder).await
+            }
             Err(error) => Err(error),
         };
         drop(permit);
@@ -307,14 +311,36 @@ impl ReplicaManager {
 
 /// Returns the replica that creates an empty log when the log directories of all replicas are missing.
 ///
-/// Unclean recovery no longer waits for that replica's old log, so the first choice is one that has already given its
-/// log up, and the last choice is the last known leader. Fenced brokers count, or else each broker in turn could find
-/// itself the only active one.
+/// The first choice is one that has already given its log up, and the last choice is the last known leader. Fenced
+/// brokers count, or else each broker in turn could find itself the only active one.
 fn replica_to_start_empty(image: &Image, state: &PartitionImage) -> Option<BrokerId> {
     let registered = state.replicas.iter().copied().filter(|replica| image.broker(*replica).is_some());
     registered.min_by_key(|replica| {
         (state.directory_of(*replica) != DirectoryId::LOST, state.last_known_elr.contains(replica), *replica)
     })
+}
+
+/// Returns whether a new log stands in for a missing one that unclean recovery must compare with other replicas' logs.
+fn is_placeholder(image: &Image, state: &PartitionImage, local: BrokerId) -> bool {
+    let is_missing = !image.is_online(state, local) && state.directory_of(local) != DirectoryId::LOST;
+    let has_others = state.replicas.iter().any(|replica| *replica != local && image.broker(*replica).is_some());
+    state.leader.is_none() && is_missing && has_others
+}
+
+async fn create_empty(
+    disk: &Disk,
+    name: &str,
+    tp: TopicPartition,
+    config: LogConfig,
+    is_placeholder: bool,
+) -> Result<Log, LogError> {
+    let mut log = Log::create(disk, name, tp.topic_id, tp.partition, config, wall_now()).await?;
+    if is_placeholder {
+        // Once the broker reports the new directory, only this marker recalls the missing one.
+        log.set_placeholder(true)?;
+        log.flush().await?;
+    }
+    Ok(log)
 }
 
 async fn has_log(disk: &Disk, name: &str) -> bool {

@@ -273,7 +273,7 @@ impl ReplicaManager {
         progress: &MoveProgress,
     ) -> Result<(), MoveError> {
         progress.check(partition)?;
-        if partition.needs_repair() {
+        if partition.is_missing_records() {
             return Err(MoveError::Changed);
         }
         let _pause = partition.pause_compaction();
@@ -305,6 +305,7 @@ impl ReplicaManager {
         if latest.log_start_offset > copy.log_start_offset() {
             copy.set_log_start_offset(latest.log_start_offset)?;
         }
+        copy.set_repairing(latest.is_repairing)?;
         copy.close()?.await?;
         drop(copy);
         self.swap_in(partition, to, name, &latest, held).await

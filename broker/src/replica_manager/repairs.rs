@@ -19,9 +19,6 @@ use runtime::disk::{DiskWork, OpenMode};
 use std::io::ErrorKind;
 use storage::{LogError, directory};
 
-/// The number of other in-sync replicas that make quarantined data redundant before it is replicated again.
-const OTHER_COPIES_MIN: usize = 2;
-
 impl ReplicaManager {
     /// Records the repair of a log that could not be opened and is now in `stray`. The age of its records is unknown.
     pub(super) fn begin_repair_of_unopened(&self, tp: TopicPartition, dir_index: usize, stray: String) {
@@ -104,11 +101,10 @@ impl ReplicaManager {
 
     /// Returns whether the topic was deleted, or the records are safe without the quarantined data.
     fn is_redundant(&self, repair: &PendingRepair) -> bool {
-        let (image, local) = (self.context.image.get(), self.context.local);
+        let image = self.context.image.get();
         let Some(state) = image.partition(repair.partition) else { return true };
         let is_clean = !repair.predates_unclean_election && state.unclean_epoch == repair.unclean_epoch;
-        let other_copies = state.isr.iter().filter(|member| **member != local).count();
-        let has_spares = state.replicas.contains(&local) && other_copies >= OTHER_COPIES_MIN;
+        let has_spares = self.context.has_spare_copies(state);
         state.leader.is_some() && is_clean && (has_spares || self.is_repaired(repair.partition, &state.isr))
     }
 

@@ -77,6 +77,7 @@ fn leaderless(partitions: &ReplicaManager) -> Vec<ReplicaLogInfo> {
             false => ReplicaLogInfo {
                 log: Some(replica.extent()),
                 is_corrupt: replica.is_corrupt(),
+                is_placeholder: replica.is_placeholder(),
                 ..empty_info(replica.id(), state)
             },
         })
@@ -89,5 +90,11 @@ fn leaderless(partitions: &ReplicaManager) -> Vec<ReplicaLogInfo> {
 }
 
 fn empty_info(partition: TopicPartition, state: &PartitionImage) -> ReplicaLogInfo {
-    ReplicaLogInfo { partition, current_leader_epoch: state.leader_epoch, log: None, is_corrupt: false }
+    ReplicaLogInfo {
+        partition,
+        current_leader_epoch: state.leader_epoch,
+        log: None,
+        is_corrupt: false,
+        is_placeholder: false,
+    }
 }

@@ -203,6 +203,12 @@ impl Fixture {
         self.report(id, info)
     }
 
+    /// Reports an empty log that stands in for one in a missing log directory.
+    pub fn report_placeholder(&mut self, id: i32, partition: TopicPartition) -> ErrorCode {
+        let info = ReplicaLogInfo { log: Some(LogExtent::default()), is_placeholder: true, ..self.no_log(partition) };
+        self.report(id, info)
+    }
+
     /// Reports that a replica has no usable log.
     pub fn report_no_log(&mut self, id: i32, partition: TopicPartition) -> ErrorCode {
         self.report(id, self.no_log(partition))
@@ -214,6 +220,7 @@ impl Fixture {
             current_leader_epoch: self.image.partition(partition).expect("the partition exists").leader_epoch,
             log: None,
             is_corrupt: false,
+            is_placeholder: false,
         }
     }
 

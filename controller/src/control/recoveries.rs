@@ -25,6 +25,8 @@ pub(super) enum ReplicaReport {
         extent: LogExtent,
         /// Whether the log contains corrupt records.
         is_corrupt: bool,
+        /// Whether the log is an empty placeholder for one in a missing log directory.
+        is_placeholder: bool,
     },
 }
 
@@ -63,7 +65,9 @@ impl RecoveryTracker {
                 let report = match (info.log.clone(), info.is_corrupt) {
                     (None, true) => ReplicaReport::NeedsRepair,
                     (None, false) => ReplicaReport::NoLog,
-                    (Some(extent), is_corrupt) => ReplicaReport::Log { extent, is_corrupt },
+                    (Some(extent), is_corrupt) => {
+                        ReplicaReport::Log { extent, is_corrupt, is_placeholder: info.is_placeholder }
+                    }
                 };
                 reports.replicas.insert(request.broker_id, (request.broker_epoch, report));
             }
@@ -127,7 +131,13 @@ mod tests {
                 cluster_id: CLUSTER.into(),
                 broker_id: BrokerId(1),
                 broker_epoch: BrokerEpoch(fixture.epoch(1) - broker_epoch_lag),
-                replicas: vec![ReplicaLogInfo { partition: tp, current_leader_epoch, log: None, is_corrupt: false }],
+                replicas: vec![ReplicaLogInfo {
+                    partition: tp,
+                    current_leader_epoch,
+                    log: None,
+                    is_corrupt: false,
+                    is_placeholder: false,
+                }],
             });
             assert_eq!(has_reports(&fixture, tp), expected, "lag {broker_epoch_lag}, leader epoch {leader_epoch}");
         }

@@ -189,6 +189,8 @@ pub struct ReplicaLogInfo {
     pub log: Option<LogExtent>,
     /// Whether corruption was detected in the log. If `log` is `None`: whether a log exists that can be repaired.
     pub is_corrupt: bool,
+    /// Whether the log is an empty placeholder for one in a missing log directory, which may return.
+    pub is_placeholder: bool,
 }
 
 /// The response to a [`ReplicaLogInfoRequest`].
@@ -449,7 +451,8 @@ impl MessageBody for ReplicaLogInfoRequest {
             buf.put_i32(log.and_then(|log| log.last_epoch).unwrap_or(LeaderEpoch::UNKNOWN).0);
             buf.put_i64(log.map_or(Offset::UNKNOWN, |log| log.end).0);
             buf.put_i64(log.map_or(0, |log| log.missing));
-            buf.put_u8(u8::from(info.is_corrupt));
+            // One byte for both keeps the layout that older controllers read.
+            buf.put_u8(u8::from(info.is_corrupt) | u8::from(info.is_placeholder) << 1);
             let epochs = log.map_or(&[][..], |log| &log.epochs);
             put_count(buf, epochs.len());
             for (leader_epoch, start_offset) in epochs {
@@ -483,7 +486,8 @@ impl MessageBody for ReplicaLogInfoRequest {
             let current_leader_epoch = LeaderEpoch(buf.try_get_i32()?);
             let last_epoch = Some(LeaderEpoch(buf.try_get_i32()?)).filter(|epoch| *epoch != LeaderEpoch::UNKNOWN);
             let (end, missing) = (Offset(buf.try_get_i64()?), buf.try_get_i64()?.max(0));
-            let is_corrupt = buf.try_get_u8()? != 0;
+            let flags = buf.try_get_u8()?;
+            let (is_corrupt, is_placeholder) = (flags & 1 != 0, flags & 2 != 0);
             let mut epochs = Vec::new();
             for _ in 0..take_count(buf)? {
                 epochs.push((LeaderEpoch(buf.try_get_i32()?), Offset(buf.try_get_i64()?)));
@@ -491,7 +495,7 @@ impl MessageBody for ReplicaLogInfoRequest {
             }
             skip_tagged_fields(buf)?;
             let log = (end != Offset::UNKNOWN).then_some(LogExtent { last_epoch, end, missing, epochs });
-            replicas.push(ReplicaLogInfo { partition, current_leader_epoch, log, is_corrupt });
+            replicas.push(ReplicaLogInfo { partition, current_leader_epoch, log, is_corrupt, is_placeholder });
         }
         skip_tagged_fields(buf)?;
         Ok(Self { principal, cluster_id, broker_id, broker_epoch, replicas })

@@ -151,15 +151,6 @@ pub enum AppendError {
         /// The leader epoch of the rejected batch.
         got: LeaderEpoch,
     },
-    /// A batch from the leader is further from the previous batch than a segment can span. Compaction leaves no such
-    /// gap, so its base offset is corrupt.
-    #[error("offset {got} is too far from the log end offset {end} for one segment: the leader's log is corrupt")]
-    OffsetOverflow {
-        /// The offset after the previous batch.
-        end: Offset,
-        /// The last offset of the rejected batch.
-        got: Offset,
-    },
     /// The log is not writable.
     #[error(transparent)]
     Log(#[from] LogError),
@@ -172,7 +163,7 @@ impl AppendError {
             Self::Producer(error) => error.error_code(),
             Self::TooLarge { .. } => ErrorCode::RecordListTooLarge,
             Self::Invalid(error) => error.error_code(),
-            Self::LeaderEpochDecreased { .. } | Self::OffsetOverflow { .. } => ErrorCode::CorruptMessage,
+            Self::LeaderEpochDecreased { .. } => ErrorCode::CorruptMessage,
             Self::Log(error) => error.error_code(),
         }
     }

@@ -27,7 +27,7 @@
 //! | Base offset of the last batch | Producer snapshot, recovery point, `.gapindex` file | The batch is corrupt |
 //! | Leader epoch of a batch | The neighbouring batches, `leader-epoch-checkpoint` | The batch is corrupt |
 //! | Leader epoch of the last batch | After a crash, the metadata and the leader's log | The log is corrupt |
-//! | Offsets and epochs from the leader | The previous batch, the range of a segment | The follower rejects them |
+//! | Offsets and epochs from the leader | The previous batch, the leader's high watermark | The follower rejects them |
 //! | Log end offset at a clean start | The offset of the last producer snapshot | The last segment is validated |
 //! | End offset of a `.swap` segment | The base offset of the next segment | It replaces no other segment |
 //! | `leader-epoch-checkpoint` | The batches at both ends of each epoch | It is rebuilt from the batches |
@@ -48,6 +48,7 @@
 //!   batch earlier or later on this replica.
 //! - A `.timeindex` that is cut off between two entries, if the segment ends with timestamps no larger than the last
 //!   remaining entry's. Retention may then delete the segment early.
+//! - A wrong end offset of a `.swap` segment that Kafka wrote, if Kafka had begun to delete the old segments.
 //! - The producer fields of a header, when the producer state is replayed from batches that recovery did not scan.
 
 mod batch_reader;

@@ -96,8 +96,10 @@ pub struct Log {
     pub(crate) gaps: bool,
     /// The ranges of lost records, as recorded by marker files in the directory.
     pub(crate) missing: Vec<Gap>,
-    /// Whether the directory has the marker file for an unfinished repair of a gap.
+    /// Whether the directory has the marker file for a partial copy of a compacted log.
     pub(crate) is_repairing: bool,
+    /// Whether the directory has the marker file for a log that stands in for a missing one.
+    pub(crate) is_placeholder: bool,
     /// Whether the directory has the marker file for a truncation since the recovery point was checkpointed.
     pub(crate) is_truncated: bool,
     /// The base offset of the last truncated segment. Its new length is durable once the recovery point reaches this.
@@ -297,11 +299,29 @@ impl Log {
     /// On an I/O error, which takes the log offline.
     pub fn roll(&mut self, now: WallMillis) -> Result<bool, LogError> {
         self.check_online()?;
-        if self.active().size == 0 || self.is_checkpoint_ahead() || self.has_unsynced_truncation() {
+        if self.active().size == 0 || !self.may_roll() {
             return Ok(false);
         }
         let rolled = self.open_next_segment(now);
         self.offline_on_error(rolled).map(|()| true)
+    }
+
+    /// Rolls a segment at `base_offset`, above the log end offset. Fails with `SyncPending` if the log cannot roll yet.
+    fn roll_at(&mut self, base_offset: Offset, now: WallMillis) -> Result<(), LogError> {
+        if !self.may_roll() {
+            return Err(LogError::SyncPending { directory: self.directory.clone() });
+        }
+        let rolled = self.accept_gap_to(base_offset).and_then(|()| {
+            let closed = self.active_mut();
+            closed.gap_index.index_last();
+            closed.end_offset = base_offset;
+            self.open_next_segment(now)
+        });
+        self.offline_on_error(rolled)
+    }
+
+    fn may_roll(&self) -> bool {
+        !self.is_checkpoint_ahead() && !self.has_unsynced_truncation()
     }
 
     /// Whether the checkpointed recovery point may cover data that is not durable.

@@ -24,8 +24,10 @@ mod survey;
 mod transactions;
 mod validation;
 
+pub(crate) use leftovers::{
+    PLACEHOLDER_MARKER, REPAIRING_MARKER, mark_gaps, mark_truncated, set_marker, unmark_truncated,
+};
 pub use leftovers::{is_unrecovered, mark_corrupt, mark_unrecovered};
-pub(crate) use leftovers::{mark_gaps, mark_repairing, mark_truncated, unmark_truncated};
 pub(crate) use partition_metadata::{read_partition_metadata, write_partition_metadata};
 pub(crate) use producers::{load_producers, read_snapshot};
 
@@ -115,6 +117,7 @@ pub(crate) async fn create(
         gaps: false,
         missing: Vec::new(),
         is_repairing: false,
+        is_placeholder: false,
         is_truncated: false,
         truncated_segment: None,
         first_dirty_offset: Offset::ZERO,
@@ -198,6 +201,7 @@ async fn load(
         is_truncated: false,
         missing: Vec::new(),
         is_repairing: false,
+        is_placeholder: false,
         orphans: Vec::new(),
         transaction_indexes: BTreeSet::new(),
         segments: Vec::new(),
@@ -283,8 +287,9 @@ struct LogLoader {
     is_truncated: bool,
     /// The ranges of lost records.
     missing: Vec<Gap>,
-    /// Whether the repair of a gap is unfinished.
+    /// Whether the log is a partial copy of a compacted log.
     is_repairing: bool,
+    is_placeholder: bool,
     /// Index files whose segments do not exist.
     orphans: Vec<(Offset, String)>,
     /// The base offsets of the segments that have a transaction index or its checksum file.
@@ -393,6 +398,7 @@ impl LogLoader {
             gaps,
             missing,
             is_repairing: self.is_repairing,
+            is_placeholder: self.is_placeholder,
             is_truncated: self.is_truncated,
             truncated_segment,
             first_dirty_offset: log_start_offset,

@@ -280,7 +280,7 @@ fn follower_replicates_compacted_log_from_its_start_when_leader_has_cleaned_lost
         let partition = restart_as_follower(&mut fixture, Some(5)).await;
         assert_eq!(receive(&partition, 50).await, 0);
         assert_eq!(receive(&partition, 50).await, 51);
-        assert!(!partition.needs_repair());
+        assert_eq!(receive(&partition, 55).await, 56);
     });
 }
 
@@ -295,6 +295,119 @@ fn follower_keeps_start_of_compacted_log_until_leader_sends_cleaned_records() {
         let partition = restart_as_follower(&mut fixture, None).await;
         assert_eq!(receive(&partition, 6).await, 7);
         assert_eq!(receive(&partition, 9).await, 0);
+    });
+}
+
+fn is_repairing(partition: &Partition) -> bool {
+    partition.move_source().unwrap().is_repairing
+}
+
+/// Elects `leader` with `isr`. Unlike [`leader_change`], this is always a clean election.
+fn clean_election(leader: i32, isr: &[i32]) -> Record {
+    let mut change = leader_change(1, Some(leader), isr);
+    if let Record::PartitionChange { leader_recovery_state, .. } = &mut change {
+        *leader_recovery_state = Some(LeaderRecoveryState::Recovered);
+    }
+    change
+}
+
+/// Returns a follower of broker 2 that started empty, is outside the ISR and has fetched offset 0.
+async fn copying(directories: u64) -> (Fixture, Arc<Partition>) {
+    let mut fixture = Fixture::new();
+    fixture.other_disks = (2..=directories).map(simulated::SimDisk::new).collect();
+    fixture.start().await;
+    fixture.register();
+    fixture.publish(&[set("cleanup.policy", "compact")]);
+    fixture.create_topic(1, 2);
+    time::sleep(Duration::from_secs(1)).await;
+    let partition = fixture.partitions().get(tp(1)).unwrap();
+    assert_eq!(receive(&partition, 0).await, 1);
+    (fixture, partition)
+}
+
+#[test]
+fn follower_that_started_empty_starts_again_when_another_leader_sends_cleaned_records() {
+    run(|| async {
+        let (mut fixture, partition) = copying(1).await;
+        assert_eq!(receive(&partition, 5).await, 6);
+        fixture.publish(&[with_replicas(clean_election(3, &[2, 3]), &[1, 2, 3])]);
+        assert_eq!(receive(&partition, 6).await, 7);
+        assert_eq!(receive(&partition, 9).await, 0);
+        assert_eq!([receive(&partition, 4).await, receive(&partition, 9).await], [5, 10]);
+    });
+}
+
+#[test]
+fn follower_keeps_compacted_log_that_was_in_sync_unless_it_is_an_adding_replica() {
+    for (adding, end) in [(Vec::new(), 10), (vec![LOCAL], 0)] {
+        run(move || async move {
+            let (mut fixture, partition) = copying(1).await;
+            fixture.publish(&[clean_election(2, &[1, 2])]);
+            assert!(!is_repairing(&partition), "the copy is complete without another fetch");
+            let mut change = clean_election(2, &[2]);
+            if let Record::PartitionChange { adding_replicas, .. } = &mut change {
+                *adding_replicas = Some(adding);
+            }
+            fixture.publish(&[change]);
+            assert_eq!(receive(&partition, 9).await, end);
+        });
+    }
+}
+
+#[test]
+fn follower_in_isr_never_empties_compacted_log() {
+    run(|| async {
+        let (mut fixture, partition) = copying(1).await;
+        // A reassignment that waits for another replica still lists this one as adding.
+        let mut change = clean_election(2, &[1, 2]);
+        if let Record::PartitionChange { adding_replicas, .. } = &mut change {
+            *adding_replicas = Some(vec![LOCAL]);
+        }
+        fixture.publish(&[change]);
+        assert_eq!(receive(&partition, 9).await, 10);
+    });
+}
+
+#[test]
+fn partial_copy_keeps_its_marker_when_it_moves_to_another_directory() {
+    run(|| async {
+        let (mut fixture, partition) = copying(2).await;
+        fixture.partitions().start_move(partition.clone(), 1);
+        for _ in 0..2 {
+            time::sleep(Duration::from_secs(1)).await;
+            moving::publish_assignments(&mut fixture);
+        }
+        assert_eq!((partition.directory(), is_repairing(&partition)), (1, true));
+    });
+}
+
+#[test]
+fn follower_on_full_disk_truncates_to_gap_only_with_two_other_copies() {
+    for (isr, is_kept) in [(&[2][..], true), (&[2, 3], false)] {
+        run(move || async move {
+            let (mut fixture, _) = compacted(1).await;
+            fixture.publish(&[set("cleanup.policy", "delete"), with_replicas(clean_election(1, &[1, 2]), &[1, 2, 3])]);
+            let partition = restart_as_follower(&mut fixture, Some(5)).await;
+            fixture.publish(&[clean_election(2, isr)]);
+            fixture.disk.set_faults(simulated::DiskFaults { no_space: true, ..Default::default() });
+            receive(&partition, 5).await;
+            assert_eq!(fixture.disk.files().contains(&format!("orders-0/{:020}.log", 15)), is_kept);
+        });
+    }
+}
+
+#[test]
+fn follower_accepts_gap_wider_than_segment_only_below_high_watermark() {
+    run(|| async {
+        let (_fixture, partition) = copying(1).await;
+        let position = partition.follower_position(partition.status().leader_epoch).unwrap();
+        let (mut records, offset) = (keyed_batch(0, Some(b"value")), Offset(1 << 40));
+        protocol::record_batch::patch(&mut records, offset, LeaderEpoch(0));
+        for (high_watermark, end) in [(Offset(60), Offset(1)), (offset, offset.plus(1))] {
+            let data = LeaderData { records: &records, high_watermark, log_start_offset: Offset(0) };
+            let _ = partition.append_as_follower(&position, &data);
+            assert_eq!(partition.status().log_end_offset, end);
+        }
     });
 }
 

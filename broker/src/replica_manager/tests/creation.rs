@@ -71,6 +71,13 @@ fn only_one_replica_starts_empty_when_all_directories_are_missing() {
         }
         time::sleep(Duration::from_secs(1)).await;
         assert_eq!(broker.partitions().without_log().into_keys().collect::<Vec<_>>(), [tp(1)]);
-        assert!(broker.partitions().get(tp(2)).is_some());
+        broker.partitions().shutdown(None).await;
+        broker.disk.power_loss();
+        broker.start().await;
+        broker.register();
+        let placeholder = broker.partitions().get(tp(2)).unwrap();
+        assert!(placeholder.is_placeholder());
+        broker.publish(&[leader_change(2, Some(2), &[2])]);
+        assert!(!placeholder.is_placeholder());
     });
 }

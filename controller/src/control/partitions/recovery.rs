@@ -17,7 +17,7 @@
 //! - `None`: only when an operator requests it.
 //! - `Balanced`: when the ISR and the ELR are empty, and every replica on a registered broker has reported its log.
 //!   A log that is in a missing directory or cannot be opened may be the most complete one, and may return: only an
-//!   operator can give it up.
+//!   operator can give it up, even if the broker has created an empty placeholder for it.
 //! - `Aggressive`: when the active replicas have reported or three seconds have passed, even if a complete replica is
 //!   offline. `unclean.leader.election.enable=true` selects this strategy.
 //!
@@ -106,7 +106,9 @@ fn choose_leader(
         RecoveryStrategy::Balanced => {
             let is_known_complete = !state.isr.is_empty() || !state.elr.is_empty();
             let may_have = |replica| may_have_records(image, state, replica);
-            let has_log = |replica| matches!(reported(image, reports, replica), Some(ReplicaReport::Log { .. }));
+            let has_log = |replica| {
+                matches!(reported(image, reports, replica), Some(ReplicaReport::Log { is_placeholder: false, .. }))
+            };
             let is_decided =
                 !is_known_complete && state.replicas.iter().copied().filter(|replica| may_have(*replica)).all(has_log);
             // Also wait for a broker that has registered again but is not yet active.
@@ -217,7 +219,7 @@ fn most_complete(
 ) -> Option<BrokerId> {
     let candidates = state.replicas.iter().copied().filter(|replica| is_candidate(*replica));
     let reported = candidates.filter_map(|replica| match reported(image, reports, replica)? {
-        ReplicaReport::Log { extent, is_corrupt } => Some((replica, extent, *is_corrupt)),
+        ReplicaReport::Log { extent, is_corrupt, .. } => Some((replica, extent, *is_corrupt)),
         ReplicaReport::NoLog | ReplicaReport::NeedsRepair => None,
     });
     // The CRC does not cover a batch's leader epoch. An epoch that never had a leader is treated as corrupt, and the
@@ -415,6 +417,17 @@ mod tests {
         let mut fixture = crashed(&[], &[1, 2, 3]);
         assert_eq!(leaders_after(&mut fixture, &[(1, (-1, -1)), (2, (0, 10)), (3, (0, 20))]), [None; 3]);
         assert_eq!(leaders_after(&mut fixture, &[(1, (0, 30))]), [Some(1)]);
+    }
+
+    #[test]
+    fn recovery_waits_for_log_behind_placeholder_until_operator_forces_election() {
+        let mut fixture = crashed(&[], &[1, 2, 3]);
+        let (tp, _) = fixture.image.partitions().next().expect("the topic has one partition");
+        fixture.report_placeholder(1, tp);
+        assert_eq!(leaders_after(&mut fixture, &[(2, (0, 20)), (3, (0, 10))]), [None; 2]);
+        let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
+        fixture.decide(ElectLeaders { request, version: 2 });
+        assert_eq!(leader(&fixture), Some(2));
     }
 
     #[test]

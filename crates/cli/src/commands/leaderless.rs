@@ -28,8 +28,8 @@ pub fn advise(topic: &str, partition: &PartitionDescription) -> Option<String> {
     Some(match offline.is_empty() {
         true => format!(
             "{prefix} and no eligible leader replica: unclean recovery elects the most complete replica within \
-             seconds. If unclean.recovery.strategy is None, or a broker cannot open its log and you accept possible \
-             data loss, {elect}"
+             seconds. If unclean.recovery.strategy is None, or a broker cannot find or open its log and you accept \
+             possible data loss, {elect}"
         ),
         false => format!(
             "{prefix} and no eligible leader replica: waiting for the offline replicas on brokers {}. Start \
@@ -79,8 +79,8 @@ mod tests {
         insta::assert_snapshot!(
             advice(None, &[], &[]).unwrap(),
             @"orders-2 has no leader and no eligible leader replica: unclean recovery elects the most complete \
-                 replica within seconds. If unclean.recovery.strategy is None, or a broker cannot open its log and \
-                 you accept possible data loss, run `gregor topic elect orders --partition 2 --unclean`"
+                 replica within seconds. If unclean.recovery.strategy is None, or a broker cannot find or open its \
+                 log and you accept possible data loss, run `gregor topic elect orders --partition 2 --unclean`"
         );
     }
 }

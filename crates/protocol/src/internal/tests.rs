@@ -137,6 +137,7 @@ proptest! {
                 epochs: (0..epochs.0 % 4).map(|epoch| (LeaderEpoch(epoch), Offset(i64::from(epoch)))).collect(),
             }),
             is_corrupt: end % 2 == 0,
+            is_placeholder: end % 3 == 0,
         };
         assert_request_round_trips(Plane::Controller, &ReplicaLogInfoRequest {
             principal: names.0,

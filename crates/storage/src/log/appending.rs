@@ -110,19 +110,24 @@ impl Log {
     /// Validates and appends the leader's batches, keeping their offsets and epochs. Ignores a partial last batch.
     ///
     /// # Errors
-    /// `Invalid` if a batch is corrupt or does not start at the log end offset, `LeaderEpochDecreased` or
-    /// `OffsetOverflow`, in which cases nothing is appended. `Log` on an I/O error, which takes the log offline.
+    /// `Invalid` if a batch is corrupt or starts below the log end offset, or `LeaderEpochDecreased`, in which cases
+    /// nothing is appended. `Log` on an I/O error, which takes the log offline.
     pub fn append_as_follower(&mut self, batches: &[u8]) -> Result<LogAppendInfo, AppendError> {
         self.check_writable()?;
         let now = WallMillis(runtime::time::wall_now());
         let base_offset = self.log_end_offset();
         let headers = self.validate_fetched(batches)?;
-        self.check_continuation(&headers)?;
+        self.check_epochs(&headers)?;
         let (mut at, mut adopted) = (0, false);
         let mut rest = &headers[..];
         let mut end = self.log_end_offset();
         while let Some(first) = rest.first() {
-            match self.roll_if_full(first.size(), first.last_offset(), first.max_timestamp, now) {
+            let rolled = match first.last_offset().0 - end.0 > i64::from(i32::MAX) {
+                // A segment at the log end offset could not index the batch.
+                true => self.roll_at(first.base_offset, now),
+                false => self.roll_if_full(first.size(), first.last_offset(), first.max_timestamp, now),
+            };
+            match rolled {
                 // The next fetch returns the remaining batches.
                 Err(LogError::SyncPending { .. }) if at > 0 => break,
                 rolled => rolled?,
@@ -164,19 +169,14 @@ impl Log {
         })
     }
 
-    /// Checks the fields of the leader's batches that no CRC covers: leader epochs never decrease, and each batch fits
-    /// into a segment that starts where the previous batch ends.
-    fn check_continuation(&self, headers: &[BatchHeader]) -> Result<(), AppendError> {
-        let mut end = self.log_end_offset();
-        let mut last_epoch = self.epochs.epoch_for(end.plus(-1));
+    /// Checks that the leader epochs of the leader's batches, which no CRC covers, never decrease.
+    fn check_epochs(&self, headers: &[BatchHeader]) -> Result<(), AppendError> {
+        let mut last_epoch = self.epochs.epoch_for(self.log_end_offset().plus(-1));
         for header in headers {
             if let Some(last) = last_epoch.filter(|last| header.leader_epoch < *last) {
                 return Err(AppendError::LeaderEpochDecreased { last, got: header.leader_epoch });
             }
-            if header.last_offset().0 - end.0 > i64::from(i32::MAX) {
-                return Err(AppendError::OffsetOverflow { end, got: header.last_offset() });
-            }
-            (end, last_epoch) = (header.next_offset(), Some(header.leader_epoch));
+            last_epoch = Some(header.leader_epoch);
         }
         Ok(())
     }

@@ -4,6 +4,8 @@
 //! records from its leader. If the leader is missing them too, or the replica is elected without them, the gap is
 //! accepted (`….accepted`) and the log counts as complete. Gaps may overlap: recovery records one for each corrupt
 //! segment, starting from the last record before it.
+//!
+//! An accepted gap also lies between two segments where Kafka's cleaner removed more offsets than a segment can span.
 
 use super::Log;
 use crate::{
@@ -138,7 +140,7 @@ impl Log {
         accepted.map(Some)
     }
 
-    /// Whether the log was truncated to a gap and has not caught up with a leader since, as recorded by
+    /// Whether the log is a partial copy of a compacted log that has not caught up with a leader yet, as recorded by
     /// [`Self::set_repairing`].
     pub fn is_repairing(&self) -> bool {
         self.is_repairing
@@ -150,10 +152,44 @@ impl Log {
     /// On an I/O error, which takes the log offline.
     pub fn set_repairing(&mut self, is_repairing: bool) -> Result<(), LogError> {
         if self.is_repairing != is_repairing {
-            self.check_online()?;
-            self.offline_on_error(recovery::mark_repairing(&self.disk, &self.directory, is_repairing))?;
-            self.durability.dir_changed();
+            self.set_marker(recovery::REPAIRING_MARKER, is_repairing)?;
             self.is_repairing = is_repairing;
+        }
+        Ok(())
+    }
+
+    /// Whether the log is empty and stands in for one in a missing log directory, as recorded by
+    /// [`Self::set_placeholder`].
+    pub fn is_placeholder(&self) -> bool {
+        self.is_placeholder && self.log_end_offset() == Offset::ZERO
+    }
+
+    /// Records whether the log stands in for a missing one in a marker file, which the next flush makes durable.
+    ///
+    /// # Errors
+    /// On an I/O error, which takes the log offline.
+    pub fn set_placeholder(&mut self, is_placeholder: bool) -> Result<(), LogError> {
+        if self.is_placeholder != is_placeholder {
+            self.set_marker(recovery::PLACEHOLDER_MARKER, is_placeholder)?;
+            self.is_placeholder = is_placeholder;
+        }
+        Ok(())
+    }
+
+    fn set_marker(&mut self, name: &str, is_set: bool) -> Result<(), LogError> {
+        self.check_online()?;
+        self.offline_on_error(recovery::set_marker(&self.disk, &self.directory, name, is_set))?;
+        self.durability.dir_changed();
+        Ok(())
+    }
+
+    /// Records the offsets from the log end offset up to `to` as an accepted gap, so that a segment may start there.
+    pub(super) fn accept_gap_to(&mut self, to: Offset) -> Result<(), LogError> {
+        let gap = Gap { from: self.log_end_offset(), to, is_accepted: true };
+        if !self.missing.contains(&gap) {
+            let path = gap.path(&self.directory);
+            self.disk.open(&path, OpenMode::Create).map_err(|error| LogError::io("create", path, error))?;
+            self.missing.push(gap);
         }
         Ok(())
     }

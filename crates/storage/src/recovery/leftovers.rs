@@ -8,7 +8,8 @@
 //!
 //! - `compacted`: the log may have offset gaps.
 //! - `damaged`: the running broker detected corruption, so the next start validates the whole log.
-//! - `repairing`: the log was truncated to a gap, and has not caught up with a leader since.
+//! - `placeholder`: the log was created in place of one in a missing log directory, and has had no leader since.
+//! - `repairing`: the log is a partial copy of a compacted log, and has not caught up with a leader yet.
 //! - `unrecovered`: the log still needs recovery, even after a clean shutdown.
 //! - `truncated`: the last segment's new length may not be durable.
 
@@ -79,14 +80,17 @@ pub(super) fn unmark_corrupt(disk: &Disk, directory: &str) -> Result<(), LogErro
     remove_if_present(disk, &format!("{directory}/{CORRUPT_MARKER}"))
 }
 
-/// Marker file: the log was truncated to a gap, and has not caught up with a leader since.
-const REPAIRING_MARKER: &str = "repairing";
+/// Marker file: the log is a partial copy of a compacted log, and has not caught up with a leader yet.
+pub(crate) const REPAIRING_MARKER: &str = "repairing";
 
-/// Creates or removes the [`REPAIRING_MARKER`] file.
-pub(crate) fn mark_repairing(disk: &Disk, directory: &str, is_repairing: bool) -> Result<(), LogError> {
-    match is_repairing {
-        true => create_marker(disk, directory, REPAIRING_MARKER).map(drop),
-        false => remove_if_present(disk, &format!("{directory}/{REPAIRING_MARKER}")),
+/// Marker file: the log was created in place of one in a missing log directory, and has had no leader since.
+pub(crate) const PLACEHOLDER_MARKER: &str = "placeholder";
+
+/// Creates or removes a marker file.
+pub(crate) fn set_marker(disk: &Disk, directory: &str, name: &str, is_set: bool) -> Result<(), LogError> {
+    match is_set {
+        true => create_marker(disk, directory, name).map(drop),
+        false => remove_if_present(disk, &format!("{directory}/{name}")),
     }
 }
 
@@ -169,6 +173,7 @@ impl LogLoader {
                 }
                 ("", _) if entry.name == CORRUPT_MARKER => self.is_corrupt = true,
                 ("", _) if entry.name == REPAIRING_MARKER => self.is_repairing = true,
+                ("", _) if entry.name == PLACEHOLDER_MARKER => self.is_placeholder = true,
                 ("", _) if entry.name == UNRECOVERED_MARKER => self.is_unrecovered = true,
                 ("", _) if entry.name == TRUNCATED_MARKER => self.is_truncated = true,
                 _ => {}
@@ -183,7 +188,8 @@ impl LogLoader {
         let bases = &listing.bases;
         let stem = stem(&self.directory, base);
         let swap_path = format!("{stem}.log{SWAP_SUFFIX}");
-        let end = match self.read_end_offset(&swap_path)? {
+        let stored_end = self.read_end_offset(&swap_path)?;
+        let end = match stored_end {
             Some(end) if self.confirms_swap(base..end, listing)? => Some(end),
             _ => None,
         };
@@ -194,7 +200,9 @@ impl LogLoader {
             return remove_if_present(&self.disk, &swap_path);
         }
         tracing::info!(path = swap_path, "completing interrupted swap of a compacted segment");
-        let end = end.unwrap_or(base).max(base.plus(1));
+        // Kafka's cleaner may drop the last batches, so that nothing confirms the end. gregor's marks the log first.
+        let is_from_kafka = |end: &Offset| !self.gaps_are_marked && bases.last().is_some_and(|active| end <= active);
+        let end = end.or(stored_end.filter(is_from_kafka)).unwrap_or(base).max(base.plus(1));
         for replaced in bases.iter().filter(|replaced| base <= **replaced && **replaced < end) {
             let is_first = *replaced == base;
             let stem = super::stem(&self.directory, *replaced);

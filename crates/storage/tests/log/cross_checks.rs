@@ -2,7 +2,7 @@
 //! mistaken for corrupt ones.
 
 use crate::support::*;
-use gregor_storage::{AppendError, Log, LogConfig, LogError, RecoveryMode};
+use gregor_storage::{Log, LogConfig, LogError, RecoveryMode};
 use protocol::{
     ids::{LeaderEpoch, Offset, WallMillis},
     record_batch::{batches, patch},
@@ -168,15 +168,36 @@ fn recovery_keeps_all_batches_of_log_that_kafka_compacted() {
 }
 
 #[test]
-fn follower_rolls_before_relative_offset_overflows_and_rejects_larger_gap() {
+fn recovery_completes_swap_from_kafka_that_dropped_its_last_batch() {
     simulated(1, |disk, _| async move {
-        let (mut log, offsets) = (create(&disk, compacted()).await, [0, 1 << 30, (1 << 31) + 5]);
-        log.append_as_follower(&batches_at(&offsets)).expect("disk is healthy");
-        let rejected = log.append_as_follower(&batches_at(&[1 << 40]));
-        assert!(matches!(rejected, Err(AppendError::OffsetOverflow { .. })));
-        let log = open(&disk, compacted(), CHECK_ALL).await.expect("log should open");
-        assert_eq!((base_offsets(&log), log.segment_count()), (offsets.to_vec(), 2));
+        install(&disk, &[(0, &[0, 1]), (2, &[2, 3, 4]), (5, &[5, 6])]).await;
+        let swap = disk.open(&path(0, "log.swap"), OpenMode::CreateNew).expect("disk is healthy");
+        swap.append(&batches_at(&[1, 3])).expect("disk is healthy");
+        disk.remove_file(&path(0, "log")).expect("disk is healthy");
+        let recovery = RecoveryMode::Unclean { recovery_point: Offset(5) };
+        let log = open(&disk, compacted(), recovery).await.expect("log should open");
+        assert_eq!((base_offsets(&log), log.is_missing_records()), (vec![1, 3, 5, 6], false));
     });
+}
+
+#[test]
+fn follower_rolls_before_relative_offset_overflows() {
+    for offsets in [&[0, 1 << 30, (1 << 31) + 5][..], &[0, 1, 1 << 40, (1 << 40) + 1], &[1 << 40]] {
+        simulated(1, move |disk, _| async move {
+            let mut log = create(&disk, compacted()).await;
+            log.append_as_follower(&batches_at(offsets)).expect("disk is healthy");
+            assert_eq!(base_offsets(&log), offsets);
+            close(log).await;
+            for recovery in [RecoveryMode::Clean, CHECK_ALL] {
+                let log = open(&disk, LogConfig::default(), recovery).await.expect("log should open");
+                assert_eq!((base_offsets(&log), log.segment_count()), (offsets.to_vec(), 2), "{recovery:?}");
+                assert!(!log.is_missing_records());
+            }
+            let mut log = open(&disk, compacted(), CHECK_ALL).await.expect("log should open");
+            log.truncate_to(Offset(1)).expect("disk is healthy").await.expect("disk is healthy");
+            assert!(log.log_end_offset() <= Offset(1), "{}", log.log_end_offset());
+        });
+    }
 }
 
 /// Writes and closes a log of 100 KB whose records all have timestamp 1024. Returns the size of a batch.

@@ -1,12 +1,14 @@
 //! Pure. No electable replica truncates its log below the committed offset (KIP-101).
 //!
 //! A replica outside the ISR and ELR may have a divergent suffix and must truncate it, wherever it starts, but must not
-//! truncate a batch that equals the committed one. Such a replica has two exemptions:
+//! truncate a batch that equals the committed one. Such a replica has three exemptions:
 //!
 //! - The batch was uncommitted when a leader without it was elected, and a later leader has the batch and commits it. A
 //!   replica that still follows the intermediate leader truncates the batch and fetches it again.
 //! - The replica lost a record in the middle of its log, and truncates there to fetch it again. If the topic is
 //!   compacted, it may also truncate to its log start offset until it is back in the ISR.
+//! - The replica empties a compacted log because another replica has cleaned or lost records that it has not fetched
+//!   yet. They may have included a tombstone or marker that its own records need.
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
@@ -30,6 +32,8 @@ pub struct NoTruncationOfCommitted {
     repairing: BTreeSet<(BrokerId, TopicPartition)>,
     /// The partitions that a cleaner has worked on, whatever their `cleanup.policy` is now.
     cleaned: BTreeSet<TopicPartition>,
+    /// For each partition, the end of the last offset range in which any replica has cleaned or lost records.
+    changed_below: BTreeMap<TopicPartition, Offset>,
 }
 
 impl NoTruncationOfCommitted {
@@ -42,16 +46,24 @@ impl NoTruncationOfCommitted {
         is_stale && is_ineligible(ledger, broker, partition)
     }
 
-    /// Returns whether a replica that is not electable empties a compacted log in which recovery found a gap.
+    /// Returns whether a replica that is not electable empties a compacted log in which recovery found a gap, or that
+    /// ends before records that another replica has cleaned or lost.
     fn restarts_compacted_log(&self, ledger: &Ledger, broker: BrokerId, partition: TopicPartition, to: Offset) -> bool {
         let topic = ledger.image.topic(partition.topic_id).map(|topic| ConfigResource::Topic(topic.name.to_string()));
         let policy = topic.and_then(|topic| ledger.image.configs.get(&topic, "cleanup.policy"));
         let is_compacted =
             policy.map_or(ledger.server_properties.contains("log.cleanup.policy"), |policy| policy.contains("compact"));
+        let Some(replica) = ledger.replica(broker, partition) else { return false };
+        let is_behind = self.changed_below.get(&partition).is_some_and(|below| replica.log_end_offset < *below);
         (is_compacted || self.cleaned.contains(&partition))
-            && self.repairing.contains(&(broker, partition))
-            && ledger.replica(broker, partition).is_some_and(|replica| to <= replica.log_start_offset)
+            && (is_behind || self.repairing.contains(&(broker, partition)))
+            && to <= replica.log_start_offset
             && is_ineligible(ledger, broker, partition)
+    }
+
+    fn record_change(&mut self, partition: TopicPartition, to: Offset) {
+        let below = self.changed_below.entry(partition).or_insert(to);
+        *below = to.max(*below);
     }
 }
 
@@ -121,10 +133,12 @@ impl Invariant for NoTruncationOfCommitted {
 
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
-            AnyEvent::Log(LogEvent::Cleaned { partition, .. }) => {
+            AnyEvent::Log(LogEvent::Cleaned { partition, to, .. }) => {
+                self.record_change(*partition, *to);
                 self.cleaned.insert(*partition);
             }
-            AnyEvent::Log(LogEvent::Missing { partition, .. }) => {
+            AnyEvent::Log(LogEvent::Missing { partition, to, .. }) => {
+                self.record_change(*partition, *to);
                 self.repairing.insert((observed.broker, *partition));
             }
             AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leading: false, .. })
@@ -197,6 +211,21 @@ mod tests {
         };
         assert!(truncates(&[1, 3]).is_ok());
         assert!(truncates(&[1, 2, 3]).is_err());
+    }
+
+    #[test]
+    fn check_allows_emptying_log_only_outside_isr_and_behind_cleaned_records() {
+        let empties = |isr: &[i32], to| {
+            let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster();
+            let append = |fixture: Fixture<_>, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader);
+            let fixture = (0..3).fold(fixture, append).high_watermark(1, 0, 3, &[1, 3], &[1, 3]);
+            let cleaned = LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(to), batches: vec![] };
+            let fixture = fixture.append(2, 0, 0, 9, AppendOrigin::Follower).log(1, cleaned);
+            fixture.record(in_sync(isr)).truncate(2, 1, 0).verdict
+        };
+        assert!(empties(&[1, 3], 2).is_ok());
+        assert!(empties(&[1, 3], 1).is_err());
+        assert!(empties(&[1, 2, 3], 2).is_err());
     }
 
     /// Broker 1 led epoch 1 and replicated an uncommitted record to broker 2. Broker 3 led epoch 2 without it. Broker 2
