@@ -192,7 +192,11 @@ impl TransactionCoordinator {
                     TransactionRecord { id: record.id.clone(), metadata }.replay(&mut listed);
                 }
             });
-            match read {
+            match runtime::mutated!(
+                "listing-needs-writable-shards",
+                read,
+                shard.execute_write(|_, _| ((), Effects::default())).map(drop)
+            ) {
                 Ok(()) | Err(ErrorCode::NotCoordinator) => {}
                 Err(error) => return Err(error),
             }

@@ -21,6 +21,8 @@ pub struct ConnectionOptions {
     pub security: Option<Arc<ClientSecurity>>,
     /// Present if a broker connects to another broker.
     pub broker: Option<BrokerIdentity>,
+    /// Whether to emit a [`super::RequestEvent`] for each request and its outcome, which costs a copy of the request.
+    pub is_observed: bool,
 }
 
 /// What a broker needs to authenticate to another broker.
@@ -43,6 +45,7 @@ impl Default for ConnectionOptions {
             frame_bytes_max: 128 << 20,
             security: None,
             broker: None,
+            is_observed: false,
         }
     }
 }

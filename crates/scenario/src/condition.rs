@@ -1,8 +1,10 @@
 //! Pure. Conditions on the cluster state that a timeline step can wait for: `high_watermark(orders-0) >= 400`,
-//! `leader_epoch(orders-0) >= 3`, `isr(orders-0) <= 2`, `transaction_records(PrepareCommit) changes`.
+//! `leader_epoch(orders-0) >= 3`, `isr(orders-0) <= 2`, `transaction_records(PrepareCommit) changes`,
+//! `requests(EndTxn) >= 3`.
 
 use crate::{error::unknown, selector::parse_partition};
 use client::PartitionName;
+use protocol::api::{API_TABLE, ApiKey, Plane};
 use transactions::metadata::TransactionState;
 
 /// The value that a condition tests.
@@ -20,6 +22,10 @@ pub enum Measure {
     TransactionRecords(TransactionState),
     /// The number of such records, in any state, that replace an exhausted producer id.
     NextProducerIds,
+    /// The number of requests of this API that clients have sent.
+    Requests(ApiKey),
+    /// The number of responses of this API that clients have received.
+    Responses(ApiKey),
 }
 
 impl Measure {
@@ -27,16 +33,36 @@ impl Measure {
     pub fn partition(&self) -> Option<&PartitionName> {
         match self {
             Self::HighWatermark(tp) | Self::LeaderEpoch(tp) | Self::Isr(tp) | Self::PartitionEpoch(tp) => Some(tp),
-            Self::TransactionRecords(_) | Self::NextProducerIds => None,
+            Self::TransactionRecords(_) | Self::NextProducerIds | Self::Requests(_) | Self::Responses(_) => None,
         }
     }
 
+    /// Returns the API whose messages the value counts.
+    pub fn api(&self) -> Option<ApiKey> {
+        if let Self::Requests(api) | Self::Responses(api) = self { Some(*api) } else { None }
+    }
+
     fn parse(name: &str, argument: &str) -> Result<Self, String> {
-        const NAMES: [&str; 5] = ["high_watermark", "leader_epoch", "isr", "partition_epoch", "transaction_records"];
+        const NAMES: [&str; 7] = [
+            "high_watermark",
+            "leader_epoch",
+            "isr",
+            "partition_epoch",
+            "transaction_records",
+            "requests",
+            "responses",
+        ];
         const NEXT_PRODUCER_ID: &str = "NextProducerId";
         let invalid = || format!("'{argument}' is not a partition: write {name}({argument}-0)");
         let tp = || parse_partition(argument).ok_or_else(invalid);
+        let apis = || API_TABLE.iter().filter(|api| api.is_on(Plane::Client));
+        let api = || {
+            let found = apis().find(|api| api.name == argument);
+            found.map(|api| api.key).ok_or_else(|| unknown("API", argument, apis().map(|api| api.name)))
+        };
         match name {
+            "requests" => api().map(Self::Requests),
+            "responses" => api().map(Self::Responses),
             "high_watermark" => tp().map(Self::HighWatermark),
             "leader_epoch" => tp().map(Self::LeaderEpoch),
             "isr" => tp().map(Self::Isr),
@@ -94,9 +120,9 @@ impl StepCondition {
         Ok(Self { measure: Measure::parse(name, argument)?, comparison, first: None })
     }
 
-    /// Returns whether this is a `changes` condition, for which the exact time of the change matters.
+    /// Returns whether the exact time of a change matters: for `changes`, and for a step of a client's protocol.
     pub fn waits_for_change(&self) -> bool {
-        self.comparison == Comparison::Changes
+        self.comparison == Comparison::Changes || self.measure.api().is_some()
     }
 
     /// Evaluates the condition with the measure's current value, which is `None` if its partition does not exist.
@@ -121,6 +147,8 @@ mod tests {
         assert_eq!(condition.measure, Measure::HighWatermark(parse_partition("my-topic-3").unwrap()));
         assert!(StepCondition::parse("transaction_records(PrepareCommit) changes").is_ok());
         assert!(StepCondition::parse("transaction_records(NextProducerId) changes").is_ok());
+        assert!(StepCondition::parse("requests(SyncGroup) >= 2").is_ok_and(|it| it.waits_for_change()));
+        assert!(StepCondition::parse("responses(Raft) changes").is_err());
         for invalid in ["", "high_watermark >= 4", "lag(orders-0) >= 4", "isr(orders) <= 2", "isr(orders-0) = 2"] {
             assert!(StepCondition::parse(invalid).is_err(), "{invalid}");
         }

@@ -3,6 +3,8 @@
 use super::Invariant;
 
 mod acked_records_are_durable;
+mod clients_follow_metadata;
+mod errors_are_justified;
 mod one_offset_per_value;
 mod one_value_per_offset;
 mod polls_in_order;
@@ -10,6 +12,7 @@ mod reads_are_committed;
 mod reads_were_sent;
 mod real_time_order;
 mod rejected_records_are_never_read;
+mod responses_match_cluster;
 mod send_order;
 
 pub(super) fn all() -> Vec<Box<dyn Invariant>> {
@@ -23,5 +26,8 @@ pub(super) fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(reads_are_committed::ReadsAreCommitted),
         Box::new(reads_were_sent::ReadsWereSent),
         Box::new(rejected_records_are_never_read::RejectedRecordsAreNeverRead),
+        Box::new(errors_are_justified::ErrorsAreJustified::default()),
+        Box::new(responses_match_cluster::ResponsesMatchCluster::default()),
+        Box::new(clients_follow_metadata::ClientsFollowMetadata::default()),
     ]
 }

@@ -1,10 +1,51 @@
 //! Pure. Invariants of progress: the cluster serves clients during tolerable faults, and recovers after all others.
 
 use super::Invariant;
+use crate::ledger::{Ledger, SECOND};
 
+mod failures_are_detected;
+mod groups_meet_deadlines;
 mod progress_under_minority_fault;
 mod settles;
+mod transactions_meet_deadlines;
+
+/// The interval at which deadlines are checked, in nanoseconds.
+const CHECK_INTERVAL: u64 = SECOND / 4;
 
 pub(super) fn all() -> Vec<Box<dyn Invariant>> {
-    vec![Box::new(settles::Settles), Box::new(progress_under_minority_fault::ProgressUnderMinorityFault::default())]
+    vec![
+        Box::new(settles::Settles),
+        Box::new(progress_under_minority_fault::ProgressUnderMinorityFault::default()),
+        Box::new(failures_are_detected::FailuresAreDetected::default()),
+        Box::new(transactions_meet_deadlines::TransactionsMeetDeadlines::default()),
+        Box::new(groups_meet_deadlines::GroupsMeetDeadlines::default()),
+    ]
+}
+
+/// Spaces the checks of an invariant's deadlines.
+#[derive(Default)]
+struct Schedule {
+    next_at: u64,
+}
+
+impl Schedule {
+    fn is_due(&mut self, ledger: &Ledger) -> bool {
+        let is_due = ledger.now >= self.next_at;
+        if is_due {
+            self.next_at = ledger.now + CHECK_INTERVAL;
+        }
+        is_due
+    }
+}
+
+/// Describes a wait that began at `since` and has outlasted `timeout` and the run's slack. Both are in nanoseconds.
+fn overdue(ledger: &Ledger, since: u64, timeout: u64) -> Option<String> {
+    let (limit, seconds) = (timeout + ledger.slack(), |nanos| nanos as f64 / SECOND as f64);
+    (ledger.now > since + limit).then(|| {
+        format!(
+            "for {:.1} s without a disturbance, where {:.1} s are allowed",
+            seconds(ledger.now - since),
+            seconds(limit)
+        )
+    })
 }

@@ -13,6 +13,16 @@ pub struct WorkloadClient {
     pending: PendingOperations,
     /// Whether faults may kill this client's process.
     pub may_be_killed: bool,
+    /// Present if the client may stop for good.
+    pub departure: Option<Departure>,
+}
+
+/// What it takes for a run to go on without a client.
+pub struct Departure {
+    /// The work that the client shares with others, if the run needs it done. The last such client stays.
+    pub duty: Option<String>,
+    /// Gives its operations an unknown outcome, and tells the run not to wait for it.
+    pub record: Box<dyn FnOnce() + Send>,
 }
 
 impl WorkloadClient {
@@ -21,7 +31,7 @@ impl WorkloadClient {
         pending: PendingOperations,
         program: impl Fn() -> ClientProgram + Send + 'static,
     ) -> Self {
-        Self { program: Box::new(program), pending, may_be_killed }
+        Self { program: Box::new(program), pending, may_be_killed, departure: None }
     }
 
     /// Returns the program for a new process of this client.

@@ -21,8 +21,9 @@ impl SimCluster {
     }
 
     /// Starts a workload client on its host and, if it may be killed, registers it for restarts.
-    pub fn run_client(&mut self, id: i32, client: WorkloadClient) {
+    pub fn run_client(&mut self, id: i32, mut client: WorkloadClient) {
         self.start_client(id, client.start());
+        self.departures.extend(client.departure.take().map(|departure| (id, departure)));
         if client.may_be_killed {
             self.restartable.insert(id, client);
         }
@@ -34,6 +35,19 @@ impl SimCluster {
         let id = self.choose_client(self.restartable.keys().copied(), wanted, pick)?;
         simulation::crash(self.node(id), CrashKind::Power);
         self.restartable[&id].on_killed();
+        Some(id)
+    }
+
+    /// Like [`Self::kill_client`], for a client that never returns.
+    pub fn lose_client(&mut self, wanted: Option<i32>, pick: u64, how: CrashKind) -> Option<i32> {
+        let is_spare = |departure: &Departure| {
+            departure.duty.is_none()
+                || self.departures.values().filter(|other| other.duty == departure.duty).count() > 1
+        };
+        let spare = self.departures.iter().filter(|(_, departure)| is_spare(departure)).map(|(id, _)| *id);
+        let id = self.choose_client(spare, wanted, pick)?;
+        simulation::crash(self.node(id), how);
+        (self.departures.remove(&id)?.record)();
         Some(id)
     }
 

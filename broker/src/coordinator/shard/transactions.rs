@@ -80,7 +80,8 @@ impl<S: TransactionalShard> Shard<S> {
             active.machine.on_marker(&self.context, marker, appended.last_offset);
         }
         let (appended, barrier) = self.finish(&mut state, appended.map_err(|error| self.append_error_code(error)))?;
-        Ok(((), CommitBarrier { end: appended.last_offset.plus(1), ..barrier }))
+        let end = runtime::mutated!("marker-waits-for-log-end", appended.last_offset.plus(1), barrier.end);
+        Ok(((), CommitBarrier { end, ..barrier }))
     }
 
     fn append_transactional(

@@ -84,7 +84,8 @@ impl ConsumerGroup {
         if is_known && !transactional && !is_classic && api_version < MEMBER_EPOCH_VERSION {
             return Err(OffsetValidationError::UnsupportedVersion { got: api_version });
         }
-        if is_known && self.has_kept(member, member_epoch, partitions) {
+        let has_kept = self.has_kept(member, member_epoch, partitions);
+        if is_known && instrumentation::mutated!("older-epoch-is-always-stale", has_kept, false) {
             return Ok(());
         }
         self.validate_epoch(member, member_epoch)

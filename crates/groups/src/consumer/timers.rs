@@ -130,7 +130,7 @@ impl MemberTimers {
 
     /// Returns the earliest deadline of any member.
     pub fn next_deadline(&self) -> Option<MonotonicMillis> {
-        self.queue.first().map(|(deadline, _)| *deadline)
+        instrumentation::mutated!("consumer-sessions-never-expire", self.queue.first().map(|(at, _)| *at), None)
     }
 
     /// Returns the members with an expired timeout. The session timeout takes precedence if several have expired.

@@ -114,7 +114,11 @@ impl GroupShard {
                 metadata: commit.metadata,
                 committed_at: clock.wall,
                 expires_at,
-                topic_id: Some(commit.topic_id),
+                topic_id: instrumentation::mutated!(
+                    "retention-time-drops-topic-id",
+                    Some(commit.topic_id),
+                    expires_at.is_none().then_some(commit.topic_id)
+                ),
             };
             let (topic, partition) = (commit.topic, commit.partition);
             effects.records.push(Record::Offset { group: group.clone(), topic, partition, value: Some(value) });

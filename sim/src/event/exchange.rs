@@ -1,0 +1,174 @@
+//! Pure. A request of a well-behaved client together with its response, as they were on the wire.
+
+use super::Fields;
+use bytes::Buf;
+use client::connection::{RequestEvent, RequestStage};
+use protocol::{
+    api::{self, Api, ApiKey},
+    error_code::ErrorCode,
+    ids::{BrokerId, PartitionIndex, TopicId},
+};
+use std::{cell::OnceCell, fmt, net::SocketAddrV4};
+
+/// The size of a request's length, API key, version and correlation id, in bytes.
+const REQUEST_PREFIX_BYTES: usize = 12;
+/// The size of a response's correlation id, in bytes.
+const RESPONSE_PREFIX_BYTES: usize = 4;
+
+/// A step of one request. Its messages are decoded when a check first needs them.
+#[derive(Debug)]
+pub struct Exchange {
+    /// The API of the request.
+    pub api: &'static Api,
+    /// The broker that the client has addressed.
+    pub broker: BrokerId,
+    /// When the client submitted the request, in nanoseconds. The broker has handled it between then and now.
+    pub sent_at: u64,
+    event: RequestEvent,
+    version: i16,
+    request: OnceCell<Fields>,
+    response: OnceCell<Fields>,
+}
+
+/// A struct of a message, with what it and the structs around it refer to.
+#[derive(Clone, Copy, Debug)]
+pub struct Entry<'a> {
+    /// The struct itself.
+    pub fields: &'a Fields,
+    /// The name of the topic.
+    pub topic: Option<&'a str>,
+    /// The id of the topic.
+    pub topic_id: Option<TopicId>,
+    /// The partition of the topic.
+    pub partition: Option<PartitionIndex>,
+    /// The id of the group.
+    pub group: Option<&'a str>,
+    /// The transactional id.
+    pub transactional_id: Option<&'a str>,
+}
+
+impl Exchange {
+    /// Describes a client's event at the time `now`.
+    pub fn new(event: &RequestEvent, now: u64) -> Self {
+        let mut head = &event.request[4..];
+        let (api, version) = (api::find(ApiKey(head.get_i16())).expect("the API is in the table"), head.get_i16());
+        let address: SocketAddrV4 = event.address.parse().expect("brokers advertise IPv4 addresses");
+        let [.., hundreds, units] = address.ip().octets().map(i32::from);
+        Self {
+            api,
+            broker: BrokerId(100 * hundreds + units),
+            sent_at: now.saturating_sub(event.elapsed.as_nanos() as u64),
+            event: event.clone(),
+            version,
+            request: OnceCell::new(),
+            response: OnceCell::new(),
+        }
+    }
+
+    /// Returns how far the request has come.
+    pub fn stage(&self) -> &RequestStage {
+        &self.event.stage
+    }
+
+    /// Returns whether the request is of one of these APIs.
+    pub fn is(&self, apis: &[ApiKey]) -> bool {
+        apis.contains(&self.api.key)
+    }
+
+    /// Returns the fields of the request.
+    pub fn request(&self) -> &Fields {
+        self.request.get_or_init(|| {
+            let mut rest = self.event.request.slice(REQUEST_PREFIX_BYTES..);
+            let client_id_bytes = rest.get_i16().max(0);
+            rest.advance(client_id_bytes as usize);
+            Fields::decode(self.api.request, self.version, rest).expect("the client's request is well-formed")
+        })
+    }
+
+    /// Returns the fields of the response, once the client has one. ApiVersions has a header of its own, and none.
+    pub fn response(&self) -> Option<&Fields> {
+        let RequestStage::Answered(frame) = self.stage() else { return None };
+        let decode = || Fields::decode(self.api.response, self.version, frame.slice(RESPONSE_PREFIX_BYTES..));
+        (self.api.key != api::API_VERSIONS)
+            .then(|| self.response.get_or_init(|| decode().expect("the broker's response is well-formed")))
+    }
+
+    /// Returns the request itself as an entry.
+    pub fn subject(&self) -> Entry<'_> {
+        let fields = self.request();
+        Entry { fields, topic: None, topic_id: None, partition: None, group: None, transactional_id: None }
+            .enter(fields)
+    }
+
+    /// Returns every struct of the request.
+    pub fn requested(&self) -> Vec<Entry<'_>> {
+        self.subject().with_descendants()
+    }
+
+    /// Returns every struct of the response, or none if there is no response.
+    pub fn answers(&self) -> Vec<Entry<'_>> {
+        self.response().map(|response| self.subject().enter(response).with_descendants()).unwrap_or_default()
+    }
+
+    /// Returns the part of the request that an entry for a partition answers.
+    pub fn request_for(&self, answer: &Entry<'_>) -> Option<&Fields> {
+        let key = |entry: &Entry<'_>| (entry.topic.map(str::to_owned), entry.topic_id, entry.partition);
+        self.requested().into_iter().find(|entry| key(entry) == key(answer)).map(|entry| entry.fields)
+    }
+
+    /// Returns the generation or member epoch in the request, if it has one.
+    pub fn generation(&self) -> Option<i32> {
+        let names = ["generation_id", "generation_id_or_member_epoch", "member_epoch"];
+        self.requested().iter().find_map(|entry| entry.fields.find_number(&names)).map(|number| number as i32)
+    }
+
+    /// Returns the first member id in the request, if it has one.
+    pub fn member(&self) -> Option<&str> {
+        self.requested().iter().find_map(|entry| entry.fields.find_text(&["member_id"]))
+    }
+}
+
+impl fmt::Display for Exchange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} v{} to broker {}", self.api.name, self.version, self.broker)
+    }
+}
+
+impl<'a> Entry<'a> {
+    fn enter(self, fields: &'a Fields) -> Self {
+        let partition = fields.find_number(&["partition_index", "partition", "index"]);
+        let transactional_id = fields.find_text(&["transactional_id", "v3_and_below_transactional_id"]);
+        Self {
+            fields,
+            topic: fields.find_text(&["name", "topic"]).or(self.topic),
+            topic_id: fields.topic_id().or(self.topic_id),
+            partition: partition.map(|index| PartitionIndex(index as i32)).or(self.partition),
+            group: fields.find_text(&["group_id"]).or(self.group),
+            transactional_id: transactional_id.or(self.transactional_id),
+        }
+    }
+
+    fn with_descendants(self) -> Vec<Self> {
+        let (mut entries, mut next) = (vec![self], 0);
+        while let Some(parent) = entries.get(next).copied() {
+            entries.extend(parent.fields.children().map(|child| parent.enter(child)));
+            next += 1;
+        }
+        entries
+    }
+
+    /// Returns the struct's own error code. A number that Kafka does not define is `UNKNOWN_SERVER_ERROR`.
+    pub fn error(&self) -> ErrorCode {
+        let code = self.fields.find_number(&["error_code", "partition_error_code"]);
+        ErrorCode::from_wire(code.unwrap_or(0) as i16)
+    }
+}
+
+impl fmt::Display for Entry<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let topic = self.topic.map(str::to_owned).or_else(|| self.topic_id.map(|id| id.to_string()));
+        let topic = topic.map(|topic| self.partition.map_or(topic.clone(), |index| format!("{topic}-{index}")));
+        let names: Vec<&str> = [self.group, self.transactional_id, topic.as_deref()].into_iter().flatten().collect();
+        f.write_str(&if names.is_empty() { "the whole request".to_owned() } else { names.join(", ") })
+    }
+}

@@ -1,0 +1,115 @@
+//! Pure. Every error code that a well-behaved client receives has a cause, at any depth of the response of any API.
+//!
+//! [`table`] lists the possible causes of each code, and [`causes`] decides from the ledger whether one of them held
+//! between the request and its response. Most codes have none: they answer only a request that no such client sends.
+
+mod causes;
+mod table;
+
+use crate::{
+    event::{
+        Entry, Exchange,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::Invariant,
+    ledger::{Exemption, Ledger},
+};
+use causes::ErrorResponse;
+use protocol::{
+    api,
+    ids::{Sequence, TopicPartition},
+    record_batch::BatchHeader,
+    transaction::ProducerIdAndEpoch,
+};
+use std::collections::BTreeMap;
+use table::Cause;
+
+/// Detects error codes that nothing justifies.
+#[derive(Default)]
+pub struct ErrorsAreJustified {
+    /// The last sequence number that each producer has seen acknowledged in each partition, and when.
+    acknowledged: BTreeMap<(TopicPartition, ProducerIdAndEpoch), (Sequence, u64)>,
+}
+
+/// Returns the header of the batch that an entry of a Produce response answers, and its producer.
+fn batch(exchange: &Exchange, entry: &Entry<'_>) -> Option<(BatchHeader, ProducerIdAndEpoch)> {
+    let sent = exchange.request_for(entry).filter(|sent| sent.has("records"))?;
+    let header = BatchHeader::parse(sent.bytes("records")).ok()?;
+    let producer = ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
+    Some((header, producer))
+}
+
+impl ErrorsAreJustified {
+    fn on_acknowledged(&mut self, ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) {
+        if let Some((tp, (header, producer))) = entry.partition_in(&ledger.image).zip(batch(exchange, entry)) {
+            let acknowledged = (header.last_sequence(), ledger.now);
+            let latest = self.acknowledged.entry((tp, producer)).or_insert(acknowledged);
+            *latest = (*latest).max(acknowledged);
+        }
+    }
+}
+
+impl Invariant for ErrorsAreJustified {
+    fn name(&self) -> &'static str {
+        "errors_are_justified"
+    }
+
+    fn description(&self) -> &'static str {
+        "140: every error code that a well-behaved client receives has a cause"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::EXCHANGE
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
+        for entry in exchange.answers() {
+            let code = entry.error();
+            if code.is_none() {
+                if exchange.is(&[api::PRODUCE]) && entry.fields.has("base_offset") {
+                    self.on_acknowledged(ledger, exchange, &entry);
+                }
+                continue;
+            }
+            let error = ErrorResponse::new(ledger, exchange, entry, &self.acknowledged);
+            match table::causes(code).iter().find(|cause| error.has(**cause)) {
+                Some(Cause::Injected) => drop(ledger.exempt(Exemption::InjectedError)),
+                Some(Cause::DataLoss) => drop(ledger.loss_behind(&entry).map(|loss| ledger.exempt(loss))),
+                Some(_) => {}
+                None => return Err(format!("{exchange} got {code} for {entry}, which nothing justifies")),
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::ClusterEvent,
+        invariants::fixture::{Fixture, list_offsets},
+    };
+    use protocol::error_code::ErrorCode;
+
+    fn leading() -> Fixture<ErrorsAreJustified> {
+        Fixture::new(ErrorsAreJustified::default()).cluster().lead(1, 0, 0).wait(5)
+    }
+
+    #[test]
+    fn check_fails_when_code_is_never_justified() {
+        assert_eq!(leading().exchange(1, list_offsets(ErrorCode::None, 0)).verdict, Ok(()));
+        assert!(leading().exchange(2, list_offsets(ErrorCode::UnknownServerError, 0)).verdict.is_err());
+    }
+
+    #[test]
+    fn check_allows_not_leader_only_from_follower_or_disturbed_leader() {
+        let not_leader = || list_offsets(ErrorCode::NotLeaderOrFollower, -1);
+        assert!(leading().exchange(1, not_leader()).verdict.is_err());
+        assert_eq!(leading().exchange(2, not_leader()).verdict, Ok(()));
+        let crashed = |broker| leading().inject(ClusterEvent::Crashed { broker, power: false });
+        assert_eq!(crashed(1).exchange(1, not_leader()).verdict, Ok(()));
+        assert!(crashed(3).exchange(1, not_leader()).verdict.is_err());
+    }
+}

@@ -1,0 +1,258 @@
+//! Pure. Whether a cause of an error held at some time between a request and its response.
+
+use super::{batch, table::Cause};
+use crate::{
+    event::{Entry, Exchange},
+    ledger::{AFTERMATH_MAX, Ledger, NEVER, SECOND, is_in_progress},
+};
+use groups::record::CurrentAssignmentValue;
+use metadata::image::Image;
+use protocol::{
+    api::{self, ApiKey},
+    ids::{BrokerId, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition},
+    transaction::ProducerIdAndEpoch,
+};
+use std::collections::BTreeMap;
+use transactions::metadata::TransactionState;
+
+/// The APIs that a partition's leader serves.
+const LEADER_APIS: [ApiKey; 6] = [
+    api::PRODUCE,
+    api::FETCH,
+    api::LIST_OFFSETS,
+    api::OFFSET_FOR_LEADER_EPOCH,
+    api::DELETE_RECORDS,
+    api::DESCRIBE_PRODUCERS,
+];
+/// The APIs that any broker serves from its metadata.
+const LOOKUPS: [ApiKey; 3] = [api::METADATA, api::FIND_COORDINATOR, api::DESCRIBE_TOPIC_PARTITIONS];
+/// The APIs that read all coordinators of a broker, and wait for none.
+const LISTINGS: [ApiKey; 2] = [api::LIST_GROUPS, api::LIST_TRANSACTIONS];
+
+/// An error code in a response, with what the ledger knows when it arrives.
+pub(super) struct ErrorResponse<'a> {
+    ledger: &'a Ledger,
+    exchange: &'a Exchange,
+    entry: Entry<'a>,
+    acknowledged: &'a BTreeMap<(TopicPartition, ProducerIdAndEpoch), (Sequence, u64)>,
+    /// The earliest time at which a cause counts. A change takes a moment to reach all parts of a broker.
+    from: u64,
+}
+
+impl<'a> ErrorResponse<'a> {
+    pub(super) fn new(
+        ledger: &'a Ledger,
+        exchange: &'a Exchange,
+        entry: Entry<'a>,
+        acknowledged: &'a BTreeMap<(TopicPartition, ProducerIdAndEpoch), (Sequence, u64)>,
+    ) -> Self {
+        Self { ledger, exchange, entry, acknowledged, from: exchange.sent_at.saturating_sub(SECOND) }
+    }
+
+    pub(super) fn has(&self, cause: Cause) -> bool {
+        let Self { ledger, exchange, from, .. } = *self;
+        match cause {
+            Cause::AnswerOf(apis) => exchange.is(apis),
+            Cause::NotLeading => {
+                self.served().is_some_and(|tp| tp.is_none_or(|tp| ledger.leading_since(exchange.broker, tp) >= from))
+            }
+            Cause::Loading => exchange.is(&LISTINGS) && self.loads_any(),
+            Cause::NoLeader => exchange.is(&LOOKUPS) && self.lacks_leader(),
+            Cause::OtherLeaderEpoch => self.has_other_leader_epoch(),
+            Cause::NotCommitting => self.needed().any(|tp| tp.is_none_or(|tp| ledger.committing_since(tp) >= from)),
+            Cause::CoordinatorUnreachable => self.transaction_coordinator().is_some_and(|coordinator| {
+                ledger.health.calm_since(&[exchange.broker, coordinator]) >= from || self.has_new_metadata()
+            }),
+            Cause::ControllerUnreachable => {
+                self.served().is_none() && !exchange.is(&LISTINGS) && ledger.health.all_calm_since() >= from
+            }
+            Cause::NoSuchTopic => self.lacks_topic(),
+            Cause::NewMetadata => self.has_new_metadata(),
+            Cause::BrokerDisturbed => ledger.health.calm_since(&[exchange.broker]) >= from,
+            Cause::Corruption => ledger.health.has_corruption && !exchange.is(&[api::PRODUCE]),
+            Cause::OversizedBatch => {
+                batch(exchange, &self.entry).is_some_and(|(it, _)| it.size() as u64 > ledger.health.batch_limit_min)
+            }
+            Cause::CompactedTopic => exchange.is(&[api::PRODUCE]) && ledger.health.compacts,
+            Cause::Rebalance => self.may_rebalance(),
+            Cause::MemberRemoved => self.may_be_removed(),
+            Cause::StaticMember => exchange.request().find_text(&["group_instance_id", "instance_id"]).is_some(),
+            Cause::OlderGeneration => self.has_stale_epoch().unwrap_or_else(|| self.may_rebalance()),
+            Cause::SequenceGap => self.has_sequence_gap(),
+            Cause::OlderProducerEpoch => self.is_fenced(),
+            Cause::TransactionEnded => self.entry.transactional_id.is_some_and(|id| {
+                let written = ledger.transactions.last_written(id);
+                written.is_none_or(|(at, state)| at >= from || state != Some(TransactionState::Ongoing))
+            }),
+            Cause::TransactionChanging => self.entry.transactional_id.is_some_and(|id| {
+                let written = ledger.transactions.last_written(id);
+                written.is_some_and(|(at, state)| at >= from || state.is_some_and(|it| it.prepared().is_some()))
+            }),
+            Cause::OpenTransaction => {
+                ledger.transactions.written_at() >= from || ledger.transactions.all().any(|(_, it)| is_in_progress(it))
+            }
+            Cause::Quota => ledger.health.has_had_quotas,
+            Cause::Injected => ledger.health.injects_until >= from && !exchange.is(&LISTINGS) && self.may_be_injected(),
+            Cause::DataLoss => ledger.loss_behind(&self.entry).is_some(),
+        }
+    }
+
+    /// Returns the partition that the broker must lead to serve the request, if it needs one: `Some(None)` if that
+    /// partition does not exist.
+    fn served(&self) -> Option<Option<TopicPartition>> {
+        match self.entry {
+            _ if self.exchange.is(&LOOKUPS) || self.exchange.is(&LISTINGS) => None,
+            _ if self.exchange.is(&LEADER_APIS) => Some(self.entry.partition_in(&self.ledger.image)),
+            Entry { group: Some(group), .. } if !self.exchange.is(&[api::ADD_OFFSETS_TO_TXN]) => {
+                Some(self.ledger.offsets_partition(group))
+            }
+            _ => self.entry.transactional_id.map(|id| self.ledger.transaction_partition(id)),
+        }
+    }
+
+    /// Returns the partitions that must commit records for the request to succeed.
+    fn needed(&self) -> impl Iterator<Item = Option<TopicPartition>> {
+        let of_transaction = self.entry.transactional_id.map(|id| self.ledger.transaction_partition(id));
+        self.served().into_iter().chain(of_transaction)
+    }
+
+    fn transaction_coordinator(&self) -> Option<BrokerId> {
+        self.ledger.image.partition(self.ledger.transaction_partition(self.entry.transactional_id?)?)?.leader
+    }
+
+    /// Returns the oldest image from which the broker may have answered.
+    fn oldest_image(&self) -> Option<&Image> {
+        self.ledger.image_when(self.exchange.broker, self.from)
+    }
+
+    fn has_new_metadata(&self) -> bool {
+        self.oldest_image().is_none_or(|image| image.offset() != self.ledger.image.offset())
+    }
+
+    fn loads_any(&self) -> bool {
+        let (ledger, broker) = (self.ledger, self.exchange.broker);
+        let replicas = ledger.nodes.get(&broker).into_iter().flat_map(|node| &node.replicas);
+        replicas.filter(|(tp, _)| ledger.has_coordinator(**tp)).any(|(tp, replica)| {
+            ledger.role_changed_at(broker, *tp) >= self.from
+                || replica.leading.is_some() && ledger.leading_since(broker, *tp) >= self.from
+        })
+    }
+
+    fn lacks_leader(&self) -> bool {
+        let (ledger, request) = (self.ledger, self.exchange.request());
+        let key = self.entry.fields.find_text(&["key"]).or(request.find_text(&["key"]));
+        let tp = key.map_or_else(|| self.entry.partition_in(&ledger.image), |key| ledger.coordinated_by(request, key));
+        let leader = tp.and_then(|tp| ledger.image.partition(tp)?.leader);
+        self.has_new_metadata() || leader.is_none_or(|leader| !ledger.image.is_active(leader))
+    }
+
+    fn lacks_topic(&self) -> bool {
+        let find = |image: &Image| match self.entry {
+            Entry { partition: Some(_), .. } => self.entry.partition_in(image).map(|tp| tp.topic_id),
+            Entry { topic_id: Some(id), .. } => image.topic(id).map(|topic| topic.id),
+            Entry { topic, .. } => image.topic_by_name(topic?).map(|topic| topic.id),
+        };
+        let before = self.oldest_image().and_then(find);
+        before.is_none() || before != find(&self.ledger.image)
+    }
+
+    fn has_other_leader_epoch(&self) -> bool {
+        let state = self.entry.partition_in(&self.ledger.image).and_then(|tp| self.ledger.image.partition(tp));
+        // A fetch session remembers the epoch of a partition that the request omits.
+        let sent = self.exchange.request_for(&self.entry).and_then(|sent| sent.find_number(&["current_leader_epoch"]));
+        self.exchange.is(&LEADER_APIS) && state.zip(sent).is_none_or(|(it, sent)| i64::from(it.leader_epoch.0) != sent)
+    }
+
+    /// Only coordinators, transactional writes, fetch sessions and replication have `buggify!` sites that cause errors.
+    fn may_be_injected(&self) -> bool {
+        let is_replicated = self.entry.error() == protocol::error_code::ErrorCode::RequestTimedOut;
+        let is_session = self.exchange.is(&[api::FETCH]) && self.entry.partition.is_none();
+        self.entry.group.is_some() || self.entry.transactional_id.is_some() || is_session || is_replicated
+    }
+
+    /// Returns whether a member has joined, left or fallen silent since this one last knew its group to be stable.
+    fn may_rebalance(&self) -> bool {
+        let Self { ledger, exchange, .. } = *self;
+        let Some(group) = self.entry.group.and_then(|group| ledger.sessions.groups.get(group)) else { return false };
+        let confirmed_at = exchange.member().and_then(|id| group.members.get(id)?.confirmed_at);
+        let delay_max = group.session_timeout + group.rebalance_timeout + ledger.slack();
+        let from = confirmed_at.unwrap_or(0).min(self.from).saturating_sub(delay_max);
+        let is_silent = |spoke_at: u64| spoke_at >= from && spoke_at + group.timeout_min.unwrap_or(0) <= ledger.now;
+        let health = &ledger.health;
+        group.changed_at.max(health.all_calm_since()).max(health.metadata_changed_at).max(health.injects_until) >= from
+            || group.members.values().any(|member| is_silent(member.spoke_at))
+    }
+
+    /// A member stays for at least its shortest timeout after a heartbeat, unless it has partitions to revoke.
+    fn may_be_removed(&self) -> bool {
+        let ledger = self.ledger;
+        let Some((group, id)) = self.entry.group.zip(self.exchange.member()) else { return true };
+        let Some(member) = ledger.sessions.member(group, id) else { return true };
+        let timeout = ledger.sessions.groups[group].timeout_min.unwrap_or(0);
+        let last = self.assignments(group, id).flatten().next();
+        let leads_since =
+            ledger.offsets_partition(group).map_or(NEVER, |tp| ledger.leading_since(self.exchange.broker, tp));
+        member.has_left
+            || member.is_static
+            || member.confirmed_at.is_none_or(|at| ledger.now >= at + timeout || leads_since >= at)
+            || last.is_some_and(|current| !current.pending_revocation.is_empty())
+    }
+
+    /// Returns the logged assignments of a member, latest first. `None` is its removal.
+    fn assignments(&self, group: &'a str, id: &'a str) -> impl Iterator<Item = Option<&'a CurrentAssignmentValue>> {
+        let all = self.ledger.groups.assignments(group).rev();
+        all.filter(move |(_, member, _)| ***member == *id).map(|(.., current)| current)
+    }
+
+    /// Returns whether the request's member epoch is not current and, for a commit, the member has not had all of the
+    /// partitions ever since (KIP-1251). Returns `None` for a classic member, and for one that may have rejoined.
+    fn has_stale_epoch(&self) -> Option<bool> {
+        let (ledger, exchange) = (self.ledger, self.exchange);
+        let (group, id, sent) = (self.entry.group?, exchange.member()?, exchange.generation()?);
+        let (_, joined_in) = ledger.sessions.member(group, id).filter(|member| member.unanswered_joins == 0)?.joined?;
+        let Some(current) = self.assignments(group, id).next().flatten() else { return Some(true) };
+        if current.member_epoch.0 <= sent || !exchange.is(&[api::OFFSET_COMMIT, api::TXN_OFFSET_COMMIT]) {
+            return Some(current.member_epoch.0 != sent);
+        }
+        let committed = exchange.requested();
+        let has_all = |current: &&CurrentAssignmentValue| {
+            let has =
+                |tp: TopicPartition| current.assigned.get(&tp.topic_id).is_some_and(|it| it.contains(&tp.partition));
+            let mut partitions = committed.iter().filter(|entry| entry.partition.is_some());
+            current.member_epoch.0 > 0 && partitions.all(|entry| entry.partition_in(&ledger.image).is_some_and(has))
+        };
+        let mut owning = self.assignments(group, id).map_while(|current| current.filter(has_all));
+        Some(sent < joined_in || !owning.any(|current| current.member_epoch.0 <= sent))
+    }
+
+    /// A pipelined batch overtakes a failed one, so only the successor of an acknowledged batch must be accepted.
+    fn has_sequence_gap(&self) -> bool {
+        let Self { ledger, exchange, entry, .. } = self;
+        let Some((header, producer)) = batch(exchange, entry) else { return false };
+        let Some(tp) = entry.partition_in(&ledger.image) else { return true };
+        let may_be_forgotten = ledger.deleted_below(tp) > Offset::ZERO
+            || ledger.server_properties.contains("producer.id.expiration.ms")
+            || ledger.faults.contains_key("clock-jump");
+        let is_next = |(last, at): &(Sequence, u64)| *at < exchange.sent_at && last.0 == header.base_sequence.0 - 1;
+        may_be_forgotten || !self.acknowledged.get(&(tp, producer)).is_some_and(is_next)
+    }
+
+    /// Returns whether the coordinator, or for an idempotent producer the partition, has moved on from the producer.
+    fn is_fenced(&self) -> bool {
+        let Self { ledger, exchange, entry, .. } = self;
+        let number = |names: [&str; 2]| exchange.request().find_number(&names);
+        let id = number(["producer_id", "v3_and_below_producer_id"]).map(ProducerId);
+        let epoch = number(["producer_epoch", "v3_and_below_producer_epoch"]).map(|it| ProducerEpoch(it as i16));
+        let named = id.zip(epoch).map(|(id, epoch)| ProducerIdAndEpoch { id, epoch });
+        let Some(producer) = batch(exchange, entry).map(|(_, producer)| producer).or(named) else { return false };
+        if let Some(id) = entry.transactional_id {
+            let is_changing =
+                ledger.transactions.last_written(id).is_none_or(|(at, _)| at + AFTERMATH_MAX >= self.from)
+                    && self.has(Cause::NotCommitting);
+            return is_changing || ledger.transactions.get(id).is_none_or(|stored| stored.producer != producer);
+        }
+        let replica = entry.partition_in(&ledger.image).and_then(|tp| ledger.replica(exchange.broker, tp));
+        let is_later = |other: ProducerIdAndEpoch| other.id == producer.id && other.epoch > producer.epoch;
+        replica.is_none_or(|replica| replica.log.all().iter().rev().any(|batch| is_later(batch.producer())))
+    }
+}

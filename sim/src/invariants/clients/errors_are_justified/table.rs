@@ -1,0 +1,168 @@
+//! Pure. The causes that can justify each error code.
+
+use Cause::*;
+use protocol::{
+    api::{self, ApiKey},
+    error_code::ErrorCode as E,
+};
+
+/// A state of the cluster in which a request may fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The code is an ordinary answer of these APIs, and of no other.
+    AnswerOf(&'static [ApiKey]),
+    /// The broker has not been the undisturbed leader of the partition, or the loaded coordinator, all the time.
+    NotLeading,
+    /// One of the broker's coordinators is loading.
+    Loading,
+    /// The partition that the client looks up may have no leader in the broker's metadata.
+    NoLeader,
+    /// The leader epoch in the request is not the current one.
+    OtherLeaderEpoch,
+    /// A partition that the request needs has had too few in-sync replicas, a disturbed one, or a change.
+    NotCommitting,
+    /// The broker may not have reached the coordinator of the request's transaction.
+    CoordinatorUnreachable,
+    /// The request needs no partition, and a fault may have kept it from the controller.
+    ControllerUnreachable,
+    /// The topic or partition has not existed all the time, in the cluster or in the broker's metadata.
+    NoSuchTopic,
+    /// The broker has not had the latest metadata all the time.
+    NewMetadata,
+    /// The broker is under a fault, or has just started.
+    BrokerDisturbed,
+    /// A fault has damaged data on the broker's disks, or has made them fail.
+    Corruption,
+    /// The batch is larger than some topic has allowed.
+    OversizedBatch,
+    /// A topic is compacted, and rejects records without a key.
+    CompactedTopic,
+    /// The members of the group, or its topics, have changed.
+    Rebalance,
+    /// The member has left, or one of its timeouts may have expired.
+    MemberRemoved,
+    /// Another process may have the same `group.instance.id`.
+    StaticMember,
+    /// The generation or member epoch in the request is no longer valid for it.
+    OlderGeneration,
+    /// The batch does not follow an acknowledged one, or the partition may have forgotten its producer.
+    SequenceGap,
+    /// The producer id or epoch in the request has been replaced.
+    OlderProducerEpoch,
+    /// The transaction has not been ongoing all the time.
+    TransactionEnded,
+    /// The coordinator is writing a state of the transaction, or its markers.
+    TransactionChanging,
+    /// Some transaction has not ended.
+    OpenTransaction,
+    /// A quota has been set.
+    Quota,
+    /// `buggify!` may have injected the error.
+    Injected,
+    /// A partition that the request needs, or the metadata log, may have lost committed records.
+    DataLoss,
+}
+
+/// The codes that a well-behaved client may receive, with the causes of which at least one must hold. Any other code
+/// means a bug: it answers a request that no such client sends, or only nodes send it to each other.
+const CAUSES: &[(&[E], &[Cause])] = &[
+    // Partitions and their leaders.
+    (&[E::NotLeaderOrFollower], &[NotLeading, Injected, DataLoss]),
+    (&[E::FencedLeaderEpoch, E::UnknownLeaderEpoch], &[OtherLeaderEpoch, NotLeading, DataLoss]),
+    (&[E::LeaderNotAvailable], &[NoLeader, NotLeading, DataLoss]),
+    (&[E::ReplicaNotAvailable, E::ListenerNotFound], &[NoLeader, NotLeading, AnswerOf(&[api::ALTER_REPLICA_LOG_DIRS])]),
+    (&[E::OffsetNotAvailable], &[NotLeading, NotCommitting, Injected]),
+    (
+        &[E::UnknownTopicOrPartition, E::UnknownTopicId, E::InconsistentTopicId],
+        &[NoSuchTopic, BrokerDisturbed, DataLoss],
+    ),
+    (&[E::NotEnoughReplicas], &[NotCommitting, CoordinatorUnreachable, TransactionChanging, Injected]),
+    (&[E::NotEnoughReplicasAfterAppend], &[NotCommitting]),
+    (&[E::RequestTimedOut], &[NotCommitting, CoordinatorUnreachable, ControllerUnreachable, Injected]),
+    (&[E::NetworkException], &[CoordinatorUnreachable]),
+    (
+        &[E::KafkaStorageError],
+        &[NotLeading, BrokerDisturbed, Corruption, AnswerOf(&[api::DESCRIBE_LOG_DIRS, api::ALTER_REPLICA_LOG_DIRS])],
+    ),
+    (&[E::CorruptMessage], &[Corruption]),
+    (&[E::MessageTooLarge, E::RecordListTooLarge], &[OversizedBatch]),
+    (&[E::InvalidRecord], &[CompactedTopic]),
+    (
+        &[E::FetchSessionIdNotFound, E::InvalidFetchSessionEpoch, E::FetchSessionTopicIdError],
+        &[AnswerOf(&[api::FETCH])],
+    ),
+    // `out_of_range_is_justified` checks the offset.
+    (&[E::OffsetOutOfRange], &[AnswerOf(&[api::FETCH, api::DELETE_RECORDS])]),
+    // Coordinators.
+    (&[E::NotCoordinator], &[NotLeading, CoordinatorUnreachable, DataLoss]),
+    // A broker also has to get its first block of producer ids. TxnOffsetCommit uses it for a failed verification.
+    (
+        &[E::CoordinatorLoadInProgress],
+        &[
+            NotLeading,
+            Loading,
+            NotCommitting,
+            AnswerOf(&[api::INIT_PRODUCER_ID]),
+            CoordinatorUnreachable,
+            TransactionChanging,
+            Injected,
+        ],
+    ),
+    (&[E::CoordinatorNotAvailable], &[NoLeader, NotCommitting, CoordinatorUnreachable, Injected, DataLoss]),
+    // Groups.
+    (&[E::MemberIdRequired], &[AnswerOf(&[api::JOIN_GROUP])]),
+    (&[E::RebalanceInProgress], &[Rebalance]),
+    (&[E::UnknownMemberId], &[MemberRemoved, DataLoss]),
+    (&[E::IllegalGeneration, E::StaleMemberEpoch, E::FencedMemberEpoch], &[OlderGeneration, NotLeading, DataLoss]),
+    (&[E::FencedInstanceId, E::UnreleasedInstanceId], &[StaticMember]),
+    (
+        &[E::GroupIdNotFound],
+        &[
+            AnswerOf(&[api::DESCRIBE_GROUPS, api::CONSUMER_GROUP_DESCRIBE, api::DELETE_GROUPS, api::OFFSET_DELETE]),
+            MemberRemoved,
+            DataLoss,
+        ],
+    ),
+    (&[E::NonEmptyGroup, E::GroupSubscribedToTopic], &[AnswerOf(&[api::DELETE_GROUPS, api::OFFSET_DELETE])]),
+    (&[E::UnstableOffsetCommit], &[OpenTransaction, NotCommitting, DataLoss]),
+    // Producers and transactions.
+    (&[E::OutOfOrderSequenceNumber, E::UnknownProducerId], &[SequenceGap, DataLoss]),
+    (
+        &[E::InvalidProducerEpoch, E::ProducerFenced, E::InvalidProducerIdMapping],
+        &[OlderProducerEpoch, NotLeading, DataLoss],
+    ),
+    (&[E::InvalidTxnState, E::TransactionAbortable], &[TransactionEnded, OlderProducerEpoch, NotCommitting, DataLoss]),
+    (&[E::ConcurrentTransactions], &[TransactionChanging, NotCommitting, DataLoss]),
+    (&[E::TransactionalIdNotFound], &[AnswerOf(&[api::DESCRIBE_TRANSACTIONS])]),
+    (&[E::OperationNotAttempted], &[AnswerOf(&[api::ADD_PARTITIONS_TO_TXN])]),
+    // Permissions and quotas.
+    (
+        &[E::TopicAuthorizationFailed, E::GroupAuthorizationFailed, E::TransactionalIdAuthorizationFailed],
+        &[NewMetadata],
+    ),
+    (&[E::ThrottlingQuotaExceeded], &[Quota]),
+    // Admin operations, which may be repeated, or race with each other and with faults.
+    (&[E::NotController], &[ControllerUnreachable]),
+    (&[E::TopicAlreadyExists], &[AnswerOf(&[api::CREATE_TOPICS])]),
+    (&[E::InvalidPartitions], &[AnswerOf(&[api::CREATE_PARTITIONS])]),
+    (
+        &[E::InvalidReplicationFactor, E::InvalidReplicaAssignment],
+        &[AnswerOf(&[api::CREATE_TOPICS, api::CREATE_PARTITIONS, api::ALTER_PARTITION_REASSIGNMENTS])],
+    ),
+    (&[E::NoReassignmentInProgress], &[AnswerOf(&[api::ALTER_PARTITION_REASSIGNMENTS])]),
+    (
+        &[E::ElectionNotNeeded, E::PreferredLeaderNotAvailable, E::EligibleLeadersNotAvailable],
+        &[AnswerOf(&[api::ELECT_LEADERS])],
+    ),
+    (&[E::PolicyViolation], &[AnswerOf(&[api::DELETE_RECORDS])]),
+    (&[E::InvalidConfig], &[AnswerOf(&[api::CREATE_TOPICS, api::INCREMENTAL_ALTER_CONFIGS])]),
+    (&[E::InvalidUpdateVersion], &[AnswerOf(&[api::UPDATE_FEATURES])]),
+    (&[E::BrokerIdNotRegistered, E::InvalidRequest], &[AnswerOf(&[api::UNREGISTER_BROKER])]),
+    (&[E::LogDirNotFound], &[AnswerOf(&[api::ALTER_REPLICA_LOG_DIRS])]),
+    (&[E::ResourceNotFound], &[AnswerOf(&[api::ALTER_USER_SCRAM_CREDENTIALS, api::DESCRIBE_USER_SCRAM_CREDENTIALS])]),
+];
+
+/// Returns the possible causes of a code.
+pub(super) fn causes(code: E) -> &'static [Cause] {
+    CAUSES.iter().find(|(codes, _)| codes.contains(&code)).map_or(&[], |(_, causes)| causes)
+}

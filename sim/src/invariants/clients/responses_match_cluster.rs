@@ -1,0 +1,97 @@
+//! Pure. What a response tells a client was true at some time between the request and the response: leaders and
+//! coordinators, the offsets of a log, assignments, committed offsets, and the lists of groups and transactions.
+//!
+//! Other invariants check the records in a Fetch response and the offset in a Produce response.
+
+mod coordinators;
+mod logs;
+mod lookups;
+
+use crate::{
+    event::observed::{AnyEvent, EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use protocol::api;
+
+/// Detects responses whose contents the ledger contradicts.
+#[derive(Default)]
+pub struct ResponsesMatchCluster {
+    commits: coordinators::AcknowledgedCommits,
+}
+
+/// Returns the description of a failed check.
+fn require(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(otherwise()) }
+}
+
+impl Invariant for ResponsesMatchCluster {
+    fn name(&self) -> &'static str {
+        "responses_match_cluster"
+    }
+
+    fn description(&self) -> &'static str {
+        "141: the leaders, offsets, assignments and listings in a response were true while its request was pending"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::EXCHANGE
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
+        for entry in exchange.answers() {
+            let checked = lookups::check_leader_hint(ledger, &entry).and_then(|()| match exchange.api.key {
+                _ if !entry.error().is_none() => Ok(()),
+                api::METADATA | api::DESCRIBE_TOPIC_PARTITIONS => lookups::check_partition(ledger, exchange, &entry),
+                api::FIND_COORDINATOR => lookups::check_coordinator(ledger, exchange, &entry),
+                api::FETCH | api::LIST_OFFSETS | api::OFFSET_FOR_LEADER_EPOCH | api::PRODUCE => {
+                    logs::check(ledger, exchange, &entry)
+                }
+                api::OFFSET_COMMIT | api::OFFSET_FETCH => self.commits.check(ledger, exchange, &entry),
+                api::SYNC_GROUP => coordinators::check_classic_assignment(ledger, exchange, &entry),
+                api::CONSUMER_GROUP_HEARTBEAT => coordinators::check_assignment(ledger, exchange, &entry),
+                api::LIST_GROUPS => coordinators::check_group_list(ledger, exchange, &entry),
+                api::LIST_TRANSACTIONS | api::DESCRIBE_TRANSACTIONS => {
+                    coordinators::check_transactions(ledger, exchange, &entry)
+                }
+                _ => Ok(()),
+            });
+            if let Err(what) = checked
+                && !ledger.loss_behind(&entry).is_some_and(|loss| ledger.exempt(loss))
+            {
+                return Err(format!("{exchange} returned for {entry}: {what}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, list_offsets, orders, topic_metadata};
+    use protocol::error_code::ErrorCode;
+
+    fn leading() -> Fixture<ResponsesMatchCluster> {
+        let fixture = Fixture::new(ResponsesMatchCluster::default()).cluster().lead(1, 0, 0);
+        let next = fixture.ledger.image.offset();
+        fixture.replica(1, broker::event::ReplicaEvent::MetadataImage { next, digest: 0 })
+    }
+
+    #[test]
+    fn check_fails_when_latest_offset_is_not_high_watermark() {
+        let verdict = |offset| {
+            let fixture = leading().high_watermark(1, 0, 5, &[1, 2, 3], &[1, 2, 3]).wait(2);
+            fixture.exchange(1, list_offsets(ErrorCode::None, offset)).verdict
+        };
+        assert_eq!(verdict(5), Ok(()));
+        assert!(verdict(4).is_err() && verdict(6).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_metadata_names_leader_that_never_was() {
+        assert_eq!(leading().exchange(2, topic_metadata(orders().topic_id, 1)).verdict, Ok(()));
+        assert!(leading().exchange(2, topic_metadata(orders().topic_id, 3)).verdict.is_err());
+    }
+}

@@ -1,0 +1,128 @@
+//! Pure. The assignments, offsets and listings that a coordinator returns agree with the records that it has written.
+
+use super::require;
+use crate::{
+    event::{Entry, Exchange, Fields},
+    ledger::{Ledger, MemberSession, SECOND},
+};
+use groups::record::TopicPartitions;
+use protocol::{
+    api,
+    ids::{PartitionIndex, TopicId, TopicPartition},
+};
+use std::collections::BTreeMap;
+
+/// The topic for which each offset can at most have been committed: the one that had the name when the commit was
+/// last acknowledged. The key is the group, the topic's name and the commit's metadata, if it has any.
+#[derive(Default)]
+pub(super) struct AcknowledgedCommits(BTreeMap<[String; 3], TopicId>);
+
+impl AcknowledgedCommits {
+    /// Records a partition of an OffsetCommit response, or checks that one of an OffsetFetch response does not have an
+    /// offset of a deleted topic. A commit that is retried could be for either topic, so only unique ones count.
+    pub(super) fn check(&mut self, ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
+        let (Some(group), Some(topic), Some(_)) = (entry.group, entry.topic, entry.partition) else { return Ok(()) };
+        let key = |metadata: &str| [group, topic, metadata].map(str::to_owned);
+        if exchange.is(&[api::OFFSET_COMMIT]) {
+            let metadata = exchange.request_for(entry).and_then(|sent| sent.find_text(&["committed_metadata"]));
+            let current = entry.partition_in(&ledger.image).filter(|_| exchange.member().is_none());
+            self.0.extend(metadata.map(key).zip(current.map(|tp| tp.topic_id)));
+            return Ok(());
+        }
+        let Some(committed_for) = self.0.get(&key(entry.fields.text("metadata"))) else { return Ok(()) };
+        // A coordinator takes a moment to act on a deletion, unless it knew of it when it loaded.
+        let loaded_at = ledger.offsets_partition(group).map_or(0, |tp| ledger.role_changed_at(exchange.broker, tp));
+        let from = loaded_at.clamp(exchange.sent_at.saturating_sub(SECOND), exchange.sent_at);
+        let known = ledger.image_when(exchange.broker, from);
+        let current = ledger.image.topic_by_name(topic).map(|topic| topic.id).filter(|id| id != committed_for);
+        let is_stale = current.zip(known).is_some_and(|(id, image)| image.topic(id).is_some());
+        require(!is_stale, || format!("offset {} of the deleted topic", entry.fields.number("committed_offset")))
+    }
+}
+
+/// Returns whether the broker has coordinated this partition since before the request, and no record of it is lost.
+fn is_served(ledger: &Ledger, exchange: &Exchange, tp: Option<TopicPartition>) -> bool {
+    tp.is_some_and(|tp| ledger.leading_since(exchange.broker, tp) < exchange.sent_at && !ledger.has_loss(tp))
+}
+
+/// Checks the assignment in a SyncGroup response against the group's record of that generation.
+pub(super) fn check_classic_assignment(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
+    let Some((group, id)) = entry.group.zip(exchange.member()) else { return Ok(()) };
+    let records = ledger.groups.classic(group).rev().map_while(|(_, value)| value);
+    let members = records.filter(|it| Some(it.generation.0) == exchange.generation()).flat_map(|it| &it.members);
+    let mut logged = members.filter(|member| *member.member == *id).peekable();
+    // A consumer group computes the assignment of a classic member from other records.
+    let is_logged = logged.peek().is_none() || logged.any(|it| it.assignment == entry.fields.bytes("assignment"));
+    let is_checked = is_served(ledger, exchange, ledger.offsets_partition(group));
+    require(is_logged || !is_checked, || format!("another assignment for {id} than the group's record has"))
+}
+
+/// Checks the member epoch and the assignment in a ConsumerGroupHeartbeat response against the member's records.
+pub(super) fn check_assignment(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
+    let epoch = entry.fields.find_number(&["member_epoch"]).filter(|epoch| *epoch > 0);
+    let (Some(group), Some(id), Some(epoch)) = (entry.group, exchange.member(), epoch) else { return Ok(()) };
+    let of_topic = |topic: &Fields| {
+        Some((topic.topic_id()?, topic.numbers("partitions").map(|index| PartitionIndex(index as i32)).collect()))
+    };
+    let of_all = |all: &Fields| all.structs("topic_partitions").filter_map(of_topic).collect::<TopicPartitions>();
+    let assigned = entry.fields.structs("assignment").next().map(of_all);
+    let mut logged = ledger.groups.assignments(group).rev().filter(|(_, member, _)| ***member == *id);
+    let is_logged = logged.any(|(.., current)| {
+        current.is_some_and(|it| {
+            i64::from(it.member_epoch.0) == epoch && assigned.as_ref().is_none_or(|assigned| *assigned == it.assigned)
+        })
+    });
+    let is_checked = is_served(ledger, exchange, ledger.offsets_partition(group));
+    require(is_logged || !is_checked, || format!("epoch {epoch} and {assigned:?}, as in no record of {id}"))
+}
+
+/// Returns whether the request of a listing has no filter.
+fn lists_all(exchange: &Exchange, filters: &[&str]) -> bool {
+    filters.iter().all(|name| exchange.request().is_empty(name))
+}
+
+/// Checks that a ListGroups response has each group of the broker in which a member's session has not expired.
+pub(super) fn check_group_list(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
+    if !entry.fields.has("groups") || !lists_all(exchange, &["states_filter", "types_filter"]) {
+        return Ok(());
+    }
+    for (id, group) in &ledger.sessions.groups {
+        let is_active = |member: &MemberSession| {
+            let lasts = |at| at + SECOND < exchange.sent_at && ledger.now < at + group.timeout_min.unwrap_or(0);
+            !member.has_left && member.confirmed_at.is_some_and(lasts) && group.changed_at + SECOND < exchange.sent_at
+        };
+        if group.members.values().any(is_active) && is_served(ledger, exchange, ledger.offsets_partition(id)) {
+            let is_listed = entry.fields.structs("groups").any(|listed| listed.text("group_id") == id);
+            require(is_listed, || format!("a list without {id}, which has members"))?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks a ListTransactions or DescribeTransactions response: it has only states that were committed meanwhile, and a
+/// list has each transactional id that the broker has stored all the time.
+pub(super) fn check_transactions(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
+    let (logs, fields) = (&ledger.transactions, entry.fields);
+    let is_checked = |id: &str| !logs.is_incomplete && is_served(ledger, exchange, ledger.transaction_partition(id));
+    // A new coordinator takes what it has loaded as committed.
+    let is_settled = |id: &str| {
+        is_checked(id)
+            && ledger.transaction_partition(id).is_some_and(|tp| {
+                ledger.committed.get(&tp).and_then(|it| it.log.all().last()).map(|batch| batch.leader_epoch)
+                    == ledger.image.partition(tp).map(|state| state.leader_epoch)
+            })
+    };
+    if let Some(id) = entry.transactional_id.filter(|id| fields.has("transaction_state") && is_settled(id)) {
+        let (state, producer_id) = (fields.text("transaction_state"), fields.number("producer_id"));
+        let mut states = logs.states_since(id, exchange.sent_at).flatten();
+        let was_stored = states.any(|it| it.state.name() == state && it.producer.id.0 == producer_id);
+        return require(was_stored, || format!("state {state} of producer id {producer_id}, which it has not had"));
+    }
+    if !fields.has("unknown_state_filters") || !lists_all(exchange, &["state_filters", "producer_id_filters"]) {
+        return Ok(());
+    }
+    let was_kept = |id: &str| logs.states_since(id, exchange.sent_at).all(|state| state.is_some());
+    let is_listed = |id: &str| fields.structs("transaction_states").any(|it| it.text("transactional_id") == id);
+    let missing = logs.all().find(|(id, _)| !is_listed(id) && is_settled(id) && was_kept(id));
+    missing.map_or(Ok(()), |(id, _)| Err(format!("a list without {id}")))
+}

@@ -1,0 +1,67 @@
+//! Pure. The leaders and coordinators in a response are those of a metadata image. A broker may lag, but it does not
+//! go back behind an image that it had published before the request.
+
+use super::require;
+use crate::{
+    event::{Entry, Exchange},
+    ledger::{Ledger, SECOND},
+};
+use metadata::image::Image;
+use protocol::ids::{BrokerId, MetadataOffset};
+
+/// Returns whether one of the images from which the broker may have answered satisfies `matches`.
+fn in_some_image(ledger: &Ledger, exchange: &Exchange, matches: impl Fn(&Image) -> bool) -> bool {
+    let from = exchange.sent_at.saturating_sub(SECOND);
+    // A broker that restarts replays the metadata log.
+    let is_calm = ledger.health.calm_since(&[exchange.broker]) < from;
+    let oldest = ledger.image_when(exchange.broker, from).filter(|_| is_calm).map(Image::offset);
+    ledger.images_back_to(oldest.unwrap_or(MetadataOffset(0))).any(matches)
+}
+
+fn id(broker: &BrokerId) -> i64 {
+    i64::from(broker.0)
+}
+
+/// Checks a partition of a Metadata or DescribeTopicPartitions response.
+pub(super) fn check_partition(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
+    let fields = entry.fields;
+    if !fields.has("leader_id") {
+        return Ok(());
+    }
+    let (leader, epoch) = (fields.number("leader_id"), fields.number("leader_epoch"));
+    let matches = |image: &Image| {
+        entry.partition_in(image).and_then(|tp| image.partition(tp)).is_some_and(|state| {
+            state.leader.as_ref().map_or(-1, id) == leader
+                && [-1, i64::from(state.leader_epoch.0)].contains(&epoch)
+                && state.replicas.iter().map(id).eq(fields.numbers("replica_nodes"))
+                && state.isr.iter().map(id).eq(fields.numbers("isr_nodes"))
+        })
+    };
+    require(in_some_image(ledger, exchange, matches), || {
+        let isr: Vec<i64> = fields.numbers("isr_nodes").collect();
+        format!("leader {leader} in epoch {epoch} with ISR {isr:?}, as in none of the broker's images")
+    })
+}
+
+/// Checks a coordinator of a FindCoordinator response.
+pub(super) fn check_coordinator(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
+    let request = exchange.request();
+    let key = entry.fields.find_text(&["key"]).or(request.find_text(&["key"]));
+    let Some((key, node)) = key.zip(entry.fields.find_number(&["node_id"])) else { return Ok(()) };
+    let tp = ledger.coordinated_by(request, key);
+    let leads = |image: &Image| tp.and_then(|tp| image.partition(tp)?.leader.as_ref().map(id)) == Some(node);
+    require(in_some_image(ledger, exchange, leads), || format!("coordinator {node}, which does not lead {key}"))
+}
+
+/// Checks the leader to which a Produce or Fetch response redirects the client (KIP-951).
+pub(super) fn check_leader_hint(ledger: &Ledger, entry: &Entry<'_>) -> Result<(), String> {
+    let hint = entry.fields.has("current_leader").then(|| entry.fields.structs("current_leader").next()).flatten();
+    let Some(hint) = hint.filter(|hint| hint.number("leader_id") >= 0) else { return Ok(()) };
+    let (leader, epoch) = (hint.number("leader_id"), hint.number("leader_epoch"));
+    let led = |image: &Image| {
+        let state = entry.partition_in(image).and_then(|tp| image.partition(tp));
+        state.is_some_and(|it| it.leader.as_ref().map(id) == Some(leader) && i64::from(it.leader_epoch.0) == epoch)
+    };
+    let has_led = ledger.images_back_to(MetadataOffset(0)).any(led);
+    require(has_led, || format!("leader {leader} in epoch {epoch}, which it never was"))
+}

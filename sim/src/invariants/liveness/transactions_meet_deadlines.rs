@@ -1,0 +1,153 @@
+//! Pure. The deadlines of a transaction, each counted from its cause while other faults go on:
+//!
+//! - The coordinator aborts an ongoing transaction within its timeout.
+//! - A decided transaction is complete soon, if its partitions and that of its coordinator can commit.
+//! - Once all markers are committed it needs only the leaders, however slow their followers are.
+
+use super::{Schedule, overdue};
+use crate::{
+    event::observed::{EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::{Ledger, NEVER},
+};
+use metadata::image::Image;
+use protocol::ids::{BrokerId, TopicPartition};
+use std::collections::BTreeMap;
+use transactions::{
+    metadata::{TransactionMetadata, TransactionState},
+    record::TransactionalId,
+};
+
+/// A transaction in one of its states.
+struct Phase {
+    began_at: u64,
+    /// When a marker of its producer was committed in each partition.
+    markers: BTreeMap<TopicPartition, u64>,
+}
+
+/// Detects transactions that stay in a state for longer than the parties that they need can explain.
+#[derive(Default)]
+pub struct TransactionsMeetDeadlines {
+    schedule: Schedule,
+    phases: BTreeMap<TransactionalId, Phase>,
+}
+
+impl Phase {
+    /// Returns the time since which the coordinator of `log` has had all that it needs to complete the transaction.
+    fn completable_since(&self, ledger: &Ledger, log: TopicPartition, stored: &TransactionMetadata) -> Option<u64> {
+        let leader = |tp| ledger.image.partition(tp)?.leader;
+        let coordinator = leader(log)?;
+        let mut since = self.began_at.max(ledger.committing_since(log).min(self.all_marked_at(ledger, stored)));
+        since = since.max(ledger.writable_since(log));
+        for tp in partitions(ledger, stored) {
+            let marked_at = self.markers.get(&tp).copied().unwrap_or(NEVER).max(ledger.writable_since(tp));
+            let parties = [coordinator, leader(tp)?];
+            if !parties.iter().all(|broker| has_known_leaders(ledger, *broker, [log, tp])) {
+                return None;
+            }
+            since = since.max(ledger.committing_since(tp).min(marked_at)).max(ledger.health.calm_since(&parties));
+        }
+        Some(since)
+    }
+
+    fn all_marked_at(&self, ledger: &Ledger, stored: &TransactionMetadata) -> u64 {
+        partitions(ledger, stored).map(|tp| self.markers.get(&tp).copied().unwrap_or(NEVER)).max().unwrap_or(NEVER)
+    }
+}
+
+/// Returns whether a broker has known the current leaders of these partitions for as long as a deadline's slack.
+fn has_known_leaders(ledger: &Ledger, broker: BrokerId, partitions: [TopicPartition; 2]) -> bool {
+    let epochs = |image: &Image| partitions.map(|tp| image.partition(tp).map(|state| state.leader_epoch));
+    ledger.image_when(broker, ledger.now.saturating_sub(ledger.slack())).map(epochs) == Some(epochs(&ledger.image))
+}
+
+/// Returns the partitions of a transaction that exist.
+fn partitions(ledger: &Ledger, stored: &TransactionMetadata) -> impl Iterator<Item = TopicPartition> {
+    let all = stored.partitions.iter().flat_map(|(topic, indexes)| indexes.iter().map(move |index| (topic, *index)));
+    let existing = all.filter_map(|(topic, index)| ledger.current_partition(topic, index)).map(|tp| tp.by_id());
+    existing.filter(|tp| ledger.image.partition(*tp).is_some())
+}
+
+impl TransactionsMeetDeadlines {
+    fn check_deadlines(&self, ledger: &Ledger) -> Result<(), String> {
+        for (id, phase) in &self.phases {
+            let Some((stored, log)) = ledger.transactions.get(id).zip(ledger.transaction_partition(id)) else {
+                continue;
+            };
+            // The next state may wait for a slow follower. Its own deadline starts when it is committed.
+            let is_current = ledger.transactions.last_written(id).is_some_and(|(_, state)| state == Some(stored.state));
+            let late = match stored.state {
+                _ if !is_current || ledger.has_id_lost_state(id) => None,
+                TransactionState::Ongoing => {
+                    let timeout = u64::from(stored.timeout_ms.unsigned_abs()) * 1_000_000;
+                    overdue(ledger, phase.began_at.max(ledger.committing_since(log)), timeout)
+                }
+                _ => phase.completable_since(ledger, log, stored).and_then(|since| overdue(ledger, since, 0)),
+            };
+            if let Some(late) = late {
+                return Err(format!("the transaction of {id} has stayed {} {late}", stored.state));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Invariant for TransactionsMeetDeadlines {
+    fn name(&self) -> &'static str {
+        "transactions_meet_deadlines"
+    }
+
+    fn description(&self) -> &'static str {
+        "144: an abandoned transaction is aborted within its timeout, and a decided one is complete soon"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::EXCHANGE
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        for change in &ledger.transactions.newly_committed {
+            let [before, after] =
+                [&change.before, &change.after].map(|it| it.as_ref().map(|it| (it.state, it.producer)));
+            if !change.after.as_deref().is_some_and(crate::ledger::is_in_progress) {
+                self.phases.remove(&change.id);
+            } else if before != after {
+                self.phases.insert(change.id.clone(), Phase { began_at: observed.at, markers: BTreeMap::new() });
+            }
+        }
+        for (tp, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.marker().is_some()) {
+            let has_producer = |id: &str| ledger.transactions.get(id).is_some_and(|it| it.producer == batch.producer());
+            for (_, phase) in self.phases.iter_mut().filter(|(id, _)| has_producer(id)) {
+                phase.markers.insert(*tp, observed.at);
+            }
+        }
+        if self.schedule.is_due(ledger) && !ledger.transactions.is_incomplete {
+            self.check_deadlines(ledger)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::ClusterEvent,
+        invariants::fixture::{Fixture, fetch, orders, producer},
+    };
+    use protocol::transaction::TRANSACTION_STATE_TOPIC;
+
+    #[test]
+    fn check_fails_when_transaction_outlasts_timeout_with_undisturbed_coordinator() {
+        let verdict = |down, seconds| {
+            let fixture = Fixture::new(TransactionsMeetDeadlines::default()).coordinator(TRANSACTION_STATE_TOPIC);
+            let fixture = fixture.stored(TransactionState::Ongoing, producer(1, 0));
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: down, power: false });
+            fixture.wait(seconds).exchange(1, fetch(orders().topic_id)).verdict
+        };
+        assert_eq!(verdict(4, 5), Ok(()));
+        assert!(verdict(4, 30).is_err());
+        assert_eq!(verdict(2, 30), Ok(()));
+    }
+}

@@ -1,0 +1,209 @@
+//! Pure. What the requests of well-behaved clients say about them: how many of each API they have sent, and when each
+//! group member last spoke. All times are in nanoseconds.
+
+use super::{Exemption, Ledger};
+use crate::event::{Entry, Exchange, Fields};
+use broker::transaction_coordinator::partition_for;
+use client::connection::RequestStage;
+use metadata::image::Image;
+use protocol::{
+    api::{self, ApiKey},
+    error_code::ErrorCode,
+    ids::{BrokerId, TopicId, TopicPartition},
+    transaction::TRANSACTION_STATE_TOPIC,
+};
+use std::collections::BTreeMap;
+
+/// The APIs that name a member of a group, and may extend its session.
+const MEMBER_APIS: [ApiKey; 7] = [
+    api::JOIN_GROUP,
+    api::SYNC_GROUP,
+    api::HEARTBEAT,
+    api::LEAVE_GROUP,
+    api::CONSUMER_GROUP_HEARTBEAT,
+    api::OFFSET_COMMIT,
+    api::TXN_OFFSET_COMMIT,
+];
+
+/// The number of requests or responses of one API, and the client of the latest.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MessageCount {
+    /// The number of messages.
+    pub count: u64,
+    /// The host of the latest.
+    pub client: Option<BrokerId>,
+}
+
+/// A group member, as its own requests show it.
+#[derive(Clone, Debug, Default)]
+pub struct MemberSession {
+    /// The host of its client.
+    pub client: Option<BrokerId>,
+    /// When it last sent a request, or got the response to a JoinGroup or SyncGroup.
+    pub spoke_at: u64,
+    /// Whether its last JoinGroup or SyncGroup has no response yet. Its session does not expire meanwhile.
+    pub is_waiting: bool,
+    /// When it sent the last heartbeat that got no error.
+    pub confirmed_at: Option<u64>,
+    /// Whether it has asked to leave.
+    pub has_left: bool,
+    /// Whether it has a `group.instance.id`.
+    pub is_static: bool,
+    /// The number of heartbeats with member epoch 0 that have got no response.
+    pub unanswered_joins: u32,
+    /// When the last such heartbeat was answered, and the member epoch in the response, unless it had an error.
+    pub joined: Option<(u64, i32)>,
+}
+
+/// The members of a group, and their timeouts.
+#[derive(Clone, Debug, Default)]
+pub struct GroupSessions {
+    /// Every member that the group has had, by member id.
+    pub members: BTreeMap<String, MemberSession>,
+    /// When a member last asked to join or to leave.
+    pub changed_at: u64,
+    /// When a member last got the response to a JoinGroup or SyncGroup.
+    pub rebalanced_at: u64,
+    /// The shortest session or rebalance timeout of any member.
+    pub timeout_min: Option<u64>,
+    /// The longest session timeout of any member.
+    pub session_timeout: u64,
+    /// The longest rebalance timeout of any member.
+    pub rebalance_timeout: u64,
+}
+
+/// The state that the requests of clients imply.
+#[derive(Clone, Debug, Default)]
+pub struct ClientSessions {
+    /// The requests that clients have sent, by API.
+    pub requests: BTreeMap<ApiKey, MessageCount>,
+    /// The responses that clients have received, by API.
+    pub responses: BTreeMap<ApiKey, MessageCount>,
+    /// The groups that have had a member, by group id.
+    pub groups: BTreeMap<String, GroupSessions>,
+}
+
+impl ClientSessions {
+    /// Returns a member, if it has sent a request.
+    pub fn member(&self, group: &str, member: &str) -> Option<&MemberSession> {
+        self.groups.get(group)?.members.get(member)
+    }
+}
+
+impl GroupSessions {
+    pub(super) fn add_session_timeout(&mut self, timeout: u64) {
+        self.session_timeout = self.session_timeout.max(timeout);
+        self.timeout_min = Some(self.timeout_min.unwrap_or(u64::MAX).min(timeout));
+    }
+
+    fn on_join(&mut self, session_timeout: u64, exchange: &Exchange) {
+        let rebalance_timeout = exchange.request().number("rebalance_timeout_ms").unsigned_abs() * 1_000_000;
+        self.add_session_timeout(session_timeout);
+        self.rebalance_timeout = self.rebalance_timeout.max(rebalance_timeout);
+        self.timeout_min = self.timeout_min.min(Some(rebalance_timeout));
+    }
+}
+
+impl MemberSession {
+    fn observe(&mut self, exchange: &Exchange, now: u64) {
+        let is_heartbeat = exchange.is(&[api::HEARTBEAT, api::CONSUMER_GROUP_HEARTBEAT]);
+        let is_delayed = exchange.is(&[api::JOIN_GROUP, api::SYNC_GROUP]);
+        let epoch = exchange.generation().filter(|_| exchange.is(&[api::CONSUMER_GROUP_HEARTBEAT]));
+        self.is_static |= exchange.request().find_text(&["group_instance_id", "instance_id"]).is_some();
+        if exchange.response().is_some() && epoch == Some(0) {
+            (self.unanswered_joins, self.joined) = (self.unanswered_joins.saturating_sub(1), None);
+        }
+        match exchange.response() {
+            None => {
+                self.spoke_at = now;
+                self.is_waiting |= is_delayed;
+                self.has_left |= exchange.is(&[api::LEAVE_GROUP]) || epoch.is_some_and(|epoch| epoch < 0);
+                self.unanswered_joins += u32::from(epoch == Some(0));
+            }
+            Some(_) if is_delayed => (self.spoke_at, self.is_waiting) = (now, false),
+            Some(response) if is_heartbeat && response.number("error_code") == i64::from(ErrorCode::None.code()) => {
+                self.confirmed_at = Some(exchange.sent_at);
+                if epoch == Some(0) {
+                    self.joined = Some((now, response.number("member_epoch") as i32));
+                }
+            }
+            Some(_) => {}
+        }
+    }
+}
+
+impl Ledger {
+    pub(super) fn observe_exchange(&mut self, client: BrokerId, exchange: &Exchange) {
+        let counts = match exchange.stage() {
+            RequestStage::Sent => &mut self.sessions.requests,
+            RequestStage::Answered(_) => &mut self.sessions.responses,
+            RequestStage::TimedOut => return,
+        };
+        let messages = counts.entry(exchange.api.key).or_default();
+        *messages = MessageCount { count: messages.count + 1, client: Some(client) };
+        if !exchange.is(&MEMBER_APIS) {
+            return;
+        }
+        let assigned = exchange.response().and_then(|response| response.find_text(&["member_id"]));
+        let member = exchange.member().or(assigned);
+        if member.is_none() && !exchange.is(&[api::JOIN_GROUP, api::LEAVE_GROUP]) {
+            return;
+        }
+        let group = self.sessions.groups.entry(exchange.request().text("group_id").to_owned()).or_default();
+        let epoch = exchange.generation().filter(|_| exchange.is(&[api::CONSUMER_GROUP_HEARTBEAT]));
+        if exchange.is(&[api::JOIN_GROUP]) {
+            group.on_join(exchange.request().number("session_timeout_ms").unsigned_abs() * 1_000_000, exchange);
+        } else if epoch == Some(0) {
+            group.on_join(self.health.timeout("group.consumer.session.timeout.ms"), exchange);
+        }
+        if exchange.is(&[api::JOIN_GROUP, api::LEAVE_GROUP]) || epoch.is_some_and(|epoch| epoch <= 0) {
+            group.changed_at = self.now;
+        }
+        if exchange.is(&[api::JOIN_GROUP, api::SYNC_GROUP]) && exchange.response().is_some() {
+            group.rebalanced_at = self.now;
+        }
+        if let Some(member) = member {
+            let session = group.members.entry(member.to_owned()).or_default();
+            session.client = Some(client);
+            session.observe(exchange, self.now);
+        }
+    }
+
+    /// Returns the loss of data, if any, that can explain a wrong answer about the subject of an entry.
+    pub fn loss_behind(&self, entry: &Entry<'_>) -> Option<Exemption> {
+        let (tp, id) = (entry.partition_in(&self.image), entry.transactional_id);
+        let reasons = [
+            (self.is_quorum_restored(), Exemption::QuorumRestored),
+            (tp.is_some_and(|tp| self.has_loss(tp)), Exemption::LossInPartition),
+            (tp.is_some_and(|tp| self.is_exposed(tp)), Exemption::ExceededTolerance),
+            (entry.group.is_some_and(|group| self.has_group_lost_state(group)), Exemption::LostGroupState),
+            (id.is_some_and(|id| self.has_id_lost_state(id)), Exemption::LostTransactionState),
+            (id.is_some() && self.transactions.is_incomplete, Exemption::UnreportedWrite),
+        ];
+        reasons.into_iter().find(|(applies, _)| *applies).map(|(_, exemption)| exemption)
+    }
+
+    /// Returns the name that a topic id has had, and how many topics had that name before it.
+    pub fn incarnation_of(&self, id: TopicId) -> Option<(&str, usize)> {
+        self.names.iter().find_map(|(name, ids)| Some((name.as_str(), ids.iter().position(|it| *it == id)?)))
+    }
+
+    /// Returns the partition whose leader coordinates a key of a FindCoordinator request, if its topic exists.
+    pub fn coordinated_by(&self, request: &Fields, key: &str) -> Option<TopicPartition> {
+        if request.number("key_type") == 1 { self.transaction_partition(key) } else { self.offsets_partition(key) }
+    }
+
+    /// Returns the partition of `__transaction_state` that stores a transactional id, if that topic exists.
+    pub fn transaction_partition(&self, id: &str) -> Option<TopicPartition> {
+        let topic = self.image.topic_by_name(TRANSACTION_STATE_TOPIC).filter(|topic| topic.partition_count() > 0)?;
+        Some(TopicPartition { topic_id: topic.id, partition: partition_for(id, topic.partition_count()) })
+    }
+}
+
+impl Entry<'_> {
+    /// Returns the partition that this entry refers to, if it exists in `image`.
+    pub fn partition_in(&self, image: &Image) -> Option<TopicPartition> {
+        let topic_id = self.topic_id.or_else(|| Some(image.topic_by_name(self.topic?)?.id))?;
+        Some(TopicPartition { topic_id, partition: self.partition? }).filter(|tp| image.partition(*tp).is_some())
+    }
+}
