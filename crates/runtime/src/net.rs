@@ -210,6 +210,16 @@ impl Stream {
         self.write.send(header, body).await
     }
 
+    /// Makes the simulated network keep what is sent from now on until `delay` has passed. It arrives even if this
+    /// process has ended by then. Has no effect on a real connection.
+    pub fn detain(&self, delay: std::time::Duration) {
+        #[cfg(feature = "simulation")]
+        if let Writing::Simulated(half) = &self.write.0 {
+            half.detain(delay);
+        }
+        let _ = (self, delay);
+    }
+
     /// Shuts down the write direction.
     ///
     /// # Errors

@@ -34,8 +34,8 @@ pub use clock::{Timer, now_ns, set_clock, sleep_until_ns};
 pub(crate) use clock::{local_now, local_wall};
 pub use context::{ProcessId, check_alive, current_process, seed};
 pub(crate) use executor::{SimJoinHandle, spawn};
-pub use hold::hold;
 pub(crate) use hold::injected_delay;
+pub use hold::{MessageCounts, hold, message_counts};
 pub use instrumentation::hooks::with_mutant;
 pub use nodes::{
     CrashKind, add_node, crash, earliest_send_time, incarnation_of, is_alive, is_paused, is_running, name_of, pause,

@@ -80,6 +80,8 @@ pub(super) struct Simulation {
     pub(super) buggify: Cell<bool>,
     /// The injected message delays, by node, direction and kind of message.
     pub(super) holds: RefCell<BTreeMap<(super::NodeId, crate::hold::HoldPoint, i16), std::time::Duration>>,
+    /// The number of messages of each kind.
+    pub(super) messages: RefCell<BTreeMap<i16, super::MessageCounts>>,
     /// Whether the run has ended. Events from destructors that run afterwards are not recorded.
     pub(super) ended: Cell<bool>,
     pub(super) progress: Arc<RunProgress>,
@@ -114,6 +116,7 @@ impl Simulation {
             counts: RefCell::default(),
             buggify: Cell::new(options.buggify),
             holds: RefCell::default(),
+            messages: RefCell::default(),
             ended: Cell::new(false),
             progress,
         }

@@ -2,7 +2,7 @@
 
 use super::{NodeId, context::sim};
 use crate::hold::HoldPoint;
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 /// Delays each message of one kind on a node by `delay`; `None` removes the delay. Messages that are already delayed
 /// are not released early.
@@ -19,6 +19,32 @@ pub fn hold(node: NodeId, at: HoldPoint, kind: i16, delay: Option<Duration>) {
     });
 }
 
+/// How many messages of one kind a run has had.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MessageCounts {
+    /// The messages that reached [`HoldPoint::Outbound`].
+    pub sent: u64,
+    /// The messages that met a delay, at any point.
+    pub held: u64,
+}
+
+/// Returns the counts for each kind of message so far.
+///
+/// # Panics
+/// Panics outside a simulation.
+pub fn message_counts() -> BTreeMap<i16, MessageCounts> {
+    sim(|sim| sim.messages.borrow().clone())
+}
+
 pub(crate) fn injected_delay(node: NodeId, at: HoldPoint, kind: i16) -> Option<Duration> {
-    sim(|sim| sim.holds.borrow().get(&(node, at, kind)).copied())
+    sim(|sim| {
+        let delay = sim.holds.borrow().get(&(node, at, kind)).copied();
+        if at == HoldPoint::Outbound || delay.is_some() {
+            let mut messages = sim.messages.borrow_mut();
+            let counts = messages.entry(kind).or_default();
+            counts.sent += u64::from(at == HoldPoint::Outbound);
+            counts.held += u64::from(delay.is_some());
+        }
+        delay
+    })
 }

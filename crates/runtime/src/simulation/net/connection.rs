@@ -74,6 +74,8 @@ struct Flow {
     unacknowledged: usize,
     /// The arrival time of the last segment.
     last_at: u64,
+    /// The time before which no packet starts to cross the link.
+    departs_at: u64,
     packets: u64,
     /// Whether the sender has sent a FIN or a reset.
     finished: bool,
@@ -250,8 +252,13 @@ impl Connection {
     fn arrival(&mut self, ctx: &mut NetContext<'_>, to: usize, bytes: usize, key: u64) -> u64 {
         let at = ctx.links.arrival(ctx.sim, self.node(1 - to), self.node(to), bytes as u64, key).unwrap_or(HELD);
         let flow = &mut self.flows[to];
-        flow.last_at = flow.last_at.max(at);
+        flow.last_at = flow.last_at.max(at.saturating_add(flow.departs_at.saturating_sub(ctx.sim.now.get())));
         flow.last_at
+    }
+
+    /// Keeps the packets that `from` sends in the network until the time `until`.
+    pub(super) fn detain(&mut self, from: usize, until: u64) {
+        self.flows[1 - from].departs_at = until;
     }
 
     /// Schedules the delivery of the segments just sent, or starts the retransmission timer if they cannot arrive.

@@ -302,6 +302,13 @@ impl SimReadHalf {
 }
 
 impl SimWriteHalf {
+    pub(crate) fn detain(&self, delay: std::time::Duration) {
+        sim(|sim| {
+            let until = sim.now.get() + delay.as_nanos() as u64;
+            super::with_connection(sim, self.id, |connection, _| connection.detain(self.end, until));
+        });
+    }
+
     pub(crate) async fn send(&mut self, header: &[u8], body: &[BodySlice]) -> io::Result<()> {
         let mut pieces = VecDeque::with_capacity(body.len() + 1);
         pieces.push_back(Bytes::copy_from_slice(header));
