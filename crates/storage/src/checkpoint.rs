@@ -67,7 +67,7 @@ impl Checkpoint {
             return Ok(checkpoint);
         }
         let (text, checksum) = text.split_at(text.rfind('#').unwrap_or(text.len()));
-        if !checksum.is_empty() && checksum != checksum_entry(text) {
+        if !checksum.is_empty() && runtime::mutated!("checkpoint-is-trusted", checksum != checksum_entry(text), false) {
             return Err("the checksum does not match".to_owned());
         }
         let mut lines = text.lines();

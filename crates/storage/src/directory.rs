@@ -30,7 +30,7 @@ const LOCK: &str = ".lock";
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 const DELETED_SUFFIX: &str = "-delete";
 const STRAY_SUFFIX: &str = "-stray";
-const FUTURE_SUFFIX: &str = "-future";
+pub(crate) const FUTURE_SUFFIX: &str = "-future";
 /// The maximum length of a file name on common file systems.
 const NAME_BYTES_MAX: usize = 255;
 

@@ -216,7 +216,7 @@ impl Durability {
         }
         tracing::error!(directory = self.directory, %error, "log is offline after an I/O error");
         let partition = self.partition;
-        runtime::observe::emit(|| LogEvent::Failed { partition, writing });
+        crate::event::emit(&self.disk, &self.directory, || LogEvent::Failed { partition, writing });
     }
 
     /// Takes the log offline without an error, because it is being discarded.
@@ -480,7 +480,7 @@ impl Durability {
         match (&done, target) {
             (Ok(()), Some(up_to)) => {
                 let partition = self.partition;
-                runtime::observe::emit(|| LogEvent::Synced { partition, up_to });
+                crate::event::emit(&self.disk, &self.directory, || LogEvent::Synced { partition, up_to });
             }
             (Ok(()), None) => {}
             (Err(error), _) => self.fail(error, Offset::ZERO),

@@ -5,7 +5,10 @@ use protocol::{
     ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition},
     record_batch::{BatchHeader, EndTransactionMarker},
 };
-use runtime::observe::{Digest, Event};
+use runtime::{
+    disk::Disk,
+    observe::{Digest, Event},
+};
 
 /// The source of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -196,6 +199,37 @@ pub enum LogEvent {
         /// The entries, oldest first.
         entries: Vec<EpochEntry>,
     },
+}
+
+/// A [`LogEvent`] with the location of its log. A broker has two logs of a partition while the replica moves between
+/// log directories, and after a disk has returned.
+#[derive(Debug)]
+pub struct LocatedLogEvent {
+    /// The log directory.
+    pub disk: Disk,
+    /// Whether the log is a future replica (KIP-113).
+    pub is_future: bool,
+    /// The change to the log.
+    pub event: LogEvent,
+}
+
+/// Emits an event of the log in `directory`.
+pub(crate) fn emit(disk: &Disk, directory: &str, event: impl FnOnce() -> LogEvent) {
+    runtime::observe::emit(|| LocatedLogEvent {
+        disk: disk.clone(),
+        is_future: directory.ends_with(crate::directory::FUTURE_SUFFIX),
+        event: event(),
+    });
+}
+
+impl Event for LocatedLogEvent {
+    fn kind(&self) -> &'static str {
+        self.event.kind()
+    }
+
+    fn digest(&self, into: &mut Digest) {
+        self.event.digest(into);
+    }
 }
 
 impl Event for LogEvent {

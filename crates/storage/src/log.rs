@@ -280,9 +280,13 @@ impl Log {
         self.durability.check_no_sync_pending()
     }
 
+    pub(crate) fn emit(&self, event: impl FnOnce() -> LogEvent) {
+        crate::event::emit(&self.disk, &self.directory, event);
+    }
+
     pub(crate) fn emit_epochs(&self) {
         let partition = self.partition;
-        runtime::observe::emit(|| LogEvent::Epochs { partition, entries: self.epochs.entries().to_vec() });
+        self.emit(|| LogEvent::Epochs { partition, entries: self.epochs.entries().to_vec() });
     }
 
     /// Rolls a segment at the log end offset and writes a producer snapshot. Returns `false` without rolling:

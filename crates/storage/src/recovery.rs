@@ -227,9 +227,9 @@ async fn load(
     }
 }
 
-fn emit_recovered(partition: TopicPartition, header: &BatchHeader) {
-    runtime::observe::emit(|| LogEvent::Recovered {
-        partition,
+fn emit_recovered(loader: &LogLoader, header: &BatchHeader) {
+    crate::event::emit(&loader.disk, &loader.directory, || LogEvent::Recovered {
+        partition: loader.partition,
         base_offset: header.base_offset,
         last_offset: header.last_offset(),
         leader_epoch: header.leader_epoch,
@@ -244,9 +244,9 @@ fn emit_recovered(partition: TopicPartition, header: &BatchHeader) {
 fn emit_opened(log: &Log, truncated_bytes: u64) {
     let partition = log.partition;
     for gap in &log.missing {
-        runtime::observe::emit(|| LogEvent::Missing { partition, from: gap.from, to: gap.to });
+        log.emit(|| LogEvent::Missing { partition, from: gap.from, to: gap.to });
     }
-    runtime::observe::emit(|| LogEvent::Opened {
+    log.emit(|| LogEvent::Opened {
         partition: log.partition,
         log_start_offset: log.log_start_offset,
         log_end_offset: log.log_end_offset(),
@@ -331,7 +331,7 @@ impl LogLoader {
             scan_from = bases.len();
         }
         match &stored_epochs {
-            Some(stored) if self.contradicts(stored)? => (self.segments, scan_from) = (Vec::new(), 0),
+            Some(stored) if self.contradicts(stored, log_start_offset)? => (self.segments, scan_from) = (Vec::new(), 0),
             Some(stored) => self.epochs = stored.clone(),
             None => self.epochs_from_headers()?,
         }
@@ -409,6 +409,9 @@ impl LogLoader {
         log.mark_if_below_checkpoint()?;
         if log.gaps && log.active().gap_index.bytes_in_memory() > 0 {
             log.mark_gap_in_active_segment()?;
+        }
+        if !self.is_clean {
+            log.remove_snapshots_after_lost_write(recovery_point)?;
         }
         log.rebuild_transaction_indexes(now)?;
         // A crashed process may have created or deleted files without an fsync of the directory. A power loss could
@@ -535,7 +538,12 @@ impl LogLoader {
         let mut segment = Segment::open(&self.disk, &self.directory, base, OpenMode::Existing, self.now)?;
         // The end offset comes from a header that is not verified. A clean shutdown leaves a producer snapshot there.
         let opened = segment.load_indexes(&self.disk, self.gaps)?
-            && (segment.size == 0 || self.snapshots.last() == Some(&segment.end_offset));
+            && (segment.size == 0
+                || runtime::mutated!(
+                    "last-batch-is-trusted",
+                    self.snapshots.last() == Some(&segment.end_offset),
+                    true
+                ));
         if opened {
             self.open_transaction_index(&mut segment)?;
             segment.load_transaction_index()?;

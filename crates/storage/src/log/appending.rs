@@ -232,7 +232,7 @@ impl Log {
             self.segments_with_aborts.insert(self.active().base_offset);
         }
         let partition = self.partition;
-        runtime::observe::emit(|| LogEvent::Appended {
+        self.emit(|| LogEvent::Appended {
             partition,
             base_offset: header.base_offset,
             last_offset: header.last_offset(),

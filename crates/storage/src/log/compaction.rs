@@ -203,7 +203,7 @@ impl Log {
         self.gaps = true;
         // Emit before the first rename, because the next start completes an interrupted swap.
         let (partition, from) = (self.partition, segment.base_offset);
-        runtime::observe::emit(|| LogEvent::Cleaned { partition, from, to, batches });
+        self.emit(|| LogEvent::Cleaned { partition, from, to, batches });
         self.rename_all(&segment, CLEANED_SUFFIX, SWAP_SUFFIX)?;
         let mut deleted = DeletedFiles::default();
         let newest = self.snapshots.last().copied();

@@ -107,7 +107,7 @@ impl Log {
             renamed => renamed.map_err(|error| LogError::io("rename", &self.directory, error))?,
         }
         let partition = self.partition;
-        runtime::observe::emit(|| LogEvent::Deleted { partition });
+        self.emit(|| LogEvent::Deleted { partition });
         Ok(to)
     }
 

@@ -67,7 +67,7 @@ impl Log {
             self.offline_on_error(truncated)?;
         }
         let partition = self.partition;
-        runtime::observe::emit(|| LogEvent::Truncated { partition, to, from });
+        self.emit(|| LogEvent::Truncated { partition, to, from });
         self.emit_epochs();
         runtime::sometimes!(removed, "log truncation deleted a file");
         self.assert_invariants();
@@ -140,10 +140,10 @@ impl Log {
         let (offset, has_producers) = (producers.end_offset(), !producers.is_empty());
         self.check_online()?;
         let partition = self.partition;
-        runtime::observe::emit(|| LogEvent::Emptying { partition, at: offset });
+        self.emit(|| LogEvent::Emptying { partition, at: offset });
         let restarted = self.restart_at(offset, WallMillis(runtime::time::wall_now()));
         self.offline_on_error(restarted)?;
-        runtime::observe::emit(|| LogEvent::Restarted { partition, at: offset });
+        self.emit(|| LogEvent::Restarted { partition, at: offset });
         self.emit_epochs();
         if has_producers {
             self.replace_producers(producers)?;
@@ -238,11 +238,7 @@ impl Log {
         }
         self.producers.remove_transactions_below(offset);
         let partition = self.partition;
-        runtime::observe::emit(|| LogEvent::StartAdvanced {
-            partition,
-            to: offset,
-            kept_bytes: self.size_from(offset),
-        });
+        self.emit(|| LogEvent::StartAdvanced { partition, to: offset, kept_bytes: self.size_from(offset) });
         self.emit_epochs();
         self.assert_invariants();
         Ok(())

@@ -7,11 +7,12 @@ use protocol::{ids::Offset, record_batch::BatchHeader};
 
 impl LogLoader {
     /// Returns whether the batches at either end of a leader epoch, in the segments that are open, contradict the
-    /// leader epoch checkpoint. Recovery must then rebuild it from validated batches.
+    /// leader epoch checkpoint, or precede its first entry although they were not deleted. Recovery must then rebuild
+    /// it from validated batches.
     ///
     /// No CRC covers a batch's leader epoch either. If the checkpoint does not list it, and another batch confirms the
     /// checkpoint's, the batch is the corrupt one, which a read reports.
-    pub(super) fn contradicts(&self, stored: &LeaderEpochs) -> Result<bool, LogError> {
+    pub(super) fn contradicts(&self, stored: &LeaderEpochs, log_start_offset: Offset) -> Result<bool, LogError> {
         let Some(end) = self.segments.last().map(|last| last.end_offset) else { return Ok(false) };
         let starts = stored.entries().iter().map(|entry| entry.start_offset).filter(|start| *start < end);
         let mut batches = Vec::new();
@@ -27,7 +28,9 @@ impl LogLoader {
         let contradicting = batches.iter().find(|batch| {
             let expected = [batch.base_offset, batch.last_offset()].into_iter().filter_map(|at| stored.epoch_for(at));
             let mut differing = expected.filter(|expected| *expected != batch.leader_epoch);
-            differing.any(|expected| is_listed(batch.leader_epoch) || !is_confirmed(expected))
+            let first_kept = batch.base_offset.max(log_start_offset);
+            let is_uncovered = first_kept <= batch.last_offset() && stored.epoch_for(first_kept).is_none();
+            is_uncovered || differing.any(|expected| is_listed(batch.leader_epoch) || !is_confirmed(expected))
         });
         if let Some(batch) = contradicting {
             tracing::warn!(

@@ -324,7 +324,9 @@ impl LogLoader {
                 gap_entries.check(&header, segment.size)?;
                 validate_batch(&header, batch, &expected)?;
                 let is_last = after.is_empty() && segment.size + batch.len() as u64 == size;
-                if is_last && self.is_last_batch_moved(segment, &header) {
+                if is_last
+                    && runtime::mutated!("last-batch-is-trusted", self.is_last_batch_moved(segment, &header), false)
+                {
                     context.moved_at = Some(segment.size);
                     return Err(format!("base offset is {}, expected {}", header.base_offset, expected.offset));
                 }
@@ -358,7 +360,7 @@ impl LogLoader {
             assign_epoch(&mut self.epochs, &header);
             segment.index_batch(&header, self.config.index_interval_bytes);
             (expected.offset, expected.last_epoch) = (header.next_offset(), Some(header.leader_epoch));
-            emit_recovered(self.partition, &header);
+            emit_recovered(self, &header);
         }
         if let Ok(written_at) = written_at
             && is_rewritten

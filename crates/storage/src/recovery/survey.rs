@@ -15,8 +15,10 @@ use protocol::{
     record_batch::{BatchHeader, HEADER_BYTES, MAGIC_AT},
 };
 use runtime::disk::File;
-use std::{cmp::Reverse, collections::VecDeque, io};
+use std::{cmp::Reverse, collections::VecDeque, io, ops::Range};
 
+/// The position of the length field in a batch. It counts the bytes after it.
+const LENGTH_AT: Range<usize> = 8..12;
 /// The size of the read window when searching for the next batch header.
 const SEARCH_BYTES: usize = 1 << 20;
 /// A candidate batch above this size is read only if another header or the end of the file follows it.
@@ -191,7 +193,7 @@ impl Surveyor<'_> {
             let ends = counts.map(|count| expected.offset.plus(i64::from(count)));
             ends.contains(&run.base_offset) || before.next_offset() == run.base_offset
         };
-        Ok(follows || self.header(invalid_at)?.is_some_and(continues))
+        Ok(follows || self.damaged_header(invalid_at)?.is_some_and(continues))
     }
 
     /// Extends `run` over the valid batches that follow it.
@@ -346,12 +348,25 @@ impl Surveyor<'_> {
     }
 
     fn header(&mut self, position: u64) -> io::Result<Option<BatchHeader>> {
+        Ok(self.header_bytes(position)?.and_then(|bytes| BatchHeader::parse(&bytes).ok()))
+    }
+
+    /// Like [`Self::header`], but also returns a header of which either the magic or the length is invalid.
+    fn damaged_header(&mut self, position: u64) -> io::Result<Option<BatchHeader>> {
+        let Some(bytes) = self.header_bytes(position)? else { return Ok(None) };
+        let (mut with_magic, mut with_length) = (bytes, bytes);
+        with_magic[MAGIC_AT] = 2;
+        with_length[LENGTH_AT].copy_from_slice(&((HEADER_BYTES - LENGTH_AT.end) as u32).to_be_bytes());
+        Ok([with_magic, with_length].iter().find_map(|bytes| BatchHeader::parse(bytes).ok()))
+    }
+
+    fn header_bytes(&mut self, position: u64) -> io::Result<Option<[u8; HEADER_BYTES]>> {
         if position + HEADER_BYTES as u64 > self.size {
             return Ok(None);
         }
         let mut bytes = [0; HEADER_BYTES];
         self.file.read_exact_at(&mut bytes, position)?;
-        Ok(BatchHeader::parse(&bytes).ok())
+        Ok(Some(bytes))
     }
 
     /// Returns the next position that could be a batch header: it has magic 2 and a plausible base offset.

@@ -84,6 +84,20 @@ fn recovery_drops_only_last_batch_when_its_offsets_have_flipped_bit() {
 }
 
 #[test]
+fn recovery_keeps_last_batch_when_header_before_it_cannot_be_parsed() {
+    // The sign of the length, and a bit of the magic.
+    for bit in [8 * 8 + 7, 16 * 8 + 6] {
+        simulated(1, move |disk, device| async move {
+            let mut log = create(&disk, LogConfig::default()).await;
+            log.append_as_follower(&batches_at(&[0, 1, 2])).expect("disk is healthy");
+            flip(&device, &path(0, "log"), batches_at(&[0]).len() * 8 + bit);
+            let log = open(&disk, LogConfig::default(), CHECK_ALL).await.expect("log should open");
+            assert!(log.log_end_offset() == Offset(3) && log.is_missing_records(), "bit {bit}");
+        });
+    }
+}
+
+#[test]
 fn recovery_keeps_last_batch_when_gap_before_it_is_genuine() {
     simulated(1, |disk, device| async move {
         let mut log = create(&disk, compacted()).await;
@@ -113,9 +127,7 @@ fn recovery_keeps_records_and_epochs_when_leader_epoch_checkpoint_has_flipped_bi
                 flip(&device, file, bit);
                 let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
                 assert_eq!(LogModel::from_log(&log), model, "bit {bit}");
-                // The first entry may start later, as it does after records were deleted.
-                assert_eq!(log.epochs()[1..], model.epochs().entries()[1..], "bit {bit}");
-                assert_eq!(log.epochs()[0].leader_epoch, LeaderEpoch(1), "bit {bit}");
+                assert_eq!(log.epochs(), model.epochs().entries(), "bit {bit}");
             });
         }
     }
