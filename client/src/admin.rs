@@ -33,6 +33,7 @@ mod description;
 mod features;
 mod groups;
 mod leaders;
+mod log_dirs;
 mod quotas;
 mod reassignment;
 mod scram;
@@ -48,6 +49,7 @@ pub use groups::{
     PartitionResults,
 };
 pub use leaders::LeaderResults;
+pub use log_dirs::LogDirDescription;
 pub use quotas::{ClientQuota, QuotaMatch};
 pub use reassignment::ElectionType;
 pub use scram::{ScramCredentialChange, ScramCredentialInfo};

@@ -1,0 +1,67 @@
+//! DescribeLogDirs and AlterReplicaLogDirs: lists a broker's log directories, and moves replicas between them (KIP-113).
+
+use super::Admin;
+use crate::PartitionName;
+use crate::error::ClientError;
+use protocol::ids::{BrokerId, PartitionIndex};
+use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest, topic_name};
+use runtime::time;
+use std::collections::BTreeSet;
+
+/// One log directory of a broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogDirDescription {
+    /// The absolute path of the directory.
+    pub path: String,
+    /// Whether the directory has failed, in which case it lists no replica.
+    pub is_offline: bool,
+    /// The replicas in the directory, without those that are still moving to it.
+    pub replicas: BTreeSet<PartitionName>,
+}
+
+impl Admin {
+    /// Returns the log directories of a broker.
+    ///
+    /// # Errors
+    /// When the broker does not respond, or rejects the request.
+    pub async fn describe_log_dirs(&self, broker: BrokerId) -> Result<Vec<LogDirDescription>, ClientError> {
+        let request = DescribeLogDirsRequest::default().with_topics(None);
+        let response = self.call_broker(broker, &request, time::now() + self.timeout).await?;
+        let error = ClientError::from_code(response.error_code, None);
+        error.map_or_else(|| Ok(response.results.iter().map(parse_directory).collect()), Err)
+    }
+
+    /// Starts to move a broker's replica to its log directory at `path`. The move continues in the background.
+    ///
+    /// # Errors
+    /// When the broker does not respond, has no such directory or replica, or one of the two directories has failed.
+    pub async fn alter_replica_log_dir(
+        &self,
+        broker: BrokerId,
+        replica: &PartitionName,
+        path: &str,
+    ) -> Result<(), ClientError> {
+        let topic = AlterReplicaLogDirTopic::default()
+            .with_name(topic_name(&replica.topic))
+            .with_partitions(vec![replica.partition.0]);
+        let directory = AlterReplicaLogDir::default().with_path(path.to_owned().into()).with_topics(vec![topic]);
+        let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![directory]);
+        let response = self.call_broker(broker, &request, time::now() + self.timeout).await?;
+        let mut results = response.results.iter().flat_map(|topic| &topic.partitions);
+        results.find_map(|result| ClientError::from_code(result.error_code, None)).map_or(Ok(()), Err)
+    }
+}
+
+fn parse_directory(result: &DescribeLogDirsResult) -> LogDirDescription {
+    let replicas = result.topics.iter().flat_map(|topic| {
+        let current = topic.partitions.iter().filter(|replica| !replica.is_future_key);
+        current.map(|replica| PartitionName::new(topic.name.as_str(), PartitionIndex(replica.partition_index)))
+    });
+    LogDirDescription {
+        path: result.log_dir.to_string(),
+        is_offline: result.error_code != 0,
+        replicas: replicas.collect(),
+    }
+}
