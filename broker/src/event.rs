@@ -1,7 +1,9 @@
 //! The events that a broker and its replicas emit for observers such as the simulator's trace and invariants.
 
+mod directories;
 mod offsets;
 
+pub use directories::DirectoryAction;
 pub use offsets::OffsetsAction;
 
 use protocol::ids::{
@@ -194,6 +196,13 @@ pub enum ReplicaEvent {
         /// The offset from which all records are quarantined.
         from: Offset,
     },
+    /// The broker acted on the directory of a replica.
+    Directory {
+        /// The replica's partition.
+        partition: TopicPartition,
+        /// What the broker did.
+        action: DirectoryAction,
+    },
     /// This replica detected corruption in its stored data.
     CorruptionFound {
         /// The partition whose log is corrupt.
@@ -264,6 +273,7 @@ impl Event for ReplicaEvent {
             Self::ReadCommitted { .. } => "read-committed",
             Self::Diverged { .. } => "diverged",
             Self::Quarantined { .. } => "quarantined",
+            Self::Directory { action, .. } => action.kind(),
             Self::CorruptionFound { .. } => "corruption-detected",
             Self::CorruptBatch { .. } => "corrupt-batch",
             Self::CoordinatorLoaded { .. } => "coordinator-loaded",
@@ -337,7 +347,10 @@ impl Event for ReplicaEvent {
                 partition_and_epoch(into, partition, LeaderEpoch::UNKNOWN);
                 into.i64(offset.0);
             }
-            Self::CorruptionFound { partition } | Self::CorruptBatch { partition } | Self::Stopped { partition } => {
+            Self::Directory { partition, .. }
+            | Self::CorruptionFound { partition }
+            | Self::CorruptBatch { partition }
+            | Self::Stopped { partition } => {
                 partition_and_epoch(into, partition, LeaderEpoch::UNKNOWN);
             }
         }

@@ -37,7 +37,8 @@ impl Drop for CompactionPause {
 
 impl Replica {
     fn may_compact(&self) -> bool {
-        self.compaction_pauses == 0 && !matches!(self.state.role(), ReplicaRole::Offline)
+        runtime::mutated!("compaction-during-move", self.compaction_pauses == 0, true)
+            && !matches!(self.state.role(), ReplicaRole::Offline)
     }
 }
 
@@ -85,7 +86,8 @@ impl Partition {
         let mut compaction = replica.log.begin_compaction(cleaner, high_watermark, now)?;
         // The members of the ISR have all records below the high watermark.
         let image = self.context.image.get();
-        if image.partition(self.id).is_none_or(|state| state.isr.len() < state.replicas.len()) {
+        let is_any_behind = image.partition(self.id).is_none_or(|state| state.isr.len() < state.replicas.len());
+        if runtime::mutated!("expiry-ignores-absent-replica", is_any_behind, false) {
             compaction.suspend_expiry();
         }
         Some(compaction)

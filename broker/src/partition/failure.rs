@@ -153,7 +153,7 @@ impl Partition {
         if replica.is_truncating || replica.is_frozen || has_more {
             return true;
         }
-        let is_compacted = is_compacted(&replica.log);
+        let is_compacted = mutated!("repair-keeps-compacted-prefix", is_compacted(&replica.log), false);
         let restart_at =
             (is_compacted && shows_cleaning(data.records, gap.from)).then(|| replica.log.log_start_offset());
         if restart_at.is_none() && first_offset.is_some_and(|first_offset| first_offset >= gap.to) {

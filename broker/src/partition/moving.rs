@@ -8,6 +8,7 @@ use super::appending::{AppendError, LogAppendResult};
 use super::rejection::AppendRejection;
 use super::state::ReplicaRole;
 use super::{Partition, Replica};
+use crate::event::DirectoryAction;
 use protocol::ids::Offset;
 use runtime::sync::LockGuard;
 use runtime::time;
@@ -48,6 +49,7 @@ impl Drop for FreezeGuard {
         let mut replica = self.0.replica.lock();
         replica.is_frozen = false;
         replica.unfrozen.notify_waiters();
+        DirectoryAction::Unfrozen.emit(self.0.id);
     }
 }
 
@@ -116,14 +118,18 @@ impl Partition {
         }
         // Boxed, so that other appends do not allocate room for this future.
         Box::pin(self.wait_until_unfrozen()).await;
-        append()
+        append().inspect_err(|error| {
+            if matches!(error, AppendError::Rejected(AppendRejection::Frozen)) {
+                DirectoryAction::ProduceRejected.emit(self.id);
+            }
+        })
     }
 
     async fn wait_until_unfrozen(&self) {
         let unfrozen = self.replica.lock().unfrozen.clone();
         let unfrozen = unfrozen.notified();
         let is_frozen = self.replica.lock().is_frozen;
-        if is_frozen {
+        if runtime::mutated!("move-rejects-produce", is_frozen, false) {
             let _ = time::timeout(FROZEN_WAIT_MAX, unfrozen).await;
         }
     }
@@ -135,6 +141,7 @@ impl Partition {
             return None;
         }
         replica.is_frozen = true;
+        DirectoryAction::Frozen.emit(self.id);
         Some(FreezeGuard(self.clone()))
     }
 
@@ -158,6 +165,7 @@ impl Partition {
         replica.log.release_transactions(high_watermark);
         replica.moves += 1;
         self.directory.store(directory, Ordering::Release);
+        DirectoryAction::Moved.emit(self.id);
         Ok(old)
     }
 }

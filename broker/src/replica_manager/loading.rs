@@ -16,6 +16,7 @@ use super::{
     Checkpoints, CleanerStatus, FetcherCommand, LogDirectory, Moves, OpenFailure, ReplicaManager, ReplicaMap,
     compaction, log_config,
 };
+use crate::event::DirectoryAction;
 use crate::partition::Partition;
 use crate::partition::context::DirAssignment;
 use crate::partition::context::{
@@ -28,7 +29,7 @@ use metadata::image::Image;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, Offset, PartitionIndex, TopicPartition};
 use runtime::disk::Disk;
 use runtime::sync::{AsyncMutex, Lock, Notify, Semaphore, mpsc};
-use runtime::{reachable, sometimes, task};
+use runtime::{mutated, reachable, sometimes, task};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -472,6 +473,7 @@ async fn deduplicate_logs(
         let renamed = directory::quarantine(&directory.disk, &log.directory_name()).await;
         renamed.map_err(|cause| LogDirLoadError::Log { directory: directory.disk.root(), cause })?;
         directory.strays.fetch_add(1, Ordering::Relaxed);
+        DirectoryAction::DuplicateQuarantined { log_directory: directory.disk.root() }.emit(log.id());
     }
     Ok(found)
 }
@@ -484,10 +486,8 @@ fn supersedes(log: &Partition, other: &Partition) -> bool {
     let is_empty = other.status().log_start_offset == inner.end;
     let continues = inner.last_epoch.is_some() && log.epoch_for(inner.end.plus(-1)) == inner.last_epoch;
     let has_deleted_all = log.status().log_start_offset >= inner.end && log.latest_epoch() >= inner.last_epoch;
-    log.topic() == other.topic()
-        && outer.missing == 0
-        && outer.end >= inner.end
-        && (is_empty || continues || has_deleted_all)
+    let has_all = outer.missing == 0 && outer.end >= inner.end && (is_empty || continues || has_deleted_all);
+    log.topic() == other.topic() && mutated!("newer-duplicate-wins", has_all, !inner.is_more_complete_than(&outer))
 }
 
 /// The location of a log: its directory name, its partition and the index of its log directory.

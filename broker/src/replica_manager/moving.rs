@@ -15,6 +15,7 @@
 //! the one that contains the other (`broker/src/replica_manager/loading.rs`).
 
 use super::ReplicaManager;
+use crate::event::DirectoryAction;
 use crate::partition::Partition;
 use crate::partition::context::{DirAssignment, monotonic_now, wall_now};
 use crate::partition::moving::{FreezeGuard, MoveSource};
@@ -22,7 +23,7 @@ use metadata::image::Image;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{Offset, PartitionIndex, TopicPartition};
 use runtime::disk::DiskWork;
-use runtime::{rand, reachable, sometimes, task, time};
+use runtime::{mutated, rand, reachable, sometimes, task, time};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
@@ -186,8 +187,9 @@ impl ReplicaManager {
         }
         moves.in_progress.remove(&tp);
         if partition.directory() == to {
-            return;
+            return DirectoryAction::MoveCancelled.emit(tp);
         }
+        DirectoryAction::MoveStarted.emit(tp);
         let progress = Arc::new(MoveProgress::default());
         task::spawn("log-move", self.clone().run_move(partition, to, progress.clone()));
         moves.in_progress.insert(tp, ReplicaMove { to, progress });
@@ -247,6 +249,9 @@ impl ReplicaManager {
                 Err(MoveError::Offline) => break,
                 Err(error) => {
                     tracing::warn!(partition = %partition.id(), %error, "replica move between log directories aborted");
+                    if !matches!(error, MoveError::Cancelled) {
+                        DirectoryAction::MoveAborted.emit(partition.id());
+                    }
                     if error.is_target_disk_failure() {
                         self.fail_directory(to);
                     }
@@ -386,8 +391,10 @@ impl ReplicaManager {
                 time::sleep(POLL_INTERVAL).await;
             }
             let from = copy.log_end_offset().max(partition.status().log_start_offset);
+            let from = mutated!("deletion-aborts-move", from, copy.log_end_offset().max(view.log_start_offset));
+            let is_overtaken = || mutated!("deletion-aborts-move", partition.status().log_start_offset > from, false);
             let (start, bytes) = match read_chunk(partition, view, from).await {
-                Err(_) if partition.status().log_start_offset > from => continue,
+                Err(_) if is_overtaken() => continue,
                 chunk => chunk?,
             };
             if copy.log_end_offset() < start {

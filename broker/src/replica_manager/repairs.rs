@@ -13,6 +13,7 @@
 //! waits for room.
 
 use super::ReplicaManager;
+use crate::event::DirectoryAction;
 use crate::partition::context::PendingRepair;
 use protocol::ids::{BrokerId, TopicPartition};
 use runtime::disk::{DiskWork, OpenMode};
@@ -109,13 +110,16 @@ impl ReplicaManager {
     }
 
     async fn delete_if_redundant(&self, repair: &PendingRepair) {
-        if !self.is_redundant(repair) {
+        if !runtime::mutated!("repaired-log-stays-quarantined", self.is_redundant(repair), false) {
             return;
         }
         tracing::info!(partition = %repair.partition, directory = repair.stray, "deleting redundant quarantined data");
         let (disk, stray) = (self.directories[repair.directory].disk.clone(), repair.stray.clone());
         match disk.clone().blocking(DiskWork::Maintenance, move || directory::remove(&disk, &stray)).await {
-            Ok(Ok(())) => self.context.repairs.remove(repair),
+            Ok(Ok(())) => {
+                self.context.repairs.remove(repair);
+                DirectoryAction::QuarantineDeleted.emit(repair.partition);
+            }
             error => tracing::warn!(?error, directory = repair.stray, "failed to delete quarantined data"),
         }
         // This also counts the remaining ones.

@@ -296,7 +296,11 @@ fn change_partition(image: &mut Image, record: &Record) {
         unreachable!("expected a PartitionChange record")
     };
     let state = bump_partition_epoch(image, *topic_id, *partition, record);
-    let is_unclean = state.unclean_leader(record).is_some();
+    let is_unclean = instrumentation::mutated!(
+        "reassignment-counts-as-unclean",
+        state.unclean_leader(record).is_some(),
+        leader.flatten().is_some_and(|leader| !state.isr.contains(&leader) && !state.elr.contains(&leader))
+    );
     if let Some(isr) = isr {
         state.isr.clone_from(isr);
     }

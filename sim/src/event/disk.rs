@@ -19,18 +19,30 @@ pub enum DiskChange {
     MetadataLost,
     /// A controller's metadata disk was restored from a backup.
     MetadataRestored,
+    /// A bit flipped in a controller's metadata log, which may lose its last entries.
+    MetadataCorrupted,
+    /// A bit flipped in the file at this path, which holds no records.
+    FileCorrupted(String),
+    /// The broker cannot prove that its logs of these partitions are complete, although they are.
+    ProofLost(Vec<TopicPartition>),
+    /// The broker creates the partition's log anew, while the old one is on a disk that may return.
+    LogLeftBehind(TopicPartition),
+    /// The broker uses the partition's log in another log directory than before its restart.
+    SecondLogUsed(TopicPartition),
+}
+
+fn digest_partitions(kind: u64, partitions: &[TopicPartition], into: &mut Digest) {
+    into.u64(kind);
+    for tp in partitions {
+        into.bytes(tp.topic_id.0.as_bytes());
+        into.i64(i64::from(tp.partition.0));
+    }
 }
 
 impl DiskChange {
     pub(super) fn digest(&self, into: &mut Digest) {
         match self {
-            Self::DirectoryLost(partitions) => {
-                into.u64(0);
-                for tp in partitions {
-                    into.bytes(tp.topic_id.0.as_bytes());
-                    into.i64(i64::from(tp.partition.0));
-                }
-            }
+            Self::DirectoryLost(partitions) => digest_partitions(0, partitions, into),
             Self::PartitionsBackedUp => into.u64(1),
             Self::PartitionsRestored => into.u64(2),
             Self::SwappedWith(other) => {
@@ -39,6 +51,11 @@ impl DiskChange {
             }
             Self::MetadataLost => into.u64(4),
             Self::MetadataRestored => into.u64(5),
+            Self::MetadataCorrupted => into.u64(6),
+            Self::FileCorrupted(path) => into.str(path),
+            Self::ProofLost(partitions) => digest_partitions(7, partitions, into),
+            Self::LogLeftBehind(tp) => digest_partitions(8, &[*tp], into),
+            Self::SecondLogUsed(tp) => digest_partitions(9, &[*tp], into),
         }
     }
 }
@@ -52,6 +69,11 @@ impl fmt::Display for DiskChange {
             Self::SwappedWith(other) => write!(f, "has the disks of {other}"),
             Self::MetadataLost => f.write_str("has an empty metadata disk"),
             Self::MetadataRestored => f.write_str("has its metadata restored from a backup"),
+            Self::MetadataCorrupted => f.write_str("may have lost the end of its metadata log"),
+            Self::FileCorrupted(path) => write!(f, "has a flipped bit in {path}"),
+            Self::ProofLost(partitions) => write!(f, "cannot prove that {} logs are complete", partitions.len()),
+            Self::LogLeftBehind(_) => f.write_str("creates a log anew that is on a missing disk"),
+            Self::SecondLogUsed(_) => f.write_str("uses its other log of a partition"),
         }
     }
 }

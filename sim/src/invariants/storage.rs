@@ -2,16 +2,20 @@
 
 use super::Invariant;
 
+mod calm;
 pub(super) mod compaction_keeps_latest_value;
+mod copies_miss_no_deletion;
 mod corruption_is_never_served;
 mod deletion_is_allowed;
 mod epoch_cache_matches_log;
 mod failure_is_final;
 mod flushed_before_visible;
 mod log_matches_topic_id;
+mod moves_complete_unnoticed;
 mod no_false_corruption_reports;
 mod node_runs_until_stopped;
 mod out_of_range_is_justified;
+mod quarantine_has_cause;
 mod recovery_keeps_synced;
 mod truncated_data_is_quarantined;
 mod unflushed_data_is_recovered;
@@ -31,5 +35,8 @@ pub(super) fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(no_false_corruption_reports::NoFalseCorruptionReports),
         Box::new(failure_is_final::FailureIsFinal::default()),
         Box::new(node_runs_until_stopped::NodeRunsUntilStopped),
+        Box::new(moves_complete_unnoticed::MovesCompleteUnnoticed::default()),
+        Box::new(quarantine_has_cause::QuarantineHasCause::default()),
+        Box::new(copies_miss_no_deletion::CopiesMissNoDeletion::default()),
     ]
 }

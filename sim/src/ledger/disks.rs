@@ -1,7 +1,8 @@
 //! Pure. The effect of disk loss, backup and restore on the replicas in the ledger.
 
 use super::{DiskChange, Ledger, Replica};
-use protocol::ids::BrokerId;
+use broker::event::DirectoryAction;
+use protocol::ids::{BrokerId, TopicId, TopicPartition};
 use storage::event::LogEvent;
 
 impl Replica {
@@ -23,6 +24,21 @@ impl Ledger {
     pub fn has_unsynced(&self, broker: BrokerId) -> bool {
         let replicas = self.nodes.get(&broker).into_iter().flat_map(|node| node.replicas.values());
         replicas.into_iter().any(|replica| replica.log_end_offset > replica.synced)
+    }
+
+    pub(super) fn directory_action(&mut self, broker: BrokerId, tp: TopicPartition, action: &DirectoryAction) {
+        let node = self.nodes.entry(broker).or_default();
+        let Some(replica) = node.replicas.get_mut(&tp) else { return };
+        match action {
+            // The copy gets the remaining records, and is synced before it takes the name of the log.
+            DirectoryAction::Frozen => {
+                let mut copy = replica.clone();
+                copy.synced_up_to(copy.log_end_offset);
+                node.second_logs.insert(tp, copy);
+            }
+            DirectoryAction::Moved => replica.synced_up_to(replica.log_end_offset),
+            _ => {}
+        }
     }
 
     pub(super) fn disk_changed(&mut self, broker: BrokerId, change: &DiskChange) {
@@ -49,11 +65,34 @@ impl Ledger {
                     node.replicas.entry(*tp).or_insert_with(|| copy.restored(copy));
                 }
                 self.drop_corruption(broker);
+                self.supersede_replicas_of(broker);
             }
             // A node does not start on the disks of another node.
             DiskChange::SwappedWith(_) => {}
-            DiskChange::MetadataLost | DiskChange::MetadataRestored => drop(self.catching_up.insert(broker)),
+            DiskChange::MetadataLost | DiskChange::MetadataRestored | DiskChange::MetadataCorrupted => {
+                self.catching_up.insert(broker);
+            }
+            DiskChange::FileCorrupted(_) => {}
+            DiskChange::ProofLost(partitions) => {
+                let replicas = node.replicas.iter_mut().filter(|(tp, _)| partitions.contains(tp));
+                replicas.for_each(|(_, replica)| replica.unclean = true);
+            }
+            DiskChange::LogLeftBehind(tp) => {
+                node.second_logs.extend(node.replicas.get(tp).map(|log| (*tp, log.clone())))
+            }
+            DiskChange::SecondLogUsed(tp) => {
+                let (second, replica) =
+                    (node.second_logs.entry(*tp).or_default(), node.replicas.entry(*tp).or_default());
+                std::mem::swap(second, replica);
+                (replica.leading, replica.unclean) = (None, true);
+                (replica.lost_data, replica.lost_below) = (second.lost_data, second.lost_below);
+            }
         }
+    }
+
+    /// Returns the ids of all topics that have had this name.
+    pub fn topic_ids(&self, name: &str) -> &[TopicId] {
+        self.names.get(name).map_or(&[], Vec::as_slice)
     }
 
     /// Returns whether any replica of the broker is corrupt. Restoring a backup would bring the corruption back.

@@ -115,8 +115,7 @@ impl SimCluster {
     ) -> Result<String, &'static str> {
         let has_own_disks = self.log_directories(id) > 0 && !self.disks.swapped.contains(&id);
         has_own_disks.then_some(()).ok_or("the node has no log disks that belong to it")?;
-        let disks = &self.hosts[&id].log_disks;
-        let all: Vec<Candidate> = disks.iter().flat_map(|disk| self.segments(id, disk, kind)).collect();
+        let all: Vec<Candidate> = self.corruptible_disks(id).flat_map(|disk| self.segments(id, disk, kind)).collect();
         if all.is_empty() {
             return Err("it has no closed segment that may be corrupted");
         }
@@ -140,6 +139,13 @@ impl SimCluster {
             observe::emit(|| ClusterEvent::Corrupted { broker: id, partition: *tp, offset });
         }
         Ok(format!("{what} in {name} on {id}, at offset {offset}"))
+    }
+
+    /// Returns a broker's own log disks, except one that is away: the broker may replace its logs before it returns.
+    pub(super) fn corruptible_disks(&self, id: i32) -> impl Iterator<Item = &SimDisk> {
+        let is_own = self.log_directories(id) > 0 && !self.disks.swapped.contains(&id);
+        let is_present = move |disk: &&SimDisk| self.disks.absent.get(&id).is_none_or(|(root, _)| *root != disk.root());
+        self.hosts[&id].log_disks.iter().filter(move |disk| is_own && is_present(disk))
     }
 
     fn segments(&self, id: i32, disk: &SimDisk, kind: SegmentKind) -> Vec<Candidate> {
@@ -171,7 +177,7 @@ fn is_detected(written: &[u8], corrupted: &[u8]) -> bool {
 /// Returns whether a flip moves a batch within a gap before the batch's gap index entry is durable, which is the case
 /// from a roll, repair or swap until the next sync. A power loss could then leave no record of the original offset, and
 /// no broker could detect the flip.
-fn is_undetectable(disk: &SimDisk, path: &str, segment: &[u8], position: u64, bit: u8) -> bool {
+pub(super) fn is_undetectable(disk: &SimDisk, path: &str, segment: &[u8], position: u64, bit: u8) -> bool {
     let stem = path.strip_suffix(".log").expect("a segment's path ends in .log");
     let base = stem.rsplit_once('/').and_then(|(_, name)| name.parse().ok()).map_or(Offset::ZERO, Offset);
     let Some((start, offset)) = moved_within_gap(segment, base, position, bit) else { return false };
@@ -220,7 +226,7 @@ fn valid_bytes(segment: &[u8]) -> usize {
 }
 
 /// Returns the start position of each batch in a segment. The result always contains position 0.
-fn batch_starts(segment: &[u8]) -> Vec<u64> {
+pub(super) fn batch_starts(segment: &[u8]) -> Vec<u64> {
     let mut starts = vec![0];
     for (header, _) in batches(segment).map_while(Result::ok) {
         starts.push(starts.last().expect("`starts` is never empty") + header.size() as u64);
@@ -242,7 +248,7 @@ fn changed_offsets(segment: &[u8], corrupted: &[u8]) -> impl Iterator<Item = Off
 }
 
 /// Returns the base offset of the batch that contains the byte at `position`.
-fn offset_at(segment: &[u8], position: u64) -> Offset {
+pub(super) fn offset_at(segment: &[u8], position: u64) -> Offset {
     let mut at = 0;
     let mut offset = Offset::ZERO;
     for batch in batches(segment) {

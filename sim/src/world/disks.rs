@@ -1,6 +1,6 @@
 //! Disk faults on simulated hosts, and the data loss that they cause.
 
-use super::{OVER_BUDGET, SimCluster};
+use super::{Absence, OVER_BUDGET, SimCluster, file_kinds::FileKind, refusals::CorruptFile};
 use crate::event::ClusterEvent;
 use protocol::ids::BrokerId;
 use runtime::{
@@ -8,10 +8,7 @@ use runtime::{
     simulation::disk::{self, DiskFaults, FileCorruption},
 };
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
 
-/// The checkpoint files whose loss only costs recovery work.
-const REBUILDABLE: [&str; 2] = ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"];
 /// The number of bits that are flipped to scramble a file.
 const FLIPS: u64 = 16;
 
@@ -37,6 +34,10 @@ pub(super) struct DiskFaultState {
     waiting: BTreeSet<i32>,
     /// The hosts that currently have another host's disks.
     pub(super) swapped: BTreeSet<i32>,
+    /// The path of the log directory without which each broker starts for now.
+    pub(super) absent: BTreeMap<i32, (String, Absence)>,
+    /// The corrupt files of each host that may keep its node from starting.
+    pub(super) corrupt: BTreeMap<i32, Vec<CorruptFile>>,
 }
 
 /// A fault that makes disk operations fail, so that the process may exit.
@@ -135,7 +136,7 @@ impl SimCluster {
             .iter()
             .filter(|(_, host)| host.running && host.stop.is_some() && !simulation::is_running(host.node));
         for id in exited.map(|(id, _)| *id).collect::<Vec<_>>() {
-            if self.hosts[&id].restarts.load(Ordering::Relaxed) {
+            if self.hosts[&id].exit_error.get().is_some_and(node::NodeError::needs_restart) {
                 let justified = self.shared.borrow().checker.ledger.is_quorum_restored();
                 observe::emit(|| ClusterEvent::Exited { broker: id, justified });
                 self.stop(id);
@@ -144,8 +145,10 @@ impl SimCluster {
                 continue;
             }
             let justified = self.disks.swapped.contains(&id) || self.disk_failure(id).is_some();
-            observe::emit(|| ClusterEvent::Exited { broker: id, justified });
-            self.crash(id, false);
+            if justified || !self.remedy_refusal(id) {
+                observe::emit(|| ClusterEvent::Exited { broker: id, justified });
+                self.crash(id, false);
+            }
         }
     }
 
@@ -236,11 +239,11 @@ fn lose_files_of(disk: &disk::SimDisk, pick: u64) -> usize {
     let complete: BTreeSet<&str> = files.iter().filter_map(|file| file.strip_suffix(&first_segment)).collect();
     let corrupt = |(at, path): (usize, &String)| {
         let choice = simulation::prf(pick, &[at as u64]);
-        let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
-        let may_be_scrambled = match name.rsplit_once('.') {
-            Some((_, "index" | "timeindex" | "txnindex")) => true,
-            Some((_, "snapshot")) if complete.contains(directory) => true,
-            _ if REBUILDABLE.contains(&name) => false,
+        let directory = path.rsplit_once('/').map_or("", |(directory, _)| directory);
+        let may_be_scrambled = match FileKind::of(path) {
+            Some(FileKind::Index) => true,
+            Some(FileKind::ProducerSnapshot) if complete.contains(directory) => true,
+            Some(FileKind::Checkpoint { may_be_lost: true }) => false,
             _ => return false,
         };
         let length = disk.written(path).map_or(0, |bytes| bytes.len() as u64);

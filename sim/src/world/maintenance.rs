@@ -3,10 +3,19 @@
 
 use super::{OVER_BUDGET, SimCluster, disks::log_disk};
 use crate::event::{ClusterEvent, DiskChange};
-use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
+use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use runtime::{observe, simulation::disk};
 
-fn emit_change(broker: i32, change: DiskChange) {
+/// The way in which a broker starts without one of its log directories.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Absence {
+    /// The directory is in `log.dirs`, but every operation on it fails.
+    Unreadable,
+    /// The directory is not in `log.dirs`.
+    LeftOut,
+}
+
+pub(super) fn emit_change(broker: i32, change: DiskChange) {
     observe::emit(|| ClusterEvent::DiskChanged { broker, change });
 }
 
@@ -52,6 +61,49 @@ impl SimCluster {
         Ok(())
     }
 
+    /// Makes a broker start without the log directory that `pick` selects, until [`SimCluster::return_directory`].
+    ///
+    /// # Errors
+    /// Fails if the broker has no directory to spare or has corrupt data, or if the fault budget would be exceeded.
+    pub fn take_directory_away(&mut self, id: i32, pick: u64, absence: Absence) -> Result<(), &'static str> {
+        if self.log_directories(id) < 2 || self.disks.absent.contains_key(&id) || self.disks.swapped.contains(&id) {
+            return Err("the node has fewer than two log directories of its own");
+        }
+        if self.ledger().has_corruption(BrokerId(id)) {
+            return Err("the broker has corrupt data");
+        }
+        let number = pick as usize % self.log_directories(id);
+        let partitions = self.partitions_on(id, number);
+        // A partition whose only directory is not configured starts again empty.
+        if !self.may_crash(id, false) || (absence == Absence::LeftOut && !self.may_lose(id, &partitions)) {
+            return Err(OVER_BUDGET);
+        }
+        self.disks.absent.insert(id, (self.hosts[&id].log_disks[number].root(), absence));
+        emit_change(id, DiskChange::ProofLost(partitions));
+        Ok(())
+    }
+
+    /// Gives a broker all its log directories again, from its next start.
+    pub fn return_directory(&mut self, id: i32) {
+        self.disks.absent.remove(&id);
+    }
+
+    /// Returns the log disks with which a broker starts now.
+    pub(super) fn present_log_disks(&self, id: i32) -> Vec<disk::SimDisk> {
+        let disks = &self.hosts[&id].log_disks;
+        let absent = self.disks.absent.get(&id).filter(|_| disks.len() > 1);
+        let present = |disk: &disk::SimDisk| match absent.filter(|(root, _)| *root == disk.root()) {
+            None => Some(disk.clone()),
+            Some((_, Absence::LeftOut)) => None,
+            Some((_, Absence::Unreadable)) => {
+                let failed = disk.copy();
+                failed.set_faults(disk::DiskFaults { offline: true, ..disk::DiskFaults::default() });
+                Some(failed)
+            }
+        };
+        disks.iter().filter_map(present).collect()
+    }
+
     /// Backs up a broker's log disks, whether or not it is running.
     ///
     /// # Errors
@@ -62,6 +114,9 @@ impl SimCluster {
         }
         if self.shared.borrow().checker.ledger.has_corruption(BrokerId(id)) {
             return Err("the broker has corrupt data");
+        }
+        if self.disks.absent.contains_key(&id) || !self.second_logs(id).is_empty() {
+            return Err("the broker may have two logs of a partition");
         }
         let host = self.hosts.get_mut(&id).filter(|host| host.is_broker).ok_or("the node is not a broker")?;
         host.backups = host.log_disks.iter().map(disk::SimDisk::copy).collect();
@@ -104,7 +159,7 @@ impl SimCluster {
     }
 
     /// Prepares a broker's start while some of its log directories are offline: replaces their disks, as an operator
-    /// would, so that no partition ever exists in two directories. Returns `false` if the start must wait until the
+    /// would. Returns `false` if the start must wait until the
     /// disks work again, because there is no operator, their data must not be lost, or any of them may fail.
     pub(super) fn replace_failed_directories(&mut self, id: i32) -> bool {
         let Some(host) = self.hosts.get(&id).filter(|one| one.log_disks.len() > 1 && !one.running) else {
@@ -139,20 +194,45 @@ impl SimCluster {
     }
 
     /// Returns the partitions that have a log in the given log directory of a broker.
-    fn partitions_on(&self, id: i32, number: usize) -> Vec<TopicPartition> {
+    pub(super) fn partitions_on(&self, id: i32, number: usize) -> Vec<TopicPartition> {
         let disk = &self.hosts[&id].log_disks[number];
         let files = disk.files();
         let directories = files.iter().filter_map(|path| path.strip_suffix("/partition.metadata"));
         directories.filter_map(|directory| self.partition_in(disk, directory)).collect()
     }
 
-    /// Returns the partition whose log is in this directory, unless the log belongs to a deleted topic.
+    /// Returns the partition whose log is in this directory, unless its topic is deleted or it is a second log.
     pub(super) fn partition_in(&self, disk: &disk::SimDisk, directory: &str) -> Option<TopicPartition> {
+        let exists = |tp: &TopicPartition| self.ledger().image.topic(tp.topic_id).is_some();
+        self.owner_of(disk, directory).filter(|tp| exists(tp) && !self.is_second_log(disk, *tp))
+    }
+
+    /// Returns the disks and the directories of the logs that a broker does not use, because it has other ones.
+    pub(super) fn second_logs(&self, id: i32) -> Vec<(disk::SimDisk, String)> {
+        let mut found = Vec::new();
+        for disk in self.hosts.get(&id).into_iter().flat_map(|host| &host.log_disks) {
+            let files = disk.files();
+            let directories = files.iter().filter_map(|path| path.strip_suffix("/partition.metadata"));
+            let is_second = |name: &&str| self.owner_of(disk, name).is_some_and(|tp| self.is_second_log(disk, tp));
+            found.extend(directories.filter(is_second).map(|name| (disk.clone(), name.to_owned())));
+        }
+        found
+    }
+
+    fn is_second_log(&self, disk: &disk::SimDisk, tp: TopicPartition) -> bool {
+        self.shared.borrow().locations.as_ref().is_some_and(|locations| locations.is_second_log(tp, &disk.root()))
+    }
+
+    fn owner_of(&self, disk: &disk::SimDisk, directory: &str) -> Option<TopicPartition> {
         let (topic, partition) = directory.rsplit_once('-')?;
-        let topic_id = self.ledger().image.topic_by_name(topic)?.id;
-        let metadata = disk.written(&format!("{directory}/partition.metadata"))?;
-        let has_topic_id = String::from_utf8_lossy(&metadata).contains(&topic_id.to_string());
         let partition = PartitionIndex(partition.parse().ok()?);
-        has_topic_id.then_some(TopicPartition { topic_id, partition })
+        let metadata = disk.written(&format!("{directory}/partition.metadata"))?;
+        let ledger = self.ledger();
+        // The file may have a flipped bit.
+        let is_stored = |topic_id: &&TopicId| {
+            let line = format!("version: 0\ntopic_id: {topic_id}");
+            line.bytes().zip(&metadata).filter(|(one, other)| one != *other).count() <= 1
+        };
+        ledger.topic_ids(topic).iter().find(is_stored).map(|topic_id| TopicPartition { topic_id: *topic_id, partition })
     }
 }

@@ -46,20 +46,26 @@ impl SimCluster {
     /// # Errors
     /// Fails if committed metadata could be lost as a result.
     pub fn lose_metadata(&mut self, id: i32, copy: Option<SimDisk>) -> Result<(), &'static str> {
+        self.check_metadata_loss(id, copy.is_some())?;
+        self.replace_metadata_disk(id, copy);
+        Ok(())
+    }
+
+    /// Checks that a controller may lose its metadata log or, with `is_partial`, the end of it.
+    pub(super) fn check_metadata_loss(&self, id: i32, is_partial: bool) -> Result<(), &'static str> {
         let voters = self.voters();
         if !voters.contains(&id) || voters.len() == 1 || !self.is_quorum_healthy() {
             return Err("the other voters must keep all metadata");
         }
         // A controller cannot detect that its disk is an older copy, so it votes immediately.
         let has_all = |other: &i32| self.shared.borrow().checker.ledger.has_all_metadata(BrokerId(*other));
-        if copy.is_some() && !voters.iter().filter(|other| **other != id).all(has_all) {
+        if is_partial && !voters.iter().filter(|other| **other != id).all(has_all) {
             return Err("a stale disk could let a lagging voter win the election");
         }
-        self.replace_metadata_disk(id, copy);
         Ok(())
     }
 
-    fn replace_metadata_disk(&mut self, id: i32, copy: Option<SimDisk>) {
+    pub(super) fn replace_metadata_disk(&mut self, id: i32, copy: Option<SimDisk>) {
         let host = self.hosts.get_mut(&id).expect("the controller exists");
         host.replacements += 1;
         host.io_errors += host.metadata_disk.injected_errors();

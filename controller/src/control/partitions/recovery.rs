@@ -198,7 +198,12 @@ fn is_any_unreported(
 /// in favour of a complete replica (`controller/src/control/partitions/lost.rs`).
 #[instrumentation::mutate]
 fn may_have_records(image: &Image, state: &PartitionImage, replica: BrokerId) -> bool {
-    image.broker(replica).is_some() && (!image.is_active(replica) || state.directory_of(replica) != DirectoryId::LOST)
+    let may_return = instrumentation::mutated!(
+        "missing-directory-is-not-awaited",
+        state.directory_of(replica) != DirectoryId::LOST,
+        image.is_online(state, replica)
+    );
+    image.broker(replica).is_some() && (!image.is_active(replica) || may_return)
 }
 
 /// Returns a replica's report, if it was sent with the broker's current epoch.

@@ -64,6 +64,20 @@ pub const UPGRADE: FaultKind = FaultKind {
     max_duration_ms: 2_000,
 };
 
+/// Stops the node, or kills it if `pick` is odd, and flips bits in the files that `pick` selects.
+pub const CORRUPT_FILES: FaultKind = FaultKind {
+    name: "corrupt-files",
+    create: |target| {
+        let corrupt = move |cluster: &mut SimCluster, id| {
+            cluster.corrupt_files(id, target.magnitude());
+            Ok(())
+        };
+        Box::new(Maintenance { is_killed: target.magnitude() % 2 == 1, ..Maintenance::new(target, corrupt) })
+    },
+    strength: Some((1, 1 << 40)),
+    max_duration_ms: 3_000,
+};
+
 /// How long to wait for a clean shutdown before killing the node (if the fault budget allows), in ticks of 50 ms.
 const SHUTDOWN_TICKS: u32 = 100;
 
@@ -74,22 +88,37 @@ enum Backup {
     Metadata(Option<SimDisk>),
 }
 
+/// A maintenance step, which runs while the node is down.
+type Work = dyn Fn(&mut SimCluster, i32) -> Result<(), &'static str>;
+
 struct Maintenance {
     node: i32,
-    /// The maintenance step, which runs while the node is down.
-    work: fn(&mut SimCluster, i32) -> Result<(), &'static str>,
+    work: Box<Work>,
+    /// Whether the node is killed instead of being shut down.
+    is_killed: bool,
     backup: Backup,
     is_stopped: bool,
     ticks_left: u32,
 }
 
 impl Maintenance {
-    fn new(target: FaultTarget, work: fn(&mut SimCluster, i32) -> Result<(), &'static str>) -> Self {
-        Self { node: target.node, work, backup: Backup::None, is_stopped: false, ticks_left: SHUTDOWN_TICKS }
+    fn new(target: FaultTarget, work: impl Fn(&mut SimCluster, i32) -> Result<(), &'static str> + 'static) -> Self {
+        Self {
+            node: target.node,
+            work: Box::new(work),
+            is_killed: false,
+            backup: Backup::None,
+            is_stopped: false,
+            ticks_left: SHUTDOWN_TICKS,
+        }
     }
 
     fn copy(&mut self, cluster: &mut SimCluster) -> Result<(), &'static str> {
         match &mut self.backup {
+            Backup::None if self.is_killed => {
+                self.is_stopped = true;
+                cluster.crash_within_budget(self.node, false)
+            }
             Backup::None => {
                 self.is_stopped = cluster.stop(self.node);
                 if self.is_stopped { Ok(()) } else { Err("the node is not running") }

@@ -1,0 +1,51 @@
+//! The events of a replica's place in the log directories: moves, duplicate logs and quarantined data.
+
+use super::ReplicaEvent;
+use protocol::ids::TopicPartition;
+
+/// What a broker did with the directory of a replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DirectoryAction {
+    /// It began to move the replica to another log directory (KIP-113).
+    MoveStarted,
+    /// A request named the log directory that the replica is in, which ends any move.
+    MoveCancelled,
+    /// It gave the move up after an error.
+    MoveAborted,
+    /// It stopped changes to the log, to copy the last records.
+    Frozen,
+    /// It rejected a Produce request because the log was frozen.
+    ProduceRejected,
+    /// The future replica replaced the frozen log.
+    Moved,
+    /// The log may change again.
+    Unfrozen,
+    /// It found two logs of the partition at startup, and quarantined one.
+    DuplicateQuarantined {
+        /// The path of the log directory with the quarantined log.
+        log_directory: String,
+    },
+    /// It deleted quarantined data that other replicas have.
+    QuarantineDeleted,
+}
+
+impl DirectoryAction {
+    /// Returns the hyphenated name of the action.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::MoveStarted => "move-started",
+            Self::MoveCancelled => "move-cancelled",
+            Self::MoveAborted => "move-aborted",
+            Self::Frozen => "log-frozen",
+            Self::ProduceRejected => "frozen-log-rejected-produce",
+            Self::Moved => "log-moved",
+            Self::Unfrozen => "log-unfrozen",
+            Self::DuplicateQuarantined { .. } => "duplicate-quarantined",
+            Self::QuarantineDeleted => "quarantine-deleted",
+        }
+    }
+
+    pub(crate) fn emit(self, partition: TopicPartition) {
+        runtime::observe::emit(|| ReplicaEvent::Directory { partition, action: self });
+    }
+}

@@ -1,0 +1,51 @@
+//! Pure. What the faults of a run mean for the background work of a broker, such as moves and deletions.
+
+use crate::event::{ClusterEvent, Impairment};
+use protocol::ids::BrokerId;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The faults that make disk operations fail.
+const DISK_ERRORS: [&str; 5] = ["disk-error", "disk-full", "disk-offline", "directory-offline", "sync-fails"];
+
+/// Tracks since when no fault has been active, and which brokers have failing disks.
+#[derive(Default)]
+pub struct Calm {
+    /// The active faults, each with the nodes on which it makes disk operations fail.
+    active: BTreeMap<u32, Vec<i32>>,
+    /// The nodes that are down.
+    down: BTreeSet<i32>,
+    /// The time of the latest change to these, in nanoseconds.
+    changed_at: u64,
+}
+
+impl Calm {
+    /// Follows an event that happened at `at`, in nanoseconds.
+    pub fn observe(&mut self, at: u64, event: &ClusterEvent) {
+        let is_momentary = |kind| scenario::fault::find(kind).is_some_and(|spec| !spec.has_duration);
+        match event {
+            // The simulator reports its end only when it heals all faults.
+            ClusterEvent::FaultBegan { kind, .. } if is_momentary(*kind) => {}
+            ClusterEvent::FaultBegan { id, kind, impairs: Impairment::Nodes(nodes), .. }
+                if DISK_ERRORS.contains(kind) =>
+            {
+                self.active.insert(*id, nodes.clone());
+            }
+            ClusterEvent::FaultBegan { id, .. } => drop(self.active.insert(*id, Vec::new())),
+            ClusterEvent::FaultEnded { id, .. } => drop(self.active.remove(id)),
+            ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker } => drop(self.down.insert(*broker)),
+            ClusterEvent::Started { broker } | ClusterEvent::NodeLost { broker } => drop(self.down.remove(broker)),
+            _ => return,
+        }
+        self.changed_at = at;
+    }
+
+    /// Returns for how long the cluster has been without faults between `since` and `now`, in nanoseconds.
+    pub fn duration(&self, since: u64, now: u64) -> u64 {
+        if self.active.is_empty() && self.down.is_empty() { now - since.max(self.changed_at) } else { 0 }
+    }
+
+    /// Returns whether operations on a broker's disks may fail now.
+    pub fn has_disk_errors(&self, broker: BrokerId) -> bool {
+        self.active.values().any(|nodes| nodes.contains(&broker.0))
+    }
+}
