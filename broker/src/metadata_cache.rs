@@ -186,6 +186,7 @@ impl MetadataCache {
                 frame_bytes_max: i32::MAX as usize,
                 security: source.security.clone(),
                 broker: None,
+                is_observed: false,
             };
             let connection = Connection::connect(&source.controllers[&target], options).await?;
             connections.insert(target, connection);

@@ -165,7 +165,8 @@ impl Partition {
         let high_watermark = mutated!("checkpoint-without-clamp", clamped, checkpoint);
         sometimes!(checkpoint > end, "checkpointed high watermark exceeds the recovered log end offset");
         log.release_transactions(high_watermark);
-        let state = PartitionState::new(context.local, context.lag_max, (start, end), high_watermark);
+        let lag_max = runtime::mutated!("lag-limit-too-long", context.lag_max, context.lag_max * 5);
+        let state = PartitionState::new(context.local, lag_max, (start, end), high_watermark);
         let low_watermark_moved = Arc::default();
         let replica = Replica {
             state,

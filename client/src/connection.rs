@@ -4,6 +4,7 @@
 //! reads responses and matches them to callers by correlation id. Reconnects and topology are left to `cluster`, and
 //! retries to the caller. Brokers and controllers use connections directly, for replication, Raft and metadata.
 
+mod event;
 mod handshake;
 mod injected;
 mod options;
@@ -11,6 +12,7 @@ mod outgoing;
 mod pending;
 mod sasl;
 
+pub use event::{RequestEvent, RequestStage};
 pub use options::{BrokerIdentity, ConnectionOptions};
 pub use pending::{PendingResponse, PendingWrite};
 
@@ -185,6 +187,15 @@ impl Connection {
     /// See [`Connection::submit`] and [`PendingResponse::wait`].
     pub async fn call_at<R: Request>(&self, version: i16, request: &R) -> Result<R::Response, ClientError> {
         self.submit(version, request, self.handle.shared.options.request_timeout)?.wait().await
+    }
+
+    /// Like [`Connection::call_at`], without a codec: sends a complete frame of the API `key`, whose correlation id it
+    /// replaces, and returns the response with its header.
+    ///
+    /// # Errors
+    /// [`ClientError::Timeout`] and [`ClientError::Closed`].
+    pub async fn call_encoded(&self, key: ApiKey, frame: BytesMut) -> Result<Bytes, ClientError> {
+        InFlightCall::start(self, key, frame, self.handle.shared.options.request_timeout, false)?.receive(None).await
     }
 
     /// Queues `request` and returns its pending response. Requests are sent in the order of submission.

@@ -3,6 +3,8 @@
 //! The model scans a list of ACLs, as the documentation of Kafka's `StandardAuthorizer` describes the rules. It shares
 //! no logic with the broker's authorizer or its index.
 
+pub mod requests;
+
 use protocol::acl::{AclBinding, AclOperation, AclPermission, CLUSTER_NAME, PatternType, ResourceType};
 use std::{collections::BTreeSet, net::IpAddr};
 

@@ -2,16 +2,20 @@
 //! so the trace contains all events in the order in which they occurred.
 
 mod disk;
+mod exchange;
+mod fields;
 pub mod observed;
 mod tenant;
 
 pub use disk::DiskChange;
+pub use exchange::{Entry, Exchange};
+pub use fields::Fields;
 pub use history::event::{
     BadBatch, ClientEvent, CommitValue, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName,
     RawReply, RawRequest, RecordKey, RecordTag, TransactionAction, TransactionEvent, TransactionName,
 };
 pub use scenario::Budget;
-pub use tenant::{TenantApi, TenantEvent, TenantReply, TenantRequest};
+pub use tenant::{TenantEvent, TenantReply, TenantRequest};
 
 use protocol::ids::{Offset, TopicPartition};
 use runtime::observe::{Digest, Event};
@@ -66,6 +70,15 @@ pub enum ClusterEvent {
         /// The action, in scenario syntax.
         what: String,
     },
+    /// A node's clocks were set.
+    ClockSet {
+        /// The node's id in the cluster.
+        broker: i32,
+        /// How far its wall clock is ahead, in milliseconds.
+        offset_ms: i64,
+        /// How much too fast its clocks run, in parts per million.
+        rate_ppm: i64,
+    },
     /// Data on a node's disk was silently corrupted.
     Corrupted {
         /// The node's id in the cluster.
@@ -93,6 +106,13 @@ pub enum ClusterEvent {
         broker: i32,
         /// The change that was made.
         change: DiskChange,
+    },
+    /// The future replica of a move between log directories changed. The ledger does not model it.
+    FutureLog {
+        /// The node's id in the cluster.
+        broker: i32,
+        /// The change to the future replica.
+        event: storage::event::LogEvent,
     },
     /// `controller.quorum.voters` was changed on all nodes while they were down.
     VotersChanged {
@@ -149,10 +169,12 @@ impl Event for ClusterEvent {
             Self::Operation { .. } => "operated",
             Self::VotersChanged { .. } => "voters-changed",
             Self::QuorumRestored { .. } => "quorum-restored",
+            Self::ClockSet { .. } => "clock-set",
             Self::Corrupted { .. } => "corrupted",
             Self::Crashed { .. } => "crashed",
             Self::DiskReplaced { .. } => "disk-replaced",
             Self::DiskChanged { .. } => "disk-changed",
+            Self::FutureLog { event, .. } => event.kind(),
             Self::NodeLost { .. } => "node-lost",
             Self::Exited { .. } => "node-exited",
             Self::Stopped { .. } => "stopped",
@@ -192,6 +214,9 @@ impl Event for ClusterEvent {
             Self::QuorumRestored { offset } => into.i64(offset.0),
             // The hash covers the operation's requests as network events.
             Self::Operation { what: _ } => {}
+            Self::ClockSet { broker, offset_ms, rate_ppm } => {
+                [i64::from(*broker), *offset_ms, *rate_ppm].into_iter().for_each(|value| into.i64(value));
+            }
             Self::Corrupted { broker, partition, offset } => {
                 into.i64(i64::from(*broker));
                 into.bytes(partition.topic_id.0.as_bytes());
@@ -206,6 +231,7 @@ impl Event for ClusterEvent {
                 into.i64(i64::from(*broker));
                 change.digest(into);
             }
+            Self::FutureLog { event, .. } => event.digest(into),
             Self::DiskReplaced { broker }
             | Self::NodeLost { broker }
             | Self::Exited { broker, .. }

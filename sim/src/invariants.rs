@@ -3,10 +3,7 @@
 //! An invariant reads events and the [`Ledger`], never a broker's internal state.
 
 use crate::{
-    event::{
-        ClusterEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
+    event::observed::{EventKinds, ObservedEvent},
     ledger::Ledger,
 };
 use history::outcomes::RecordRemoval;
@@ -17,12 +14,13 @@ mod clients;
 pub(crate) mod fixture;
 mod groups;
 mod liveness;
+mod reliance;
 mod replication;
 mod security;
 mod storage;
 mod transactions;
 
-/// A property of the cluster that holds in every run, for as long as the durability guarantee that it relies on holds.
+/// A property of the cluster that holds in every run, except for the data that its faults have destroyed.
 pub trait Invariant {
     /// Returns the invariant's file name, which identifies it in reports and mutants.
     fn name(&self) -> &'static str;
@@ -121,8 +119,6 @@ pub struct InvariantChecker {
     /// The ledger, which reports and the fault budget also read.
     pub ledger: Ledger,
     invariants: Vec<Box<dyn Invariant>>,
-    /// What each of the invariants relies on.
-    reliances: Vec<Reliance>,
     checks: DispatchTable,
     prechecks: DispatchTable,
     /// The first violation, if any.
@@ -169,9 +165,11 @@ const NEEDS_FULL_LOG: [&str; 6] = [
     "pipeline_is_exactly_once",
 ];
 
-/// The invariants that hold even for a partition without its durability guarantee: data may be lost, but the data that
-/// is served must be correct.
-const UNCONDITIONAL: [&str; 35] = [
+/// The invariants that hold whatever the faults have destroyed: data may be lost, but the data that is served must be
+/// correct.
+const UNCONDITIONAL: [&str; 37] = [
+    "moves_complete_unnoticed",
+    "quarantine_has_cause",
     "access_needs_permission",
     "denials_are_justified",
     "only_dead_brokers_unregister",
@@ -209,65 +207,6 @@ const UNCONDITIONAL: [&str; 35] = [
     "settles",
 ];
 
-/// The durability guarantee that an invariant relies on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reliance {
-    None,
-    /// That of the partition which it checks. It gets no event of a partition without the guarantee, and leaves such a
-    /// partition out of the checks that another event triggers.
-    Partition,
-    /// That of the partition, and that of `__consumer_offsets`.
-    Offsets,
-    /// That of all partitions: a transaction spans several, its coordinator's and its group's.
-    AllPartitions,
-}
-
-impl Reliance {
-    /// Returns the reliance of each invariant.
-    fn of_each(invariants: &[Box<dyn Invariant>]) -> Vec<Self> {
-        let names = |group: Vec<Box<dyn Invariant>>| group.iter().map(|one| one.name()).collect::<Vec<_>>();
-        let (of_transactions, of_groups) = (names(transactions::all()), names(groups::all()));
-        let of_one = |name| match name {
-            _ if UNCONDITIONAL.contains(&name) => Self::None,
-            _ if of_transactions.contains(&name) || name == "stable_offsets_are_decided" => Self::AllPartitions,
-            _ if of_groups.contains(&name) => Self::Offsets,
-            _ => Self::Partition,
-        };
-        invariants.iter().map(|invariant| of_one(invariant.name())).collect()
-    }
-
-    /// Returns whether the guarantee holds for an event, or without one for the checks at the end of the run.
-    fn holds(self, ledger: &Ledger, event: Option<AnyEvent<'_>>) -> bool {
-        if ledger.is_all_durable() {
-            return true;
-        }
-        let partition = || match event? {
-            AnyEvent::Client(event) => {
-                let (topic, partition) = event.topic_partition();
-                ledger.current_partition(topic, partition).map(|tp| tp.by_id())
-            }
-            event => event.replica_partition(),
-        };
-        match self {
-            Self::None => true,
-            Self::Partition => partition().is_none_or(|tp| ledger.is_durable(tp)),
-            Self::Offsets => ledger.are_offsets_durable() && Self::Partition.holds(ledger, event),
-            Self::AllPartitions => false,
-        }
-    }
-}
-
-/// The invariants that a quorum restore inherently violates: metadata offsets and broker epochs are reused, and the
-/// restored ISRs are stale until a broker reports the restore. Every invariant about logs, leaders and clients still
-/// holds.
-const VIOLATED_BY_RESTORE: [&str; 5] = [
-    "served_metadata_is_committed",
-    "one_broker_epoch",
-    "isr_covers_high_watermark",
-    "maximal_isr_is_superset",
-    "crashed_replica_is_ineligible",
-];
-
 impl InvariantChecker {
     /// Creates a checker that uses only the client history, without the invariants that `removal` would violate.
     pub fn for_history(removal: RecordRemoval) -> Self {
@@ -292,8 +231,7 @@ impl InvariantChecker {
         };
         let (checks, prechecks) =
             (table(|invariant| invariant.check_kinds()), table(|invariant| invariant.precheck_kinds()));
-        let reliances = Reliance::of_each(&invariants);
-        Self { ledger: Ledger::default(), invariants, reliances, checks, prechecks, violation: None }
+        Self { ledger: Ledger::default(), invariants, checks, prechecks, violation: None }
     }
 
     /// Disables the invariants for which the predicate returns false.
@@ -319,20 +257,19 @@ impl InvariantChecker {
         if self.violation.is_some() {
             return;
         }
-        if let AnyEvent::Simulator(ClusterEvent::QuorumRestored { .. }) = observed.event {
-            self.retain(|invariant| !VIOLATED_BY_RESTORE.contains(&invariant.name()));
-        }
         let kind = observed.event.kind().index();
-        let applies = |at: usize, ledger: &Ledger| self.reliances[at].holds(ledger, Some(observed.event));
+        let unexcused = |invariant: &dyn Invariant, ledger: &Ledger, result: Result<(), String>| {
+            result.err().filter(|_| !reliance::is_excused(invariant.name(), ledger, Some(observed)))
+        };
         let mut violated = self.prechecks[kind].iter().find_map(|at| {
-            let result = applies(*at, &self.ledger).then(|| self.invariants[*at].precheck(&self.ledger, observed));
-            Some((*at, result?.err()?))
+            let result = self.invariants[*at].precheck(&self.ledger, observed);
+            Some((*at, unexcused(&*self.invariants[*at], &self.ledger, result)?))
         });
         if violated.is_none() {
             self.ledger.apply(observed);
             violated = self.checks[kind].iter().find_map(|at| {
-                let result = applies(*at, &self.ledger).then(|| self.invariants[*at].check(&mut self.ledger, observed));
-                Some((*at, result?.err()?))
+                let result = self.invariants[*at].check(&mut self.ledger, observed);
+                Some((*at, unexcused(&*self.invariants[*at], &self.ledger, result)?))
             });
         }
         self.violation = violated.map(|(at, message)| {
@@ -342,10 +279,10 @@ impl InvariantChecker {
 
     /// Runs the end-of-run check of every invariant.
     pub fn end(&mut self, end: &RunEnd) {
-        for (invariant, reliance) in self.invariants.iter_mut().zip(&self.reliances) {
+        for invariant in &mut self.invariants {
             if self.violation.is_none()
-                && reliance.holds(&self.ledger, None)
                 && let Err(message) = invariant.at_end(&mut self.ledger, end)
+                && !reliance::is_excused(invariant.name(), &self.ledger, None)
             {
                 let when = (self.ledger.now, 0);
                 self.violation = Some(violation(&**invariant, &message, &self.ledger, when));
@@ -364,7 +301,7 @@ fn violation(invariant: &dyn Invariant, message: &str, ledger: &Ledger, (at, ord
 #[cfg(test)]
 mod tests {
     use super::{fixture::named_partition, *};
-    use crate::event::{Budget, ClientEvent, RecordTag};
+    use crate::event::{Budget, ClientEvent, ClusterEvent, RecordTag, observed::AnyEvent};
     use protocol::ids::{BrokerId, Offset};
 
     #[test]

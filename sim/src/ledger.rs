@@ -10,35 +10,44 @@ use crate::{
     },
     ledger::sorted_map::SortedMap,
 };
-use broker::event::ReplicaEvent;
 use history::transactions::TransactionHistory;
 use metadata::{
     config::Properties,
     delta,
-    image::{Image, PartitionImage},
+    image::Image,
     record::{ConfigResource, Record},
 };
 use protocol::ids::{
-    BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, MetadataOffset, Offset, PartitionIndex, TopicId, TopicPartition,
+    BrokerEpoch, BrokerId, LeaderEpoch, MetadataOffset, Offset, PartitionIndex, TopicId, TopicPartition,
 };
 use scenario::AdminOperation;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 mod access;
 mod agreement;
 mod batches;
 mod budget;
 mod client_transactions;
+mod clocks;
 mod committed;
 mod compaction;
 mod coordinators;
 mod disks;
+mod exemptions;
 mod groups;
 mod guarantees;
+mod health;
+mod locations;
 mod logs;
+mod losses;
 mod quorum;
 mod reads;
+mod replicas;
 mod sent;
+mod sessions;
 mod setup;
 pub mod sorted_map;
 mod transactions;
@@ -46,12 +55,17 @@ mod transactions;
 pub use access::{AccessHistory, SentRequest};
 pub use agreement::LogDivergence;
 pub use batches::{Batch, Batches};
+pub use clocks::ClockError;
 pub use committed::CommittedLog;
 pub use compaction::CompactionHistory;
 pub use coordinators::{TransactionLogs, TransactionTransition, is_in_progress};
+pub use exemptions::Exemption;
 pub use groups::{BatchContents, GroupLogs, LoggedOffset};
+pub use health::{AFTERMATH_MAX, Health, NEVER, SECOND};
+pub use locations::{LogLocations, RoutedEvent};
 pub use reads::GroupReads;
 pub use sent::{SentRecord, SentRecords};
+pub use sessions::{ClientSessions, GroupSessions, MemberSession, MessageCount};
 pub use transactions::{PartitionTransaction, PartitionTransactions, Visibility};
 
 /// The state of one replica, reconstructed from its events.
@@ -116,6 +130,8 @@ pub struct Node {
     pub replicas: BTreeMap<TopicPartition, Replica>,
     /// The replicas that the node has deleted.
     deleted: BTreeMap<TopicPartition, Replica>,
+    /// The logs that are not in use, but which a start may find in another log directory.
+    pub second_logs: BTreeMap<TopicPartition, Replica>,
     /// The replicas in the latest backup of the node's disks.
     backup: BTreeMap<TopicPartition, Replica>,
 }
@@ -140,16 +156,28 @@ pub struct Ledger {
     pub controller_properties: Vec<Properties>,
     /// How much longer than with short timeouts a client may have to wait for a failover, in nanoseconds.
     pub failover_allowance: u64,
-    /// The partitions that have lost their durability guarantee.
+    /// The partitions that have been exposed at any time.
     unguaranteed: BTreeSet<TopicPartition>,
+    /// The partitions that may lose committed records now.
+    exposed: BTreeSet<TopicPartition>,
+    /// The committed batches that each partition has lost.
+    losses: BTreeMap<TopicPartition, losses::PartitionLoss>,
+    /// The partition from whose committed log the latest event removed batches.
+    pub newly_lost: Option<TopicPartition>,
+    /// How often each exemption has applied.
+    exemptions: RefCell<BTreeMap<Exemption, u64>>,
+    /// The settings that the clocks of each node have had.
+    clocks: BTreeMap<BrokerId, Vec<clocks::ClockSetting>>,
+    /// The lowest retention limits that any broker has for topics without their own: milliseconds and bytes.
+    pub default_retention: (Option<u64>, Option<u64>),
     /// The virtual time of the latest event, in nanoseconds.
     pub now: u64,
     /// The lowest `min.insync.replicas` ever configured for each topic that was created with that config.
     pub lowest_configured_min_isr: BTreeMap<TopicId, usize>,
     /// The lowest replication factor that each partition has had.
     lowest_replica_count: BTreeMap<TopicPartition, usize>,
-    /// The partitions for which an operator requested, or the configuration permits, an unclean election whose new
-    /// leader has not started yet.
+    /// The partitions for which an operator requested, or the configuration permits, an unclean election, until
+    /// they are no longer exposed.
     unclean_requests: BTreeSet<TopicPartition>,
     /// The topics that also receive untagged records, or `None` if a program under test may write to any topic.
     pub untagged_topics: Option<BTreeSet<String>>,
@@ -182,6 +210,8 @@ pub struct Ledger {
     pub sent: SentRecords,
     /// The transactions as their clients saw them.
     pub client_transactions: TransactionHistory,
+    /// For each of their anomalies, whether a loss of data explains it.
+    excused_anomalies: Vec<bool>,
     /// The CRC of the first batch that any replica appended, by partition, leader epoch and base offset.
     written_crcs: BTreeMap<TopicPartition, SortedMap<(LeaderEpoch, Offset), u32>>,
     /// The records that group coordinators wrote.
@@ -190,6 +220,10 @@ pub struct Ledger {
     pub transactions: TransactionLogs,
     /// The permissions of tenants, and their requests.
     pub access: AccessHistory,
+    /// The disturbances of nodes and links, from which deadlines count.
+    pub health: Health,
+    /// The requests of well-behaved clients.
+    pub sessions: ClientSessions,
     /// The records that group members have read.
     reads: GroupReads,
     /// The ids of all topics that have had each name.
@@ -204,8 +238,6 @@ pub struct Ledger {
     pub new_record: Option<(MetadataOffset, Record, Image)>,
 }
 
-/// A broker epoch that matches no registration.
-const NO_BROKER_EPOCH: BrokerEpoch = BrokerEpoch(-1);
 /// The number of images kept for comparison with late snapshots.
 const IMAGES_KEPT: usize = 4096;
 
@@ -215,7 +247,7 @@ impl Ledger {
         self.now = observed.at;
         self.newly_committed.clear();
         self.transactions.newly_committed.clear();
-        self.new_record = None;
+        (self.new_record, self.newly_lost) = (None, None);
         self.track_metadata_offset(observed);
         match observed.event {
             AnyEvent::Log(event) => self.log_event(observed.broker, event),
@@ -231,8 +263,11 @@ impl Ledger {
                 self.reads.client_event(event);
             }
             AnyEvent::Member(event) => self.reads.member_event(event),
+            AnyEvent::Exchange(exchange) => self.observe_exchange(observed.broker, exchange),
             AnyEvent::Transaction(_) | AnyEvent::Tenant(_) => {}
         }
+        self.transactions.date_transitions(observed.at);
+        self.observe_health(observed);
         self.observe_access(observed);
         self.observe_client_transactions(observed.event);
     }
@@ -297,115 +332,6 @@ impl Ledger {
         self.images.get(&next)
     }
 
-    /// Handles a log deletion on a broker whose replica was unassigned or marked as lost. A leader with stale metadata
-    /// must not credit the broker's next log with the progress of the deleted one.
-    fn replica_removed(&mut self, broker: BrokerId, tp: TopicPartition) {
-        let is_hosted = |state: &PartitionImage| {
-            state.replicas.contains(&broker) && state.directory_of(broker) != DirectoryId::LOST
-        };
-        if self.image.partition(tp).is_some_and(is_hosted) {
-            return;
-        }
-        let copies = self.nodes.values_mut().filter_map(|node| node.replicas.get_mut(&tp));
-        for leader in copies.filter(|replica| replica.leading.is_some()) {
-            leader.follower_epochs.insert(broker, NO_BROKER_EPOCH);
-        }
-    }
-
-    fn follower_fetched(
-        &mut self,
-        leader: BrokerId,
-        tp: TopicPartition,
-        (follower, broker_epoch): (BrokerId, BrokerEpoch),
-        fetch_offset: Offset,
-    ) {
-        let end = self.replica(follower, tp).map(|replica| replica.log_end_offset);
-        let known = self.replica_mut(leader, tp).follower_epochs.entry(follower).or_insert(broker_epoch);
-        // A fetch that was in flight when `replica_removed` ran still describes the deleted log.
-        if *known != NO_BROKER_EPOCH || end.is_some_and(|end| fetch_offset <= end) {
-            *known = broker_epoch;
-        }
-    }
-
-    fn replica_event(&mut self, broker: BrokerId, event: &ReplicaEvent) {
-        match event {
-            ReplicaEvent::Registered { broker_epoch } => {
-                self.nodes.entry(broker).or_default().broker_epoch = Some(*broker_epoch);
-            }
-            ReplicaEvent::GroupsWritten { .. } | ReplicaEvent::GroupOffsets { .. } => self.groups.observe(event),
-            ReplicaEvent::MetadataApplied { offset, record } => self.broker_applied(broker, *offset, record),
-            ReplicaEvent::MetadataSnapshot { next, .. } | ReplicaEvent::MetadataImage { next, .. } => {
-                self.nodes.entry(broker).or_default().applied = *next;
-            }
-            ReplicaEvent::BecameLeader { partition, leader_epoch, isr, high_watermark, .. } => {
-                let replica = self.replica_mut(broker, *partition);
-                if replica.leading.replace(*leader_epoch) != Some(*leader_epoch) {
-                    replica.follower_epochs.clear();
-                }
-                replica.isr.clone_from(isr);
-                replica.maximal_isr.clone_from(isr);
-                replica.high_watermark = *high_watermark;
-                self.accept_unclean_data_loss(broker, *partition);
-                self.record_unclean_election(*partition, *high_watermark);
-            }
-            ReplicaEvent::BecameFollower { partition, high_watermark, .. } => {
-                let replica = self.replica_mut(broker, *partition);
-                replica.leading = None;
-                replica.high_watermark = *high_watermark;
-            }
-            ReplicaEvent::HighWatermark { partition, leading: false, high_watermark, .. } => {
-                self.replica_mut(broker, *partition).high_watermark = *high_watermark;
-            }
-            ReplicaEvent::HighWatermark { partition, high_watermark, isr, maximal_isr, effective_min_isr, .. } => {
-                self.record_leader_min_isr(*partition, *effective_min_isr);
-                let replica = self.replica_mut(broker, *partition);
-                replica.high_watermark = *high_watermark;
-                // The high watermark changes far more often than these sets.
-                if replica.isr != *isr {
-                    replica.isr.clone_from(isr);
-                }
-                if replica.maximal_isr != *maximal_isr {
-                    replica.maximal_isr.clone_from(maximal_isr);
-                }
-                self.commit(broker, *partition, *high_watermark);
-            }
-            ReplicaEvent::FollowerFetched { partition, follower, broker_epoch, fetch_offset, .. } => {
-                self.follower_fetched(broker, *partition, (*follower, *broker_epoch), *fetch_offset);
-            }
-            ReplicaEvent::IsrProposed { partition, isr, proposed, .. } => {
-                let replica = self.replica_mut(broker, *partition);
-                replica.isr.clone_from(isr);
-                replica.maximal_isr = isr.union(proposed).copied().collect();
-            }
-            ReplicaEvent::IsrCommitted { partition, isr, .. } => {
-                let replica = self.replica_mut(broker, *partition);
-                replica.isr.clone_from(isr);
-                replica.maximal_isr.clone_from(isr);
-            }
-            ReplicaEvent::Stopped { partition } => self.replica_mut(broker, *partition).leading = None,
-            ReplicaEvent::OutOfRange { .. }
-            | ReplicaEvent::ReadCommitted { .. }
-            | ReplicaEvent::ProduceDelayed { .. }
-            | ReplicaEvent::ProduceDelayEnded { .. }
-            | ReplicaEvent::Acknowledged { .. }
-            | ReplicaEvent::Quarantined { .. }
-            | ReplicaEvent::CorruptionFound { .. }
-            | ReplicaEvent::CoordinatorLoaded { .. }
-            | ReplicaEvent::CorruptBatch { .. }
-            | ReplicaEvent::Diverged { .. } => {}
-        }
-    }
-
-    fn record_leader_min_isr(&mut self, tp: TopicPartition, min_isr: usize) {
-        // The leader may not have seen a lower replication factor yet.
-        let replicas = self.image.partition(tp).map_or(min_isr, |state| state.replicas.len());
-        let min_isr = min_isr.min(replicas);
-        if self.min_isr.insert(tp, min_isr) != Some(min_isr) {
-            let lowest = self.lowest_min_isr.entry(tp).or_insert(min_isr);
-            *lowest = (*lowest).min(min_isr);
-        }
-    }
-
     fn world_event(&mut self, event: &ClusterEvent) {
         match event {
             ClusterEvent::Built { controllers, budget, .. } => {
@@ -450,10 +376,15 @@ impl Ledger {
                     self.unclean_requests.extend(self.resolve_name(&name));
                 }
             }
+            ClusterEvent::ClockSet { broker, offset_ms, rate_ppm } => {
+                let setting = clocks::ClockSetting { at: self.now, offset_ms: *offset_ms, rate_ppm: *rate_ppm };
+                self.clocks.entry(BrokerId(*broker)).or_default().push(setting);
+            }
             ClusterEvent::Corrupted { broker, partition, offset } => {
                 self.corrupt_batch(BrokerId(*broker), *partition, *offset)
             }
             ClusterEvent::FaultEnded { .. }
+            | ClusterEvent::FutureLog { .. }
             | ClusterEvent::Exited { .. }
             | ClusterEvent::NodeLost { .. }
             | ClusterEvent::Healed
@@ -540,7 +471,9 @@ impl Ledger {
             let replica = self.replica_mut(member, tp);
             (replica.unclean, replica.lost_data) = (false, false);
             self.clear_repaired_corruption(member, tp);
+            self.replica_rejoined(member, tp);
         }
+        self.end_exposure_if_repaired(tp);
     }
 }
 

@@ -58,13 +58,16 @@ pub fn find(name: &str) -> Option<&'static Mutant> {
     all().find(|mutant| mutant.name == name)
 }
 
-/// Returns `name` if it is the name of a hand-written mutant or the id of an automatic one.
+/// Returns `names` if it is the name of a hand-written mutant, the id of an automatic one, or several of these with
+/// commas between them.
 ///
 /// # Errors
 /// Returns a message if there is no such mutant.
-pub fn resolve(name: &str) -> Result<String, String> {
-    let exists = find(name).is_some() || auto::find(name).is_some();
-    exists.then(|| name.to_owned()).ok_or_else(|| format!("unknown mutant '{name}': see `gregor sim list`"))
+pub fn resolve(names: &str) -> Result<String, String> {
+    match names.split(',').find(|name| find(name).is_none() && auto::find(name).is_none()) {
+        Some(name) => Err(format!("unknown mutant '{name}': see `gregor sim list`")),
+        None => Ok(names.to_owned()),
+    }
 }
 
 #[cfg(test)]

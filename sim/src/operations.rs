@@ -6,7 +6,10 @@ use client::{
     admin::{Admin, AlterConfigOp, AlterConfigOps, ConfigResource, ElectionType},
     cluster::Cluster,
 };
-use protocol::{error_code::ErrorCode, ids::Offset};
+use protocol::{
+    error_code::ErrorCode,
+    ids::{BrokerId, Offset},
+};
 use runtime::observe;
 use scenario::AdminOperation;
 use std::{collections::BTreeMap, time::Duration};
@@ -28,13 +31,13 @@ pub async fn execute(operation: &AdminOperation, cluster: &Cluster) -> Result<()
         AdminOperation::ElectUncleanly(name) => elect(admin, ElectionType::Unclean, name).await,
         AdminOperation::Reassign(name, brokers) => reassign(name, Some(brokers.clone())).await,
         AdminOperation::Cancel(name) => reassign(name, None).await,
+        AdminOperation::Move(name, broker_id) => return move_replica(admin, name, *broker_id).await,
         AdminOperation::Grow(topic, count) => {
             first_error(admin.create_partitions(&BTreeMap::from([(topic.clone(), *count)]), false).await)
         }
-        AdminOperation::Set(topic, configs) => {
-            let configs = configs.iter().map(|(key, value)| (key.clone(), AlterConfigOp::Set(value.clone())));
-            alter(admin, [(ConfigResource::Topic(topic.clone()), configs.collect())]).await
-        }
+        AdminOperation::Set(topic, configs) => set(admin, ConfigResource::Topic(topic.clone()), configs).await,
+        AdminOperation::SetBroker(id, configs) => set(admin, ConfigResource::Broker(*id), configs).await,
+        AdminOperation::SetGroup(name, configs) => set(admin, ConfigResource::Group(name.clone()), configs).await,
         AdminOperation::Throttle(topic, bytes_per_s) => throttle(admin, topic, *bytes_per_s).await,
         AdminOperation::Delete(name, before) => delete(admin, name, *before).await,
         AdminOperation::Finalize(feature, level) => admin.upgrade_features(&[(feature, *level)], false).await,
@@ -58,6 +61,21 @@ async fn elect(admin: &Admin, election: ElectionType, name: &PartitionName) -> R
         }
         result => result,
     }
+}
+
+async fn set(admin: &Admin, resource: ConfigResource, configs: &[(String, String)]) -> Result<(), ClientError> {
+    let configs = configs.iter().map(|(key, value)| (key.clone(), AlterConfigOp::Set(value.clone())));
+    alter(admin, [(resource, configs.collect())]).await
+}
+
+/// Starts to move a replica to the log directory after the one that it is in.
+async fn move_replica(admin: &Admin, name: &PartitionName, broker_id: BrokerId) -> Result<(), String> {
+    let mut directories = admin.describe_log_dirs(broker_id).await.map_err(|error| error.to_string())?;
+    let current = directories.iter().position(|directory| directory.replicas.contains(name));
+    directories.rotate_left(current.ok_or_else(|| format!("broker {broker_id} has no replica of {name}"))?);
+    let next = directories[1..].iter().find(|directory| !directory.is_offline);
+    let next = next.ok_or_else(|| format!("broker {broker_id} has no other log directory"))?;
+    admin.alter_replica_log_dir(broker_id, name, &next.path).await.map_err(|error| error.to_string())
 }
 
 async fn alter(

@@ -269,6 +269,8 @@ impl Recording {
         let (at, node) = (observed.at, self.id_of(node));
         match observed.event {
             AnyEvent::Simulator(event) => self.simulator_event(at, event, ledger),
+            // The recording has the same messages as network events.
+            AnyEvent::Exchange(_) => {}
             AnyEvent::Replica(ReplicaEvent::HighWatermark {
                 partition,
                 leader_epoch,
@@ -308,7 +310,7 @@ impl Recording {
 
     fn simulator_event(&mut self, at: u64, event: &ClusterEvent, ledger: &Ledger) {
         match event {
-            ClusterEvent::Built { .. } | ClusterEvent::ConsumerRestarted { .. } => {}
+            ClusterEvent::Built { .. } | ClusterEvent::ClockSet { .. } | ClusterEvent::ConsumerRestarted { .. } => {}
             ClusterEvent::FaultBegan { id, kind, what, impairs } => {
                 let nodes = match impairs {
                     Impairment::Nodes(nodes) | Impairment::Stale(nodes) => nodes.clone(),
@@ -362,6 +364,8 @@ impl Recording {
             }
             // The fault and the disk changes are already recorded.
             ClusterEvent::VotersChanged { .. } | ClusterEvent::QuorumRestored { .. } => {}
+            // The broker reports the steps of the move.
+            ClusterEvent::FutureLog { .. } => {}
             ClusterEvent::Healed => self.phase(at, RunPhase::Healed),
             ClusterEvent::Settled => self.phase(at, RunPhase::Settled),
         }

@@ -10,6 +10,7 @@ use crate::{
     workloads::{self, ProgramUnderTest, RunningClients, SetupError},
     world::SimCluster,
 };
+use protocol::api::{self, Api, ApiKey};
 use runtime::{
     observe,
     simulation::{self, now_ns, sleep_until_ns},
@@ -109,7 +110,12 @@ pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Op
         events: run.events,
         virtual_seconds: run.virtual_ns as f64 / 1e9,
         setup_seconds: began_at as f64 / 1e9,
-        reached: run.reached.into_iter().map(|(name, count)| (name.to_string(), count)).collect(),
+        reached: run
+            .reached
+            .into_iter()
+            .map(|(name, count)| (name.to_string(), count))
+            .chain(outcome.reached)
+            .collect(),
         diverged: run.diverged.values().sum(),
         kept: run.lines,
         ..outcome
@@ -188,7 +194,21 @@ async fn play(
             RunEnd::default()
         }
     };
-    runner.verdict(&end)
+    RunOutcome { reached: message_points(), ..runner.verdict(&end) }
+}
+
+/// Returns the name of the coverage point that a run reaches if it sends a request of this API.
+pub fn request_point(api: &Api) -> String {
+    format!("request: {}", api.name)
+}
+
+/// Returns how many requests of each API the run has sent, and how many of its messages have met a delay.
+fn message_points() -> BTreeMap<String, u64> {
+    let counts = simulation::message_counts().into_iter().filter_map(|(key, counts)| {
+        let api = api::find(ApiKey(key))?;
+        Some([(request_point(api), counts.sent), (format!("delayed: {}", api.name), counts.held)])
+    });
+    counts.flatten().filter(|(_, count)| *count > 0).collect()
 }
 
 impl Runner {

@@ -5,7 +5,7 @@ use crate::{
     access::{ADMIN, APPLICATION, allow, client_address},
     event::{ClusterEvent, TransactionAction},
     operations,
-    world::{SimCluster, WorkloadClient},
+    world::{Departure, SimCluster, WorkloadClient},
 };
 use client::{
     PartitionName,
@@ -38,8 +38,10 @@ use std::{
 };
 
 mod acls;
+mod commit;
 mod consume;
 mod drain;
+mod inspect;
 mod login;
 mod member;
 mod operate;
@@ -63,6 +65,8 @@ const ADMIN_METADATA_AGE: Duration = Duration::from_secs(5);
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(1);
 /// How long after the network has healed a request may still arrive, even though its connection is closed.
 const LATE_REQUEST_MAX: Duration = Duration::from_secs(11);
+/// The process number of a client that has stopped for good.
+const NO_PROCESS: u32 = 0;
 /// The rank of the lock around a client's completion channel. It is a leaf lock.
 const DONE_RANK: u8 = 95;
 
@@ -212,7 +216,8 @@ impl RunningClients {
 }
 
 fn numbered(clients: &[(Arc<AtomicU32>, String)]) -> Vec<(u32, &str)> {
-    clients.iter().map(|(number, topic)| (number.load(Ordering::Relaxed), topic.as_str())).collect()
+    let all = clients.iter().map(|(number, topic)| (number.load(Ordering::Relaxed), topic.as_str()));
+    all.filter(|(number, _)| *number != NO_PROCESS).collect()
 }
 
 /// The signals that the clients of a run wait for.
@@ -251,9 +256,11 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
     for (index, workload) in scenario.workloads.iter().enumerate() {
         let is_admin = workload.kind.is_operator() || workload.kind == WorkloadKind::Raw;
         let user = scenario.cluster.secured.then_some(if is_admin { ADMIN } else { APPLICATION });
-        let cluster = login::options(hosts.bootstrap(), user);
+        let mut cluster = login::options(hosts.bootstrap(), user);
         let progress = progresses.entry((workload.group(), &workload.topic));
         let progress = progress.or_insert_with(|| member::new_progress(scenario, workload, cluster.clone()));
+        // A member's second client, which only looks up partitions, would confuse the checks of its metadata.
+        cluster.connection.is_observed = !matches!(workload.kind, WorkloadKind::Raw | WorkloadKind::Tenant);
         if member::is_steady(workload) {
             running.steady_groups.push(progress.clone());
         }
@@ -334,7 +341,8 @@ impl ClientSpec {
         // Shared by all of the client's processes: the one that finishes reports completion, a killed one does not.
         let done = Arc::new(Lock::new(DONE_RANK, Some(done)));
         let first = std::sync::OnceLock::new();
-        WorkloadClient::new(!self.workload.kind.is_operator(), self.pending.clone(), move || {
+        let departure = self.departure(current.clone(), done.clone());
+        let mut client = WorkloadClient::new(!self.workload.kind.is_operator(), self.pending.clone(), move || {
             let (spec, done, cluster) = (self.clone(), done.clone(), cluster.clone());
             let number = numbers.fetch_add(1, Ordering::Relaxed);
             current.store(number, Ordering::Relaxed);
@@ -350,7 +358,26 @@ impl ClientSpec {
                 // The receiver is dropped if an invariant was violated.
                 done.lock().take().map(|done| done.send(()).ok());
             })
-        })
+        });
+        client.departure = departure;
+        client
+    }
+
+    /// Returns how the run goes on without this client, or `None` if the client must undo its changes at the end.
+    fn departure(&self, current: Arc<AtomicU32>, done: Arc<Lock<Option<oneshot::Sender<()>>>>) -> Option<Departure> {
+        let duty = match self.workload.kind {
+            WorkloadKind::Recreate | WorkloadKind::Throttle | WorkloadKind::Acls | WorkloadKind::Quotas => return None,
+            WorkloadKind::Group | WorkloadKind::Pipeline => Some(format!("join {}", self.workload.group())),
+            WorkloadKind::Produce => Some(format!("write {}", self.workload.topic)),
+            _ => None,
+        };
+        let pending = self.pending.clone();
+        let record = Box::new(move || {
+            pending.abandon();
+            current.store(NO_PROCESS, Ordering::Relaxed);
+            done.lock().take();
+        });
+        Some(Departure { duty, record })
     }
 
     /// Runs the workload. `number` is the process's unique writer or reader id.
@@ -363,6 +390,8 @@ impl ClientSpec {
             WorkloadKind::Consume => consume::run(cluster, self, number).await,
             WorkloadKind::Group => member::run(cluster, self, number).await,
             WorkloadKind::Transact | WorkloadKind::Pipeline => Box::pin(transactions::run(cluster, self, number)).await,
+            WorkloadKind::Commit => Box::pin(commit::run(cluster, self, number)).await,
+            WorkloadKind::Inspect => Box::pin(inspect::run(cluster, self)).await,
             WorkloadKind::Reread => reread::run(cluster, self, number).await,
             WorkloadKind::Raw => raw::run(cluster, workload, partitions, tenants.is_some(), stopping).await,
             WorkloadKind::Tenant => Box::pin(tenant::run(cluster, workload, partitions, number, stopping)).await,
@@ -491,6 +520,7 @@ where
 }
 
 fn admin_options(world: &SimCluster) -> ClusterOptions {
-    let options = login::options(world.bootstrap(), world.is_secured().then_some(ADMIN));
+    let mut options = login::options(world.bootstrap(), world.is_secured().then_some(ADMIN));
+    options.connection.is_observed = true;
     ClusterOptions { metadata_age_max: ADMIN_METADATA_AGE, ..options }
 }

@@ -29,10 +29,7 @@ use std::{
     net::IpAddr,
     path::Path,
     rc::Rc,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -42,16 +39,20 @@ mod clocks;
 mod corruption;
 mod disks;
 pub mod faults;
+mod file_corruption;
+mod file_kinds;
 mod links;
 mod maintenance;
 mod node_loss;
 pub mod nodes;
 mod quorum;
+mod refusals;
 mod selection;
 mod shared;
 
-pub use client_process::{ClientProgram, WorkloadClient};
+pub use client_process::{ClientProgram, Departure, WorkloadClient};
 pub use disks::DiskSelector;
+pub use maintenance::Absence;
 pub use quorum::QuorumBackup;
 pub use shared::RunObservers;
 
@@ -73,8 +74,8 @@ struct Host {
     running: bool,
     paused: bool,
     stop: Option<sync::ShutdownTrigger>,
-    /// Whether the process shut down in order to restart, which `gregor server` does automatically.
-    restarts: Arc<AtomicBool>,
+    /// The error with which the latest process has exited.
+    exit_error: Arc<OnceLock<NodeError>>,
 }
 
 /// The hosts, clients, network links and disks of one simulated run, and the faults that currently affect them.
@@ -89,6 +90,8 @@ pub struct SimCluster {
     clients: BTreeMap<i32, NodeId>,
     /// The clients whose processes may be killed and restarted.
     restartable: BTreeMap<i32, WorkloadClient>,
+    /// The clients that may stop for good, and have not.
+    departures: BTreeMap<i32, Departure>,
     blocks: BTreeMap<(i32, i32), u32>,
     link_delays: BTreeMap<(i32, i32), Vec<u64>>,
     link_losses: BTreeMap<(i32, i32), Vec<u64>>,
@@ -117,6 +120,10 @@ impl SimCluster {
         let (cluster, first_group) = (scenario.cluster.clone(), scenario.first_group());
         let mut world = Self { cluster, has_operator: scenario.stress, first_group, ..Self::default() };
         world.shared.borrow_mut().recorder = recorder;
+        let conditions = scenario.timeline.iter().flat_map(|step| [&step.when, &step.until]).flatten();
+        let apis = conditions.filter_map(|text| scenario::condition::StepCondition::parse(text).ok()?.measure.api());
+        world.shared.borrow_mut().awaited_apis = apis.collect();
+        world.shared.borrow_mut().locations = (world.cluster.log_directories > 1).then(Default::default);
         let voters = world.cluster.initial_voters();
         for id in world.cluster.nodes() {
             world.add_host(id, id <= world.cluster.brokers, voters.contains(&id));
@@ -151,7 +158,7 @@ impl SimCluster {
             running: false,
             paused: false,
             stop: None,
-            restarts: Arc::default(),
+            exit_error: Arc::default(),
         };
         self.hosts.insert(id, host);
         self.properties.insert(id, nodes::server_properties(&self.cluster, id).expect("the scenario was validated"));
@@ -222,12 +229,12 @@ impl SimCluster {
         let (trigger, shutdown) = sync::shutdown();
         (host.running, host.paused, host.stop) = (true, false, Some(trigger));
         observe::emit(|| ClusterEvent::Started { broker: id });
-        host.restarts = Arc::default();
-        let (exited, restarts) = (Arc::clone(&self.exited), Arc::clone(&host.restarts));
+        host.exit_error = Arc::default();
+        let (exited, exit_error) = (Arc::clone(&self.exited), Arc::clone(&host.exit_error));
         simulation::start(host.node, async move {
             if let Err(error) = serve(node, shutdown).await {
-                restarts.store(error.needs_restart(), Ordering::Relaxed);
                 tracing::error!(%error, "node {id} exited with an error");
+                exit_error.get_or_init(|| error);
                 exited.notify_one();
             }
         });
@@ -381,15 +388,15 @@ impl SimCluster {
 
     /// Returns a node with the disks that its host has now.
     fn configure(&self, id: i32) -> Node {
-        let host = &self.hosts[&id];
+        let (host, log_disks) = (&self.hosts[&id], self.present_log_disks(id));
         let setup = NodeSetup {
             voters: self.voters(),
             metadata_directory: host.metadata_disk.root(),
-            log_directories: host.log_disks.iter().map(disk::SimDisk::root).collect(),
+            log_directories: log_disks.iter().map(disk::SimDisk::root).collect(),
         };
         let config = nodes::node_config(&self.cluster, id, self.properties[&id].clone(), &setup);
         Node::new(config.expect("the scenario was validated"), |directory| {
-            let mut disks = host.log_disks.iter().chain([&host.metadata_disk]);
+            let mut disks = log_disks.iter().chain([&host.metadata_disk]);
             let disk = disks.find(|disk| Path::new(&disk.root()) == directory);
             Disk::simulated(disk.expect("each directory is the root of a disk").clone())
         })

@@ -85,11 +85,12 @@ pub(super) fn handle(
 ) -> HandlerResult {
     let image = services.metadata.image();
     let shard = shard_for(services, context, AclOperation::Read, request.group_id.as_str());
+    let operation = runtime::mutated!("offset-commit-needs-only-describe", AclOperation::Read, AclOperation::Describe);
     let mut commits = RequestedCommits::default();
     for topic in &request.topics {
         let found = match &shard {
             Err(ErrorCode::GroupAuthorizationFailed) => Err(ErrorCode::GroupAuthorizationFailed),
-            _ => TopicRef::Name(topic.name.as_str()).find_authorized(context, AclOperation::Read, &image),
+            _ => TopicRef::Name(topic.name.as_str()).find_authorized(context, operation, &image),
         };
         for partition in &topic.partitions {
             let position = (partition.committed_offset, partition.committed_leader_epoch);

@@ -220,7 +220,7 @@ impl ClusterView {
         } else {
             self.rejected.remove(name);
         }
-        received == known || margin >= TOPIC_ID_MARGIN
+        received == known || margin >= runtime::mutated!("one-response-changes-topic-id", TOPIC_ID_MARGIN, VOTE)
     }
 
     /// Records that a broker returned `UNKNOWN_TOPIC_ID` for `topic_id`, if that is still the topic's id.

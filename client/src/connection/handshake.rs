@@ -3,14 +3,14 @@
 //!
 //! It runs before the connection's reader task starts, so it uses the socket directly.
 
-use super::{BrokerIdentity, ConnectionOptions, sasl};
+use super::{BrokerIdentity, ConnectionOptions, injected, sasl};
 use crate::error::{ClientError, CloseCause};
 use bytes::{Bytes, BytesMut};
 use protocol::error_code::ErrorCode;
 use protocol::frame::{FrameReader, decode_response, encode_request, response_correlation_id};
 use protocol::internal::BrokerAuthenticateRequest;
 use protocol::messages::{ApiVersionsRequest, Request, StrBytes, VersionRange};
-use runtime::{net::Stream, time};
+use runtime::{hold::HoldPoint, net::Stream, time};
 use std::{collections::BTreeMap, io, time::Duration};
 
 /// The latest version of ApiVersions that this client and `kafka-protocol` support.
@@ -150,8 +150,10 @@ impl RawConnection<'_> {
         self.correlation_next += 1;
         let frame = encode_request(correlation_id, Some(&self.options.client_id), version, request);
         let frame = frame.map_err(|cause| self.violation(cause))?;
+        injected::hold(HoldPoint::Outbound, R::KEY).await;
         self.stream.send(&frame, &[]).await.map_err(|cause| io_error(self.address, &cause))?;
         let frame = self.next_frame().await?;
+        injected::hold(HoldPoint::Inbound, R::KEY).await;
         let received = response_correlation_id(&frame).map_err(|cause| self.violation(cause))?;
         if received != correlation_id {
             return Err(self.violation(format!("response has unknown correlation id {received}")));

@@ -29,13 +29,21 @@ impl Shared {
     }
 }
 
-/// Connects at once, so that the request reaches only the process that it was meant for, and sends it after `delay`.
+/// Waits for the delay that the simulator injects into this step of a handshake, if any.
+pub(super) async fn hold(at: HoldPoint, key: i16) {
+    if let Some(delay) = injected_delay(at, || Some(key)) {
+        time::sleep(delay).await;
+    }
+}
+
+/// Connects at once, so that the request reaches only the process that it was meant for. The network keeps the request
+/// for `delay`, so it can also outlive its sender.
 async fn send_late(address: String, options: ConnectionOptions, frame: Bytes, delay: Duration) -> io::Result<usize> {
     let mut stream = match options.security.is_some() || options.broker.is_some() {
         true => Box::pin(handshake::open(&address, &options)).await.map_err(io::Error::other)?.stream,
         false => Stream::connect(&address).await?,
     };
-    time::sleep(delay).await;
+    stream.detain(delay);
     stream.send(&frame, &[]).await?;
     stream.read(&mut BytesMut::with_capacity(1)).await
 }

@@ -1,10 +1,10 @@
 //! Submitted requests: waiting for the response, timeouts and cancellation.
 
-use super::{Connection, api_name, flush};
+use super::{Connection, RequestEvent, RequestStage, api_name, flush};
 use crate::error::{ClientError, CloseCause};
 use bytes::{Bytes, BytesMut};
 use protocol::{api::ApiKey, frame::decode_response, messages::Request};
-use runtime::{sync::oneshot, time};
+use runtime::{observe, sync::oneshot, time};
 use std::{fmt::Display, marker::PhantomData, sync::atomic::Ordering, time::Duration};
 
 /// The future response to a submitted request.
@@ -37,6 +37,7 @@ impl<R: Request> PendingResponse<R> {
     /// Like [`Self::wait`]. See [`InFlightCall::receive`] for `received_bytes`.
     pub(super) async fn wait_extending(mut self, received_bytes: Option<usize>) -> Result<R::Response, ClientError> {
         let frame = self.call.receive(received_bytes).await?;
+        self.call.report(|| RequestStage::Answered(frame.clone()));
         decode_response::<R>(self.version, frame).map_err(|cause| self.call.close_as_malformed(self.version, &cause))
     }
 }
@@ -62,6 +63,8 @@ pub(super) struct InFlightCall {
     deadline: time::Instant,
     timeout: Duration,
     receiver: oneshot::Receiver<Result<Bytes, ClientError>>,
+    /// The request and the time of its submission, if the connection is observed.
+    observed: Option<(Bytes, time::Instant)>,
 }
 
 impl InFlightCall {
@@ -74,10 +77,24 @@ impl InFlightCall {
         is_one_way: bool,
     ) -> Result<Self, ClientError> {
         let (sender, receiver) = oneshot::channel();
+        let is_observed = connection.handle.shared.options.is_observed;
+        let observed = is_observed.then(|| (Bytes::copy_from_slice(&frame), time::now()));
         let correlation_id = connection.handle.shared.queue(key, frame, sender, is_one_way)?;
         flush(&connection.handle.shared);
         let deadline = time::now() + timeout;
-        Ok(Self { connection: connection.clone(), key, correlation_id, deadline, timeout, receiver })
+        let call = Self { connection: connection.clone(), key, correlation_id, deadline, timeout, receiver, observed };
+        call.report(|| RequestStage::Sent);
+        Ok(call)
+    }
+
+    fn report(&self, stage: impl FnOnce() -> RequestStage) {
+        let Some((request, submitted_at)) = &self.observed else { return };
+        observe::emit(|| RequestEvent {
+            address: self.connection.address().to_owned(),
+            request: request.clone(),
+            elapsed: time::now() - *submitted_at,
+            stage: stage(),
+        });
     }
 
     fn close_as_malformed(&self, version: i16, cause: &dyn Display) -> ClientError {
@@ -89,7 +106,7 @@ impl InFlightCall {
 
     /// Waits for the response frame. Given the connection's count of `received_bytes` at submission, restarts the
     /// timeout as long as that count grows.
-    async fn receive(&mut self, mut received_bytes: Option<usize>) -> Result<Bytes, ClientError> {
+    pub(super) async fn receive(&mut self, mut received_bytes: Option<usize>) -> Result<Bytes, ClientError> {
         let mut waited = time::timeout_at(self.deadline, &mut self.receiver).await;
         while waited.is_err() {
             let throttled_until = self.connection.handle.shared.state.lock().throttled_until;
@@ -107,6 +124,7 @@ impl InFlightCall {
             // The sender is dropped without a result only when the connection closes.
             Ok(Err(_)) => Err(shared.closed_error(true)),
             Err(_) => {
+                self.report(|| RequestStage::TimedOut);
                 let sent = !self.cancel();
                 let address = shared.address.clone();
                 Err(ClientError::Timeout { address, api: api_name(self.key), after: self.timeout, sent })

@@ -161,6 +161,7 @@ async fn send_probe(
         frame_bytes_max: 1 << 16,
         security,
         broker: None,
+        is_observed: false,
     };
     let connection = Connection::connect(&target.address, options).await?;
     let response = connection.call(request).await?;

@@ -26,7 +26,7 @@ use crate::event::{
 };
 use forgiveness::{LateEffect, LateRequests};
 use protocol::{
-    ids::Offset,
+    ids::{Offset, ProducerId},
     transaction::{ProducerIdAndEpoch, TransactionVersion},
 };
 use serde::Serialize;
@@ -98,6 +98,9 @@ pub struct TransactionStats {
     pub processed: u64,
     /// The transactions with an anomaly that KAFKA-17754 explains.
     pub forgiven: u64,
+    /// The runs of input that a pipeline processed again after its group's offset had expired.
+    #[serde(skip)]
+    pub reprocessed: u64,
 }
 
 impl TransactionStats {
@@ -365,10 +368,18 @@ impl TransactionHistory {
         }
     }
 
-    fn report(&mut self, kind: AnomalyKind, transactions: &[TransactionName], message: String) {
-        if transactions.first().is_none_or(|name| self.reported.insert((kind, *name))) {
-            self.anomalies.push(Anomaly { kind, transactions: transactions.to_vec(), message });
+    /// Adds an anomaly, and returns it for further details, unless its first transaction already has one of this kind.
+    fn report(&mut self, kind: AnomalyKind, transactions: &[TransactionName], message: String) -> Option<&mut Anomaly> {
+        if transactions.first().is_some_and(|name| !self.reported.insert((kind, *name))) {
+            return None;
         }
+        self.anomalies.push(Anomaly { kind, transactions: transactions.to_vec(), record: None, group: None, message });
+        self.anomalies.last_mut()
+    }
+
+    /// Returns the producer id of a transaction of this history.
+    pub fn producer_of(&self, name: TransactionName) -> ProducerId {
+        self.transactions[&name].producer.id
     }
 
     /// Describes a transaction of this history in one line: its producer, its protocol and its outcome.

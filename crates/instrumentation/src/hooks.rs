@@ -1,7 +1,7 @@
-//! The state that a simulation installs on its thread: its callbacks, and the enabled mutant.
+//! The state that a simulation installs on its thread: its callbacks, and the enabled mutants.
 
 use crate::{Event, name_hash};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
 /// The functions through which instrumented code reaches the simulation on its thread.
 pub struct SimulationHooks {
@@ -19,8 +19,8 @@ pub struct SimulationHooks {
 
 thread_local! {
     static HOOKS: Cell<Option<&'static SimulationHooks>> = const { Cell::new(None) };
-    /// The name hash of the mutant that is enabled on this thread, or zero for none.
-    static MUTANT: Cell<u64> = const { Cell::new(0) };
+    /// The name hashes of the mutants that are enabled on this thread.
+    static MUTANTS: RefCell<Vec<u64>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Installs the hooks for the rest of this thread's life.
@@ -33,25 +33,25 @@ pub(crate) fn installed() -> Option<&'static SimulationHooks> {
     HOOKS.get()
 }
 
-/// Enables a mutant on this thread; `None` disables it.
+/// Enables a mutant on this thread, or several that commas separate; `None` disables them.
 pub fn set_mutant(id: Option<&str>) {
-    MUTANT.set(id.map_or(0, name_hash));
+    MUTANTS.set(id.into_iter().flat_map(|ids| ids.split(',')).map(name_hash).collect());
 }
 
 /// Runs a function with a mutant enabled on this thread, for unit tests outside a simulation.
 pub fn with_mutant<T>(id: &str, run: impl FnOnce() -> T) -> T {
-    struct Restore(u64);
+    struct Restore(Vec<u64>);
     impl Drop for Restore {
         fn drop(&mut self) {
-            MUTANT.set(self.0);
+            MUTANTS.set(std::mem::take(&mut self.0));
         }
     }
-    let _restore = Restore(MUTANT.replace(name_hash(id)));
+    let _restore = Restore(MUTANTS.replace(vec![name_hash(id)]));
     run()
 }
 
 /// Returns whether the mutant whose id has this [`name_hash`] is enabled on this thread.
 #[inline]
 pub fn is_mutant_enabled(hash: u64) -> bool {
-    MUTANT.get() == hash
+    MUTANTS.try_with(|enabled| enabled.borrow().contains(&hash)).unwrap_or(false)
 }

@@ -92,6 +92,15 @@ const SHORT: &[(&str, &str)] = &[
 /// A producer's `request.timeout.ms` with [`Defaults::Short`].
 const SHORT_REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// The longest timeouts for which the fixed deadlines of gregor's own tests allow, in milliseconds.
+const SHORT_TIMEOUTS_MAX: [(&str, u64); 5] = [
+    ("fetch.max.wait.ms", 500),
+    ("linger.ms", 5),
+    ("max.poll.interval.ms", 5_000),
+    ("request.timeout.ms", 4_000),
+    ("session.timeout.ms", 4_000),
+];
+
 /// The properties that a run sets itself.
 const REPLACED: &[&str] = &[
     "bootstrap.servers",
@@ -347,6 +356,23 @@ impl ClientOptions {
             "transaction.timeout.ms",
         ];
         timeouts.into_iter().map(|name| self.time(name)).sum()
+    }
+
+    /// Returns by how much the timeouts that the scenario sets exceed those for which the fixed deadlines of gregor's
+    /// own tests allow.
+    pub fn excess_time(&self) -> Duration {
+        let set = SHORT_TIMEOUTS_MAX.into_iter().filter(|(name, _)| self.properties.contains_key(*name));
+        set.map(|(name, allowed)| self.time(name).saturating_sub(Duration::from_millis(allowed))).sum()
+    }
+
+    /// Returns the names of all properties that have an effect on a client.
+    pub fn property_names() -> impl Iterator<Item = &'static str> {
+        definitions(true, true).map(|(name, ..)| *name)
+    }
+
+    /// Returns whether a client starts with these properties.
+    pub fn is_valid(&self, is_transactional: bool) -> bool {
+        self.check(is_transactional).is_ok()
     }
 
     /// Rejects the values and combinations with which the Java clients do not start.

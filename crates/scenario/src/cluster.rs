@@ -45,6 +45,20 @@ const SHORT: [(&str, &str); 15] = [
     ("log.cleaner.min.cleanable.ratio", "0.1"),
 ];
 
+/// The longest timeouts for which the fixed deadlines of gregor's own tests allow, in milliseconds.
+const SHORT_TIMEOUTS_MAX: [(&str, u64); 10] = [
+    ("broker.heartbeat.interval.ms", 500),
+    ("broker.session.timeout.ms", 4_000),
+    ("controller.quorum.election.timeout.ms", 500),
+    ("controller.quorum.fetch.timeout.ms", 2_000),
+    ("group.consumer.session.timeout.ms", 4_000),
+    ("group.initial.rebalance.delay.ms", 500),
+    ("offsets.commit.timeout.ms", 5_000),
+    ("replica.fetch.backoff.ms", 1_000),
+    ("replica.fetch.wait.max.ms", 900),
+    ("replica.lag.time.max.ms", 5_000),
+];
+
 /// The values of the properties that a scenario does not set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
@@ -196,6 +210,15 @@ impl ClusterSpec {
             "replica.fetch.backoff.ms",
         ];
         timeouts.into_iter().map(|name| Duration::from_millis(self.longest(name))).sum()
+    }
+
+    /// Returns by how much the nodes' timeouts exceed those for which the fixed deadlines of gregor's own tests allow.
+    pub fn excess_time(&self) -> Duration {
+        let excess = SHORT_TIMEOUTS_MAX.iter().map(|(name, allowed)| self.longest(name).saturating_sub(*allowed));
+        // Without fast failover, the controllers replace a silent leader only after the fetch timeout.
+        let is_slow = self.property_names().contains("gregor.fast.failover.enable");
+        let election = if is_slow { self.longest("controller.quorum.fetch.timeout.ms") } else { 0 };
+        Duration::from_millis(excess.sum::<u64>() + election)
     }
 
     pub(crate) fn check(&self) -> Result<(), InvalidValue> {

@@ -193,6 +193,12 @@ pub const ALL: &[FaultSpec] = &[
         .with(Delay, 1_000),
     fault("client-pause", Client, "a client is paused and later resumes").with(Pick, 1),
     fault("client-kill", Client, "a client's host crashes, and a new process starts later").with(Pick, 1),
+    fault("client-loss", Client, "a client's host vanishes for good, and its connections stay open")
+        .with(Pick, 1)
+        .without_duration(),
+    fault("client-exit", Client, "a client's process is killed for good, and its connections close")
+        .with(Pick, 1)
+        .without_duration(),
     fault("disk-replaced", Broker, "the node loses power and its data disks; it restarts with empty ones"),
     fault("disk-slow", Node, "some syncs, and a tenth as many reads, take seconds").with(Rate, 100),
     fault("disk-stall", Node, "every sync on the node blocks"),
@@ -209,6 +215,12 @@ pub const ALL: &[FaultSpec] = &[
         .with(Pick, 1)
         .without_duration(),
     fault("lost-files", Broker, "the process is killed, and indexes, snapshots and checkpoints are lost or corrupted")
+        .with(Pick, 1),
+    fault("corrupt-files", Node, "the node is stopped or killed, and a bit flips in some of its files, of any kind")
+        .with(Pick, 1),
+    fault("directory-unreadable", Broker, "the node restarts while a log directory fails, and at the end with it")
+        .with(Pick, 1),
+    fault("directory-left-out", Broker, "the node restarts without one of its log.dirs, and at the end with it")
         .with(Pick, 1),
     fault("clock-jump", Node, "the node's wall clock jumps, and jumps back at the end").with(By, 60_000),
     fault("clock-skew", Node, "the node's clocks are offset and run too fast or too slowly").with(Drift, 20_000),

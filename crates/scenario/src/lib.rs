@@ -179,7 +179,8 @@ impl Scenario {
     pub fn settles_within(&self) -> Duration {
         /// The time for elections, registration and catching up, once the nodes have noticed the change.
         const RECOVERY: Duration = Duration::from_secs(15);
-        let detection = if self.has_test_timeouts() { Duration::ZERO } else { self.cluster.detection_time() };
+        let detection =
+            if self.has_test_timeouts() { 2 * self.cluster.excess_time() } else { self.cluster.detection_time() };
         self.expect.settles_within.unwrap_or_default().0.max(RECOVERY + detection)
     }
 
@@ -189,11 +190,13 @@ impl Scenario {
         Some(format!("the cluster recovered after {:.1} s, expected within {limit}", took.as_secs_f64()))
     }
 
-    /// Returns how long the timeouts of nodes and clients may keep a client waiting after a failure. It is zero for
-    /// gregor's own tests, whose limits allow for their short timeouts.
+    /// Returns how long the timeouts of nodes and clients may keep a client waiting after a failure. The limits of
+    /// gregor's own tests allow for their short timeouts, so only the excess counts. It counts twice, because an
+    /// election or a retry can just miss its chance.
     pub fn failover_allowance(&self) -> Duration {
         if self.has_test_timeouts() {
-            return Duration::ZERO;
+            let of_clients = self.workloads.iter().map(|workload| workload.options(Defaults::Short).excess_time());
+            return 2 * (self.cluster.excess_time() + of_clients.max().unwrap_or_default());
         }
         let of_workload = |workload: &Workload| workload.options(self.cluster.defaults).detection_time();
         let of_clients = self.workloads.iter().map(of_workload).max().unwrap_or_default();

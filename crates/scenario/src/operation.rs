@@ -2,9 +2,25 @@
 
 use crate::{Scenario, selector::parse_partition, topic::check_config};
 use client::PartitionName;
-use metadata::image::METADATA_VERSION;
+use metadata::{
+    config::{dynamic, keys::ConfigScope, values::lookup_key},
+    image::METADATA_VERSION,
+};
 use protocol::ids::{BrokerId, Offset};
 use std::fmt;
+
+/// The starts of the dynamic broker keys that decide which records must survive. The checks of a run read their values
+/// only from the server properties and from topics.
+const STATIC_IN_A_RUN: [&str; 8] = [
+    "log.cleaner.delete.retention.ms",
+    "log.cleanup.policy",
+    "log.message.timestamp.type",
+    "log.retention.",
+    "min.insync.replicas",
+    "producer.id.expiration.ms",
+    "transaction.partition.verification.enable",
+    "unclean.",
+];
 
 /// An admin request that a scenario or a workload sends to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,12 +33,18 @@ pub enum AdminOperation {
     Reassign(PartitionName, Vec<BrokerId>),
     /// Cancels the reassignment of a partition.
     Cancel(PartitionName),
+    /// Moves this broker's replica of a partition to the broker's next log directory.
+    Move(PartitionName, BrokerId),
     /// Increases a topic's partition count to this total.
     Grow(String, i32),
     /// Sets a topic's replication throttle in bytes per second, or removes it.
     Throttle(String, Option<u64>),
     /// Sets topic configs.
     Set(String, Vec<(String, String)>),
+    /// Sets dynamic configs of one broker, or the defaults of all brokers.
+    SetBroker(Option<BrokerId>, Vec<(String, String)>),
+    /// Sets the configs of a group.
+    SetGroup(String, Vec<(String, String)>),
     /// Deletes a partition's records below this offset, or all committed records.
     Delete(PartitionName, Option<Offset>),
     /// Unregisters a broker, unless it is running.
@@ -40,8 +62,10 @@ impl AdminOperation {
         let invalid = || {
             format!(
                 "'{text}' is not an operation: write it as 'elect orders-0', 'elect orders-0 uncleanly', 'reassign orders-0 to 1,2,4', 'cancel orders-0', \
-                 'grow orders to 5', 'throttle orders to 2000', 'unthrottle orders', \
-                 'set orders min.insync.replicas=2', 'delete orders-0 to 40', 'delete orders-0', 'unregister 3', \
+                 'move orders-0 on 2', 'grow orders to 5', 'throttle orders to 2000', 'unthrottle orders', \
+                 'set orders min.insync.replicas=2', 'set broker 2 log.roll.ms=5000', \
+                 'set all brokers log.roll.ms=5000', 'set group readers consumer.session.timeout.ms=50000', \
+                 'delete orders-0 to 40', 'delete orders-0', 'unregister 3', \
                  'finalize 31' or 'finalize transaction.version=2'"
             )
         };
@@ -55,6 +79,9 @@ impl AdminOperation {
                 level.parse().ok().map(|level| Self::Finalize(feature.into(), level))
             }
             ["cancel", tp] => parse_partition(tp).map(Self::Cancel),
+            ["move", tp, "on", id] => {
+                parse_partition(tp).zip(id.parse().ok()).map(|(name, id)| Self::Move(name, BrokerId(id)))
+            }
             ["grow", topic, "to", count] => count.parse().ok().map(|count| Self::Grow((*topic).into(), count)),
             ["throttle", topic, "to", rate] => {
                 rate.parse().ok().map(|rate| Self::Throttle((*topic).into(), Some(rate)))
@@ -69,13 +96,24 @@ impl AdminOperation {
                     brokers.split(',').map(|id| id.parse().ok().map(BrokerId)).collect();
                 parse_partition(tp).zip(brokers).map(|(name, brokers)| Self::Reassign(name, brokers))
             }
-            ["set", topic, configs @ ..] if !configs.is_empty() => {
-                let pair = |config: &&str| config.split_once('=').map(|(key, value)| (key.into(), value.into()));
-                configs.iter().map(pair).collect::<Option<_>>().map(|pairs| Self::Set((*topic).into(), pairs))
-            }
+            ["set", words @ ..] => Self::parse_set(words),
             _ => None,
         };
         parsed.ok_or_else(invalid)
+    }
+
+    /// Parses the name of a resource, followed by at least one `key=value`.
+    fn parse_set(words: &[&str]) -> Option<Self> {
+        let (resource, configs) = words.split_at(words.iter().position(|word| word.contains('='))?);
+        let pair = |config: &&str| config.split_once('=').map(|(key, value)| (key.into(), value.into()));
+        let configs = configs.iter().map(pair).collect::<Option<_>>()?;
+        match resource {
+            [topic] => Some(Self::Set((*topic).into(), configs)),
+            ["all", "brokers"] => Some(Self::SetBroker(None, configs)),
+            ["broker", id] => Some(Self::SetBroker(Some(BrokerId(id.parse().ok()?)), configs)),
+            ["group", name] => Some(Self::SetGroup((*name).into(), configs)),
+            _ => None,
+        }
     }
 }
 
@@ -101,6 +139,21 @@ impl Scenario {
                 self.check_topic_name(topic)?;
                 configs.iter().try_for_each(|(name, value)| check_config(name, value))
             }
+            AdminOperation::SetBroker(id, configs) => {
+                id.iter().try_for_each(check_broker)?;
+                dynamic::validate(&configs.iter().cloned().collect()).map_err(|error| error.to_string())?;
+                match configs.iter().find(|(name, _)| STATIC_IN_A_RUN.iter().any(|start| name.starts_with(start))) {
+                    Some((name, _)) => {
+                        Err(format!("a run cannot check a change of {name}: set it for a topic instead"))
+                    }
+                    None => Ok(()),
+                }
+            }
+            AdminOperation::SetGroup(_, configs) => configs
+                .iter()
+                .try_for_each(|(name, value)| lookup_key(ConfigScope::Group, name)?.check(value))
+                .map_err(|error| error.to_string()),
+            AdminOperation::Move(tp, id) => self.check_partition(tp).and_then(|()| check_broker(id)),
             AdminOperation::Unregister(id) => check_broker(id),
             AdminOperation::Finalize(..) => Ok(()),
         }
@@ -113,6 +166,7 @@ impl fmt::Display for AdminOperation {
             Self::Elect(name) => write!(f, "elect {name}"),
             Self::ElectUncleanly(name) => write!(f, "elect {name} uncleanly"),
             Self::Cancel(name) => write!(f, "cancel {name}"),
+            Self::Move(name, broker_id) => write!(f, "move {name} on {broker_id}"),
             Self::Grow(topic, count) => write!(f, "grow {topic} to {count}"),
             Self::Throttle(topic, Some(rate)) => write!(f, "throttle {topic} to {rate}"),
             Self::Throttle(topic, None) => write!(f, "unthrottle {topic}"),
@@ -120,10 +174,10 @@ impl fmt::Display for AdminOperation {
                 let brokers: Vec<String> = brokers.iter().map(ToString::to_string).collect();
                 write!(f, "reassign {name} to {}", brokers.join(","))
             }
-            Self::Set(topic, configs) => {
-                write!(f, "set {topic}")?;
-                configs.iter().try_for_each(|(key, value)| write!(f, " {key}={value}"))
-            }
+            Self::Set(topic, configs) => write_set(f, topic, configs),
+            Self::SetBroker(None, configs) => write_set(f, "all brokers", configs),
+            Self::SetBroker(Some(id), configs) => write_set(f, &format!("broker {id}"), configs),
+            Self::SetGroup(name, configs) => write_set(f, &format!("group {name}"), configs),
             Self::Finalize(feature, level) if feature == METADATA_VERSION => write!(f, "finalize {level}"),
             Self::Finalize(feature, level) => write!(f, "finalize {feature}={level}"),
             Self::Unregister(broker_id) => write!(f, "unregister {broker_id}"),
@@ -131,6 +185,11 @@ impl fmt::Display for AdminOperation {
             Self::Delete(name, Some(before)) => write!(f, "delete {name} to {before}"),
         }
     }
+}
+
+fn write_set(f: &mut fmt::Formatter<'_>, resource: &str, configs: &[(String, String)]) -> fmt::Result {
+    write!(f, "set {resource}")?;
+    configs.iter().try_for_each(|(key, value)| write!(f, " {key}={value}"))
 }
 
 #[cfg(test)]
@@ -144,10 +203,15 @@ mod tests {
             "elect orders-0 uncleanly",
             "reassign orders-0 to 1,2,4",
             "cancel orders-0",
+            "move orders-0 on 2",
             "grow orders to 5",
             "throttle orders to 2000",
             "unthrottle orders",
             "set orders min.insync.replicas=2 retention.ms=100",
+            "set broker retention.ms=100",
+            "set broker 2 log.roll.ms=5000",
+            "set all brokers log.roll.ms=5000",
+            "set group readers consumer.session.timeout.ms=50000",
             "delete orders-0 to 40",
             "delete orders-0",
             "unregister 3",

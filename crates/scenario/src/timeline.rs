@@ -22,7 +22,9 @@ pub struct TimelineStep {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at: Option<TimeSpan>,
     /// The condition that triggers the step when it first holds, not before `at`: `high_watermark(orders-0) >= 400`,
-    /// `isr(orders-0) <= 2`, `leader_epoch(orders-0) changes`, `transaction_records(PrepareCommit) changes`.
+    /// `isr(orders-0) <= 2`, `leader_epoch(orders-0) changes`, `transaction_records(PrepareCommit) changes`,
+    /// `requests(EndTxn) >= 3`, `responses(JoinGroup) changes`. With the last two, a client fault without `node` hits
+    /// the client that sent or received the latest such message.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub when: Option<String>,
     /// The time between `when` first holding and the step.
@@ -83,8 +85,11 @@ pub struct TimelineStep {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pick: Option<i64>,
     /// An admin operation: `elect orders-0`, `elect orders-0 uncleanly`, `reassign orders-0 to 1,2,4`,
-    /// `cancel orders-0`, `grow orders to 5`, `throttle orders to 2000`, `unthrottle orders`,
-    /// `set orders min.insync.replicas=2`, `delete orders-0 to 40`, `unregister 3` or `finalize transaction.version=2`.
+    /// `cancel orders-0`, `move orders-0 on 2`,
+    /// `grow orders to 5`, `throttle orders to 2000`, `unthrottle orders`,
+    /// `set orders min.insync.replicas=2`, `set broker 2 log.roll.ms=5000`, `set all brokers log.roll.ms=5000`,
+    /// `set group readers consumer.session.timeout.ms=50000`,
+    /// `delete orders-0 to 40`, `unregister 3` or `finalize transaction.version=2`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<String>,
     /// The nodes to start again, if they are down, written like `node`.
@@ -238,9 +243,10 @@ impl Scenario {
         let at = |key| move |message: String| InvalidValue::at(&[key], message);
         for (key, text) in [("when", &step.when), ("until", &step.until)] {
             let Some(text) = text else { continue };
-            match StepCondition::parse(text).map_err(at(key))?.measure.partition() {
+            let measure = StepCondition::parse(text).map_err(at(key))?.measure;
+            match measure.partition() {
                 Some(tp) if is_scripted => self.check_partition(tp).map_err(at(key))?,
-                None if is_scripted => {
+                None if is_scripted && measure.api().is_none() => {
                     drop(self.check_selector(&NodeSelector::TransactionCoordinator).map_err(at(key))?)
                 }
                 _ => {}

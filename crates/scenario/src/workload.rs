@@ -137,10 +137,11 @@ impl Workload {
 
     /// Returns a key that is set although this kind of client ignores it.
     fn unused_key(&self) -> Option<&'static str> {
-        use WorkloadKind::{Group, Produce, Quotas, Recreate, Tenant, Transact};
+        use WorkloadKind::{Commit, Group, Inspect, Produce, Quotas, Recreate, Tenant, Transact};
+        let paced = [Produce, Transact, Recreate, Tenant, Quotas, Commit, Inspect];
         let is = |kinds: &[WorkloadKind]| kinds.contains(&self.kind);
         let unused = [
-            ("rate_per_s", self.rate_per_s != RATE_PER_S && !is(&[Produce, Transact, Recreate, Tenant, Quotas])),
+            ("rate_per_s", self.rate_per_s != RATE_PER_S && !is(&paced)),
             ("waits", self.waits && !is(&[Produce])),
             ("records", self.records.is_some() && !is(&[Produce, Transact])),
             ("keys", self.keys.is_some() && !self.kind.produces()),
@@ -184,6 +185,10 @@ pub enum WorkloadKind {
     Grow,
     /// Throttles the topic's replication from time to time.
     Throttle,
+    /// Commits offsets without joining a group, in every version of OffsetCommit, and fetches them.
+    Commit,
+    /// Lists and describes groups and transactions, and looks up offsets and leader epochs, as a monitoring tool does.
+    Inspect,
     /// In a secured cluster, sends requests of many kinds as users whose permissions change.
     Tenant,
     /// In a secured cluster, creates and deletes the ACLs of tenants, and one of their users.
@@ -199,6 +204,7 @@ impl WorkloadKind {
             Self::Produce | Self::Consume | Self::Reread | Self::Group | Self::Raw => false,
             Self::Transact | Self::Pipeline => false,
             Self::Tenant | Self::Acls | Self::Quotas => true,
+            Self::Commit | Self::Inspect => true,
             Self::Recreate | Self::Reassign | Self::Reconfigure | Self::DeleteRecords | Self::Grow | Self::Throttle => {
                 true
             }

@@ -1,6 +1,6 @@
 //! Pure. An event with its time and node, in the form that invariants and the timeline receive.
 
-use crate::event::{ClientEvent, ClusterEvent, MemberEvent, TenantEvent, TransactionEvent};
+use crate::event::{ClientEvent, ClusterEvent, Exchange, MemberEvent, TenantEvent, TransactionEvent};
 use broker::event::ReplicaEvent;
 use broker::transaction_coordinator::event::TransactionEvent as CoordinatorEvent;
 use controller::event::ControllerEvent;
@@ -26,6 +26,8 @@ pub enum AnyEvent<'a> {
     Transaction(&'a TransactionEvent),
     /// A request of a tenant, or its result.
     Tenant(&'a TenantEvent),
+    /// A request of a well-behaved client, or its response.
+    Exchange(&'a Exchange),
     /// An action of the simulator, such as a fault.
     Simulator(&'a ClusterEvent),
 }
@@ -68,8 +70,10 @@ impl EventKinds {
     pub const TRANSACTION: Self = Self(1 << 7);
     /// Requests of tenants and their results.
     pub const TENANT: Self = Self(1 << 8);
+    /// Requests of well-behaved clients, and their responses.
+    pub const EXCHANGE: Self = Self(1 << 9);
     /// The number of kinds.
-    pub const COUNT: usize = 9;
+    pub const COUNT: usize = 10;
     /// Each single kind, in bit order.
     pub const EACH: [Self; Self::COUNT] = [
         Self::LOG,
@@ -81,6 +85,7 @@ impl EventKinds {
         Self::SIMULATOR,
         Self::TRANSACTION,
         Self::TENANT,
+        Self::EXCHANGE,
     ];
     /// The set of all kinds.
     pub const ALL: Self = Self(u16::MAX);
@@ -137,6 +142,7 @@ impl AnyEvent<'_> {
                 | ReplicaEvent::ReadCommitted { partition, .. }
                 | ReplicaEvent::Diverged { partition, .. }
                 | ReplicaEvent::Quarantined { partition, .. }
+                | ReplicaEvent::Directory { partition, .. }
                 | ReplicaEvent::CorruptionFound { partition, .. }
                 | ReplicaEvent::CorruptBatch { partition, .. }
                 | ReplicaEvent::CoordinatorLoaded { partition, .. }
@@ -162,6 +168,7 @@ impl AnyEvent<'_> {
             Self::Member(_) => EventKinds::MEMBER,
             Self::Transaction(_) => EventKinds::TRANSACTION,
             Self::Tenant(_) => EventKinds::TENANT,
+            Self::Exchange(_) => EventKinds::EXCHANGE,
             Self::Simulator(_) => EventKinds::SIMULATOR,
         }
     }

@@ -1,121 +1,86 @@
 //! The requests of tenants, which are clients whose permissions change, and how brokers respond to them.
 
-use crate::access::{Permission, on_cluster};
+use crate::access::{
+    Permission, on_cluster,
+    requests::{AclNeed, AclSubject, TenantApi},
+};
 use protocol::{
-    acl::{AclOperation, ResourceType},
+    acl::{CLUSTER_NAME, ResourceType},
     ids::{BrokerId, Offset, TopicPartition},
 };
 use runtime::observe::{Digest, Event};
 use std::fmt;
 
-/// The kinds of requests that tenants send. Together they need every operation that clients use.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TenantApi {
-    /// Writes one tagged record.
-    Produce,
-    /// Reads records, or waits for them.
-    Fetch,
-    /// An incremental fetch that names no topic, in the session of the preceding fetch.
-    SessionFetch,
-    /// A fetch with the replica id of a broker.
-    FollowerFetch,
-    /// Requests the high watermark.
-    ListOffsets,
-    /// Requests the metadata of one topic.
-    Metadata,
-    /// Requests the configs of a topic.
-    DescribeConfigs,
-    /// Sets a topic config to the request's id.
-    AlterConfigs,
-    /// Deletes the records below offset 0.
-    DeleteRecords,
-    /// Validates the creation of a topic.
-    CreateTopics,
-    /// Validates new partitions.
-    CreatePartitions,
-    /// Requests a producer id without a transactional id.
-    InitProducerId,
-    /// A heartbeat of a group member that does not exist.
-    Heartbeat,
-    /// Describes a group that does not exist.
-    DescribeGroups,
-    /// Deletes a group that does not exist.
-    DeleteGroups,
-    /// Describes a transactional id that does not exist.
-    DescribeTransactions,
-    /// Lists the ACLs.
-    DescribeAcls,
-    /// Creates an ACL whose resource name is the request's id.
-    CreateAcls,
-    /// Sets a quota for the user whose name is the request's id.
-    AlterClientQuotas,
-}
-
-impl TenantApi {
-    /// Returns whether the active controller authorizes the request, instead of the broker.
-    pub fn is_forwarded(self) -> bool {
-        use TenantApi::*;
-        matches!(self, AlterConfigs | CreateTopics | CreatePartitions | CreateAcls | AlterClientQuotas)
-    }
-}
-
 /// One request of a tenant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TenantRequest {
-    /// A number that is unique in the run. It appears in every metadata record that the request causes.
+    /// A number that is unique in the run. It appears in the metadata records and offsets that the request writes.
     pub id: u64,
     /// The user that the connection has logged in as.
     pub user: &'static str,
     /// The broker that receives the request.
     pub broker: BrokerId,
     /// What the tenant asks for.
-    pub api: TenantApi,
-    /// The name of the topic, group or transactional id.
-    pub resource: String,
+    pub api: &'static TenantApi,
+    /// The version of the API.
+    pub version: i16,
+    /// The topic, if the request names one.
+    pub topic: String,
+    /// The group, if the request names one.
+    pub group: String,
+    /// The transactional id, if the request names one.
+    pub transactional_id: String,
 }
 
 impl TenantRequest {
-    /// Returns the permissions of which the request needs one ("Operations and Resources on Protocols" in Kafka's
-    /// documentation).
-    pub fn needs(&self) -> Vec<Permission<'_>> {
-        use {AclOperation::*, ResourceType::*};
-        let on = |operation, kind| (operation, kind, Some(self.resource.as_str()));
-        match self.api {
-            TenantApi::Produce => vec![on(Write, Topic)],
-            TenantApi::Fetch | TenantApi::SessionFetch => vec![on(Read, Topic)],
-            // Only the cluster secret makes a connection a broker's.
-            TenantApi::FollowerFetch => Vec::new(),
-            TenantApi::ListOffsets | TenantApi::Metadata => vec![on(Describe, Topic)],
-            TenantApi::DescribeConfigs => vec![on(DescribeConfigs, Topic)],
-            TenantApi::AlterConfigs => vec![on(AlterConfigs, Topic)],
-            TenantApi::DeleteRecords => vec![on(Delete, Topic)],
-            TenantApi::CreateTopics => vec![on(Create, Topic), on_cluster(Create)],
-            TenantApi::CreatePartitions => vec![on(Alter, Topic)],
-            TenantApi::InitProducerId => vec![(Write, Topic, None), on_cluster(IdempotentWrite)],
-            TenantApi::Heartbeat => vec![on(Read, Group)],
-            TenantApi::DescribeGroups => vec![on(Describe, Group)],
-            TenantApi::DeleteGroups => vec![on(Delete, Group)],
-            TenantApi::DescribeTransactions => vec![on(Describe, TransactionalId)],
-            TenantApi::DescribeAcls => vec![on_cluster(Describe)],
-            TenantApi::CreateAcls => vec![on_cluster(Alter)],
-            TenantApi::AlterClientQuotas => vec![on_cluster(AlterConfigs)],
+    /// Returns the name of one of the request's resources.
+    pub fn name_of(&self, subject: AclSubject) -> &str {
+        match subject {
+            AclSubject::Topic | AclSubject::AnyTopic | AclSubject::Replication => &self.topic,
+            AclSubject::Group => &self.group,
+            AclSubject::TransactionalId => &self.transactional_id,
+            AclSubject::Cluster => CLUSTER_NAME,
         }
+    }
+
+    /// Returns the permissions of which each one satisfies a need for the resource `name`.
+    pub fn satisfying<'a>(&self, (operation, subject): AclNeed, name: &'a str) -> Vec<Permission<'a>> {
+        let own = match subject {
+            AclSubject::Topic => (operation, ResourceType::Topic, Some(name)),
+            AclSubject::Group => (operation, ResourceType::Group, Some(name)),
+            AclSubject::TransactionalId => (operation, ResourceType::TransactionalId, Some(name)),
+            AclSubject::Cluster => on_cluster(operation),
+            AclSubject::AnyTopic => (operation, ResourceType::Topic, None),
+            AclSubject::Replication => return Vec::new(),
+        };
+        self.api.cluster_alternative.map(on_cluster).into_iter().chain([own]).collect()
     }
 }
 
 impl fmt::Display for TenantRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} of {} for '{}' at broker {}", self.api, self.user, self.resource, self.broker)
+        write!(f, "{} v{}", self.api.api().name, self.version)?;
+        if !self.api.variant.is_empty() {
+            write!(f, " {}", self.api.variant)?;
+        }
+        for (_, subject) in self.api.needs {
+            write!(f, " '{}'", self.name_of(*subject))?;
+        }
+        write!(f, " from {} at broker {}", self.user, self.broker)
     }
 }
 
 /// What a response reveals about the authorization of its request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TenantReply {
     /// The request succeeded, or failed with an error that only an authorized client may see.
     Allowed,
+    /// The request passed the check of its first permission, and failed with an error that may precede the others.
+    Admitted,
     /// A fetch returned records up to and including this offset.
     Records(TopicPartition, Offset),
+    /// The response lists the resources with these names.
+    Listed(Vec<String>),
     /// The response has an authorization error.
     Denied,
     /// There is no response, or its error precedes authorization.
@@ -134,9 +99,11 @@ pub struct TenantEvent {
 impl fmt::Display for TenantEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let request = &self.request;
-        match self.reply {
+        match &self.reply {
             None => write!(f, "sends {request}"),
             Some(TenantReply::Allowed) => write!(f, "is allowed {request}"),
+            Some(TenantReply::Admitted) => write!(f, "is admitted with {request}"),
+            Some(TenantReply::Listed(names)) => write!(f, "is shown {names:?} in {request}"),
             Some(TenantReply::Records(_, last)) => write!(f, "receives records up to {last} in {request}"),
             Some(TenantReply::Denied) => write!(f, "is denied {request}"),
             Some(TenantReply::Unknown) => write!(f, "has no result for {request}"),
@@ -150,13 +117,14 @@ impl Event for TenantEvent {
     }
 
     fn digest(&self, into: &mut Digest) {
-        let TenantRequest { id, user, broker, api, resource } = &self.request;
+        let TenantRequest { id, user, broker, api, version, .. } = &self.request;
         into.u64(*id);
         into.str(user);
         into.i64(i64::from(broker.0));
-        into.u64(*api as u64);
-        into.str(resource);
-        match self.reply {
+        into.i64(i64::from(api.key.0));
+        into.i64(i64::from(*version));
+        api.needs.iter().for_each(|(_, subject)| into.str(self.request.name_of(*subject)));
+        match &self.reply {
             None => {}
             Some(TenantReply::Allowed) => into.u64(0),
             Some(TenantReply::Records(tp, last)) => {
@@ -166,6 +134,11 @@ impl Event for TenantEvent {
             }
             Some(TenantReply::Denied) => into.u64(2),
             Some(TenantReply::Unknown) => into.u64(3),
+            Some(TenantReply::Admitted) => into.u64(4),
+            Some(TenantReply::Listed(names)) => {
+                into.u64(5);
+                names.iter().for_each(|name| into.str(name));
+            }
         }
     }
 }

@@ -26,10 +26,12 @@ use std::{
 use storage::event::{AppendOrigin, LogEvent};
 use uuid::Uuid;
 
+mod exchanges;
 mod script;
 mod tenants;
 mod transactions;
 
+pub use exchanges::{consumer_join, fetch, list_offsets, offset_commit, topic_metadata};
 pub use history::transactions::script::{Script, named_partition, orders_name, tag};
 pub use script::PlayScript;
 pub use tenants::read_acl;
@@ -233,6 +235,18 @@ impl<I: Invariant> Fixture<I> {
                 producers: Vec::new(),
                 high_watermark: Offset(0),
             },
+        )
+    }
+
+    /// An operator requests an unclean election, and the broker starts to lead.
+    pub fn elect_uncleanly(self, broker: i32, leader_epoch: i32, log_end_offset: i64) -> Self {
+        let others: Vec<i32> = (1..=3).filter(|id| *id != broker).collect();
+        let fixture =
+            self.record(in_sync(&others)).inject(ClusterEvent::Operation { what: "elect orders-0 uncleanly".into() });
+        fixture.record(elected(broker, Some(LeaderRecoveryState::Recovering))).lead(
+            broker,
+            leader_epoch,
+            log_end_offset,
         )
     }
 

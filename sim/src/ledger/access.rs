@@ -4,7 +4,7 @@
 //! permission therefore holds from the next request to that node. The newest is the latest committed one.
 
 use crate::{
-    access::{AccessRules, client_address},
+    access::{AccessRules, client_address, requests::AclNeed},
     event::{
         ClusterEvent, FIRST_CLIENT, TenantEvent, TenantReply, TenantRequest,
         observed::{AnyEvent, ObservedEvent},
@@ -12,7 +12,10 @@ use crate::{
 };
 use controller::event::ControllerEvent;
 use metadata::record::Record;
-use protocol::ids::{BrokerId, MetadataOffset, Offset, TopicPartition};
+use protocol::{
+    acl::AclOperation,
+    ids::{BrokerId, MetadataOffset, Offset, TopicPartition},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -26,6 +29,8 @@ pub struct AccessHistory {
     pub allows_unprotected: bool,
     /// The rules, by the first image offset at which they apply.
     versions: BTreeMap<MetadataOffset, AccessRules>,
+    /// The offset of the latest creation of each topic, by name.
+    topics: BTreeMap<String, MetadataOffset>,
     /// Every request so far, by id.
     requests: BTreeMap<u64, SentRequest>,
     /// The requests that have no reply yet.
@@ -57,16 +62,42 @@ impl AccessHistory {
         self.requests.get(&id)
     }
 
-    /// Returns whether the request's user existed and had a sufficient permission at some time during the request.
+    /// Returns whether the request's user existed, and had each permission that the reply implies, at some time during
+    /// the request.
     pub fn may_allow(&self, sent: &SentRequest) -> bool {
+        let request = &sent.request;
+        let checked = if sent.reply == Some(TenantReply::Admitted) { 1 } else { usize::MAX };
+        let had = |need: &AclNeed| self.states(sent, *need, request.name_of(need.1)).any(|is_allowed| is_allowed);
         // The broker ends a deleted user's session, also if the controller authorizes the request.
-        self.since(sent.broker_since).any(|rules| rules.has_user(sent.request.user))
-            && self.since(sent.since).any(|rules| sent.is_allowed_by(rules))
+        self.since(sent.broker_since).any(|rules| rules.has_user(request.user))
+            && request.api.needs.iter().take(checked).all(had)
     }
 
-    /// Returns whether the request's user had no sufficient permission at some time during the request.
+    /// Returns whether the request's user lacked one of its permissions at some time during the request.
     pub fn may_deny(&self, sent: &SentRequest) -> bool {
-        self.since(sent.since).any(|rules| !sent.is_allowed_by(rules))
+        let lacked =
+            |need: &AclNeed| !self.states(sent, *need, sent.request.name_of(need.1)).all(|is_allowed| is_allowed);
+        sent.request.api.needs.iter().any(lacked)
+    }
+
+    /// Returns whether the request's user could describe the listed resource `name` at some time during the request.
+    pub fn may_list(&self, sent: &SentRequest, name: &str) -> bool {
+        let may_describe = |of| self.states(sent, (AclOperation::Describe, of), name).any(|is_allowed| is_allowed);
+        sent.request.api.list.is_some_and(|list| may_describe(list.of))
+    }
+
+    /// Returns whether the response must list the topic `name`, which exists now: the broker knew it, and the user
+    /// could describe it throughout the request.
+    pub fn must_list(&self, sent: &SentRequest, name: &str) -> bool {
+        let may_describe = |of| self.states(sent, (AclOperation::Describe, of), name).all(|is_allowed| is_allowed);
+        self.topics.get(name).is_some_and(|created| *created < sent.broker_since)
+            && sent.request.api.list.is_some_and(|list| list.has_all_topics && may_describe(list.of))
+    }
+
+    /// Returns, for each version of the rules during a request, whether it satisfies a need for the resource `name`.
+    fn states(&self, sent: &SentRequest, need: AclNeed, name: &str) -> impl Iterator<Item = bool> {
+        let (user, permissions) = (sent.request.user, sent.request.satisfying(need, name));
+        self.since(sent.since).map(move |rules| permissions.iter().any(|one| rules.allows(user, sent.host, *one)))
     }
 
     fn since(&self, oldest: MetadataOffset) -> impl Iterator<Item = &AccessRules> {
@@ -95,6 +126,10 @@ impl AccessHistory {
                 rules.scram_users.remove(user);
                 rules.scram_users.extend(credential.as_ref().map(|_| user.clone()));
             }
+            Record::Topic { name, .. } => {
+                self.topics.insert(name.clone(), offset);
+                return;
+            }
             _ => return,
         }
         self.versions.insert(offset.next(), rules);
@@ -108,15 +143,11 @@ impl AccessHistory {
 }
 
 impl SentRequest {
-    fn is_allowed_by(&self, rules: &AccessRules) -> bool {
-        self.request.needs().into_iter().any(|permission| rules.allows(self.request.user, self.host, permission))
-    }
-
-    fn complete(&mut self, reply: TenantReply) {
+    fn complete(&mut self, reply: &TenantReply) {
         let (log_ends, appends) = (std::mem::take(&mut self.log_ends), std::mem::take(&mut self.appends));
-        self.reply = Some(reply);
+        self.reply = Some(reply.clone());
         // A fetch that waited must still have had its permission when the broker appended the record.
-        if let TenantReply::Records(tp, last) = reply
+        if let TenantReply::Records(tp, last) = *reply
             && log_ends.get(&tp).is_some_and(|end| last >= *end)
             && let Some((_, _, applied)) = appends.iter().find(|(to, end, _)| *to == tp && *end >= last)
         {
@@ -133,7 +164,7 @@ impl super::Ledger {
             AnyEvent::Tenant(TenantEvent { request, reply: None }) => self.tenant_sent(node, request),
             AnyEvent::Tenant(TenantEvent { request, reply: Some(reply) }) => {
                 self.access.pending.remove(&request.id);
-                self.access.requests.get_mut(&request.id).into_iter().for_each(|sent| sent.complete(*reply));
+                self.access.requests.get_mut(&request.id).into_iter().for_each(|sent| sent.complete(reply));
             }
             AnyEvent::Log(LogEvent::Appended { partition, last_offset, .. }) if !self.access.pending.is_empty() => {
                 let append = (*partition, *last_offset, self.applied_by(node, false));

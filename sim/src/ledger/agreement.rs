@@ -57,7 +57,9 @@ impl Ledger {
             let held = replica.log.at(batch.base_offset);
             // A batch that compaction removed entirely may be absent.
             let differs = |held: &Batch| held.crc != batch.crc || held.leader_epoch != batch.leader_epoch;
-            if held.map_or_else(|| !is_compacted_away(batch.base_offset), differs) {
+            // The ledger fills in such a batch from any replica, which after a loss may have had another one there.
+            let is_unknown = || self.losses.contains_key(&partition) && is_compacted_away(batch.base_offset);
+            if held.map_or_else(|| !is_compacted_away(batch.base_offset), differs) && !is_unknown() {
                 return Err(LogDivergence { at: batch.base_offset, committed: *batch, held: held.copied() });
             }
             replica.verified_end = batch.end();

@@ -55,6 +55,12 @@ pub struct Batches {
     batches: Vec<Batch>,
 }
 
+impl FromIterator<Batch> for Batches {
+    fn from_iter<T: IntoIterator<Item = Batch>>(batches: T) -> Self {
+        Self { batches: batches.into_iter().collect() }
+    }
+}
+
 impl Batches {
     /// Returns all batches in offset order.
     pub fn all(&self) -> &[Batch] {

@@ -2,7 +2,7 @@
 
 use super::Ledger;
 use crate::event::Budget;
-use metadata::{config::ElectionConfig, image::PartitionImage, record::ConfigResource};
+use metadata::{image::PartitionImage, record::ConfigResource};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
@@ -131,10 +131,13 @@ impl Ledger {
 
     /// Returns the number of in-sync replicas that a partition needs for an `acks=all` write.
     pub fn effective_min_isr(&self, tp: TopicPartition) -> usize {
-        let (Some(topic), Some(state)) = (self.image.topic(tp.topic_id), self.image.partition(tp)) else { return 1 };
-        let of_controller =
-            |properties| ElectionConfig::resolve(&self.image, properties, &topic.name).min_insync_replicas;
-        self.controller_properties.iter().map(of_controller).max().unwrap_or(1).min(state.replicas.len())
+        self.min_isrs(tp).max().unwrap_or(1)
+    }
+
+    /// Returns the effective minimum ISR of a partition according to each controller.
+    fn min_isrs(&self, tp: TopicPartition) -> impl Iterator<Item = usize> {
+        let replicas = self.image.partition(tp).map_or(1, |state| state.replicas.len());
+        self.election_configs(tp).map(move |config| config.min_insync_replicas.min(replicas))
     }
 
     /// Returns whether a replica may be corrupted. It then counts as having lost data, and the ISR must contain another
@@ -210,7 +213,8 @@ impl Ledger {
 
     /// Returns the number of replicas that an acknowledged record is guaranteed to have reached.
     fn guaranteed_copies(&self, partition: TopicPartition) -> usize {
-        self.lowest_min_isr.get(&partition).copied().unwrap_or(1)
+        // No leader has reported the value of a partition without committed records.
+        self.lowest_min_isr.get(&partition).copied().unwrap_or_else(|| self.min_isrs(partition).min().unwrap_or(1))
     }
 
     fn others(&self, broker: BrokerId, partition: TopicPartition, at_risk: &BTreeMap<BrokerId, bool>) -> OtherReplicas {

@@ -1,18 +1,43 @@
 //! Pure. Passes the client history to the transaction checker, with what clients cannot know: which records and group
 //! offsets the brokers have removed.
 
-use super::Ledger;
+use super::{Exemption, Ledger};
 use crate::event::{NamedPartition, PartitionName, observed::AnyEvent};
 use broker::event::ReplicaEvent;
 use groups::record::Record;
-use history::transactions::{IsRemoved, TransactionHistory};
+use history::transactions::{Anomaly, AnomalyKind, IsRemoved, TransactionHistory};
 use protocol::ids::Offset;
 
 impl Ledger {
-    /// Returns whether the guarantees of transactions apply. One lost marker or coordinator record can tear a
-    /// transaction, or leave it open for ever.
-    pub fn guarantees_transactions(&self) -> bool {
-        self.is_all_durable()
+    /// Returns the anomalies in the history of transactions that no loss of data explains.
+    pub fn anomalies(&self) -> impl Iterator<Item = &Anomaly> {
+        let all = self.client_transactions.anomalies().iter().zip(&self.excused_anomalies);
+        all.filter_map(|(anomaly, is_excused)| (!is_excused).then_some(anomaly))
+    }
+
+    fn judge_anomalies(&mut self) {
+        while let Some(anomaly) = self.client_transactions.anomalies().get(self.excused_anomalies.len()) {
+            let is_excused = self.exemption_of(anomaly).is_some_and(|exemption| self.exempt(exemption));
+            self.excused_anomalies.push(is_excused);
+        }
+    }
+
+    fn exemption_of(&self, Anomaly { kind, transactions, record, group, .. }: &Anomaly) -> Option<Exemption> {
+        // A consumer whose position was lost may process any input again, and any member's transaction may be torn.
+        let is_of_pipeline = matches!(kind, AnomalyKind::ProcessedTwice | AnomalyKind::NotProcessed);
+        let is_lost = |(tp, offset): &(NamedPartition, Offset)| {
+            if is_of_pipeline { self.has_loss(tp.by_id()) } else { self.is_lost(tp.by_id(), *offset) }
+        };
+        let mut producers = transactions.iter().map(|name| self.client_transactions.producer_of(*name));
+        if record.as_ref().is_some_and(is_lost) {
+            Some(Exemption::LostRecord)
+        } else if group.as_ref().is_some_and(|group| self.has_group_lost_state(group)) {
+            Some(Exemption::LostGroupState)
+        } else if is_of_pipeline || transactions.is_empty() {
+            (!self.guarantees_transactions()).then_some(Exemption::LostTransactionState)
+        } else {
+            producers.any(|id| self.has_producer_lost_state(id)).then_some(Exemption::LostTransactionState)
+        }
     }
 
     /// Runs the checks of the transaction history that need the whole run.
@@ -25,6 +50,7 @@ impl Ledger {
             AnyEvent::Transaction(event) => {
                 self.client_transactions.ids_expire = self.server_properties.contains("transactional.id.expiration.ms");
                 self.client_transactions.observe(event);
+                self.judge_anomalies();
             }
             _ if self.client_transactions.is_empty() => {}
             AnyEvent::Client(event) => {
@@ -45,6 +71,7 @@ impl Ledger {
         let mut history = std::mem::take(&mut self.client_transactions);
         update(&mut history, &|tp, offset| self.may_be_removed(tp, offset));
         self.client_transactions = history;
+        self.judge_anomalies();
     }
 
     fn may_be_removed(&self, tp: &NamedPartition, offset: Option<Offset>) -> bool {

@@ -13,6 +13,9 @@ use transactions::{
     record::{TransactionRecord, TransactionalId},
 };
 
+/// The state of a transactional id, or `None` if it is unknown or has expired.
+type StoredState = Option<Arc<TransactionMetadata>>;
+
 /// A committed change to the state of one transactional id.
 #[derive(Clone, Debug)]
 pub struct TransactionTransition {
@@ -47,6 +50,10 @@ pub struct TransactionLogs {
     /// The partitions that have had a failed write.
     pub(super) failed: BTreeSet<TopicPartition>,
     stored: BTreeMap<TransactionalId, Arc<TransactionMetadata>>,
+    /// When a coordinator last appended a record of each transactional id, and its state.
+    last_written: BTreeMap<TransactionalId, (u64, Option<TransactionState>)>,
+    /// The committed states of each transactional id, each with the time of its commit.
+    states: BTreeMap<TransactionalId, Vec<(u64, StoredState)>>,
     /// The transactional id that last had each producer id.
     owners: BTreeMap<ProducerId, TransactionalId>,
 }
@@ -55,6 +62,41 @@ impl TransactionLogs {
     /// Returns the records of a batch in a partition of `__transaction_state`, if a coordinator reported them.
     pub fn written(&self, tp: TopicPartition, batch: &Batch) -> Option<&[TransactionRecord]> {
         self.appended.get(&(tp, batch.leader_epoch, batch.base_offset)).map(AsRef::as_ref)
+    }
+
+    /// Returns the committed state of a transactional id.
+    pub fn get(&self, id: &str) -> Option<&TransactionMetadata> {
+        self.stored.get(id).map(AsRef::as_ref)
+    }
+
+    /// Returns the committed state of every transactional id.
+    pub fn all(&self) -> impl Iterator<Item = (&str, &TransactionMetadata)> {
+        self.stored.iter().map(|(id, metadata)| (&**id, &**metadata))
+    }
+
+    /// Returns when a coordinator last appended a record of a transactional id, in nanoseconds, and its state.
+    pub fn last_written(&self, id: &str) -> Option<(u64, Option<TransactionState>)> {
+        self.last_written.get(id).copied()
+    }
+
+    /// Returns when a coordinator last appended any record, in nanoseconds.
+    pub fn written_at(&self) -> u64 {
+        self.last_written.values().map(|(at, _)| *at).max().unwrap_or(0)
+    }
+
+    /// Returns the committed states that a transactional id has had since the time `at`. `None` is no state.
+    pub fn states_since(&self, id: &str, at: u64) -> impl Iterator<Item = Option<&TransactionMetadata>> {
+        let states = self.states.get(id).map(Vec::as_slice).unwrap_or_default();
+        let first = states.partition_point(|(since, _)| *since < at).checked_sub(1);
+        let known = states[first.unwrap_or(0)..].iter().map(|(_, state)| state.as_deref());
+        first.is_none().then_some(None).into_iter().chain(known)
+    }
+
+    /// Records the time of the transitions that the latest event has committed.
+    pub(super) fn date_transitions(&mut self, now: u64) {
+        for change in &self.newly_committed {
+            self.states.entry(change.id.clone()).or_default().push((now, change.after.clone()));
+        }
     }
 
     /// Returns the number of records with this state that coordinators have appended.
@@ -66,6 +108,16 @@ impl TransactionLogs {
     pub fn of_producer(&self, producer_id: ProducerId) -> Option<&TransactionMetadata> {
         let metadata = self.stored.get(self.owners.get(&producer_id)?)?;
         (metadata.producer.id == producer_id).then_some(metadata)
+    }
+
+    /// Returns the transactional id that last had this producer id.
+    pub(super) fn owner_of(&self, producer_id: ProducerId) -> Option<&TransactionalId> {
+        self.owners.get(&producer_id)
+    }
+
+    /// Records that a partition's committed log now ends at `end`. The states of the ids with lost records are unknown.
+    pub(super) fn rewind(&mut self, tp: TopicPartition, end: Offset) {
+        self.applied.entry(tp).and_modify(|applied| *applied = end.min(*applied));
     }
 
     /// Applies the records that a partition has committed since the last call. A sole replica commits a batch before
@@ -103,6 +155,9 @@ impl Ledger {
         let TransactionEvent::Written { partition, leader_epoch, base_offset, records, .. } = event else { return };
         let logs = &mut self.transactions;
         logs.last_writer = Some(broker);
+        for record in records.iter().filter(|record| !record.is_no_op()) {
+            logs.last_written.insert(record.id.clone(), (self.now, record.metadata.as_ref().map(|it| it.state)));
+        }
         for metadata in records.iter().filter_map(|record| record.metadata.as_ref()) {
             *logs.counts.entry(metadata.state).or_default() += 1;
             logs.next_producer_ids += u64::from(metadata.next_producer_id.is_some());

@@ -118,6 +118,11 @@ impl GroupLogs {
         batches.push(GroupBatch { end, leader_epoch, contents, records });
     }
 
+    /// Returns the contents of a batch, if a coordinator reported them.
+    pub(super) fn written(&self, tp: TopicPartition, batch: &super::Batch) -> Option<&BatchContents> {
+        self.appended.get(&(tp, batch.leader_epoch, batch.base_offset))
+    }
+
     /// Returns whether no coordinator has written to the partition in a later leader epoch. The writes of a superseded
     /// coordinator do not count.
     pub fn is_latest(&self, tp: TopicPartition, leader_epoch: LeaderEpoch) -> bool {

@@ -1,8 +1,8 @@
-//! Pure. Tracks which partitions still have Kafka's durability guarantee.
+//! Pure. Tracks which partitions have Kafka's durability guarantee.
 //!
 //! A scripted fault is never withheld, so it may exceed what a partition tolerates (KIP-966), and a configuration may
-//! permit an unclean election. From then on the partition may lose committed records without a bug, and only the
-//! invariants that hold for any data apply to it. All other partitions keep all invariants.
+//! permit an unclean election. The partition is then *exposed* until all its replicas are in sync again: a leader may
+//! start without committed records. Exposure alone relaxes no check of safety; `losses.rs` tracks what was lost.
 
 use super::Ledger;
 use crate::event::{Budget, ClusterEvent, DiskChange};
@@ -16,17 +16,22 @@ use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::BTreeMap;
 
 impl Ledger {
-    /// Returns whether no committed record of the partition may be lost.
+    /// Returns whether the partition may lose committed records now.
+    pub fn is_exposed(&self, tp: TopicPartition) -> bool {
+        self.exposed.contains(&tp)
+    }
+
+    /// Returns whether the partition has never been exposed.
     pub fn is_durable(&self, tp: TopicPartition) -> bool {
         !self.unguaranteed.contains(&tp)
     }
 
-    /// Returns whether every partition has its durability guarantee.
+    /// Returns whether no partition has ever been exposed.
     pub fn is_all_durable(&self) -> bool {
         self.unguaranteed.is_empty()
     }
 
-    /// Returns whether the groups' state and offsets have their durability guarantee.
+    /// Returns whether no partition of `__consumer_offsets` has ever been exposed.
     pub fn are_offsets_durable(&self) -> bool {
         let offsets = self.image.topic_by_name(OFFSETS_TOPIC);
         offsets.is_none_or(|topic| self.unguaranteed.iter().all(|tp| tp.topic_id != topic.id))
@@ -72,9 +77,9 @@ impl Ledger {
                 let is_unclean = new.leader_recovery_state == LeaderRecoveryState::Recovering
                     && !old.isr.contains(leader)
                     && !old.elr.contains(leader);
-                let is_requested = self.budget == Budget::Beyond && self.unclean_requests.contains(&tp);
-                if is_unclean && (is_requested || self.permits_unclean_election(tp)) {
+                if is_unclean && (self.unclean_requests.contains(&tp) || self.permits_unclean_election(tp)) {
                     self.unclean_requests.insert(tp);
+                    self.exposed.insert(tp);
                     self.unguaranteed.insert(tp);
                 }
             }
@@ -99,7 +104,7 @@ impl Ledger {
     }
 
     /// Returns the config of the partition's topic on each controller.
-    fn election_configs(&self, tp: TopicPartition) -> impl Iterator<Item = ElectionConfig> {
+    pub(super) fn election_configs(&self, tp: TopicPartition) -> impl Iterator<Item = ElectionConfig> {
         let topic = self.image.topic(tp.topic_id);
         let resolve = move |properties| Some(ElectionConfig::resolve(&self.image, properties, &topic?.name));
         self.controller_properties.iter().filter_map(resolve)
@@ -117,14 +122,31 @@ impl Ledger {
             let mut copies = self.nodes.values().filter_map(|node| node.replicas.get(tp));
             self.true_high_watermark(*tp) > Offset::ZERO || copies.any(|replica| replica.log_end_offset > Offset::ZERO)
         });
+        self.exposed.extend(&partitions);
         self.unguaranteed.extend(partitions);
+    }
+
+    /// Gives a partition its guarantee back if all its replicas are intact and in the ISR.
+    pub(super) fn end_exposure_if_repaired(&mut self, tp: TopicPartition) {
+        let Some(state) = self.image.partition(tp).filter(|_| self.is_exposed(tp)) else { return };
+        let is_intact = |id: &BrokerId| state.isr.contains(id) && self.is_current(*id) && !self.is_corrupt(*id, tp);
+        if self.has_leader_started(tp) && state.replicas.iter().all(is_intact) {
+            self.exposed.remove(&tp);
+            self.unclean_requests.remove(&tp);
+        }
+    }
+
+    /// Returns whether the leader in the metadata has started, so that the ledger knows what it lacks.
+    pub fn has_leader_started(&self, tp: TopicPartition) -> bool {
+        let started = self.committed.get(&tp).and_then(|committed| committed.leader);
+        self.image.partition(tp).is_some_and(|state| state.leader.map(|id| (id, state.leader_epoch)) == started)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, NoInvariant, orders};
+    use crate::invariants::fixture::{Fixture, NoInvariant, in_sync, orders};
     use storage::event::AppendOrigin;
 
     /// Returns whether a partition with three replicas and `min.insync.replicas=2` keeps its guarantee.
@@ -135,6 +157,13 @@ mod tests {
             [1, 2, 3].into_iter().fold(fixture, |fixture, id| fixture.append(id, 0, 1, 7, AppendOrigin::Leader));
         let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]);
         faults.iter().cloned().fold(fixture, Fixture::inject).ledger.is_durable(orders())
+    }
+
+    #[test]
+    fn partition_is_exposed_until_all_replicas_are_in_sync_again() {
+        let exposed = || Fixture::new(NoInvariant).cluster().elect_uncleanly(2, 1, 0);
+        assert!(exposed().record(in_sync(&[2, 3])).ledger.is_exposed(orders()));
+        assert!(!exposed().record(in_sync(&[1, 2, 3])).ledger.is_exposed(orders()));
     }
 
     #[test]

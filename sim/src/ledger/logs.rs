@@ -73,7 +73,7 @@ impl Ledger {
 }
 
 impl Replica {
-    fn synced_up_to(&mut self, up_to: Offset) {
+    pub(super) fn synced_up_to(&mut self, up_to: Offset) {
         self.synced = self.synced.max(up_to);
         self.unsynced_truncation = self.unsynced_truncation.filter(|(to, _)| up_to < *to);
         if self.unsynced_truncation.is_none() {

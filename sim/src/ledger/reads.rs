@@ -45,6 +45,8 @@ pub struct GroupReads {
     read: BTreeMap<String, BTreeMap<NamedPartition, ReadProgress>>,
     /// The groups that may skip records: they commit before they process, or reset their positions to the end.
     skipping: BTreeSet<String>,
+    /// The groups that would skip records if a loss made their position invalid.
+    pub(super) resetting_to_end: BTreeSet<String>,
 }
 
 impl GroupReads {
@@ -72,7 +74,21 @@ impl GroupReads {
 
 impl Ledger {
     fn is_unreadable(&self, tp: &NamedPartition, offset: Offset) -> bool {
-        self.is_removed(tp, offset) || self.is_skipped(tp.by_id(), offset)
+        self.is_removed(tp, offset)
+            || self.is_skipped(tp.by_id(), offset)
+            || self.is_in_uncommitted_gap(tp.by_id(), offset)
+            || self.excuses_offset(tp.by_id(), offset)
+    }
+
+    /// Returns the group of the member with this reader id.
+    pub fn group_of_reader(&self, reader: u32) -> Option<&str> {
+        self.reads.groups.get(&reader).map(String::as_str)
+    }
+
+    /// Returns whether a group commits before it processes, or may have reset its position to the end of a partition.
+    fn may_skip(&self, group: &str, tp: &NamedPartition) -> bool {
+        let is_invalidated = || self.has_loss(tp.by_id()) || self.has_group_lost_state(group);
+        self.reads.skipping.contains(group) || self.reads.resetting_to_end.contains(group) && is_invalidated()
     }
 
     /// Records that a group's `auto.offset.reset` may make it skip records.
@@ -81,9 +97,9 @@ impl Ledger {
     }
 
     /// Returns the offset below which a group has read every available record of a partition. Returns `None` if the
-    /// group may skip records, or the partition may have lost some.
+    /// group may skip records.
     pub fn group_read_offset(&mut self, group: &str, tp: &NamedPartition) -> Option<Offset> {
-        if self.reads.skipping.contains(group) || !self.is_durable(tp.by_id()) {
+        if self.may_skip(group, tp) {
             return None;
         }
         let mut read = self.reads.read.get_mut(group)?.remove(tp).unwrap_or_default();
@@ -108,7 +124,7 @@ impl Ledger {
         let read = self.reads.read.get(group).into_iter().flat_map(BTreeMap::keys);
         let known = read.filter(|tp| tp.topic == name.topic && tp.partition == name.partition).cloned();
         let all: BTreeSet<NamedPartition> = known.chain(self.current_partition(&name.topic, name.partition)).collect();
-        if !all.iter().all(|tp| self.is_durable(tp.by_id())) {
+        if all.iter().any(|tp| self.may_skip(group, tp)) {
             return None;
         }
         let mut highest = all.iter().filter_map(|tp| self.group_read_offset(group, tp)).max()?;

@@ -9,17 +9,27 @@ use scenario::{Scenario, WorkloadKind};
 impl Ledger {
     /// Takes the properties and timeouts of a run from its scenario.
     pub fn configure(&mut self, scenario: &Scenario) {
+        self.health.configure(scenario);
         self.untagged_topics = Some(scenario.untagged_topics());
         self.server_properties = scenario.cluster.property_names();
         self.access.allows_unprotected = scenario.cluster.allows_unprotected();
         self.failover_allowance = scenario.failover_allowance().as_nanos() as u64;
+        let lowest = |name: &str, unit: u64| {
+            let of_node = |id| scenario.cluster.properties_of(id).get(name)?.parse::<u64>().ok();
+            scenario.cluster.nodes().into_iter().filter_map(of_node).min().map(|value| value.saturating_mul(unit))
+        };
+        let ages = [("log.retention.ms", 1), ("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)];
+        let age_ms = ages.into_iter().filter_map(|(name, unit)| lowest(name, unit)).min();
+        self.default_retention = (age_ms, lowest("log.retention.bytes", 1));
         // A group also has no valid position before its first commit.
         let may_reset = scenario.may_invalidate_positions();
         for workload in scenario.workloads.iter().filter(|workload| workload.kind == WorkloadKind::Group) {
             let reset = workload.options(scenario.cluster.defaults).consumer().auto_offset_reset;
-            if reset != Some(OffsetResetStrategy::Earliest)
-                && (may_reset || workload.churn || workload.pattern.is_some())
-            {
+            if reset == Some(OffsetResetStrategy::Earliest) {
+                continue;
+            }
+            self.reads.resetting_to_end.insert(workload.group());
+            if may_reset || workload.churn || workload.pattern.is_some() {
                 self.allow_skipping(workload.group());
             }
         }
@@ -27,7 +37,7 @@ impl Ledger {
 
     /// Returns the partition of `__consumer_offsets` that stores a group, if that topic exists.
     pub fn offsets_partition(&self, group: &str) -> Option<TopicPartition> {
-        let topic = self.image.topic_by_name(OFFSETS_TOPIC)?;
+        let topic = self.image.topic_by_name(OFFSETS_TOPIC).filter(|topic| topic.partition_count() > 0)?;
         Some(TopicPartition { topic_id: topic.id, partition: partition_for(group, topic.partition_count()) })
     }
 }

@@ -100,4 +100,25 @@ pub const ALL: &[Mutant] = &[
         expected: &["active_offsets_do_not_expire"],
         seeds_max: 1000,
     },
+    Mutant {
+        name: "older-epoch-is-always-stale",
+        source: "KIP-1251",
+        about: "a commit with an older member epoch is rejected although the member has kept the partitions",
+        expected: &["errors_are_justified"],
+        seeds_max: 300,
+    },
+    Mutant {
+        name: "retention-time-drops-topic-id",
+        source: "OffsetCommitValue version 1",
+        about: "an offset that is committed with a retention time has no topic id, and can outlive its topic",
+        expected: &["responses_match_cluster"],
+        seeds_max: 300,
+    },
+    Mutant {
+        name: "consumer-sessions-never-expire",
+        source: "KIP-848",
+        about: "no timer runs for the members of a consumer group",
+        expected: &["groups_meet_deadlines"],
+        seeds_max: 300,
+    },
 ];

@@ -160,4 +160,11 @@ pub const ALL: &[Mutant] = &[
         expected: &["truncated_data_is_quarantined"],
         seeds_max: 1000,
     },
+    Mutant {
+        name: "lag-limit-too-long",
+        source: "Partition.maybeShrinkIsr",
+        about: "a stalled follower stays in the ISR for five times replica.lag.time.max.ms",
+        expected: &["failures_are_detected"],
+        seeds_max: 300,
+    },
 ];

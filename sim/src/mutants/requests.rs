@@ -80,4 +80,11 @@ pub const ALL: &[Mutant] = &[
         expected: &["deletion_is_allowed"],
         seeds_max: 1000,
     },
+    Mutant {
+        name: "one-response-changes-topic-id",
+        source: "KIP-516",
+        about: "a client returns to the id of a deleted topic after one stale Metadata response",
+        expected: &["clients_follow_metadata"],
+        seeds_max: 300,
+    },
 ];

@@ -54,6 +54,20 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "metadata-lists-hidden-topics",
+        source: "KafkaApis.handleTopicMetadataRequest",
+        about: "the list of all topics has those that the client may not describe",
+        expected: &["access_needs_permission"],
+        seeds_max: 1000,
+    },
+    Mutant {
+        name: "offset-commit-needs-only-describe",
+        source: "KafkaApis.handleOffsetCommitRequest",
+        about: "a client commits offsets for a topic that it may describe but not read",
+        expected: &["access_needs_permission"],
+        seeds_max: 1000,
+    },
+    Mutant {
         name: "throttled-fetch-out-of-range",
         source: "KIP-219",
         about: "a fetch beyond the quota gets OFFSET_OUT_OF_RANGE instead of no records",

@@ -129,4 +129,18 @@ pub const ALL: &[Mutant] = &[
         expected: &["served_offsets_match_log", "group_offsets_advance"],
         seeds_max: 1000,
     },
+    Mutant {
+        name: "marker-waits-for-log-end",
+        source: "CoordinatorRuntime.scheduleTransactionCompletion",
+        about: "a repeated marker for offsets waits for all later records, and starves behind a slow follower",
+        expected: &["transactions_meet_deadlines"],
+        seeds_max: 300,
+    },
+    Mutant {
+        name: "listing-needs-writable-shards",
+        source: "TransactionStateManager.listTransactionStates",
+        about: "ListTransactions fails while one partition of the coordinator has too few in-sync replicas",
+        expected: &["errors_are_justified"],
+        seeds_max: 300,
+    },
 ];

@@ -37,6 +37,9 @@ pub fn describe(event: AnyEvent<'_>) -> EventText {
         AnyEvent::Tenant(event) => {
             EventText { event: event.kind(), partition: None, what: event.to_string(), notable: false }
         }
+        AnyEvent::Exchange(exchange) => {
+            EventText { event: exchange.api.name, partition: None, what: exchange.to_string(), notable: false }
+        }
         AnyEvent::Simulator(event) => {
             EventText { event: event.kind(), partition: None, what: format!("{event:?}"), notable: true }
         }
@@ -149,6 +152,7 @@ fn replica(event: &ReplicaEvent) -> EventText {
         ReplicaEvent::Quarantined { partition, from } => {
             text(Some(partition), true, format!("quarantines its records from offset {from}"))
         }
+        ReplicaEvent::Directory { partition, action } => text(Some(partition), true, action.kind().replace('-', " ")),
         ReplicaEvent::CorruptionFound { partition } => text(Some(partition), true, "detects log corruption".into()),
         ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, end, .. } => {
             text(Some(partition), true, format!("loads groups up to offset {end} in epoch {leader_epoch}"))

@@ -192,8 +192,8 @@ impl Runner {
         let recreates = |load: &Workload, topic: &str| load.kind == WorkloadKind::Recreate && load.topic == topic;
         let is_recreated = |topic: &str| self.scenario.workloads.iter().any(|load| recreates(load, topic));
         // A consumer may have read records that were then lost, and it stalls until its position is reset.
-        let is_durable = |topic: &str| partitions(topic).iter().all(|(tp, _)| ledger.is_durable(*tp));
-        let readers = running.readers().into_iter().filter(|(_, topic)| is_durable(topic));
+        let is_complete = |topic: &str| partitions(topic).iter().all(|(tp, _)| !ledger.has_loss(*tp));
+        let readers = running.readers().into_iter().filter(|(_, topic)| is_complete(topic));
         // After a data loss, a transaction may hold back `read_committed` consumers for ever.
         let may_hang = self.scenario.has_transactions() && !ledger.guarantees_transactions();
         let readers = readers.filter(|(reader, _)| !may_hang || !ledger.client_transactions.is_read_committed(*reader));
@@ -212,7 +212,7 @@ impl Runner {
             let options = load.options(self.scenario.cluster.defaults).consumer();
             let is_held_back = may_hang && options.isolation_level == IsolationLevel::ReadCommitted;
             let may_lack_position = options.auto_offset_reset.is_none()
-                && (!ledger.is_all_durable() || self.scenario.may_invalidate_positions());
+                && (ledger.has_any_loss() || self.scenario.may_invalidate_positions());
             let coordinator = ledger.offsets_partition(&load.group());
             let has_coordinator = offline.iter().all(|partition| Some(partition.tp) != coordinator);
             if is_held_back || may_lack_position || !is_written(&load.topic) || !has_coordinator {

@@ -34,8 +34,10 @@ pub struct RunOutcome {
     /// How many of those steps the fault budget withheld, by the kind of fault.
     pub withheld_faults: BTreeMap<String, u64>,
     /// The partitions that could lose committed records without a bug, because the faults exceeded what they tolerate
-    /// or an unclean election was permitted. The invariants that rely on durability did not apply to them.
+    /// or an unclean election was permitted.
     pub unguaranteed_partitions: Vec<String>,
+    /// How often each exemption excused a failed check, by name.
+    pub exemptions: BTreeMap<String, u64>,
     /// The lines of the event log.
     pub event_log: Vec<String>,
     /// The number of faults started, by kind.

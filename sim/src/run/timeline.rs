@@ -202,6 +202,10 @@ impl Runner {
     /// Returns the nodes of a step. Of a set such as a rack, these are the ones with the role that the fault needs.
     fn targets(&self, step: &TimelineStep) -> Result<Vec<i32>, String> {
         let spec = step.fault_spec().expect("the scenario was validated");
+        let sender = parse_condition(step.when.as_ref()).and_then(|when| self.cluster.messages(&when.measure).client);
+        if let Some(client) = sender.filter(|_| spec.target == TargetKind::Client && step.node.is_none()) {
+            return Ok(vec![client.0]);
+        }
         let default = if spec.name == rolling_restart::KIND.name { "all" } else { "1" };
         let mut nodes = self.cluster.resolve(step.node.as_deref().unwrap_or(default))?;
         let (role, eligible) = match spec.target {

@@ -114,6 +114,7 @@ impl Runner {
             faults: ledger.faults.iter().map(|(kind, count)| (kind.to_string(), *count)).collect(),
             leader_changes,
             withheld_faults: self.count_withheld(omitted),
+            exemptions: ledger.exemptions(),
             unguaranteed_partitions: ledger.unguaranteed_partitions(),
             history: shared.summary(),
             just_true: self.just_true.clone(),

@@ -1,7 +1,12 @@
 //! Coverage of a random search. The search must reach every `sometimes!`, `reachable!` and `buggify!` that is linked
-//! into this program, and inject every kind of fault. Otherwise it could pass only because it never exercised the code.
+//! into this program, inject every kind of fault and send every API. Otherwise it could pass only because it never
+//! exercised the code.
 
-use crate::{run::RunOutcome, world::faults};
+use crate::{
+    run::{RunOutcome, request_point},
+    world::faults,
+};
+use protocol::api::API_TABLE;
 use runtime::observe::{Site, SiteKind, sites};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,17 +16,11 @@ pub const MIN_RUNS: usize = 2_000;
 /// A coverage point counts as reached if at least one run in this many reaches it. A single hit in a sweep may be luck.
 const ONE_IN: u64 = 500;
 
-/// The ledger models only one log per partition on each broker.
-const NO_DIRECTORY_MOVES: &str = "no workload moves replicas between log directories";
-
 /// The reason for code that handles a legal interleaving in which two events are microseconds apart.
 const RARE_INTERLEAVING: &str = "defensive code for an interleaving that thousands of runs have not produced";
 
 /// The coverage points that no swarm run can reach, each with the reason.
 const EXEMPT: &[(&str, &str)] = &[
-    ("a log changed while it was copied to another directory", NO_DIRECTORY_MOVES),
-    ("a log was found in two directories", NO_DIRECTORY_MOVES),
-    ("a replica moved to another directory", NO_DIRECTORY_MOVES),
     ("controller: a decision's outcome is unknown", RARE_INTERLEAVING),
     ("controller: a stale decision is not applied", RARE_INTERLEAVING),
     ("deposed leader sent a batch of a later leader epoch", RARE_INTERLEAVING),
@@ -90,7 +89,7 @@ fn required() -> BTreeSet<String> {
         sites().into_iter().filter(|site| is_point(site) && is_required(site)).map(|site| site.name.to_string());
     // Generated scenarios lose nodes through their fault budget, and not in a step.
     let drawn = faults::all().iter().filter(|kind| kind.name != faults::node_loss::KIND.name);
-    points.chain(drawn.map(|kind| fault_point(kind.name))).collect()
+    points.chain(drawn.map(|kind| fault_point(kind.name))).chain(API_TABLE.iter().map(request_point)).collect()
 }
 
 #[cfg(test)]

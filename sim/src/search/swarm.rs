@@ -16,11 +16,16 @@ use scenario::{
 mod changes;
 mod clients;
 mod conditional;
+mod configs;
+mod coordinators;
 mod draws;
 mod given;
+mod messages;
 mod security;
 mod sparse;
+mod storage;
 mod transactions;
+mod unkind;
 mod variation;
 
 pub use given::faults_over;
@@ -39,7 +44,7 @@ const ALL_NODE_FAULTS: [&str; 4] = ["kill", "power-loss", "pause", "restart"];
 const ON: u64 = 0;
 const FIRST_SCORE: u64 = 1;
 /// The node selector for the coordinator of the scenario's only group.
-const COORDINATOR: &str = "leader of __consumer_offsets-0";
+const COORDINATOR: &str = "group coordinator";
 /// The kinds of faults that corrupt data at rest.
 const CORRUPTION_FAULTS: [&str; 3] = ["bit-flip", "header-flip", "misdirected-write"];
 /// The longest delay between a fault that causes a failover and the kill of the next leader, in milliseconds.
@@ -68,9 +73,14 @@ pub fn scenario(seed: u64) -> Scenario {
     changes::add(&draws, &mut scenario);
     if !is_varied {
         transactions::add(&draws, &mut scenario);
+        storage::add(&draws, &mut scenario);
         security::add(&draws, &mut scenario);
+        unkind::add(&draws, &mut scenario);
         scenario.workloads.iter_mut().for_each(|workload| workload.churn = workload.kind == WorkloadKind::Group);
+        messages::add(&draws, &mut scenario);
     }
+    coordinators::add(&draws, &mut scenario);
+    configs::add(&draws, &mut scenario);
     finish(&draws, scenario)
 }
 
@@ -320,17 +330,9 @@ fn cluster(draws: &KeyedRng, nodes: Topology, workloads: &[Workload]) -> Cluster
     let records_per_s: u64 = producing.map(|workload| workload.clients as u64 * u64::from(workload.rate_per_s)).sum();
     let round_trip_us = 2 * longest + 5_000;
     let fetch_least = (4 * records_per_s * RECORD_BYTES * round_trip_us / 1_000_000).max(512);
-    let mut properties = PropertyMap::new();
+    let mut properties = configs::always_set(draws);
     let mut set = |name: &str, value: u64| properties.insert(name.to_string(), value.to_string());
-    set("log.segment.bytes", draws.log_between("segment", 0, 2_048, 65_536));
-    set("replica.lag.time.max.ms", draws.between("lag", 0, 1_000, 5_000));
     set("replica.fetch.max.bytes", draws.log_between("fetch", 0, fetch_least, 65_536));
-    set("broker.session.timeout.ms", draws.between("session", 0, 2_000, 4_000));
-    set("log.retention.check.interval.ms", draws.log_between("retention-check", 0, 300, 3_000));
-    // Let committed offsets expire within a run if a clock jumps, and make the coordinator load them in many small
-    // reads.
-    set("offsets.retention.check.interval.ms", draws.log_between("offsets-check", 0, 300, 5_000));
-    set("offsets.load.buffer.size", draws.log_between("offsets-load", 0, 1_024, 1 << 20));
     if draws.chance("offsets-retention", 0, 50) {
         set("offsets.retention.minutes", 1);
     }
@@ -356,7 +358,8 @@ fn timeline(draws: &KeyedRng, brokers: i32, has_group: bool) -> Vec<TimelineStep
     // Client crashes and late requests are drawn separately, and only the fault budget `edge` loses nodes.
     let others = [faults::client_kill::KIND.name, hold::LATE.name, faults::node_loss::KIND.name];
     let kinds = faults::all().iter().filter(|kind| !others.contains(&kind.name));
-    let kinds = kinds.filter(|kind| !changes::draws(kind.name));
+    let kinds =
+        kinds.filter(|kind| !unkind::draws(kind.name) && !changes::draws(kind.name) && !storage::draws(kind.name));
     let mut on: Vec<_> = kinds.filter(|kind| draws.chance(kind.name, ON, 50)).collect();
     // A run without a leader failover tests little.
     if !on.iter().any(|kind| FAILOVER_FAULTS.contains(&kind.name)) {
@@ -477,13 +480,6 @@ mod tests {
         // Generated scenarios lose nodes through the budget `edge`, after their timeline.
         let kinds = faults::all().iter().map(|kind| kind.name).filter(|name| *name != faults::node_loss::KIND.name);
         assert_eq!(drawn, kinds.map(String::from).collect());
-    }
-
-    #[test]
-    fn coordinator_selector_matches_offsets_partition_of_group() {
-        let partitions = benchmark(1).cluster.longest("offsets.topic.num.partitions") as _;
-        let at = broker::group_coordinator::partition_for(&benchmark(1).workloads[0].group(), partitions);
-        assert_eq!(COORDINATOR, format!("leader of __consumer_offsets-{}", at.0));
     }
 
     #[test]

@@ -67,7 +67,7 @@ fn log(what: String) {
 fn draw(topic: &str, hosts: &[IpAddr], existing: &[AclBinding]) -> AclBinding {
     use {AclOperation::*, AclPermission::*, PatternType::*, ResourceType::*};
     let [_, private, unrelated] = resource_names(topic);
-    let resource_type = pick(&[Topic, Topic, Topic, Topic, Topic, Group, Cluster, TransactionalId]);
+    let resource_type = pick(&[Topic, Topic, Topic, Topic, Topic, Group, Group, Cluster, TransactionalId]);
     let stem: String = topic.chars().take(2).collect();
     let patterns = [
         (Literal, topic),
@@ -83,8 +83,9 @@ fn draw(topic: &str, hosts: &[IpAddr], existing: &[AclBinding]) -> AclBinding {
     let (pattern_type, name) = if resource_type == Cluster { (Literal, CLUSTER_NAME) } else { pick(&patterns) };
     let operation = pick(match resource_type {
         Topic => &[All, All, Read, Read, Write, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs],
-        Cluster => &[All, Create, Alter, Describe, AlterConfigs, IdempotentWrite],
-        _ => &[All, Read, Write, Delete, Describe],
+        Cluster => &[All, Create, Alter, Describe, DescribeConfigs, AlterConfigs, IdempotentWrite, ClusterAction],
+        Group => &[All, Read, Read, Delete, Describe, DescribeConfigs, AlterConfigs],
+        _ => &[All, Write, Write, Describe],
     });
     let is_from_host = !hosts.is_empty() && rand::range(0..4) == 0;
     let mut acl = AclBinding {

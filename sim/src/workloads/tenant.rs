@@ -1,19 +1,23 @@
-//! A tenant: a client that sends requests of many kinds as several users, whether it has the permission or not.
+//! A tenant: a client that sends requests of every API and version as several users, with or without the permission.
 //!
 //! It keeps its connections open, never retries, and reports what each response reveals about authorization. Its
 //! records are tagged, so the invariants about acknowledged and rejected records cover them. It finds leaders as the
 //! admin user, because a tenant may not be allowed to.
 
 mod requests;
+mod wire;
 
 use super::login;
 use crate::{
-    access::{SCRAM_TENANT, TENANTS},
-    event::{NamedPartition, TenantApi, TenantEvent, TenantReply, TenantRequest},
+    access::{
+        SCRAM_TENANT, TENANTS,
+        requests::{FETCH, FOLLOWER_FETCH, PRODUCE, SESSION_FETCH, TENANT_APIS, TenantApi, TopicChoice},
+    },
+    event::{NamedPartition, TenantEvent, TenantReply, TenantRequest},
     scenario::Workload,
 };
 use client::{Connection, ConnectionOptions, PartitionName, cluster::Cluster};
-use protocol::ids::{BrokerId, Offset, PartitionIndex};
+use protocol::ids::{BrokerId, Offset, PartitionIndex, TopicId};
 use runtime::{observe, rand, sometimes, sync::Shutdown, time};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -21,35 +25,9 @@ use std::{collections::BTreeMap, time::Duration};
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The request ids of a tenant start at its number times this. They exceed every config value in a scenario.
 const IDS_PER_TENANT: u64 = 1 << 40;
-/// The requests to draw from. Those that move records are the most frequent.
-const APIS: [TenantApi; 23] = {
-    use TenantApi::*;
-    [
-        Produce,
-        Produce,
-        Produce,
-        Fetch,
-        Fetch,
-        Fetch,
-        FollowerFetch,
-        ListOffsets,
-        Metadata,
-        DescribeConfigs,
-        AlterConfigs,
-        DeleteRecords,
-        CreateTopics,
-        CreatePartitions,
-        InitProducerId,
-        InitProducerId,
-        Heartbeat,
-        DescribeGroups,
-        DeleteGroups,
-        DescribeTransactions,
-        DescribeAcls,
-        CreateAcls,
-        AlterClientQuotas,
-    ]
-};
+/// The requests that move records, which are one in [`MOVES_RECORDS_EVERY`].
+const MOVING_RECORDS: [&TenantApi; 7] = [&PRODUCE, &PRODUCE, &PRODUCE, &FETCH, &FETCH, &FETCH, &FOLLOWER_FETCH];
+const MOVES_RECORDS_EVERY: u64 = 4;
 
 /// Returns a random element of a list that is not empty.
 pub(super) fn pick<T: Clone>(all: &[T]) -> T {
@@ -89,24 +67,41 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, 
     }
 }
 
+/// Returns a random request without an id. It goes to the partition's leader if it moves records.
+fn draw(topic: &str, leader: BrokerId, brokers: &[BrokerId]) -> TenantRequest {
+    let api = match rand::range(0..MOVES_RECORDS_EVERY) {
+        0 => pick(&MOVING_RECORDS),
+        _ => &TENANT_APIS[rand::range(0..TENANT_APIS.len() as u64) as usize],
+    };
+    let names = resource_names(topic);
+    TenantRequest {
+        id: 0,
+        user: pick(&TENANTS),
+        broker: if MOVING_RECORDS.contains(&api) { leader } else { pick(brokers) },
+        api,
+        version: pick(&api.versions().collect::<Vec<_>>()),
+        topic: pick(match api.topics {
+            TopicChoice::Any => &names,
+            TopicChoice::Existing => &names[..1],
+            TopicChoice::Missing => &names[1..],
+        }),
+        group: pick(&names),
+        transactional_id: pick(&names),
+    }
+}
+
 impl Tenant {
     async fn send_random(&mut self, name: PartitionName) {
-        let (user, api, names) = (pick(&TENANTS), pick(&APIS), resource_names(&name.topic));
         let leader = self.cluster.leader(&name).map(|leader| leader.broker);
         let brokers: Vec<BrokerId> = self.cluster.view().brokers().keys().copied().collect();
-        let Some(leader) = leader.filter(|_| !brokers.is_empty()) else { return };
-        let moves_records = matches!(api, TenantApi::Produce | TenantApi::Fetch | TenantApi::FollowerFetch);
-        let (broker, resource) = match moves_records {
-            true => (leader, names[0].clone()),
-            false => (pick(&brokers), pick(&names)),
-        };
-        let Some(connection) = self.connect(user, broker).await else { return };
         let at = super::with_topic_id(&self.cluster, name);
-        let request = TenantRequest { id: 0, user, broker, api, resource };
+        let Some(leader) = leader.filter(|_| !brokers.is_empty() && at.topic_id != TopicId::ZERO) else { return };
+        let request = draw(&at.topic, leader, &brokers);
+        let Some(connection) = self.connect(request.user, request.broker).await else { return };
         self.exchange(&connection, request.clone(), &at).await;
         if self.session_id.is_some() {
             time::sleep(Duration::from_millis(rand::range(0..500))).await;
-            self.exchange(&connection, TenantRequest { api: TenantApi::SessionFetch, ..request }, &at).await;
+            self.exchange(&connection, TenantRequest { api: &SESSION_FETCH, ..request }, &at).await;
         }
     }
 
@@ -132,6 +127,7 @@ impl Tenant {
         sometimes!(reply == TenantReply::Denied, "tenant is denied a request");
         sometimes!(reply == TenantReply::Allowed && request.user == SCRAM_TENANT, "SCRAM user is allowed a request");
         sometimes!(matches!(reply, TenantReply::Records(..)), "tenant receives records");
+        sometimes!(matches!(&reply, TenantReply::Listed(names) if !names.is_empty()), "tenant receives a list");
         observe::emit(|| TenantEvent { request, reply: Some(reply) });
     }
 }

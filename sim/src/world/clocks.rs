@@ -1,6 +1,7 @@
 //! Clock skew and CPU slowdown on simulated hosts.
 
 use super::*;
+use crate::event::ClusterEvent;
 
 impl SimCluster {
     /// Skews a host's clocks until [`SimCluster::unskew`] is called with the same value. `skew` is the wall clock's
@@ -22,6 +23,7 @@ impl SimCluster {
     fn set_clock(&self, id: i32) {
         let (wall_offset_ms, rate_ppm) = self.clock_skews[&id].last().copied().unwrap_or_default();
         simulation::set_clock(self.node(id), wall_offset_ms, rate_ppm);
+        runtime::observe::emit(|| ClusterEvent::ClockSet { broker: id, offset_ms: wall_offset_ms, rate_ppm });
     }
 
     /// Slows a host down by `factor`. The largest active factor applies.

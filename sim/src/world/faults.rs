@@ -10,6 +10,7 @@ use scenario::ClientSplit;
 mod bridge;
 mod client_cut;
 pub mod client_kill;
+pub mod client_loss;
 mod client_pause;
 mod clock_jump;
 mod clock_skew;
@@ -18,6 +19,7 @@ mod control_delay;
 mod corruption;
 mod crash_loop;
 mod data_cut;
+mod directory_away;
 mod directory_offline;
 mod disk_error;
 mod disk_full;
@@ -155,6 +157,8 @@ pub fn all() -> &'static [FaultKind] {
         narrow_link::KIND,
         client_pause::KIND,
         client_kill::KIND,
+        client_loss::LOSS,
+        client_loss::EXIT,
         directory_offline::KIND,
         disks_swapped::KIND,
         maintenance::REPLACE_DISK,
@@ -167,6 +171,9 @@ pub fn all() -> &'static [FaultKind] {
         quorum::RESTORE,
         rolling_restart::KIND,
         node_loss::KIND,
+        maintenance::CORRUPT_FILES,
+        directory_away::UNREADABLE,
+        directory_away::LEFT_OUT,
     ]
 }
 

@@ -1,7 +1,7 @@
 //! Evaluates the selectors and conditions of a timeline against the simulated cluster.
 
 use super::SimCluster;
-use crate::event::FIRST_CLIENT;
+use crate::{event::FIRST_CLIENT, ledger::MessageCount};
 use client::PartitionName;
 use protocol::ids::{BrokerId, TopicPartition};
 use scenario::{ClusterView, NodeSelector, PartitionView, condition::Measure};
@@ -49,7 +49,15 @@ impl SimCluster {
             Measure::PartitionEpoch(name) => i64::from(state(name)?.partition_epoch.0),
             Measure::TransactionRecords(state) => transactions().map(|_| ledger.transactions.count(*state) as i64)?,
             Measure::NextProducerIds => transactions().map(|_| ledger.transactions.next_producer_ids as i64)?,
+            Measure::Requests(_) | Measure::Responses(_) => self.messages(measure).count as i64,
         })
+    }
+
+    /// Returns the requests or responses of clients that a condition counts, if it counts any.
+    pub fn messages(&self, measure: &Measure) -> MessageCount {
+        let sessions = &self.ledger().sessions;
+        let counts = if matches!(measure, Measure::Requests(_)) { &sessions.requests } else { &sessions.responses };
+        measure.api().and_then(|api| counts.get(&api).copied()).unwrap_or_default()
     }
 
     /// Returns `when` conditions for the partition's current leader epoch and high watermark, in that order. Both

@@ -2,13 +2,18 @@
 //! recorder.
 
 use crate::{
-    event::observed::{AnyEvent, ObservedEvent},
+    event::{
+        Exchange,
+        observed::{AnyEvent, ObservedEvent},
+    },
     invariants::InvariantChecker,
+    ledger::{LogLocations, RoutedEvent},
     recording::Recorder,
 };
-use protocol::ids::BrokerId;
+use protocol::{api::ApiKey, ids::BrokerId};
 use runtime::observe::{Event, EventEnvelope, NodeId};
 use std::{any::Any, collections::BTreeMap};
+use storage::event::LocatedLogEvent;
 
 /// The observers of a run, shared between the event subscriber and the harness.
 #[derive(Default)]
@@ -27,6 +32,10 @@ pub struct RunObservers {
     pub liveness: crate::recording::liveness::ClientLiveness,
     /// The full event recording, if the run is recorded.
     pub recorder: Option<Recorder>,
+    /// The APIs whose messages a step of the timeline waits for.
+    pub(super) awaited_apis: Vec<ApiKey>,
+    /// The locations of the logs, if brokers have several log directories.
+    pub(super) locations: Option<LogLocations>,
     /// Maps the runtime's node ids to the ids of cluster nodes and clients.
     pub(super) ids: BTreeMap<NodeId, i32>,
 }
@@ -46,9 +55,19 @@ impl RunObservers {
     /// would diverge from an unrecorded one.
     pub(super) fn observe(&mut self, envelope: &EventEnvelope, event: &dyn Event) -> EventEffects {
         let any: &dyn Any = event;
-        let fact = if let Some(event) = any.downcast_ref() {
+        let broker = BrokerId(self.ids.get(&envelope.node).copied().unwrap_or(-1));
+        let exchange = any.downcast_ref().map(|event| Exchange::new(event, envelope.at));
+        let fact = if let Some(exchange) = &exchange {
+            AnyEvent::Exchange(exchange)
+        } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Replica(event)
         } else if let Some(event) = any.downcast_ref() {
+            AnyEvent::Log(event)
+        } else if let Some(LocatedLogEvent { disk, is_future, event }) = any.downcast_ref() {
+            if let Some(locations) = &mut self.locations {
+                let routed = locations.route(broker, (disk.root(), *is_future), event);
+                return self.dispatch_routed(envelope, broker, &routed);
+            }
             AnyEvent::Log(event)
         } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Client(event)
@@ -70,7 +89,19 @@ impl RunObservers {
             }
             return EventEffects::default();
         };
-        let broker = BrokerId(self.ids.get(&envelope.node).copied().unwrap_or(-1));
+        let routed = self.locations.as_mut().map(|locations| locations.observe(broker, fact)).unwrap_or_default();
+        self.dispatch_routed(envelope, broker, &routed).or(self.dispatch(envelope, broker, fact))
+    }
+
+    fn dispatch_routed(&mut self, envelope: &EventEnvelope, broker: BrokerId, routed: &[RoutedEvent]) -> EventEffects {
+        let events = routed.iter().map(|routed| match routed {
+            RoutedEvent::Log(event) => AnyEvent::Log(event),
+            RoutedEvent::Simulator(event) => AnyEvent::Simulator(event),
+        });
+        events.map(|event| self.dispatch(envelope, broker, event)).fold(EventEffects::default(), EventEffects::or)
+    }
+
+    fn dispatch(&mut self, envelope: &EventEnvelope, broker: BrokerId, fact: AnyEvent<'_>) -> EventEffects {
         let observed = ObservedEvent { at: envelope.at, ordinal: envelope.ordinal, broker, event: fact };
         match fact {
             AnyEvent::Client(event) => {
@@ -98,7 +129,8 @@ impl RunObservers {
             }
         }
         let is_change = self.checker.ledger.new_record.is_some() || matches!(fact, AnyEvent::Coordinator(_));
-        EventEffects { is_violation: violation.is_some(), is_change }
+        let is_awaited = matches!(fact, AnyEvent::Exchange(exchange) if exchange.is(&self.awaited_apis));
+        EventEffects { is_violation: violation.is_some(), is_change: is_change || is_awaited }
     }
 }
 
@@ -107,6 +139,12 @@ impl RunObservers {
 pub(super) struct EventEffects {
     /// The event caused the run's first invariant violation.
     pub is_violation: bool,
-    /// The event committed a new metadata record, or comes from a transaction coordinator.
+    /// The event committed a new metadata record, comes from a transaction coordinator, or is an awaited message.
     pub is_change: bool,
+}
+
+impl EventEffects {
+    fn or(self, other: Self) -> Self {
+        Self { is_violation: self.is_violation || other.is_violation, is_change: self.is_change || other.is_change }
+    }
 }

@@ -85,8 +85,10 @@ pub(super) fn build(
             topics.into_iter().map(describe_requested).collect()
         }
         _ => {
-            let is_visible =
-                |topic: &&TopicImage| context.is_authorized(AclOperation::Describe, Resource::Topic(&topic.name));
+            let is_visible = |topic: &&TopicImage| {
+                let may_describe = context.is_authorized(AclOperation::Describe, Resource::Topic(&topic.name));
+                runtime::mutated!("metadata-lists-hidden-topics", may_describe, true)
+            };
             view.image.topics_by_name().filter(is_visible).map(describe).collect()
         }
     };

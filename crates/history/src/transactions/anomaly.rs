@@ -1,6 +1,8 @@
 //! Pure. The ways in which a history of transactions can be wrong.
 
-use crate::event::TransactionName;
+use crate::event::{NamedPartition, TransactionName};
+use protocol::ids::Offset;
+use std::sync::Arc;
 
 /// A contradiction in the client history.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -9,6 +11,10 @@ pub struct Anomaly {
     pub kind: AnomalyKind,
     /// The transactions that contradict each other or a read. Without any one of them there is no contradiction.
     pub transactions: Vec<TransactionName>,
+    /// The record that was skipped, or processed twice or never.
+    pub record: Option<(NamedPartition, Offset)>,
+    /// The group whose offsets or input are concerned.
+    pub group: Option<Arc<str>>,
     /// The conflicting facts.
     pub message: String,
 }

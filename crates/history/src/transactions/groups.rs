@@ -34,6 +34,8 @@ struct PartitionInput {
 #[derive(Default)]
 pub(super) struct Groups {
     offsets: BTreeMap<Arc<str>, GroupOffsets>,
+    /// When the coordinator deleted each offset.
+    deletions: BTreeMap<(Arc<str>, PartitionName), Vec<Ordinal>>,
     /// The group of each client that consumes as a member.
     members: BTreeMap<u32, Arc<str>>,
     /// The group of each client's pending offset fetch, and its offsets when the fetch was invoked.
@@ -72,11 +74,12 @@ impl Groups {
 
 impl TransactionHistory {
     /// Records that the coordinator deleted a group's offset, which clients cannot observe. The group may then process
-    /// the partition again.
+    /// the partition once more.
     pub fn offset_deleted(&mut self, group: &str, tp: &PartitionName) {
         self.now += 1;
         let known = self.groups.entry(&group.into(), tp);
         (known.committed, known.deleted_at) = (None, self.now);
+        self.groups.deletions.entry((group.into(), tp.clone())).or_default().push(self.now);
     }
 
     pub(super) fn overwritten(&mut self, client: u32, group: &Arc<str>, offsets: &BTreeMap<PartitionName, Offset>) {
@@ -114,7 +117,9 @@ impl TransactionHistory {
             let Some((committed, name)) = before.and_then(|before| before.committed) else { continue };
             if offset < Some(committed) && !self.forgive_offsets(&[name]) {
                 let message = format!("{}, after offset {committed} was committed during {name}", what());
-                self.report(AnomalyKind::StaleOffset, &[name], message);
+                if let Some(anomaly) = self.report(AnomalyKind::StaleOffset, &[name], message) {
+                    anomaly.group = Some(group.clone());
+                }
             }
         }
     }
@@ -124,24 +129,44 @@ impl TransactionHistory {
             let known = self.groups.get(&group, &tp.name());
             input.processed.sort_by_key(|(run, name)| (run.start, *name));
             input.uncertain.sort_by_key(|(run, name)| (run.start, *name));
-            let mut unprocessed = Vec::new();
-            let (mut end, mut last) = (Offset::ZERO, None);
-            for (run, name) in &input.processed {
+            self.check_processed_once((&group, &tp), &input.processed);
+            let (mut unprocessed, mut end) = (Vec::new(), Offset::ZERO);
+            for (run, _) in &input.processed {
                 unprocessed.push(end..run.start);
-                if let Some(last) = last.filter(|_| run.start < end && known.deleted_at == 0)
-                    && !self.forgive_offsets(&[*name, last])
-                {
-                    let message = format!("{last} and {name} of {group} both processed {tp} offset {}", run.start);
-                    self.report(AnomalyKind::ProcessedTwice, &[*name, last], message);
-                }
-                if run.end > end {
-                    (end, last) = (run.end, Some(*name));
-                }
+                end = end.max(run.end);
             }
             unprocessed.push(end..known.processed_below);
             // Only the final read shows which commits without a result succeeded.
             if self.has_final_read {
                 self.check_unprocessed((&group, &tp), unprocessed, &input.uncertain, is_removed);
+            }
+        }
+    }
+
+    /// Reports the sorted runs that overlap although the group's offset was not deleted between their commits.
+    fn check_processed_once(
+        &mut self,
+        (group, tp): (&Arc<str>, &NamedPartition),
+        processed: &[(Range<Offset>, TransactionName)],
+    ) {
+        let deletions = self.groups.deletions.get(&(group.clone(), tp.name())).cloned().unwrap_or_default();
+        // For each number of earlier deletions, the highest end of a run and its transaction.
+        let mut highest: BTreeMap<usize, (Offset, TransactionName)> = BTreeMap::new();
+        for (run, name) in processed {
+            let period = deletions.partition_point(|at| *at < self.transactions[name].commit_invoked_at);
+            let overlapped = highest.get(&period).filter(|(end, _)| run.start < *end).map(|(_, last)| *last);
+            match overlapped {
+                Some(last) if !self.forgive_offsets(&[*name, last]) => {
+                    let message = format!("{last} and {name} of {group} both processed {tp} offset {}", run.start);
+                    if let Some(anomaly) = self.report(AnomalyKind::ProcessedTwice, &[*name, last], message) {
+                        (anomaly.record, anomaly.group) = (Some((tp.clone(), run.start)), Some(group.clone()));
+                    }
+                }
+                Some(_) => {}
+                None => self.stats.reprocessed += u64::from(highest.values().any(|(end, _)| run.start < *end)),
+            }
+            if highest.get(&period).is_none_or(|(end, _)| *end < run.end) {
+                highest.insert(period, (run.end, *name));
             }
         }
     }
@@ -170,7 +195,9 @@ impl TransactionHistory {
         }
         if let Some((offset, name)) = missing {
             let message = format!("the record at {tp} offset {offset} is committed, but {group} never processed it");
-            self.report(AnomalyKind::NotProcessed, name.as_slice(), message);
+            if let Some(anomaly) = self.report(AnomalyKind::NotProcessed, name.as_slice(), message) {
+                (anomaly.record, anomaly.group) = (Some((tp.clone(), offset)), Some(group.into()));
+            }
         }
     }
 

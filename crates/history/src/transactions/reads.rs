@@ -152,7 +152,9 @@ impl TransactionHistory {
             let of = name.map_or_else(String::new, |name| format!(" of {name}"));
             let message =
                 format!("consumer {reader} skipped the record{of} at {tp} offset {offset}, which another read");
-            self.report(AnomalyKind::SkippedRecord, name.as_slice(), message);
+            if let Some(anomaly) = self.report(AnomalyKind::SkippedRecord, name.as_slice(), message) {
+                anomaly.record = Some((tp.clone(), offset));
+            }
         }
         is_new
     }

@@ -97,6 +97,14 @@ impl Log {
         Ok(())
     }
 
+    /// Deletes the snapshots that include batches from a gap above the recovery point. A power loss may have taken those
+    /// batches before they were acknowledged, and their retries must not count as duplicates.
+    pub(super) fn remove_snapshots_after_lost_write(&mut self, recovery_point: Offset) -> Result<(), LogError> {
+        let lost = self.missing.iter().filter(|gap| !gap.is_accepted && gap.to > recovery_point);
+        let Some(from) = lost.map(|gap| gap.from).min() else { return Ok(()) };
+        self.remove_snapshots(|offset| offset > from).map(drop)
+    }
+
     /// Loads the producer state of a newly opened log and deletes obsolete snapshots: those above the log end offset,
     /// and those that are neither at a segment's base offset nor the latest. Returns whether any file was deleted.
     pub(super) fn restore_producers(&mut self, now: WallMillis) -> Result<bool, LogError> {

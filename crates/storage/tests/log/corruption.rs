@@ -213,6 +213,23 @@ fn leader_epoch_starts_at_gap_when_its_first_records_are_lost() {
 }
 
 #[test]
+fn retry_is_no_duplicate_when_its_batch_was_lost_above_recovery_point() {
+    simulated(1, |disk, device| async move {
+        let config = LogConfig { segment_bytes: 100, ..tiny_config() };
+        let mut log = create(&disk, config.clone()).await;
+        let batches = [producer_batch((7, 0, 0), 1, 0), producer_batch((7, 0, 1), 1, 1), plain_batch(1, 2)];
+        for batch in batches.iter().cloned().chain([plain_batch(1, 3)]) {
+            leader_append(&mut log, batch, 0).expect("disk is healthy");
+        }
+        log.close().expect("disk is healthy").await.expect("disk is healthy");
+        device.corrupt(&segments(&device)[1], FileCorruption::FlipBit { position: 70, bit: 0 });
+        let mut log = open(&disk, config, CHECK_ALL).await.expect("log should open");
+        assert_eq!(base_offsets(&log), [0, 2, 3]);
+        assert!(!leader_append(&mut log, batches[1].clone(), 1).expect("the retry is appended").duplicate);
+    });
+}
+
+#[test]
 fn recovery_keeps_neighbour_when_corrupt_base_offset_duplicates_it() {
     for corrupt in 1..12 {
         simulated(1, move |disk, device| async move {

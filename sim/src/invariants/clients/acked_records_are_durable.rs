@@ -1,5 +1,6 @@
-//! Pure. Lost write: while its partition is durable, the final drain reads every record that was acknowledged with acks=all
-//! (Jepsen, `kafka.clj`; KIP-966 for the budget). The same check covers Jepsen's unseen records.
+//! Pure. Lost write: the final drain reads every record that was acknowledged with acks=all, unless faults beyond the
+//! budget destroyed it (Jepsen, `kafka.clj`; KIP-966). The same check
+//! covers Jepsen's unseen records.
 
 use crate::{
     event::NamedPartition,
@@ -29,15 +30,20 @@ impl Invariant for AckedRecordsAreDurable {
         let exists =
             |at: &NamedPartition| ledger.has_only_client_history() || ledger.image.partition(at.by_id()).is_some();
         let missing = missing.map(|(tag, sent)| (tag, &sent.to, sent.offset));
-        let missing = missing.filter(|(_, partition, _)| exists(partition) && ledger.is_durable(partition.by_id()));
+        let missing = missing.filter(|(_, partition, _)| exists(partition));
         // Records removed by deletion (`deletion_is_allowed`) or by compaction (`compaction_keeps_latest_value`) do not
         // count as lost.
-        let mut lost = missing.filter(|(_, partition, offset)| match offset {
+        let lost = missing.filter(|(_, partition, offset)| match offset {
             Some(offset) => {
                 *offset >= ledger.deleted_below(partition.by_id()) && !ledger.is_removed(partition, *offset)
             }
             None => ledger.deleted_below(partition.by_id()) == Offset::ZERO && !ledger.is_any_removed(partition),
         });
+        let lost = lost.filter(|(_, partition, offset)| match offset {
+            Some(offset) => !ledger.excuses_offset(partition.by_id(), *offset),
+            None => !ledger.excuses_offsets_from(partition.by_id(), Offset::ZERO),
+        });
+        let mut lost = lost.filter(|(tag, ..)| !ledger.excuses_record(*tag));
         let Some((tag, partition, offset)) = lost.next() else { return Ok(()) };
         let lost = 1 + lost.count();
         let offset = offset.map_or_else(String::new, |offset| format!(" offset {offset}"));

@@ -36,7 +36,10 @@ impl Invariant for OneOffsetPerValue {
             // A recreated topic may get the record again, if the producer never received the deleted topic's
             // acknowledgement.
             Some(_) if sent.to.topic_id != tp.topic_id => Ok(()),
-            Some(first) if (&sent.to, first) != (tp, *offset) => {
+            Some(first)
+                if (&sent.to, first) != (tp, *offset)
+                    && ![first, *offset].into_iter().any(|at| ledger.excuses_offset(tp.by_id(), at)) =>
+            {
                 Err(format!("record {tag} appears at {} offset {first} and at {tp} offset {offset}", sent.to))
             }
             _ => Ok(()),

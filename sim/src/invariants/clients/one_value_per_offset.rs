@@ -32,7 +32,7 @@ impl Invariant for OneValuePerOffset {
         EventKinds::CLIENT
     }
 
-    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let (tp, offset, tag) = match observed.event {
             AnyEvent::Client(ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), safe: true }) => {
                 (to, offset, Some(*tag))
@@ -46,7 +46,8 @@ impl Invariant for OneValuePerOffset {
         }
         let seen = self.seen.get_mut(tp).expect("inserted above");
         let first = *seen.or_insert_with(*offset, || tag);
-        if first == tag {
+        let mut tags = first.into_iter().chain(tag);
+        if first == tag || ledger.excuses_offset(tp.by_id(), *offset) || tags.any(|tag| ledger.excuses_record(tag)) {
             return Ok(());
         }
         let name = |tag: Option<RecordTag>| tag.map_or("a record without a tag".to_owned(), |tag| tag.to_string());

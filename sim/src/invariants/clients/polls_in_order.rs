@@ -54,7 +54,12 @@ impl Invariant for PollsInOrder {
             Visibility::Visible => ledger.has_only_client_history() && ledger.client_transactions.writes(&from.topic),
             Visibility::Undecided => false,
         };
-        if *offset >= expected && (expected.0..offset.0).map(Offset).all(|at| is_removed(at) || is_hidden(at)) {
+        let is_lost = |at| ledger.excuses_offset(from.by_id(), at);
+        let may_skip =
+            |at| is_removed(at) || is_hidden(at) || ledger.is_in_uncommitted_gap(from.by_id(), at) || is_lost(at);
+        // A consumer that may have passed a lost record goes back to where the logs diverge, or resets its position.
+        let has_lost_position = || last.is_some_and(|last| ledger.excuses_offsets_from(from.by_id(), last));
+        if *offset >= expected && (expected.0..offset.0).map(Offset).all(may_skip) || has_lost_position() {
             return Ok(());
         }
         Err(format!("{from}: consumer {reader} expected offset {expected} but received {offset}"))

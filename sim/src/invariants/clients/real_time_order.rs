@@ -47,10 +47,17 @@ impl Invariant for RealTimeOrder {
                 let largest = self.acknowledged.entry(to.clone()).or_insert(*offset);
                 *largest = (*largest).max(*offset);
                 match before {
-                    Some((topic_id, before)) if topic_id == to.topic_id && before >= *offset => Err(format!(
-                        "{to}: offset {before} was acknowledged before {tag} was sent, but {tag} is at offset \
+                    Some((topic_id, before))
+                        if topic_id == to.topic_id
+                            && before >= *offset
+                            && ![before, *offset].into_iter().any(|at| ledger.excuses_offset(to.by_id(), at))
+                            && !ledger.excuses_record(*tag) =>
+                    {
+                        Err(format!(
+                            "{to}: offset {before} was acknowledged before {tag} was sent, but {tag} is at offset \
                          {offset}"
-                    )),
+                        ))
+                    }
                     _ => Ok(()),
                 }
             }

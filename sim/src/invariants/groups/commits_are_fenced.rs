@@ -3,12 +3,12 @@
 //! The same holds for a transactional commit that carries a generation or member epoch (KIP-447). A member of a
 //! consumer group may use an older epoch for partitions that it has owned ever since (KIP-1251).
 //!
-//! **Limitation:** a member that rejoins with epoch 0 has not kept its partitions, and the coordinator rejects its older
-//! epochs. The assignments in the log do not show such a rejoin, so this invariant would allow those commits.
+//! A member that rejoins with epoch 0 has not kept its partitions, even if it gets the same ones back. The assignments
+//! in the log do not show such a rejoin, but the member's requests do.
 
 use crate::{
     event::{
-        GroupMember, MemberAction, MemberEvent,
+        Exchange, GroupMember, MemberAction, MemberEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
     invariants::Invariant,
@@ -16,7 +16,10 @@ use crate::{
 };
 use broker::event::{OffsetsAction, ReplicaEvent};
 use groups::record::{CommittedOffset, CurrentAssignmentValue, Record};
-use protocol::ids::{BrokerId, Offset, TopicPartition};
+use protocol::{
+    api,
+    ids::{BrokerId, Offset, TopicPartition},
+};
 use std::collections::BTreeMap;
 
 /// The epoch of a member that is no longer in the group. It is greater than any epoch that a commit can carry.
@@ -43,10 +46,13 @@ impl Invariant for CommitsAreFenced {
     }
 
     fn check_kinds(&self) -> EventKinds {
-        EventKinds::MEMBER | EventKinds::REPLICA
+        EventKinds::MEMBER | EventKinds::REPLICA | EventKinds::EXCHANGE
     }
 
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Exchange(exchange) = observed.event {
+            return check_rejoined(ledger, exchange);
+        }
         if let AnyEvent::Replica(ReplicaEvent::GroupOffsets { partition, action, .. }) = observed.event
             && let OffsetsAction::CommitAccepted { group, member, generation: generation @ 0.., records } = action
             && let Some(current) = logged_generation(ledger, observed.broker, *partition, group, member)
@@ -90,6 +96,20 @@ impl Invariant for CommitsAreFenced {
             _ => {}
         }
         Ok(())
+    }
+}
+
+/// Checks that a commit which was sent after its member had rejoined with epoch 0 succeeds with no earlier epoch.
+fn check_rejoined(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
+    if !exchange.is(&[api::OFFSET_COMMIT, api::TXN_OFFSET_COMMIT]) || exchange.response().is_none() {
+        return Ok(());
+    }
+    let Some((id, sent_in)) = exchange.member().zip(exchange.generation()) else { return Ok(()) };
+    let joined = ledger.sessions.member(exchange.request().text("group_id"), id).and_then(|member| member.joined);
+    let is_accepted = || exchange.answers().iter().any(|entry| entry.partition.is_some() && entry.error().is_none());
+    match joined.filter(|(at, epoch)| *at <= exchange.sent_at && (0..*epoch).contains(&sent_in) && is_accepted()) {
+        Some((_, epoch)) => Err(format!("{id} committed in epoch {sent_in}, after it had rejoined in epoch {epoch}")),
+        None => Ok(()),
     }
 }
 
@@ -167,7 +187,9 @@ fn epoch_in(record: &Record, id: &str) -> Option<Option<i32>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, assignment, commit, generation, member, orders};
+    use crate::invariants::fixture::{
+        Fixture, assignment, commit, consumer_join, generation, member, offset_commit, orders,
+    };
 
     fn commits(in_generation: i32, generation: i32) -> [MemberEvent; 2] {
         let (attempt, offsets) = (0, BTreeMap::new());
@@ -233,6 +255,13 @@ mod tests {
         };
         assert!(verdict(&[0]).is_ok());
         assert!(verdict(&[1]).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_commit_has_epoch_from_before_rejoin() {
+        let rejoined = || Fixture::new(CommitsAreFenced::default()).cluster().exchange(1, consumer_join(4)).wait(1);
+        assert_eq!(rejoined().exchange(1, offset_commit(4)).verdict, Ok(()));
+        assert!(rejoined().exchange(1, offset_commit(3)).verdict.is_err());
     }
 
     #[test]

@@ -8,7 +8,7 @@
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
     invariants::Invariant,
-    ledger::{BatchContents, Ledger},
+    ledger::{BatchContents, Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
 use groups::shard::{GroupCoordinatorConfig, GroupShard, ReplayedState};
@@ -72,7 +72,7 @@ impl CoordinatorStateMatchesLog {
                     records.iter().for_each(|record| groups.load_transactional(*producer, record.clone()));
                 }
                 Some(BatchContents::Marker(producer, result)) => drop(groups.end_transaction(*producer, *result)),
-                None if self.failed.contains(&partition) => return None,
+                None if self.failed.contains(&partition) && ledger.exempt(Exemption::UnreportedWrite) => return None,
                 None => {}
             }
         }

@@ -17,7 +17,7 @@ use crate::{
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
     invariants::{Invariant, RunEnd},
-    ledger::Ledger,
+    ledger::{Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
 use groups::record::Record;
@@ -114,12 +114,14 @@ impl Invariant for GroupsSkipNothing {
         }
         for (group, topics) in &self.topics {
             let all = topics.iter().flat_map(|topic| partitions_of(ledger, topic));
-            let all: Vec<NamedPartition> = all.filter(|tp| !ledger.group_read_same_name_topic(group, tp)).collect();
+            let all: Vec<NamedPartition> = all.collect();
             for tp in all {
                 let Some(last) = self.last.get(&tp).copied() else { continue };
                 let late = self.first_late.get(&tp.by_id()).copied().unwrap_or(last);
                 let last = last.min(late.max(self.acknowledged_end.get(&tp.by_id()).copied().unwrap_or_default()));
-                if let Some(read) = ledger.group_read_offset(group, &tp).filter(|read| *read < last) {
+                if let Some(read) = ledger.group_read_offset(group, &tp).filter(|read| *read < last)
+                    && !(ledger.group_read_same_name_topic(group, &tp) && ledger.exempt(Exemption::RecreatedTopic))
+                {
                     return Err(format!("{group} never read offset {read} of {tp}, which ends at {last}"));
                 }
             }

@@ -8,7 +8,7 @@ use crate::{
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
     invariants::Invariant,
-    ledger::Ledger,
+    ledger::{Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
 use groups::record::Record;
@@ -120,7 +120,9 @@ impl OneOwner {
         let group = ledger.groups.classic(&member.group).next_back().and_then(|(_, group)| group);
         let stored = group.and_then(|group| group.members.iter().find(|stored| *stored.member == **id));
         stored.is_some_and(|stored| {
-            stored.instance.is_some() && (now - at) / 1_000_000 >= stored.rebalance_timeout_ms as u64
+            stored.instance.is_some()
+                && (now - at) / 1_000_000 >= stored.rebalance_timeout_ms as u64
+                && ledger.exempt(Exemption::MissedRebalance)
         })
     }
 

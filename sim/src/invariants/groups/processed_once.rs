@@ -1,6 +1,9 @@
 //! Pure. At-most-once delivery: if members commit records first and process them only after the commit succeeds, their
 //! group never processes a record twice while its committed offsets are retained (the counterpart of
 //! `groups_skip_nothing`).
+//!
+//! Commits have no sequence numbers. As in Kafka, one that arrives on a closed connection after the member's next commit
+//! moves the offset back, and the records in between may be processed again.
 
 use crate::{
     event::{
@@ -8,12 +11,18 @@ use crate::{
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
     invariants::Invariant,
-    ledger::Ledger,
+    ledger::{Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
-use groups::record::Record;
-use protocol::ids::Offset;
-use std::collections::{BTreeMap, BTreeSet};
+use groups::record::{CommittedOffset, Record};
+use protocol::ids::{Offset, PartitionIndex};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+
+/// A group, a topic and a partition.
+type OffsetKey = (String, String, PartitionIndex);
 
 /// Detects records that an at-most-once group processes twice.
 #[derive(Default)]
@@ -21,6 +30,24 @@ pub struct ProcessedOnce {
     /// The group of each at-most-once member, by reader id.
     groups: BTreeMap<u32, String>,
     processed: BTreeMap<String, BTreeMap<NamedPartition, BTreeSet<Offset>>>,
+    /// The reader id, the attempt and the offset of the latest commit.
+    latest: BTreeMap<OffsetKey, (u32, u64, Offset)>,
+    /// The offsets over which late commits have moved a group back.
+    rewound: Vec<(OffsetKey, Range<Offset>)>,
+}
+
+impl ProcessedOnce {
+    /// A member that commits first waits for each result, so only the network can reorder its attempts.
+    fn written(&mut self, key: OffsetKey, value: &CommittedOffset) {
+        let Some((reader, attempt)) = value.metadata.split_once('.') else { return };
+        let (Ok(reader), Ok(attempt)) = (reader.parse(), attempt.parse()) else { return };
+        match self.latest.get(&key) {
+            Some(&(last_reader, last_attempt, end)) if last_reader == reader && attempt < last_attempt => {
+                self.rewound.push((key, value.offset..end));
+            }
+            _ => drop(self.latest.insert(key, (reader, attempt, value.offset))),
+        }
+    }
 }
 
 impl Invariant for ProcessedOnce {
@@ -44,7 +71,14 @@ impl Invariant for ProcessedOnce {
             AnyEvent::Client(ClientEvent::Polled { from, offset, reader, .. }) => {
                 let Some(group) = self.groups.get(reader) else { return Ok(()) };
                 let processed = self.processed.entry(group.clone()).or_default();
-                if !processed.entry(from.clone()).or_default().insert(*offset) {
+                let is_rewound = |((of, topic, partition), range): &(OffsetKey, Range<Offset>)| {
+                    (of, &**topic, *partition) == (group, &*from.topic, from.partition) && range.contains(offset)
+                };
+                // A member whose position was lost resets it.
+                if !processed.entry(from.clone()).or_default().insert(*offset)
+                    && !ledger.excuses_offsets_from(from.by_id(), *offset)
+                    && !(self.rewound.iter().any(is_rewound) && ledger.exempt(Exemption::LateCommit))
+                {
                     return Err(format!("{group} processes offset {offset} of {from} twice"));
                 }
             }
@@ -52,6 +86,9 @@ impl Invariant for ProcessedOnce {
                 if ledger.groups.is_latest(*partition, *leader_epoch) =>
             {
                 for record in records.iter() {
+                    if let Record::Offset { group, topic, partition, value: Some(value) } = record {
+                        self.written((group.to_string(), topic.to_string(), *partition), value);
+                    }
                     if let Record::Offset { group, topic, partition, value: None } = record
                         && let Some(processed) = self.processed.get_mut(&**group)
                     {
@@ -89,6 +126,17 @@ mod tests {
         assert!(processes(processes(fixture(&[1]), 1, 4), 1, 4).verdict.is_err());
         // At-least-once members may reprocess records.
         assert!(processes(processes(fixture(&[]), 1, 4), 2, 4).verdict.is_ok());
+    }
+
+    #[test]
+    fn check_allows_reprocessing_only_of_offsets_that_late_commit_has_rewound() {
+        let reprocess = |offset, attempt| {
+            let fixture = processes(fixture(&[1, 2]), 1, offset).groups(0, 0, vec![commit(9, "7.2")]);
+            processes(fixture.groups(1, 0, vec![commit(5, attempt)]), 2, offset).verdict
+        };
+        assert!(reprocess(5, "7.1").is_ok());
+        assert!(reprocess(4, "7.1").is_err());
+        assert!(reprocess(5, "7.3").is_err());
     }
 
     #[test]

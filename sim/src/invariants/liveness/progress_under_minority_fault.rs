@@ -12,7 +12,7 @@
 //!   controller elects no new leader, as in Kafka.
 //! - A controller that is catching up after a disk loss or a voter change counts as impaired while any fault lasts,
 //!   because it may need every other voter to catch up.
-//! - It has lost its durability guarantee, and so may need an operator.
+//! - The faults have exceeded what it tolerates, so it may need an operator, until its ISR is full again.
 //! - The producer itself is under a fault, or an isolated node may give it stale metadata.
 //! - The producers have a quota, or had one recently ([`CATCH_UP`]): removing it does not end a throttle time.
 //! - Its leader's process stopped recently ([`BACKOFF`]). After repeated failures a client backs off before it
@@ -149,7 +149,7 @@ impl ProgressUnderMinorityFault {
     /// Returns whether a partition is currently exempt from making progress.
     fn is_exempt(&self, ledger: &Ledger, tp: TopicPartition, impaired: &Impaired, now: u64) -> bool {
         // Deleted topics are exempt.
-        let Some(state) = ledger.image.partition(tp).filter(|_| ledger.is_durable(tp)) else { return true };
+        let Some(state) = ledger.image.partition(tp).filter(|_| !ledger.is_exposed(tp)) else { return true };
         let replicas: BTreeSet<BrokerId> =
             state.replicas.iter().filter(|id| !state.adding_replicas.contains(id)).copied().collect();
         let catches_up = |id: &&BrokerId| !state.isr.contains(id) && self.may_catch_up(ledger, tp, state, **id, now);

@@ -11,12 +11,11 @@ use crate::{
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
     invariants::Invariant,
-    ledger::{Batch, Ledger},
+    ledger::{Batch, Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
 use metadata::record::LeaderRecoveryState;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
-use scenario::AdminOperation;
 use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
@@ -41,8 +40,6 @@ pub struct CommittedCopiesSurvive {
     /// The leader that each follower replicates from.
     leaders: BTreeMap<(BrokerId, TopicPartition), BrokerId>,
     losses: BTreeMap<(BrokerId, TopicPartition), Loss>,
-    /// Partitions for which an operator requested an unclean leader election.
-    unclean_requested: BTreeSet<TopicPartition>,
     /// The log end offset of the last uncleanly elected leader. Offsets from there on are reused, even if other
     /// replicas have already deleted past them.
     reused_from: BTreeMap<TopicPartition, Offset>,
@@ -79,9 +76,13 @@ fn committed_batches(
     from: Offset,
 ) -> impl Iterator<Item = Batch> {
     let kept = ledger.committed.get(&tp).map(|committed| committed.log.between(from.max(deleted), Offset(i64::MAX)));
+    let given_up = ledger.unrequested_loss(tp).iter().filter(move |batch| batch.base_offset >= from.max(deleted));
     let is_compacted = move |batch: &&Batch| ledger.is_compacted_away(tp, batch);
-    let kept =
-        kept.into_iter().flatten().filter(move |batch| !is_compacted(batch) && has_batch(ledger, broker, tp, batch));
+    let kept = kept
+        .into_iter()
+        .flatten()
+        .chain(given_up)
+        .filter(move |batch| !is_compacted(batch) && has_batch(ledger, broker, tp, batch));
     kept.copied()
 }
 
@@ -100,8 +101,7 @@ impl CommittedCopiesSurvive {
         from: Offset,
     ) -> Result<(), String> {
         let current_leader = ledger.image.partition(tp).and_then(|state| state.leader);
-        let Some(leader) = self.leaders.get(&(broker, tp)).copied().filter(|_| !self.unclean_requested.contains(&tp))
-        else {
+        let Some(leader) = self.leaders.get(&(broker, tp)).copied() else {
             return Ok(());
         };
         // A follower of a stale leader may truncate records that the current leader has.
@@ -117,7 +117,10 @@ impl CommittedCopiesSurvive {
         // Records after a gap cannot be joined to the leader's log, so they are quarantined.
         let is_quarantined = self.quarantined.get(&(broker, tp)).is_some_and(|from| *from <= lost.base_offset);
         let has_gap = ledger.replica(broker, tp).is_some_and(|replica| !replica.missing.is_empty());
-        if is_quarantined && (has_gap || self.passed_over.contains(&(broker, tp))) {
+        if is_quarantined
+            && (has_gap || self.passed_over.contains(&(broker, tp)))
+            && ledger.exempt(Exemption::QuarantinedCopy)
+        {
             return Ok(());
         }
         let cause = match self.losses.get(&(leader, tp)) {
@@ -158,15 +161,18 @@ impl CommittedCopiesSurvive {
 
     /// Checks the deletion of a whole replica: one that is corrupt, belongs to no topic, or could not be opened.
     fn check_deletion(&self, ledger: &Ledger, (broker, tp): (BrokerId, TopicPartition)) -> Result<(), String> {
-        let state = ledger.image.partition(tp).filter(|state| state.replicas.contains(&broker));
+        let Some(state) = ledger.image.partition(tp) else { return Ok(()) };
+        let is_unassigned = !state.replicas.contains(&broker);
         // The intact records of a corrupt log can be recovered from its quarantined copy.
-        let is_kept = self.quarantined.get(&(broker, tp)) == Some(&Offset::ZERO) && ledger.is_corrupt(broker, tp);
-        if state.is_none() || self.unclean_requested.contains(&tp) || is_kept {
-            return Ok(());
-        }
+        let is_kept = self.quarantined.get(&(broker, tp)) == Some(&Offset::ZERO)
+            && (is_unassigned || ledger.is_corrupt(broker, tp));
+        // Until an unclean election shows it, a former replica cannot know that the new ones have lost their data.
+        let is_unaware = is_unassigned && ledger.is_exposed(tp) && !ledger.has_loss(tp);
         let is_only_copy =
             |batch: &Batch| !ledger.nodes.keys().any(|id| *id != broker && has_batch(ledger, *id, tp, batch));
         match committed_batches(ledger, (broker, tp), self.deleted(ledger, tp), Offset::ZERO).find(is_only_copy) {
+            Some(_) if is_kept && ledger.exempt(Exemption::QuarantinedCopy) => Ok(()),
+            Some(_) if is_unaware && ledger.exempt(Exemption::ExceededTolerance) => Ok(()),
             Some(lost) => Err(format!(
                 "{tp}: broker {broker} deletes its log with committed offset {}, which no other replica has",
                 lost.base_offset
@@ -179,7 +185,6 @@ impl CommittedCopiesSurvive {
     fn isr_changed(&mut self, ledger: &Ledger, tp: TopicPartition, isr: &BTreeSet<BrokerId>) {
         self.passed_over.retain(|(broker, passed_over)| *passed_over != tp || !isr.contains(broker));
         if ledger.image.partition(tp).is_some_and(|state| state.replicas.iter().all(|id| isr.contains(id))) {
-            self.unclean_requested.remove(&tp);
             self.losses.retain(|(_, lossy), _| *lossy != tp);
         }
     }
@@ -292,11 +297,6 @@ impl Invariant for CommittedCopiesSurvive {
             AnyEvent::Replica(ReplicaEvent::IsrCommitted { partition, isr, .. }) => {
                 self.isr_changed(ledger, *partition, isr);
             }
-            AnyEvent::Simulator(ClusterEvent::Operation { what }) => {
-                if let Ok(AdminOperation::ElectUncleanly(name)) = AdminOperation::parse(what) {
-                    self.unclean_requested.extend(ledger.resolve_name(&name));
-                }
-            }
             _ => {}
         }
         Ok(())
@@ -306,7 +306,7 @@ impl Invariant for CommittedCopiesSurvive {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, elected, orders};
+    use crate::invariants::fixture::{Fixture, elected, orders, partition_record};
     use protocol::ids::LeaderEpoch;
     use storage::event::AppendOrigin;
 
@@ -363,9 +363,17 @@ mod tests {
 
     #[test]
     fn check_allows_truncation_after_manual_unclean_election() {
-        let election = ClusterEvent::Operation { what: "elect orders-0 uncleanly".into() };
-        let fixture = fixture().inject(election).record(elected(2, None));
-        assert!(follows(fixture, 3, 2).truncate(3, 2, 0).verdict.is_ok());
+        let elected = || fixture().append(2, 0, 0, 7, AppendOrigin::Follower).elect_uncleanly(2, 1, 1);
+        assert!(follows(elected(), 3, 2).truncate(3, 2, 1).verdict.is_ok());
+        assert!(follows(elected(), 3, 2).truncate(2, 1, 0).truncate(3, 2, 0).verdict.is_err(), "offset 0 was kept");
+    }
+
+    #[test]
+    fn check_fails_when_unassigned_replica_deletes_last_copy() {
+        let deleted = LogEvent::Deleted { partition: orders() };
+        let moved = fixture().record(partition_record(&[2])).log(3, deleted.clone());
+        assert!(moved.verdict.is_ok());
+        assert!(moved.log(1, deleted).verdict.is_err());
     }
 
     #[test]

@@ -15,9 +15,11 @@ pub struct IsrCoversHighWatermark;
 
 impl IsrCoversHighWatermark {
     fn candidates(ledger: &mut Ledger, partition: TopicPartition) -> Result<(), String> {
-        let Some(state) = ledger.image.partition(partition).filter(|_| ledger.is_durable(partition)) else {
+        let Some(state) = ledger.image.partition(partition) else { return Ok(()) };
+        // The loss is known only when the new leader starts.
+        if ledger.is_exposed(partition) && !ledger.has_leader_started(partition) {
             return Ok(());
-        };
+        }
         // A replica in an offline log directory cannot be elected, although the directory may return with its data.
         let members = state.isr.iter().chain(&state.elr).copied();
         let candidates: Vec<BrokerId> = members.filter(|member| ledger.image.is_online(state, *member)).collect();

@@ -13,7 +13,7 @@
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
     invariants::Invariant,
-    ledger::Ledger,
+    ledger::{Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
 use metadata::record::ConfigResource;
@@ -112,15 +112,13 @@ impl Invariant for NoTruncationOfCommitted {
         else {
             return Ok(());
         };
-        if is_hole(ledger, observed.broker, *partition, to)
-            || self.restarts_compacted_log(ledger, observed.broker, *partition, to)
-        {
-            return Ok(());
-        }
+        let is_repair = is_hole(ledger, observed.broker, *partition, to)
+            || self.restarts_compacted_log(ledger, observed.broker, *partition, to);
         for batch in replica.log.between(to, Offset(i64::MAX)) {
             let kept = committed.log.at(batch.base_offset);
             if kept.is_some_and(|kept| kept.crc == batch.crc && kept.leader_epoch == batch.leader_epoch)
-                && !self.is_stale_follower(ledger, observed.broker, *partition, batch.base_offset)
+                && !((is_repair || self.is_stale_follower(ledger, observed.broker, *partition, batch.base_offset))
+                    && ledger.exempt(Exemption::RefetchedRecords))
             {
                 return Err(format!(
                     "{partition}: broker {} truncates its log to {to}, but offset {} is committed",
@@ -226,6 +224,29 @@ mod tests {
         assert!(empties(&[1, 3], 2).is_ok());
         assert!(empties(&[1, 3], 1).is_err());
         assert!(empties(&[1, 2, 3], 2).is_err());
+    }
+
+    #[test]
+    fn check_allows_emptying_only_a_compacted_log_with_a_gap_outside_isr() {
+        let empties = |policy: &str, has_gap: bool, isr: &[i32]| {
+            let resource = ConfigResource::Topic("orders".into());
+            let config = metadata::record::Record::Config {
+                resource,
+                name: "cleanup.policy".into(),
+                value: Some(policy.into()),
+            };
+            let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster().record(config);
+            let fixture = fixture.append(1, 0, 0, 9, AppendOrigin::Leader).append(2, 0, 0, 9, AppendOrigin::Follower);
+            let mut fixture = fixture.high_watermark(1, 0, 1, &[1, 3], &[1, 3]).record(in_sync(isr));
+            if has_gap {
+                fixture = fixture.log(2, LogEvent::Missing { partition: orders(), from: Offset(1), to: Offset(2) });
+            }
+            fixture.truncate(2, 1, 0).verdict.is_ok()
+        };
+        assert!(empties("compact", true, &[1, 3]));
+        assert!(!empties("delete", true, &[1, 3]));
+        assert!(!empties("compact", false, &[1, 3]));
+        assert!(!empties("compact", true, &[1, 2, 3]));
     }
 
     /// Broker 1 led epoch 1 and replicated an uncommitted record to broker 2. Broker 3 led epoch 2 without it. Broker 2

@@ -1,5 +1,6 @@
 //! Pure. A node denies a request only if the client lacks the permission. Clients treat a denial as fatal, so a node
-//! must not deny because it has restarted, lags behind as a standby controller, or misreads an ACL.
+//! must not deny because it has restarted, lags behind as a standby controller, or misreads an ACL. To omit a topic
+//! from the list of all topics is also a denial.
 //!
 //! Source: `StandardAuthorizerData`; KIP-801 (a broker serves clients only once it has loaded the ACLs).
 
@@ -29,23 +30,27 @@ impl Invariant for DenialsAreJustified {
     }
 
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let AnyEvent::Tenant(TenantEvent { request, reply: Some(TenantReply::Denied) }) = observed.event else {
-            return Ok(());
+        let AnyEvent::Tenant(TenantEvent { request, reply }) = observed.event else { return Ok(()) };
+        let Some(sent) = ledger.access.request(request.id) else { return Ok(()) };
+        let denial = match reply {
+            Some(TenantReply::Denied) if !ledger.access.may_deny(sent) => "was denied".to_owned(),
+            Some(TenantReply::Listed(names)) => {
+                let mut omitted = ledger.image.topics().filter(|topic| names.iter().all(|name| **name != *topic.name));
+                let Some(topic) = omitted.find(|topic| ledger.access.must_list(sent, &topic.name)) else {
+                    return Ok(());
+                };
+                format!("omitted '{}'", topic.name)
+            }
+            _ => return Ok(()),
         };
-        match ledger.access.request(request.id).is_some_and(|sent| ledger.access.may_deny(sent)) {
-            true => Ok(()),
-            false => Err(format!("{request} was denied, but the user had the permission throughout the request")),
-        }
+        Err(format!("{request} {denial}, but the user had the permission throughout the request"))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        event::TenantApi,
-        invariants::fixture::{Fixture, read_acl},
-    };
+    use crate::invariants::fixture::{Fixture, orders, read_acl};
     use metadata::record::Record;
 
     #[test]
@@ -54,9 +59,22 @@ mod tests {
         let denied =
             |fixture: Fixture<_>, api| fixture.tenant(api, None).tenant(api, Some(TenantReply::Denied)).verdict;
         let new = || Fixture::new(DenialsAreJustified);
-        assert!(denied(new().record(grant()), TenantApi::Fetch).is_ok(), "only the controller has applied it");
-        assert!(denied(new().broker_applies(grant()), TenantApi::Produce).is_ok());
-        assert!(denied(new().broker_applies(grant()), TenantApi::Fetch).is_err());
-        assert!(denied(new().broker_applies(grant()), TenantApi::Metadata).is_err());
+        assert!(denied(new().record(grant()), "Fetch").is_ok(), "only the controller has applied it");
+        assert!(denied(new().broker_applies(grant()), "Produce").is_ok());
+        assert!(denied(new().broker_applies(grant()), "Fetch").is_err());
+        assert!(denied(new().broker_applies(grant()), "Metadata").is_err());
+    }
+
+    #[test]
+    fn check_fails_when_list_omits_topic_that_user_may_describe() {
+        let verdict = |names| {
+            let topic = Record::Topic { name: "orders".into(), topic_id: orders().topic_id };
+            let created = Fixture::new(DenialsAreJustified).broker_applies(topic);
+            let granted = created.broker_applies(Record::AccessControlEntry { acl: read_acl() });
+            let sent = granted.tenant("Metadata of all topics", None);
+            sent.tenant("Metadata of all topics", Some(TenantReply::Listed(names))).verdict
+        };
+        assert!(verdict(vec!["orders".into()]).is_ok());
+        assert!(verdict(Vec::new()).is_err());
     }
 }

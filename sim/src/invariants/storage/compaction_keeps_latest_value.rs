@@ -16,7 +16,7 @@ use crate::{
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
     invariants::{Invariant, RunEnd},
-    ledger::{Ledger, Visibility},
+    ledger::{Exemption, Ledger, Visibility},
 };
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
@@ -67,8 +67,6 @@ pub struct CompactionKeepsLatestValue {
     indeterminate: BTreeMap<PartitionName, BTreeMap<RecordTag, RecordKey>>,
     /// The topics that have ever been compacted, because brokers see a change of `cleanup.policy` late.
     compacted: BTreeSet<TopicId>,
-    /// Whether a clock fault occurred, after which brokers' measurements of elapsed time are unreliable.
-    clocks_differ: bool,
 }
 
 impl Invariant for CompactionKeepsLatestValue {
@@ -89,7 +87,6 @@ impl Invariant for CompactionKeepsLatestValue {
         match observed.event {
             AnyEvent::Client(event) => self.client_event(ledger, event, observed.at),
             AnyEvent::Log(LogEvent::Cleaned { partition, to, batches, .. }) => {
-                self.clocks_differ |= ledger.faults.keys().any(|kind| kind.starts_with("clock-"));
                 return self.check_compaction(ledger, (observed.broker, *partition), *to, batches);
             }
             _ => {}
@@ -110,7 +107,7 @@ impl Invariant for CompactionKeepsLatestValue {
         // Deleted topics are exempt, even if a new topic has the same name.
         let exists =
             |name: &NamedPartition| ledger.has_only_client_history() || ledger.image.topic(name.topic_id).is_some();
-        let mut existing = self.partitions.iter().filter(|(name, _)| exists(name) && ledger.is_durable(name.by_id()));
+        let mut existing = self.partitions.iter().filter(|(name, _)| exists(name));
         existing.try_for_each(|(name, partition)| self.check_drained(ledger, name, partition))
     }
 }
@@ -203,16 +200,24 @@ impl CompactionKeepsLatestValue {
                 continue;
             };
             let RecordKey { key, is_tombstone } = known.keyed;
-            let may_be_later =
-                || self.has_indeterminate(&name, key, false) && partition.has_unknown(ledger, tp, (*offset, committed));
+            let may_be_later = || {
+                self.has_indeterminate(&name, key, false)
+                    && partition.has_unknown(ledger, tp, (*offset, committed))
+                    && ledger.exempt(Exemption::IndeterminateSend)
+            };
             if ledger.is_skipped(tp, *offset) || partition.has_later(ledger, tp, key, *offset) || may_be_later() {
                 continue;
             }
             let age_ms = ledger.now.saturating_sub(known.sent_at) / 1_000_000;
+            let limit_ms = delete_retention_ms(ledger, &name.topic);
+            // The record that replaced it may be among the lost ones.
+            if is_tombstone && age_ms >= limit_ms || ledger.excuses_offsets_from(tp, *offset) {
+                continue;
+            }
             if !is_tombstone {
                 return Err(format!("{name}: broker {broker} removed {offset}, the latest value of key {key}"));
             }
-            if !self.clocks_differ && age_ms < delete_retention_ms(ledger, &name.topic) {
+            if age_ms + ledger.age_error_ms(broker, known.sent_at) < limit_ms || !ledger.exempt(Exemption::ClockError) {
                 return Err(format!(
                     "{name}: broker {broker} removed {offset}, a tombstone for key {key}, after only {age_ms} ms"
                 ));
@@ -241,7 +246,10 @@ impl CompactionKeepsLatestValue {
             // The client history alone does not show which offsets existed.
             let may_be_later =
                 || ledger.has_only_client_history() || partition.has_unknown(ledger, name.by_id(), (*last, end));
-            if known.is_read || self.has_indeterminate(name, key, true) && may_be_later() {
+            let is_replaced = || {
+                self.has_indeterminate(name, key, true) && may_be_later() && ledger.exempt(Exemption::IndeterminateSend)
+            };
+            if known.is_read || is_replaced() || ledger.excuses_offsets_from(name.by_id(), *last) {
                 continue;
             }
             if !known.keyed.is_tombstone {

@@ -13,7 +13,7 @@ use crate::{
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
     invariants::Invariant,
-    ledger::Ledger,
+    ledger::{Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
 use protocol::ids::{BrokerId, TopicPartition};
@@ -35,7 +35,9 @@ pub struct CorruptionIsNeverServed {
 impl CorruptionIsNeverServed {
     fn is_exempt(&self, ledger: &Ledger, partition: TopicPartition) -> bool {
         let is_corrupt = self.led.iter().any(|(id, tp)| *tp == partition && ledger.is_corrupt(*id, partition));
-        !is_corrupt && self.truncated_at.get(&partition).is_some_and(|at| ledger.now <= at + IN_FLIGHT_MAX)
+        !is_corrupt
+            && self.truncated_at.get(&partition).is_some_and(|at| ledger.now <= at + IN_FLIGHT_MAX)
+            && ledger.exempt(Exemption::TruncatedWhileSent)
     }
 }
 

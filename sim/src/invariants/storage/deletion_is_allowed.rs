@@ -12,12 +12,12 @@ use crate::{
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
     invariants::Invariant,
-    ledger::Ledger,
+    ledger::{Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use storage::event::LogEvent;
 
 /// How long after it was sent a DeleteRecords request may take effect, in nanoseconds. The client retries for 10
@@ -41,7 +41,7 @@ pub struct DeletionIsAllowed {
     kept: BTreeMap<TopicPartition, BTreeMap<Offset, u64>>,
     /// The offset up to which a broker with an unreliable clock has deleted. Acknowledgements for lower offsets may
     /// still arrive.
-    deleted_by_unknown_clock: BTreeMap<TopicPartition, Offset>,
+    deleted_by_wrong_clock: BTreeMap<TopicPartition, Offset>,
     /// The log start offset of each replica, in the current incarnation of its broker.
     starts: BTreeMap<(BrokerId, TopicPartition), Offset>,
     /// The minimum log start offset with which a replica may become leader, given the deletions acknowledged while it
@@ -49,10 +49,8 @@ pub struct DeletionIsAllowed {
     min_start: BTreeMap<(BrokerId, TopicPartition), Offset>,
     /// The highest offset up to which any replica has deleted.
     max_deleted: BTreeMap<TopicPartition, Offset>,
-    /// The ids of the active `clock-jump` faults.
-    clock_jumps: BTreeSet<u32>,
-    /// The brokers that started during a clock jump, and therefore cannot detect it.
-    wrong_clock: BTreeSet<i32>,
+    /// The start time of each broker that started while its clock was ahead, and therefore cannot detect that.
+    started_with_wrong_clock: BTreeMap<i32, u64>,
 }
 
 /// A topic's retention limits.
@@ -106,7 +104,7 @@ impl DeletionIsAllowed {
         tp: TopicPartition,
         (to, kept_bytes): (Offset, u64),
     ) -> Result<(), String> {
-        let committed = ledger.true_high_watermark(tp);
+        let committed = ledger.committed.get(&tp).map_or(Offset::ZERO, |committed| committed.highest_high_watermark);
         if to > committed {
             return Err(format!(
                 "{tp}: broker {broker} deletes up to {to}, but offsets from {committed} on are not committed"
@@ -120,23 +118,25 @@ impl DeletionIsAllowed {
             self.note_request(tp, to);
         }
         let requested = self.requested.get(&tp).is_some_and(|requested| *requested >= to);
-        // Topics without a retention config use the broker default.
-        let has_broker_retention = ledger
-            .server_properties
-            .iter()
-            .any(|name| name.starts_with("log.retention.") && name != "log.retention.check.interval.ms");
         // A follower deletes up to its leader's log start offset, and may keep fewer bytes because its segment
         // boundaries differ.
         let is_first = self.max_deleted.get(&tp).is_none_or(|max_deleted| *max_deleted < to);
         if is_first {
             self.max_deleted.insert(tp, to);
         }
-        let youngest_ms = self.youngest_deleted(ledger, broker, tp, to);
-        if requested || has_broker_retention || ledger.image.topic(tp.topic_id).is_none() {
+        let youngest = self.youngest_deleted(ledger, broker, tp, to);
+        if requested || ledger.image.topic(tp.topic_id).is_none() {
             return Ok(());
         }
-        let retention = self.retention.get(&tp.topic_id).copied().unwrap_or_default();
-        match retention.forbids(is_first.then_some(kept_bytes), youngest_ms) {
+        // Topics without a retention config use the broker default.
+        let (own, (ms, bytes)) =
+            (self.retention.get(&tp.topic_id).copied().unwrap_or_default(), ledger.default_retention);
+        let lower = |own: Option<u64>, default| own.into_iter().chain(default).min();
+        let retention = Retention { ms: lower(own.ms, ms), bytes: lower(own.bytes, bytes) };
+        let forbids = |age_ms| retention.forbids(is_first.then_some(kept_bytes), age_ms);
+        let is_clock_error = || forbids(youngest.map(|(age_ms, error_ms)| age_ms + error_ms)).is_none();
+        match forbids(youngest.map(|(age_ms, _)| age_ms)) {
+            Some(_) if is_clock_error() && ledger.exempt(Exemption::ClockError) => Ok(()),
             Some(reason) => Err(format!("{tp}: broker {broker} deletes up to {to}, {reason}")),
             None => Ok(()),
         }
@@ -168,23 +168,31 @@ impl DeletionIsAllowed {
         Ok(())
     }
 
-    /// Returns the age in milliseconds of the newest record that the first deletion up to `to` removes. The age is
-    /// unknown if clocks have drifted, if a possibly wrong broker clock set the timestamps, or if the broker started
-    /// during a clock jump. A broker whose clock jumps while it runs must detect the jump.
-    fn youngest_deleted(&mut self, ledger: &Ledger, broker: BrokerId, tp: TopicPartition, to: Offset) -> Option<u64> {
+    /// Returns the age of the newest record that the first deletion up to `to` removes, and by how much the broker may
+    /// overestimate it, in milliseconds. A broker whose clock jumps while it runs must detect the jump, so only drift, a
+    /// start during a jump, and timestamps from a broker's clock count.
+    fn youngest_deleted(
+        &mut self,
+        ledger: &Ledger,
+        broker: BrokerId,
+        tp: TopicPartition,
+        to: Offset,
+    ) -> Option<(u64, u64)> {
         let kept = self.kept.entry(tp).or_default();
         let rest = kept.split_off(&to);
         let deleted = std::mem::replace(kept, rest);
-        let has_jumped = ledger.faults.contains_key("clock-jump");
-        let is_unknown = ledger.faults.contains_key("clock-skew")
-            || self.wrong_clock.contains(&broker.0)
-            || (has_jumped && uses_log_append_time(ledger, tp));
-        let exempt = self.deleted_by_unknown_clock.entry(tp).or_default();
-        if is_unknown {
-            *exempt = to.max(*exempt);
+        let exempt = self.deleted_by_wrong_clock.get(&tp).copied().unwrap_or_default();
+        let sent_at = deleted.range(exempt..).map(|(_, sent_at)| *sent_at).max();
+        let own_ms = match self.started_with_wrong_clock.get(&broker.0) {
+            Some(started_at) => ledger.clock_error(broker, *started_at).ahead_ms,
+            None => ledger.clock_error(broker, 0).drift_ms,
+        };
+        let of_timestamps = uses_log_append_time(ledger, tp).then(|| ledger.timestamp_error_ms(sent_at.unwrap_or(0)));
+        let error_ms = own_ms + of_timestamps.unwrap_or(0);
+        if error_ms > 0 {
+            self.deleted_by_wrong_clock.insert(tp, to.max(exempt));
         }
-        let sent_at = deleted.range(*exempt..).map(|(_, sent_at)| *sent_at).max()?;
-        Some(ledger.now.saturating_sub(sent_at) / 1_000_000)
+        Some((ledger.now.saturating_sub(sent_at?) / 1_000_000, error_ms))
     }
 
     /// Notes that a client requested the deletion of all records below an offset.
@@ -296,18 +304,11 @@ impl Invariant for DeletionIsAllowed {
             AnyEvent::Client(event) => self.client_event(ledger, event, observed.at),
             AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
                 self.starts.retain(|(id, _), _| id.0 != *broker);
-                match self.clock_jumps.is_empty() {
-                    true => drop(self.wrong_clock.remove(broker)),
-                    false => drop(self.wrong_clock.insert(*broker)),
+                let error = ledger.clock_error(BrokerId(*broker), observed.at);
+                match error.ahead_ms > error.drift_ms {
+                    true => drop(self.started_with_wrong_clock.insert(*broker, observed.at)),
+                    false => drop(self.started_with_wrong_clock.remove(broker)),
                 }
-                Ok(())
-            }
-            AnyEvent::Simulator(ClusterEvent::FaultBegan { id, kind: "clock-jump", .. }) => {
-                self.clock_jumps.insert(*id);
-                Ok(())
-            }
-            AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) => {
-                self.clock_jumps.remove(id);
                 Ok(())
             }
             // Only a clean shutdown is sure to checkpoint the log start offsets.
@@ -341,7 +342,7 @@ impl Invariant for DeletionIsAllowed {
             }
             AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch_start_offset, .. }) => {
                 // After an unclean election, new records reuse the offsets of deleted ones.
-                if let Some(exempt) = self.deleted_by_unknown_clock.get_mut(partition) {
+                if let Some(exempt) = self.deleted_by_wrong_clock.get_mut(partition) {
                     *exempt = (*exempt).min(*leader_epoch_start_offset);
                 }
                 let start = ledger.replica(broker, *partition).map_or(Offset::ZERO, |replica| replica.log_start_offset);
@@ -361,10 +362,7 @@ impl Invariant for DeletionIsAllowed {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        event::Impairment,
-        invariants::fixture::{Fixture, elected, in_sync, orders, orders_name},
-    };
+    use crate::invariants::fixture::{Fixture, elected, in_sync, orders, orders_name};
     use storage::event::AppendOrigin;
 
     fn to(offset: i64) -> LogEvent {
@@ -480,13 +478,13 @@ mod tests {
 
     #[test]
     fn check_allows_deletion_under_broker_default_retention() {
-        let deletes = |property: &str| {
-            let mut fixture = three_records();
-            fixture.ledger.server_properties.insert(property.into());
+        let deletes = |ms| {
+            let mut fixture = three_records().invoked(1).acknowledged(1, 0).wait(1);
+            fixture.ledger.default_retention = (ms, None);
             fixture.log(1, to(1)).verdict
         };
-        assert!(deletes("log.retention.ms").is_ok());
-        assert!(deletes("log.retention.check.interval.ms").is_err());
+        assert!(deletes(Some(500)).is_ok());
+        assert!(deletes(Some(5_000)).is_err() && deletes(None).is_err());
     }
 
     #[test]
@@ -524,25 +522,23 @@ mod tests {
 
     #[test]
     fn check_fails_when_running_broker_deletes_young_records_after_clock_jump() {
-        let deletes = |restarts: bool| {
-            let kind = "clock-jump";
-            let jump =
-                ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairment::Nodes(vec![]) };
+        let deletes = |restarts: bool, broker, offset_ms| {
+            let jump = ClusterEvent::ClockSet { broker, offset_ms, rate_ppm: 0 };
             let fixture =
                 three_records().record(retention("retention.ms", "5000")).invoked(1).acknowledged(1, 0).inject(jump);
             let fixture = if restarts { fixture.inject(ClusterEvent::Started { broker: 1 }) } else { fixture };
             fixture.wait(1).log(1, to(1)).verdict
         };
-        assert!(deletes(false).is_err());
-        assert!(deletes(true).is_ok(), "the broker cannot detect that its clock is wrong");
+        assert!(deletes(false, 1, 10_000).is_err());
+        assert!(deletes(true, 1, 10_000).is_ok(), "the broker cannot detect that its clock is wrong");
+        assert!(deletes(true, 1, 1_000).is_err(), "the jump is too small");
+        assert!(deletes(true, 2, 10_000).is_err(), "another broker's clock has jumped");
     }
 
     #[test]
     fn check_allows_follower_to_repeat_deletion_by_leader_with_wrong_clock() {
         let follower_deletes = |up_to, new_leader_end| {
-            let kind = "clock-jump";
-            let jump =
-                ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairment::Nodes(vec![]) };
+            let jump = ClusterEvent::ClockSet { broker: 1, offset_ms: 10_000, rate_ppm: 0 };
             let fixture = three_records().record(retention("retention.ms", "5000")).invoked(1).invoked(2).inject(jump);
             let fixture = fixture.inject(ClusterEvent::Started { broker: 1 }).log(1, to(1)).lead(3, 1, new_leader_end);
             fixture.acknowledged(1, 0).acknowledged(2, 1).log(2, to(up_to)).verdict

@@ -70,7 +70,7 @@ impl Invariant for FlushedBeforeVisible {
         };
         let Some(leader) = leader else { return Ok(()) };
         let synced = ledger.replica(leader, tp).map_or(Offset::ZERO, |replica| replica.synced);
-        if *offset < synced {
+        if *offset < synced || ledger.excuses_offset(tp, *offset) {
             return Ok(());
         }
         Err(format!(

@@ -136,6 +136,10 @@ impl Invariant for RecoveryKeepsSynced {
                 let replicas = ledger.nodes.get(&broker).into_iter().flat_map(Node::partitions);
                 self.lost_power.extend(replicas.map(|partition| (broker, *partition)));
             }
+            // The host may have lost power since this log was last in use.
+            AnyEvent::Simulator(ClusterEvent::DiskChanged { broker, change: DiskChange::SecondLogUsed(partition) }) => {
+                self.lost_power.insert((BrokerId(*broker), *partition));
+            }
             AnyEvent::Log(LogEvent::Opened { partition, .. }) => {
                 self.lost_power.remove(&(observed.broker, *partition));
             }

@@ -5,7 +5,7 @@
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
     invariants::{Invariant, storage::compaction_keeps_latest_value::delete_retention_ms},
-    ledger::Ledger,
+    ledger::{Exemption, Ledger},
 };
 use protocol::ids::{Offset, TopicPartition};
 use std::collections::BTreeMap;
@@ -40,7 +40,6 @@ impl Invariant for CompactionKeepsMarkers {
             return Ok(());
         };
         let (stable, deleted) = (ledger.last_stable_offset_max(*partition), ledger.deleted_below(*partition));
-        let clocks_differ = ledger.faults.keys().any(|kind| kind.starts_with("clock-"));
         for cleaned in batches.iter().filter(|cleaned| cleaned.crc.is_none() || !cleaned.removed.is_empty()) {
             let offset = cleaned.base_offset;
             let violation =
@@ -54,9 +53,14 @@ impl Invariant for CompactionKeepsMarkers {
             if let Some(batch) = retained.find(|batch| !ledger.is_emptied(*partition, batch)) {
                 return violation(format!("the marker of the records at {}", batch.base_offset));
             }
-            let age_ms = (observed.at - self.committed_at[&(*partition, offset)]) / 1_000_000;
-            if !clocks_differ && age_ms < delete_retention_ms(ledger, &topic.name) {
-                return violation(format!("a marker, after only {age_ms} ms"));
+            let committed_at = self.committed_at[&(*partition, offset)];
+            let missing_ms =
+                delete_retention_ms(ledger, &topic.name).saturating_sub((observed.at - committed_at) / 1_000_000);
+            let is_clock_error = || {
+                missing_ms <= ledger.age_error_ms(observed.broker, committed_at) && ledger.exempt(Exemption::ClockError)
+            };
+            if missing_ms > 0 && !is_clock_error() {
+                return violation(format!("a marker, {missing_ms} ms before delete.retention.ms had passed"));
             }
         }
         Ok(())

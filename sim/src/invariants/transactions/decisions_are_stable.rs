@@ -36,7 +36,7 @@ impl Invariant for DecisionsAreStable {
     fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
         let logs = &ledger.transactions;
         self.decisions.extend(logs.newly_committed.iter().filter_map(|change| decision(change.after.as_ref()?)));
-        for (tp, batch) in ledger.newly_committed.iter().filter(|_| !logs.is_incomplete) {
+        for (tp, batch) in &ledger.newly_committed {
             let Some(result) = batch.marker().map(|marker| marker.result) else { continue };
             let (producer, offset) = (batch.producer(), batch.base_offset);
             let violation =

@@ -34,6 +34,14 @@ impl Invariant for FencedEpochsDoNotAppend {
     }
 
     fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let Some(tp) = ledger.newly_lost {
+            self.epochs.retain(|(other, _), _| *other != tp);
+            for batch in ledger.committed[&tp].log.all() {
+                let highest = self.epochs.entry((tp, batch.producer_id)).or_insert(batch.producer_epoch);
+                *highest = batch.producer_epoch.max(*highest);
+            }
+            return Ok(());
+        }
         for (tp, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.producer_id != ProducerId::NONE) {
             let highest = self.epochs.entry((*tp, batch.producer_id)).or_insert(batch.producer_epoch);
             let has_effect = || batch.marker().is_none() || ledger.committed[tp].transactions.of(batch).is_some();

@@ -10,7 +10,7 @@ use crate::{
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
     invariants::Invariant,
-    ledger::Ledger,
+    ledger::{Exemption, Ledger},
 };
 use protocol::ids::{Offset, TopicPartition};
 use std::collections::BTreeMap;
@@ -57,6 +57,7 @@ impl Invariant for MarkersEndOneTransaction {
         };
         let clients = &ledger.client_transactions;
         let committed = ledger.committed.get(&at.by_id()).filter(|_| !ledger.is_topic_deleted(at.by_id()));
+        let committed = committed.filter(|_| !ledger.is_lost(at.by_id(), *offset));
         let Some((name, committed)) = clients.transaction_of(*tag).zip(committed) else {
             return Ok(());
         };
@@ -66,7 +67,11 @@ impl Invariant for MarkersEndOneTransaction {
         };
         let first = transaction.first_offset();
         let other = *self.seen.entry((at.by_id(), first)).or_insert(name);
-        if other == name || [name, other].into_iter().any(|name| clients.may_be_affected_by_late_request(name)) {
+        let is_late = || [name, other].into_iter().any(|name| clients.may_be_affected_by_late_request(name));
+        if other == name
+            || is_late() && ledger.exempt(Exemption::LateTransactionRequest)
+            || ledger.excuses_offset(at.by_id(), first)
+        {
             return Ok(());
         }
         Err(format!("{at}: the transaction from offset {first} has records of {other} and, at {offset}, of {name}"))

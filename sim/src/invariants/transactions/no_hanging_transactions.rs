@@ -31,9 +31,6 @@ impl Invariant for NoHangingTransactions {
     }
 
     fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
-        if ledger.transactions.is_incomplete {
-            return Ok(());
-        }
         for (tp, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.kind == BatchKind::Transactional) {
             check_registered(ledger, *tp, batch.producer())
                 .map_err(|reason| format!("{tp}: {} wrote offset {}, {reason}", batch.producer(), batch.base_offset))?;

@@ -2,7 +2,7 @@
 //! exactly one visible transaction, up to the group's offset and, at the end of a run, up to the end of the input
 //! (KIP-447). With atomicity, the output then has one record for each of them.
 //!
-//! Exemptions: input that was removed, and repeated processing after the group's offset expired.
+//! Exemptions: input that was removed, and one more pass over the input each time the group's offset expires.
 
 use super::transaction_property::TransactionProperty;
 use history::transactions::AnomalyKind;
@@ -19,8 +19,12 @@ mod tests {
     use super::*;
     use crate::{
         event::TransactionAction,
-        invariants::fixture::{PlayScript, Script, orders_name},
+        invariants::{
+            RunEnd,
+            fixture::{Fixture, PlayScript, Script, commit, orders_name},
+        },
     };
+    use groups::record::Record;
     use protocol::ids::Offset;
 
     /// Returns a pipeline of two members, whose input has records at offsets 0 and 1.
@@ -36,6 +40,21 @@ mod tests {
     fn check_fails_when_two_committed_transactions_have_same_input() {
         assert!(process(process(pipeline(), 1, 0).abort(1), 2, 0).commit(2).check(INVARIANT).is_ok());
         assert!(process(process(pipeline(), 1, 0).commit(1), 2, 0).commit(2).check(INVARIANT).is_err());
+    }
+
+    #[test]
+    fn check_allows_one_repetition_after_offset_expired() {
+        let repeats = |times| {
+            let first = process(pipeline(), 1, 0).commit(1).play(Fixture::new(INVARIANT).cluster());
+            let mut expired = commit(0, "");
+            if let Record::Offset { value, .. } = &mut expired {
+                *value = None;
+            }
+            let again = (0..times).fold(Script::new(), |script, _| process(script, 2, 0).commit(2));
+            again.play(first.groups(0, 1, vec![expired])).end(&RunEnd::default())
+        };
+        assert!(repeats(1).is_ok());
+        assert!(repeats(2).is_err());
     }
 
     #[test]

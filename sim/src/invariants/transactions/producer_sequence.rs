@@ -10,7 +10,7 @@
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
     invariants::Invariant,
-    ledger::Ledger,
+    ledger::{Batch, Ledger},
 };
 use broker::group_coordinator::OFFSETS_TOPIC;
 use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
@@ -39,51 +39,61 @@ impl Invariant for ProducerSequence {
     }
 
     fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
-        for (partition, batch) in &ledger.newly_committed {
-            if batch.producer_id == ProducerId::NONE {
-                continue;
+        if let Some(tp) = ledger.newly_lost {
+            // The remaining batches were checked when they were committed, and a lost one leaves a gap.
+            self.next.retain(|(other, _), _| *other != tp);
+            ledger.committed[&tp].log.all().iter().for_each(|batch| drop(self.append(ledger, &tp, batch)));
+            return Ok(());
+        }
+        ledger.newly_committed.iter().try_for_each(|(partition, batch)| self.append(ledger, partition, batch))
+    }
+}
+
+impl ProducerSequence {
+    /// Advances the producer's sequence, even if the batch does not continue it.
+    fn append(&mut self, ledger: &Ledger, partition: &TopicPartition, batch: &Batch) -> Result<(), String> {
+        if batch.producer_id == ProducerId::NONE {
+            return Ok(());
+        }
+        let key = (*partition, batch.producer_id);
+        if let BatchKind::Control(_) = batch.kind {
+            if self.next.get(&key).is_none_or(|(epoch, _)| *epoch < batch.producer_epoch) {
+                self.next.insert(key, (batch.producer_epoch, Sequence(0)));
             }
-            let key = (*partition, batch.producer_id);
-            if let BatchKind::Control(_) = batch.kind {
-                if self.next.get(&key).is_none_or(|(epoch, _)| *epoch < batch.producer_epoch) {
-                    self.next.insert(key, (batch.producer_epoch, Sequence(0)));
-                }
-                continue;
-            }
-            let is_transactional = batch.kind == BatchKind::Transactional;
-            if is_transactional
-                && ledger.image.topic(partition.topic_id).is_some_and(|topic| &*topic.name == OFFSETS_TOPIC)
-            {
-                continue;
-            }
-            let has_version_2 = || {
-                let stored = ledger.transactions.of_producer(batch.producer_id).filter(|_| is_transactional);
-                stored.is_some_and(|stored| stored.state == TransactionState::Ongoing && stored.version.bumps_epoch())
-            };
-            let records = (batch.last_offset.0 - batch.base_offset.0 + 1) as i32;
-            let next = (batch.producer_epoch, batch.base_sequence.plus(records));
-            let last = self.next.insert(key, next);
-            let expected = match last {
-                Some((epoch, sequence)) if epoch == batch.producer_epoch => Some(sequence),
-                Some((epoch, _)) if epoch > batch.producer_epoch => {
-                    return Err(format!(
-                        "{partition}: producer {} wrote offset {} in epoch {}, after epoch {epoch}",
-                        batch.producer_id, batch.base_offset, batch.producer_epoch
-                    ));
-                }
-                Some(_) => Some(Sequence(0)),
-                None if batch.base_offset > Offset::ZERO && !has_version_2() => None,
-                None => Some(Sequence(0)),
-            };
-            if expected.is_some_and(|expected| expected != batch.base_sequence) {
+            return Ok(());
+        }
+        let is_transactional = batch.kind == BatchKind::Transactional;
+        if is_transactional && ledger.image.topic(partition.topic_id).is_some_and(|topic| &*topic.name == OFFSETS_TOPIC)
+        {
+            return Ok(());
+        }
+        let has_version_2 = || {
+            let stored = ledger.transactions.of_producer(batch.producer_id).filter(|_| is_transactional);
+            stored.is_some_and(|stored| stored.state == TransactionState::Ongoing && stored.version.bumps_epoch())
+        };
+        let records = (batch.last_offset.0 - batch.base_offset.0 + 1) as i32;
+        let next = (batch.producer_epoch, batch.base_sequence.plus(records));
+        let last = self.next.insert(key, next);
+        let expected = match last {
+            Some((epoch, sequence)) if epoch == batch.producer_epoch => Some(sequence),
+            Some((epoch, _)) if epoch > batch.producer_epoch => {
                 return Err(format!(
-                    "{partition}: producer {} wrote sequence {} at offset {}, but {} was expected",
-                    batch.producer_id,
-                    batch.base_sequence,
-                    batch.base_offset,
-                    expected.expect("checked above")
+                    "{partition}: producer {} wrote offset {} in epoch {}, after epoch {epoch}",
+                    batch.producer_id, batch.base_offset, batch.producer_epoch
                 ));
             }
+            Some(_) => Some(Sequence(0)),
+            None if batch.base_offset > Offset::ZERO && !has_version_2() => None,
+            None => Some(Sequence(0)),
+        };
+        if expected.is_some_and(|expected| expected != batch.base_sequence) {
+            return Err(format!(
+                "{partition}: producer {} wrote sequence {} at offset {}, but {} was expected",
+                batch.producer_id,
+                batch.base_sequence,
+                batch.base_offset,
+                expected.expect("checked above")
+            ));
         }
         Ok(())
     }

@@ -8,7 +8,7 @@
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
     invariants::Invariant,
-    ledger::{Batch, Ledger, PartitionTransactions},
+    ledger::{Batch, Exemption, Ledger, PartitionTransactions},
 };
 use broker::event::ReplicaEvent;
 use protocol::ids::{Offset, ProducerId, TopicPartition};
@@ -76,7 +76,8 @@ fn difference(
         return None;
     }
     let Some(entry) = entry else {
-        let may_expire = ledger.server_properties.contains("producer.id.expiration.ms");
+        let may_expire =
+            ledger.server_properties.contains("producer.id.expiration.ms") && ledger.exempt(Exemption::ExpiredProducer);
         return (!may_expire).then(|| format!("is unknown, but wrote offset {at}"));
     };
     if entry.producer_epoch != last.producer_epoch {

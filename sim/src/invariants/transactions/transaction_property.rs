@@ -20,8 +20,9 @@ pub struct TransactionProperty {
 impl TransactionProperty {
     fn verdict(&self, ledger: &Ledger) -> Result<(), String> {
         let history = &ledger.client_transactions;
-        let found = history.anomalies().iter().find(|anomaly| self.forbids.contains(&anomaly.kind));
-        let Some(anomaly) = found.filter(|_| ledger.guarantees_transactions()) else { return Ok(()) };
+        let Some(anomaly) = ledger.anomalies().find(|anomaly| self.forbids.contains(&anomaly.kind)) else {
+            return Ok(());
+        };
         let transactions = anomaly.transactions.iter().map(|name| format!("; {}", history.describe(*name)));
         Err(anomaly.message.clone() + &transactions.collect::<String>())
     }

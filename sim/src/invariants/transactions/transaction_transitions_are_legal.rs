@@ -49,7 +49,7 @@ impl Invariant for TransactionTransitionsAreLegal {
                 (Some(before), None) => !is_in_progress(before),
                 (None, None) => false,
             };
-            if !is_legal && !ledger.transactions.is_incomplete {
+            if !is_legal {
                 let [before, after] = [before, after].map(|metadata| describe(metadata.as_deref()));
                 return Err(format!("{id} changes from {before} to {after}"));
             }

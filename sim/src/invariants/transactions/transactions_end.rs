@@ -8,7 +8,7 @@ use crate::{
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
     invariants::{Invariant, RunEnd},
-    ledger::{Ledger, is_in_progress},
+    ledger::{Exemption, Ledger, is_in_progress},
 };
 use std::collections::BTreeMap;
 use transactions::record::TransactionalId;
@@ -59,7 +59,11 @@ impl Invariant for TransactionsEnd {
         let Some(healthy_since) = self.healthy_since.filter(|_| !ledger.transactions.is_incomplete) else {
             return Ok(());
         };
-        match self.in_progress.iter().find(|(_, (began, timeout))| now > healthy_since.max(*began) + timeout + SLACK) {
+        let is_overdue = |(began, timeout): &(u64, u64)| now > healthy_since.max(*began) + timeout + SLACK;
+        self.in_progress.retain(|id, times| {
+            !(is_overdue(times) && ledger.has_id_lost_state(id) && ledger.exempt(Exemption::LostTransactionState))
+        });
+        match self.in_progress.iter().find(|(_, times)| is_overdue(times)) {
             Some((id, (began, timeout))) => Err(format!(
                 "a transaction of {id} has been in progress for {} s, but its timeout is {} ms",
                 (now - began) / 1_000_000_000,
@@ -70,7 +74,7 @@ impl Invariant for TransactionsEnd {
     }
 
     fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
-        match ledger.open_transactions().next().filter(|_| end.drained) {
+        match ledger.open_transactions().next().filter(|_| end.drained && ledger.guarantees_transactions()) {
             Some((tp, open)) => Err(format!(
                 "{tp}: the transaction of {} from offset {} never ended",
                 open.producer(),

@@ -84,9 +84,7 @@ impl Ledger {
         end: Offset,
     ) -> impl DoubleEndedIterator<Item = Option<&BatchContents>> {
         let log = self.replica(broker, tp).map(|replica| replica.log.between(Offset::ZERO, end));
-        log.into_iter()
-            .flatten()
-            .map(move |batch| self.groups.appended.get(&(tp, batch.leader_epoch, batch.base_offset)))
+        log.into_iter().flatten().map(move |batch| self.groups.written(tp, batch))
     }
 
     /// Returns what a replica's log below `end` holds for the key of an offset record; `None` if a batch with unknown

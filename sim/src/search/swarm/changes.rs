@@ -30,7 +30,6 @@ pub fn draws(kind: &str) -> bool {
 
 /// Adds the operational changes that the seed selects.
 pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
-    uneven_properties(draws, scenario);
     directories(draws, scenario);
     if draws.chance("maintenance", 0, 15) {
         steps(draws, scenario, "maintenance", &MAINTENANCE_FAULTS);
@@ -126,26 +125,6 @@ fn compacted_then_deleted(draws: &KeyedRng, scenario: &mut Scenario) {
 fn set_property(scenario: &mut Scenario, id: i32, name: &str, value: u64) {
     let properties = scenario.cluster.node_properties.entry(id.to_string()).or_default();
     properties.insert(name.into(), value.to_string());
-}
-
-/// Gives one broker different values for configs that may vary between brokers.
-fn uneven_properties(draws: &KeyedRng, scenario: &mut Scenario) {
-    if !draws.chance("uneven", 0, 10) {
-        return;
-    }
-    let id = draws.between("uneven-node", 0, 1, scenario.cluster.brokers as u64) as i32;
-    let configs = [
-        ("log.segment.bytes", draws.log_between("uneven-segment", 0, 1_024, 262_144)),
-        ("replica.lag.time.max.ms", draws.between("uneven-lag", 0, 1_000, 5_000)),
-        ("broker.session.timeout.ms", draws.between("uneven-session", 0, 2_000, 4_000)),
-        ("replica.fetch.wait.max.ms", draws.log_between("uneven-wait", 0, 10, 900)),
-        ("log.retention.check.interval.ms", draws.log_between("uneven-retention-check", 0, 300, 3_000)),
-    ];
-    for (nth, (name, value)) in configs.into_iter().enumerate() {
-        if draws.chance("uneven-setting", nth as u64, 60) {
-            set_property(scenario, id, name, value);
-        }
-    }
 }
 
 /// Gives brokers two log directories, some of which fail or are removed. Skipped if the scenario reassigns partitions:

@@ -1,21 +1,17 @@
-//! Pure. Generates client options and client faults: metadata age, fetch and subscription options, client crashes, and
-//! delayed requests or responses.
+//! Pure. Generates client options and client faults: metadata age, fetch and subscription options, and client
+//! crashes.
 //!
 //! Every draw uses separate keys, and the steps are appended after those of the other faults, which are therefore
 //! unaffected.
 
-use super::{DURATION_MS, KeyedRng, QUIET_MS, with_strength};
+use super::{DURATION_MS, KeyedRng, QUIET_MS};
 use crate::{
     scenario::{Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind},
-    world::faults::{client_kill, hold},
+    world::faults::client_kill,
 };
 
 /// The maximum number of client crashes in one run.
 const KILLS_MAX: u64 = 4;
-/// The maximum number of faults that delay the messages of one API in one run.
-const HOLDS_MAX: u64 = 4;
-/// The maximum delay of one message, in milliseconds. It exceeds a group's session timeout.
-const HOLD_MS_MAX: u64 = 6_000;
 
 /// Adds misbehaving clients, client options and client faults to a generated scenario.
 pub fn draw(draws: &KeyedRng, scenario: &mut Scenario) {
@@ -27,8 +23,7 @@ pub fn draw(draws: &KeyedRng, scenario: &mut Scenario) {
     for (nth, workload) in scenario.workloads.iter_mut().enumerate() {
         options(draws, nth as u64, workload);
     }
-    let steps = kills(draws).into_iter().chain(holds(draws, scenario));
-    scenario.timeline.extend(steps.collect::<Vec<_>>());
+    scenario.timeline.extend(kills(draws));
 }
 
 /// Returns additional workloads: a raw protocol client, and clients that keep running while their topic is deleted and
@@ -74,59 +69,6 @@ fn kills(draws: &KeyedRng) -> Vec<TimelineStep> {
         ..step(draws, "client-kill", nth, client_kill::KIND.name, client_kill::KIND.max_duration_ms)
     };
     (0..count).map(kill).collect()
-}
-
-/// Returns the steps that delay the requests or responses of one API, at a client or at a broker.
-fn holds(draws: &KeyedRng, scenario: &Scenario) -> Vec<TimelineStep> {
-    let count =
-        if draws.chance("late-messages", 0, 30) { draws.between("late-messages-are", 0, 1, HOLDS_MAX) } else { 0 };
-    let clients: Vec<WorkloadKind> =
-        scenario.workloads.iter().flat_map(|workload| (0..workload.clients).map(|_| workload.kind)).collect();
-    let hold = |nth| {
-        let (node, apis) = if draws.chance("late-at-broker", nth, 30) {
-            (draws.between("late-broker", nth, 1, scenario.cluster.brokers as u64).to_string(), &hold::OTHER_APIS[..])
-        } else {
-            let client = draws.draw("late-client", nth) as usize % clients.len();
-            (format!("client {}", client + 1), apis_of(clients[client]))
-        };
-        let fault = if draws.chance("late-requests", nth, 50) { hold::REQUESTS.name } else { hold::RESPONSES.name };
-        let held = TimelineStep {
-            node: Some(node),
-            api: Some(apis[draws.draw("late-api", nth) as usize % apis.len()].into()),
-            ..step(draws, "late", nth, fault, hold::REQUESTS.max_duration_ms)
-        };
-        with_strength(held, Some(draws.log_between("late-by", nth, 50, HOLD_MS_MAX)))
-    };
-    (0..count).map(hold).collect()
-}
-
-/// Returns the APIs that a workload of this kind uses.
-fn apis_of(kind: WorkloadKind) -> &'static [&'static str] {
-    match kind {
-        WorkloadKind::Produce => &["Produce", "InitProducerId", "Metadata"],
-        WorkloadKind::Consume | WorkloadKind::Reread => &["Fetch", "ListOffsets", "OffsetForLeaderEpoch", "Metadata"],
-        WorkloadKind::Group => &[
-            "FindCoordinator",
-            "JoinGroup",
-            "SyncGroup",
-            "LeaveGroup",
-            "OffsetCommit",
-            "OffsetFetch",
-            "ConsumerGroupHeartbeat",
-            "Heartbeat",
-            "Fetch",
-        ],
-        WorkloadKind::Transact | WorkloadKind::Pipeline => &super::transactions::CLIENT_APIS,
-        WorkloadKind::Raw => &["Metadata"],
-        WorkloadKind::Recreate => &["CreateTopics", "DeleteTopics", "Produce"],
-        WorkloadKind::Reassign => &["AlterPartitionReassignments", "ElectLeaders"],
-        WorkloadKind::Reconfigure | WorkloadKind::Throttle => &["IncrementalAlterConfigs"],
-        WorkloadKind::DeleteRecords => &["DeleteRecords"],
-        WorkloadKind::Grow => &["CreatePartitions"],
-        WorkloadKind::Tenant => &["Produce", "Fetch"],
-        WorkloadKind::Acls => &["CreateAcls", "DeleteAcls"],
-        WorkloadKind::Quotas => &["AlterClientQuotas"],
-    }
 }
 
 /// Returns a step that injects `fault` at a random time. `key` keeps its draws independent of the others.

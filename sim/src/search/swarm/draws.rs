@@ -31,6 +31,11 @@ impl KeyedRng {
         ((low + (high - low) * fraction).exp().round() as u64).clamp(least, most)
     }
 
+    /// Returns an element of a list that is not empty.
+    pub fn pick<'a, T>(&self, key: &str, ordinal: u64, among: &'a [T]) -> &'a T {
+        &among[self.draw(key, ordinal) as usize % among.len()]
+    }
+
     /// Returns `true` with a probability of `percent` percent.
     pub fn chance(&self, key: &str, ordinal: u64, percent: u64) -> bool {
         self.draw(key, ordinal) % 100 < percent

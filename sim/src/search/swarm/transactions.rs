@@ -18,7 +18,7 @@ const COORDINATOR: &str = "transaction coordinator";
 const COORDINATOR_FAULTS: [&str; 8] =
     ["kill", "kill", "power-loss", "pause", "restart", "isolate", "disk-stall", "partition"];
 /// The APIs whose requests a transactional producer retries.
-pub const CLIENT_APIS: [&str; 8] = [
+const CLIENT_APIS: [&str; 8] = [
     "EndTxn",
     "EndTxn",
     "Produce",

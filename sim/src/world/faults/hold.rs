@@ -4,6 +4,7 @@
 //! Requests are delayed at the sender and responses at the receiver. Either may be overtaken by later messages on the
 //! same connection, and the requester may have timed out by then. A late request instead outlives its
 //! connection: the sender sees the connection close and retries, and the original arrives afterwards (KAFKA-17754).
+//! It also arrives if its sender has crashed meanwhile.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::world::Strength;
@@ -14,20 +15,8 @@ use crate::{
 use protocol::api::{self, ApiKey};
 use runtime::hold::HoldPoint;
 
-/// The broker-to-controller and inter-broker APIs that the swarm delays.
+/// The APIs between nodes that the swarm delays most often. It draws all others from a table of their senders.
 pub const APIS: [&str; 4] = ["AlterPartition", "Fetch", "BrokerHeartbeat", "MetadataFetch"];
-
-/// The remaining APIs between brokers and controllers.
-pub const OTHER_APIS: [&str; 8] = [
-    "AllocateProducerIds",
-    "AssignReplicasToDirs",
-    "BrokerProbe",
-    "BrokerRegistration",
-    "Envelope",
-    "OffsetForLeaderEpoch",
-    "ProducerSnapshot",
-    "Raft",
-];
 
 /// The `hold-requests` fault, which delays outgoing requests.
 pub const REQUESTS: FaultKind = FaultKind {

@@ -102,6 +102,7 @@ impl FinishedRun<'_> {
             "omitted_steps": outcome.omitted_steps,
             "withheld_faults": outcome.withheld_faults,
             "unguaranteed_partitions": outcome.unguaranteed_partitions,
+            "exemptions": outcome.exemptions,
             "hash": outcome.hash,
             "replay": self.replay(),
         })
@@ -253,6 +254,15 @@ impl<'a> BatchReport<'a> {
         injected
     }
 
+    /// Returns the number of runs in which each exemption applied.
+    fn exemptions(&self) -> BTreeMap<&str, u64> {
+        let mut runs = BTreeMap::<&str, u64>::new();
+        for name in self.runs.iter().flat_map(|run| run.done.outcome.exemptions.keys()) {
+            *runs.entry(name).or_default() += 1;
+        }
+        runs
+    }
+
     fn sum(&self, value: impl Fn(&JobResult) -> f64) -> f64 {
         self.runs.iter().map(|run| value(&run.done)).sum()
     }
@@ -290,6 +300,10 @@ impl<'a> BatchReport<'a> {
         let injected: Vec<String> = injected.map(|(kind, count)| format!("{kind}={count}")).collect();
         if self.is_sweep() && !injected.is_empty() {
             text += &wrap(&format!("faults: {}", injected.join(" ")), "");
+        }
+        let exemptions: Vec<String> = self.exemptions().iter().map(|(name, runs)| format!("{name}={runs}")).collect();
+        if self.is_sweep() && !exemptions.is_empty() {
+            text += &wrap(&format!("runs in which an exemption excused a check: {}", exemptions.join(" ")), "");
         }
         if twice {
             let different = self.count(|done| done.other_hash.is_some());
@@ -332,6 +346,7 @@ impl<'a> BatchReport<'a> {
             "acknowledged": self.runs.iter().filter_map(|run| run.done.outcome.outcomes.acknowledged).sum::<u64>(),
             "runs_with_leader_change": self.count(|done| done.outcome.leader_changes > 0),
             "faults_injected": self.injected_faults(),
+            "runs_with_exemption": self.exemptions(),
             "failures": failures.map(FinishedRun::failure).collect::<Vec<_>>(),
             "cpu_seconds": self.sum(|done| done.outcome.cpu_seconds),
             "seconds": self.seconds,

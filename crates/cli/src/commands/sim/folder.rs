@@ -85,7 +85,7 @@ fn name(job: &SimJob) -> String {
         has_random_faults.then(|| "sweep".into()),
         variant.map(|number| format!("v{number}")),
         Some(if job.source == SWARM { format!("{:x}", job.seed) } else { job.seed.to_string() }),
-        job.mutant.clone(),
+        job.mutant.as_ref().map(|names| if names.contains(',') { "mutants".into() } else { names.clone() }),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join("-")
 }

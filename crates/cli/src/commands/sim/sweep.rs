@@ -71,7 +71,7 @@ pub struct SweepArgs {
     /// Run only shard K of N of the seeds, such as 3/8
     #[arg(long, value_name = "K/N", value_parser = Shard::parse)]
     shard: Option<Shard>,
-    /// Enable this mutant (an injected bug)
+    /// Enable this mutant (an injected bug), or several with commas between them
     #[arg(long, value_parser = sim::mutants::resolve)]
     mutant: Option<String>,
     /// Use coverage-guided search: every second run mutates an earlier schedule that reached rare coverage points

@@ -1,0 +1,70 @@
+//! Pure. How far the clocks of each node have been from the true time, which bounds how early it may take a record for
+//! old.
+
+use super::Ledger;
+use protocol::ids::BrokerId;
+
+/// A setting of one node's clocks.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ClockSetting {
+    /// When it took effect, in nanoseconds.
+    pub at: u64,
+    pub offset_ms: i64,
+    pub rate_ppm: i64,
+}
+
+/// The largest errors of a wall clock, in milliseconds. Both include the drift, which stays after its fault.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ClockError {
+    /// How far it was ahead.
+    pub ahead_ms: u64,
+    /// How far it was behind.
+    pub behind_ms: u64,
+    /// How far it has drifted in all.
+    pub drift_ms: u64,
+}
+
+impl Ledger {
+    /// Returns the largest errors of a node's clock since a time, in nanoseconds.
+    pub fn clock_error(&self, node: BrokerId, since: u64) -> ClockError {
+        let settings = self.clocks.get(&node).map_or(&[][..], Vec::as_slice);
+        let ends = settings.iter().skip(1).map(|next| next.at).chain([self.now]);
+        let (mut ahead, mut behind, mut drift_ms) = (0, 0, 0);
+        for (setting, end) in settings.iter().zip(ends) {
+            drift_ms += ((end - setting.at).div_ceil(1_000_000) * setting.rate_ppm.unsigned_abs()).div_ceil(1_000_000);
+            if end >= since {
+                (ahead, behind) = (setting.offset_ms.max(ahead), setting.offset_ms.min(behind));
+            }
+        }
+        ClockError { ahead_ms: ahead.unsigned_abs() + drift_ms, behind_ms: behind.unsigned_abs() + drift_ms, drift_ms }
+    }
+
+    /// Returns by how many milliseconds a timestamp that any node took since a time can be too early.
+    pub fn timestamp_error_ms(&self, since: u64) -> u64 {
+        self.clocks.keys().map(|node| self.clock_error(*node, since).behind_ms).max().unwrap_or(0)
+    }
+
+    /// Returns by how many milliseconds a node can overestimate the age of such a timestamp.
+    pub fn age_error_ms(&self, node: BrokerId, since: u64) -> u64 {
+        self.clock_error(node, since).ahead_ms + self.timestamp_error_ms(since)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::ClusterEvent,
+        invariants::fixture::{Fixture, NoInvariant},
+    };
+
+    #[test]
+    fn clock_error_covers_only_its_node_and_its_period_except_for_drift() {
+        let set = |offset_ms, rate_ppm| ClusterEvent::ClockSet { broker: 1, offset_ms, rate_ppm };
+        let fixture = Fixture::new(NoInvariant).inject(set(5_000, 10_000)).wait(10).inject(set(0, 0));
+        let ledger = fixture.wait(10).inject(ClusterEvent::Healed).ledger;
+        assert_eq!(ledger.clock_error(BrokerId(1), 0), ClockError { ahead_ms: 5_101, behind_ms: 101, drift_ms: 101 });
+        assert_eq!(ledger.clock_error(BrokerId(1), 15_000_000_000).ahead_ms, 101);
+        assert_eq!(ledger.clock_error(BrokerId(2), 0), ClockError::default());
+    }
+}

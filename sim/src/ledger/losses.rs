@@ -1,0 +1,255 @@
+//! Pure. The committed batches that faults have destroyed, and the clients that they belonged to.
+//!
+//! A partition can lose batches that are not deleted only while it is [exposed](Ledger::is_exposed), and does so when a leader starts without
+//! them. They leave the committed log, and the invariants compare the replicas with what remains. A replaced leader
+//! that goes on committing by itself adds to the loss. Exemptions extend to the offsets of these batches, and to the
+//! groups and transactional ids that have a record in them.
+
+use super::{Batch, BatchContents, Exemption, Ledger, PartitionTransactions};
+use crate::event::RecordTag;
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+use storage::event::BatchKind;
+use transactions::record::TransactionRecord;
+
+/// What one partition has lost.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PartitionLoss {
+    /// The lost batches, by base offset and leader epoch.
+    batches: BTreeMap<(Offset, LeaderEpoch), Batch>,
+    /// Those that were given up without an operator's request or a config that permits it.
+    unrequested: Vec<Batch>,
+    /// The brokers that may still have lost batches, or follow a leader that has.
+    superseded: BTreeSet<BrokerId>,
+    /// Whether the committed log continues after a lost batch.
+    has_gap: bool,
+    /// The offsets that a leader had lost before it committed later ones.
+    uncommitted_gaps: Vec<Range<Offset>>,
+}
+
+impl Ledger {
+    /// Removes the batches that a new leader lacks from the committed log, provided that they all end by `limit`.
+    pub(super) fn accept_loss(&mut self, leader: BrokerId, tp: TopicPartition, limit: Offset) {
+        let (Some(committed), Some(own)) = (self.committed.get(&tp), self.replica(leader, tp)) else { return };
+        let has = |batch: &&Batch| match own.log.containing(batch.base_offset) {
+            _ if batch.base_offset < own.log_start_offset => true,
+            // The CRC does not cover the leader epoch.
+            Some(held) if self.is_corrupt_at(leader, tp, batch.base_offset) => held.crc == batch.crc,
+            Some(held) => held == *batch,
+            None => batch.end() <= own.log_end_offset && self.is_compacted_away(tp, batch),
+        };
+        let (kept, lost): (Vec<Batch>, Vec<Batch>) = committed.log.all().iter().partition(has);
+        let is_accepted = lost.last().is_some_and(|last| last.end() <= limit);
+        let Some(first) = lost.first().filter(|_| is_accepted).map(|batch| batch.base_offset) else { return };
+        let end = kept.last().map_or(Offset::ZERO, Batch::end);
+        let high_watermark = committed.true_high_watermark.min(end.max(first)).min(own.log_end_offset);
+        let loss = self.losses.entry(tp).or_default();
+        loss.has_gap |= end > first;
+        loss.batches.extend(lost.iter().map(|batch| ((batch.base_offset, batch.leader_epoch), *batch)));
+        match self.unclean_requests.contains(&tp) {
+            true => loss.unrequested.clear(),
+            false => loss.unrequested.extend(&lost),
+        }
+        loss.superseded = self.nodes.keys().copied().filter(|id| *id != leader).collect();
+        for replica in self.nodes.values_mut().filter_map(|node| node.replicas.get_mut(&tp)) {
+            replica.verified_end = replica.verified_end.min(first);
+        }
+        let committed = self.committed.entry(tp).or_default();
+        committed.transactions = PartitionTransactions::replay(&kept);
+        (committed.log, committed.true_high_watermark) = (kept.into_iter().collect(), high_watermark);
+        self.transactions.rewind(tp, end);
+        self.newly_lost = Some(tp);
+    }
+
+    /// Records the gaps that a new leader has above the committed log. Their records were never committed, but the
+    /// records after them will be.
+    pub(super) fn accept_uncommitted_gaps(&mut self, leader: BrokerId, tp: TopicPartition) {
+        let end = self.committed.get(&tp).map_or(Offset::ZERO, |committed| committed.log.end());
+        let Some(own) = self.replica(leader, tp) else { return };
+        let is_inside = |(_, to): &&(Offset, Offset)| end < *to && *to < own.log_end_offset;
+        let gaps: Vec<_> = own.missing.iter().filter(is_inside).map(|(from, to)| end.max(*from)..*to).collect();
+        if !gaps.is_empty() {
+            self.losses.entry(tp).or_default().uncommitted_gaps.extend(gaps);
+        }
+    }
+
+    /// Records the batches below the high watermark of a replaced leader that its successor lacks. Returns the offset up
+    /// to which the two agree.
+    pub(super) fn lose_stale_commits(&mut self, stale: BrokerId, tp: TopicPartition, to: Offset) -> Offset {
+        let (Some(committed), Some(own)) = (self.committed.get(&tp), self.replica(stale, tp)) else { return to };
+        let successor = committed.leader.and_then(|(id, _)| self.replica(id, tp));
+        let is_lost = |batch: &&Batch| match batch.base_offset < committed.log.end() {
+            true => committed.log.at(batch.base_offset) != Some(batch),
+            false => successor.is_none_or(|successor| successor.log.at(batch.base_offset) != Some(batch)),
+        };
+        let lost: Vec<Batch> = own.log.between(own.log_start_offset, to).iter().filter(is_lost).copied().collect();
+        let Some(first) = lost.first().map(|batch| batch.base_offset) else { return to };
+        let followers = self.nodes.keys().filter(|id| committed.leader.is_none_or(|(leader, _)| leader != **id));
+        let loss = self.losses.entry(tp).or_default();
+        loss.superseded.extend(followers);
+        loss.batches.extend(lost.into_iter().map(|batch| ((batch.base_offset, batch.leader_epoch), batch)));
+        first
+    }
+
+    /// Records that a replica is in the ISR, so that it has only the batches that remain.
+    pub(super) fn replica_rejoined(&mut self, broker: BrokerId, tp: TopicPartition) {
+        if let Some(loss) = self.losses.get_mut(&tp) {
+            loss.superseded.remove(&broker);
+        }
+    }
+
+    /// Records that a broker has its logs from a backup, which may be older than any loss.
+    pub(super) fn supersede_replicas_of(&mut self, broker: BrokerId) {
+        for loss in self.losses.values_mut() {
+            loss.superseded.insert(broker);
+        }
+    }
+
+    /// Returns whether the partition has lost a committed batch.
+    pub fn has_loss(&self, tp: TopicPartition) -> bool {
+        self.losses.contains_key(&tp)
+    }
+
+    /// Returns whether any partition has lost a committed batch.
+    pub fn has_any_loss(&self) -> bool {
+        !self.losses.is_empty()
+    }
+
+    /// Returns whether a committed record at this offset was lost. Another record may have taken its place.
+    pub fn is_lost(&self, tp: TopicPartition, offset: Offset) -> bool {
+        let Some(loss) = self.losses.get(&tp) else { return false };
+        loss.batches.range(..(offset.plus(1), LeaderEpoch(i32::MIN))).rev().any(|(_, batch)| offset < batch.end())
+    }
+
+    /// Returns whether the leaders have never committed a record at this offset, although they have committed later ones.
+    pub fn is_in_uncommitted_gap(&self, tp: TopicPartition, offset: Offset) -> bool {
+        self.losses.get(&tp).is_some_and(|loss| loss.uncommitted_gaps.iter().any(|gap| gap.contains(&offset)))
+    }
+
+    /// Like [`Self::is_lost`], and counts the exemption.
+    pub fn excuses_offset(&self, tp: TopicPartition, offset: Offset) -> bool {
+        self.is_lost(tp, offset) && self.exempt(Exemption::LostRecord)
+    }
+
+    /// Returns whether a committed record at or after this offset was lost, and counts the exemption.
+    pub fn excuses_offsets_from(&self, tp: TopicPartition, offset: Offset) -> bool {
+        let is_lost = self.losses.get(&tp).is_some_and(|loss| loss.batches.values().any(|batch| offset < batch.end()));
+        is_lost && self.exempt(Exemption::LostRecord)
+    }
+
+    /// Returns the lost batches that no operator agreed to lose, so that any remaining copy must be kept.
+    pub fn unrequested_loss(&self, tp: TopicPartition) -> &[Batch] {
+        self.losses.get(&tp).map_or(&[], |loss| &loss.unrequested)
+    }
+
+    /// Returns whether a replica may still have batches that its partition has lost.
+    pub fn is_superseded(&self, broker: BrokerId, tp: TopicPartition) -> bool {
+        self.losses.get(&tp).is_some_and(|loss| loss.superseded.contains(&broker))
+    }
+
+    /// Returns whether the partition has lost batches in the middle of its log.
+    pub fn has_gap(&self, tp: TopicPartition) -> bool {
+        self.losses.get(&tp).is_some_and(|loss| loss.has_gap || !loss.uncommitted_gaps.is_empty())
+    }
+
+    fn lost_batches(&self) -> impl Iterator<Item = (TopicPartition, &Batch)> {
+        self.losses.iter().flat_map(|(tp, loss)| loss.batches.values().map(|batch| (*tp, batch)))
+    }
+
+    /// Returns whether a lost batch had a record of this group, or may have decided its pending offsets.
+    pub fn has_group_lost_state(&self, group: &str) -> bool {
+        let own = self.offsets_partition(group);
+        self.lost_batches().any(|(tp, batch)| match self.groups.written(tp, batch) {
+            Some(BatchContents::Marker(..)) | None => Some(tp) == own,
+            Some(contents) => contents.records().iter().any(|record| **record.group() == *group),
+        })
+    }
+
+    fn lost_transaction_records(&self) -> impl Iterator<Item = &TransactionRecord> {
+        self.lost_batches().filter_map(|(tp, batch)| self.transactions.written(tp, batch)).flatten()
+    }
+
+    /// Returns the producer ids of the lost batches that belong to a transaction.
+    fn lost_transactional_producers(&self) -> impl Iterator<Item = ProducerId> {
+        self.lost_batches().filter(|(_, batch)| batch.kind != BatchKind::Plain).map(|(_, batch)| batch.producer_id)
+    }
+
+    /// Returns whether a lost batch had a state, a record or a marker of this transactional id.
+    pub fn has_id_lost_state(&self, id: &str) -> bool {
+        let is_own = |producer| self.transactions.owner_of(producer).is_some_and(|owner| **owner == *id);
+        self.lost_transaction_records().any(|record| *record.id == *id)
+            || self.lost_transactional_producers().any(is_own)
+    }
+
+    /// Like [`Self::has_id_lost_state`], for the transactional id that has had this producer id.
+    pub fn has_producer_lost_state(&self, producer: ProducerId) -> bool {
+        let mut states = self.lost_transaction_records().filter_map(|record| record.metadata.as_ref());
+        states.any(|metadata| metadata.producer.id == producer)
+            || self.lost_transactional_producers().any(|id| id == producer)
+            || self.transactions.owner_of(producer).is_some_and(|id| self.has_id_lost_state(id))
+    }
+
+    /// Returns whether a record was sent in a transaction of such a producer, and counts the exemption. A coordinator
+    /// that has lost state may give out a producer epoch twice, and a leader then takes a new record for a duplicate.
+    pub fn excuses_record(&self, tag: RecordTag) -> bool {
+        let producer =
+            self.client_transactions.transaction_of(tag).map(|name| self.client_transactions.producer_of(name));
+        producer.is_some_and(|id| self.has_producer_lost_state(id)) && self.exempt(Exemption::LostTransactionState)
+    }
+
+    /// Returns whether no transaction has lost anything. One lost marker or coordinator record can tear a transaction,
+    /// or leave it open for ever.
+    pub fn guarantees_transactions(&self) -> bool {
+        self.lost_transaction_records().next().is_none() && self.lost_transactional_producers().next().is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::{Budget, ClusterEvent},
+        invariants::fixture::{Fixture, NoInvariant, in_sync, orders},
+    };
+    use storage::event::AppendOrigin;
+
+    /// Broker 1 commits three records, of which broker 2 has the first, and then broker 2 leads.
+    fn failover(is_exposed: bool) -> Fixture<NoInvariant> {
+        let fixture = Fixture::new(NoInvariant).cluster();
+        let fixture = fixture.inject(ClusterEvent::Built { controllers: 3, budget: Budget::Beyond, replica_lag_ms: 1 });
+        let append = |fixture: Fixture<_>, at| fixture.append(1, at, 0, at as u32, AppendOrigin::Leader);
+        let fixture = (0..3).fold(fixture, append).append(2, 0, 0, 0, AppendOrigin::Follower);
+        let fixture = fixture.high_watermark(1, 0, 3, &[1, 3], &[1, 3]);
+        if is_exposed { fixture.elect_uncleanly(2, 1, 1) } else { fixture.lead(2, 1, 1) }
+    }
+
+    fn lost(fixture: &Fixture<NoInvariant>) -> Vec<i64> {
+        (0..6).filter(|at| fixture.ledger.is_lost(orders(), Offset(*at))).collect()
+    }
+
+    #[test]
+    fn partition_loses_only_what_new_leader_lacks_and_only_while_exposed() {
+        assert_eq!(lost(&failover(true)), [1, 2]);
+        assert_eq!(failover(true).ledger.true_high_watermark(orders()), Offset(1));
+        assert!(lost(&failover(false)).is_empty());
+    }
+
+    #[test]
+    fn commits_of_replaced_leader_are_lost_and_those_of_new_leader_replace_them() {
+        let fixture = failover(true).append(1, 3, 0, 3, AppendOrigin::Leader).high_watermark(1, 0, 4, &[1], &[1]);
+        let fixture = fixture.append(2, 1, 1, 77, AppendOrigin::Leader).high_watermark(2, 1, 2, &[2], &[2]);
+        assert_eq!(lost(&fixture), [1, 2, 3]);
+        let crcs: Vec<u32> = fixture.ledger.committed[&orders()].log.all().iter().map(|batch| batch.crc).collect();
+        assert_eq!(crcs, [0, 77]);
+    }
+
+    #[test]
+    fn replica_is_superseded_until_it_rejoins_isr() {
+        let superseded = |fixture: Fixture<_>| [1, 2, 3].map(|id| fixture.ledger.is_superseded(BrokerId(id), orders()));
+        assert_eq!(superseded(failover(true)), [true, false, true]);
+        assert_eq!(superseded(failover(true).record(in_sync(&[2, 3]))), [true, false, false]);
+    }
+}

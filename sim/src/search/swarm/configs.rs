@@ -1,0 +1,187 @@
+//! Pure. Draws the configs of servers, topics, groups and clients from tables.
+//!
+//! Each key has its own draws, so the order of any two timeouts varies, unless a cluster needs it to work ([`ORDER`]).
+//! A value that would break that order is not set. Some seeds give single nodes other values, or change dynamic keys
+//! during the run. A key that another part of the generator has set keeps its value.
+//!
+//! The deadlines of the liveness checks grow with the timeouts: see [`Scenario::failover_allowance`].
+
+mod table;
+#[cfg(test)]
+mod tests;
+
+use super::{KeyedRng, QUIET_MS};
+use metadata::config::{
+    dynamic,
+    keys::{self, ConfigScope},
+};
+use protocol::ids::BrokerId;
+use scenario::{
+    AdminOperation, ClusterSpec, Defaults, PropertyMap, Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind,
+};
+use table::{CLIENT, GROUP, GROUP_LIMITS, ORDER, SERVER, TOPIC};
+
+/// The percentage of all keys that a seed sets. With few, it stays close to the configuration that is known to work.
+const DENSITIES: [u64; 5] = [0, 5, 15, 30, 60];
+/// The percentage of seeds whose nodes differ, and of the keys in which one of them does.
+const UNEVEN_PERCENT: u64 = 20;
+const UNEVEN_KEYS_PERCENT: u64 = 15;
+/// The percentage of seeds that change configs during the run, and the most changes.
+const CHANGES_PERCENT: u64 = 20;
+const CHANGES_MAX: u64 = 5;
+
+/// The values that the search gives a key.
+#[derive(Clone, Copy)]
+enum Values {
+    /// Log-uniform, including both ends.
+    Between(u64, u64),
+    OneOf(&'static [&'static str]),
+}
+
+/// A config key that the search draws.
+#[derive(Clone, Copy)]
+struct Row {
+    name: &'static str,
+    values: Values,
+    /// Whether every random scenario sets the key.
+    is_always_set: bool,
+    /// Whether the key has one value on all nodes, for the whole run.
+    is_fixed: bool,
+    /// Returns whether the key may be set in a scenario.
+    suits: fn(&Scenario) -> bool,
+}
+
+impl Row {
+    /// Draws a value. `place` distinguishes the nodes, topics or workloads that each get their own.
+    fn value(&self, draws: &KeyedRng, place: &str) -> String {
+        let key = format!("{} of {place}", self.name);
+        match self.values {
+            Values::Between(least, most) => draws.log_between(&key, 0, least, most).to_string(),
+            Values::OneOf(all) => (*draws.pick(&key, 0, all)).to_owned(),
+        }
+    }
+
+    fn is_set(&self, draws: &KeyedRng, place: &str, percent: u64) -> bool {
+        draws.chance(&format!("{} of {place}", self.name), 1, percent)
+    }
+
+    /// Returns the row of the broker key that is the default of this topic key.
+    fn broker_default(&self) -> Self {
+        Self { name: keys::synonyms(self.name).first().expect("the topic key has a synonym").name, ..*self }
+    }
+}
+
+/// Returns the server properties that every random scenario sets.
+pub fn always_set(draws: &KeyedRng) -> PropertyMap {
+    SERVER.iter().filter(|row| row.is_always_set).map(|row| (row.name, row.value(draws, "cluster"))).collect()
+}
+
+/// Adds the configs that the seed draws to a scenario that is otherwise complete.
+pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
+    if scenario.cluster.defaults != Defaults::Short {
+        return;
+    }
+    let percent = *draws.pick("config-density", 0, &DENSITIES);
+    let of_servers = SERVER.iter().copied().chain(TOPIC.iter().map(Row::broker_default));
+    let of_servers: Vec<Row> = of_servers.filter(|row| (row.suits)(scenario)).collect();
+    for row in of_servers.iter().filter(|row| row.is_set(draws, "cluster", percent)) {
+        if !scenario.cluster.property_names().contains(row.name) {
+            set_if_ordered(&mut scenario.cluster, None, row.name, row.value(draws, "cluster"));
+        }
+    }
+    if scenario.cluster.racks.is_empty() && draws.chance("racks", 0, percent) {
+        let count = draws.between("racks-are", 0, 1, scenario.cluster.brokers as u64);
+        scenario.cluster.racks = (1..=count).map(|number| format!("rack-{number}")).collect();
+    }
+    let variable: Vec<Row> = of_servers.into_iter().filter(|row| !row.is_fixed).collect();
+    if draws.chance("uneven", 0, UNEVEN_PERCENT) {
+        for node in scenario.cluster.nodes().iter().map(i32::to_string) {
+            for row in variable.iter().filter(|row| row.is_set(draws, &node, UNEVEN_KEYS_PERCENT)) {
+                if scenario.cluster.node_properties.get(&node).is_none_or(|own| own.get(row.name).is_none()) {
+                    set_if_ordered(&mut scenario.cluster, Some(&node), row.name, row.value(draws, &node));
+                }
+            }
+        }
+    }
+    for topic in &mut scenario.topics {
+        for row in TOPIC.iter().filter(|row| row.is_set(draws, &topic.name, percent / 2)) {
+            topic.properties.entry(row.name.into()).or_insert_with(|| row.value(draws, &topic.name));
+        }
+    }
+    for (nth, workload) in scenario.workloads.iter_mut().enumerate() {
+        set_client_properties(draws, workload, &format!("workload {nth}"), percent);
+    }
+    if draws.chance("config-changes", 0, CHANGES_PERCENT) {
+        (0..draws.between("config-changes-are", 0, 1, CHANGES_MAX))
+            .for_each(|nth| change(draws, nth, scenario, &variable));
+    }
+}
+
+/// Sets a property of one node or of all, unless that would break the order of two timeouts on any two nodes.
+fn set_if_ordered(cluster: &mut ClusterSpec, node: Option<&str>, name: &str, value: String) {
+    let is_ordered = ORDER.iter().all(|&(lower, factor, upper)| {
+        let number = || value.parse::<u64>().expect("a timeout is a number");
+        (lower != name || number() * factor <= shortest(cluster, upper))
+            && (upper != name || cluster.longest(lower) * factor <= number())
+    });
+    match node {
+        _ if !is_ordered => {}
+        Some(node) => cluster.node_properties.entry(node.into()).or_default().set(name, value),
+        None => cluster.properties.set(name, value),
+    }
+}
+
+/// Returns the lowest value that a numeric server property has on any node.
+fn shortest(cluster: &ClusterSpec, name: &str) -> u64 {
+    let default = metadata::config::Properties::new().unsigned(name);
+    let of_node = |id| cluster.properties_of(id).get(name).and_then(|value| value.parse().ok()).unwrap_or(default);
+    cluster.nodes().into_iter().map(of_node).min().unwrap_or(default)
+}
+
+/// Sets properties of producers and consumers, unless a client would not start with them, or would miss its session
+/// after two lost heartbeats.
+fn set_client_properties(draws: &KeyedRng, workload: &mut Workload, place: &str, percent: u64) {
+    if workload.kind.is_operator() || workload.kind == WorkloadKind::Raw {
+        return;
+    }
+    for row in CLIENT.iter().filter(|row| row.is_set(draws, place, percent)) {
+        if workload.properties.contains_key(row.name) {
+            continue;
+        }
+        workload.properties.set(row.name, row.value(draws, place));
+        let options = workload.options(Defaults::Short);
+        let classic = options.classic_protocol();
+        if !options.is_valid(workload.is_transactional()) || 3 * classic.heartbeat_interval > classic.session_timeout {
+            workload.properties.remove(row.name);
+        }
+    }
+}
+
+/// Adds a step that changes a dynamic config of a topic, of one or all brokers, or of a group.
+fn change(draws: &KeyedRng, nth: u64, scenario: &mut Scenario, of_servers: &[Row]) {
+    let pair = |row: &Row| (row.name.to_owned(), row.value(draws, &format!("change {nth}")));
+    let one_of = |rows: Vec<&Row>| vec![pair(*draws.pick("config-change-key", nth, &rows))];
+    let operation = match (draws.draw("config-change", nth) % 4, scenario.first_group()) {
+        (0, Some(group)) => {
+            for (name, value) in GROUP_LIMITS {
+                scenario.cluster.properties.set(name, value);
+            }
+            AdminOperation::SetGroup(group, GROUP.iter().map(pair).collect())
+        }
+        (0 | 1, _) => {
+            let topic = draws.pick("config-change-topic", nth, &scenario.topics).name.clone();
+            AdminOperation::Set(topic, one_of(TOPIC.iter().filter(|row| !row.is_fixed).collect()))
+        }
+        (brokers, _) => {
+            let id = BrokerId(draws.between("config-change-broker", nth, 1, scenario.cluster.brokers as u64) as i32);
+            let is_dynamic = |row: &&Row| keys::find(ConfigScope::Broker, row.name).is_some_and(dynamic::is_dynamic);
+            AdminOperation::SetBroker(
+                (brokers == 2).then_some(id),
+                one_of(of_servers.iter().filter(is_dynamic).collect()),
+            )
+        }
+    };
+    let at = draws.between("config-change-at", nth, QUIET_MS, (scenario.duration.0.as_millis() as u64).max(QUIET_MS));
+    let (at, operation) = (Some(TimeSpan::millis(at)), Some(operation.to_string()));
+    scenario.timeline.push(TimelineStep { at, operation, ..TimelineStep::default() });
+}

@@ -1,0 +1,156 @@
+//! Pure. The config keys that the search draws, with their values. `tests.rs` says why it leaves out each other key.
+//!
+//! A range ends where a healthy cluster would stop making progress, or where a run would become much more expensive.
+
+use super::{Row, Values};
+use scenario::{Budget, Scenario};
+
+const fn between(name: &'static str, least: u64, most: u64) -> Row {
+    Row { name, values: Values::Between(least, most), is_always_set: false, is_fixed: false, suits: |_| true }
+}
+
+const fn one_of(name: &'static str, values: &'static [&'static str]) -> Row {
+    Row { values: Values::OneOf(values), ..between(name, 0, 0) }
+}
+
+impl Row {
+    const fn always(self) -> Self {
+        Self { is_always_set: true, ..self }
+    }
+
+    const fn fixed(self) -> Self {
+        Self { is_fixed: true, ..self }
+    }
+
+    const fn only_if(self, suits: fn(&Scenario) -> bool) -> Self {
+        Self { suits, ..self }
+    }
+}
+
+fn may_lose_records(scenario: &Scenario) -> bool {
+    scenario.budget() == Budget::Beyond
+}
+
+const OFF: &[&str] = &["false"];
+
+/// The order of timeouts that a cluster needs: the first times the factor is at most the second, on any two nodes.
+pub(super) const ORDER: [(&str, u64, &str); 4] = [
+    ("broker.heartbeat.interval.ms", 3, "broker.session.timeout.ms"),
+    ("group.consumer.heartbeat.interval.ms", 3, "group.consumer.session.timeout.ms"),
+    ("replica.fetch.wait.max.ms", 2, "replica.lag.time.max.ms"),
+    ("replica.fetch.wait.max.ms", 2, "replica.socket.timeout.ms"),
+];
+
+/// The keys of brokers and controllers. Of two keys in [`ORDER`], the longer one comes first.
+pub(super) const SERVER: &[Row] = &[
+    // Failure detection and elections
+    between("broker.session.timeout.ms", 1_500, 6_000).always(),
+    between("broker.heartbeat.interval.ms", 150, 2_000),
+    between("controller.quorum.election.timeout.ms", 300, 2_000),
+    between("controller.quorum.fetch.timeout.ms", 1_000, 5_000),
+    one_of("gregor.fast.failover.enable", OFF),
+    one_of("controlled.shutdown.enable", OFF),
+    one_of("auto.leader.rebalance.enable", OFF),
+    between("leader.imbalance.check.interval.seconds", 1, 20),
+    one_of("gregor.unclean.recovery.enable", OFF).fixed().only_if(may_lose_records),
+    one_of("unclean.recovery.strategy", &["None", "Aggressive"]).fixed().only_if(may_lose_records),
+    between("metadata.log.max.record.bytes.between.snapshots", 1_024, 65_536),
+    // Replication
+    between("replica.lag.time.max.ms", 1_000, 8_000).always(),
+    between("replica.socket.timeout.ms", 1_000, 30_000),
+    between("replica.fetch.wait.max.ms", 100, 3_000),
+    between("replica.fetch.backoff.ms", 20, 2_000),
+    between("replica.fetch.min.bytes", 1, 64),
+    between("replica.fetch.response.max.bytes", 8_192, 262_144),
+    between("replica.high.watermark.checkpoint.interval.ms", 200, 20_000),
+    between("replication.quota.window.num", 2, 11),
+    between("replication.quota.window.size.seconds", 1, 2),
+    between("alter.log.dirs.replication.quota.window.num", 2, 11),
+    between("alter.log.dirs.replication.quota.window.size.seconds", 1, 2),
+    // Logs
+    between("log.segment.bytes", 2_048, 65_536).always(),
+    between("log.retention.check.interval.ms", 300, 3_000).always(),
+    between("log.cleaner.backoff.ms", 200, 5_000),
+    between("log.cleaner.dedupe.buffer.size", 512, 65_536),
+    one_of("log.cleaner.io.buffer.load.factor", &["0.5", "0.75"]),
+    between("log.cleaner.io.buffer.size", 256, 65_536),
+    one_of("log.cleaner.enable", OFF),
+    between("log.stray.retention.ms", 5_000, 60_000),
+    between("num.recovery.threads.per.data.dir", 1, 4),
+    // Connections and requests
+    between("connections.max.idle.ms", 5_000, 60_000),
+    between("connection.failed.authentication.delay.ms", 1, 1_000),
+    between("max.connection.creation.rate", 50, 500),
+    between("fetch.max.bytes", 8_192, 262_144),
+    one_of("max.incremental.fetch.session.cache.slots", &["0", "1", "2", "4"]),
+    between("max.request.partition.size.limit", 1, 4),
+    one_of("auto.create.topics.enable", OFF),
+    between("quota.window.num", 2, 4),
+    between("quota.window.size.seconds", 1, 2),
+    between("controller.quota.window.num", 2, 11),
+    between("controller.quota.window.size.seconds", 1, 2),
+    // Groups. Offsets can expire within a run if a clock jumps, and a coordinator loads them in many small reads.
+    between("offsets.retention.check.interval.ms", 300, 5_000).always(),
+    between("offsets.load.buffer.size", 1_024, 1 << 20).always(),
+    between("offsets.commit.timeout.ms", 500, 8_000),
+    between("offsets.topic.num.partitions", 1, 3).fixed(),
+    between("offsets.topic.segment.bytes", 4_096, 32_768),
+    between("group.initial.rebalance.delay.ms", 1, 3_000),
+    between("group.consumer.session.timeout.ms", 2_000, 8_000),
+    between("group.consumer.heartbeat.interval.ms", 200, 2_000),
+    between("group.consumer.regex.refresh.interval.ms", 10_000, 30_000),
+    one_of("group.consumer.assignors", &["range,uniform"]),
+    // Transactions
+    between("transaction.state.log.num.partitions", 1, 3).fixed(),
+    between("transaction.state.log.segment.bytes", 4_096, 32_768),
+    between("add.partitions.to.txn.retry.backoff.max.ms", 1, 500),
+    between("add.partitions.to.txn.retry.backoff.ms", 1, 100),
+];
+
+/// The keys of topics. The search also draws the broker key that is the default of each.
+pub(super) const TOPIC: &[Row] = &[
+    one_of("compression.type", &["uncompressed", "gzip", "snappy", "lz4", "zstd"]),
+    between("compression.gzip.level", 1, 9),
+    between("compression.zstd.level", 1, 6),
+    between("file.delete.delay.ms", 1, 10_000),
+    between("flush.messages", 5, 200),
+    between("flush.ms", 200, 10_000),
+    between("index.interval.bytes", 1, 4_096),
+    between("segment.index.bytes", 256, 4_096),
+    between("segment.ms", 3_000, 60_000),
+    one_of("min.cleanable.dirty.ratio", &["0.01", "0.3", "0.8"]),
+    between("min.compaction.lag.ms", 1, 5_000),
+    between("max.compaction.lag.ms", 5_000, 30_000),
+    one_of("message.timestamp.type", &["LogAppendTime"]).fixed(),
+];
+
+/// The keys of a group, which are set together. No value is longer than the short default of the brokers.
+pub(super) const GROUP: &[Row] =
+    &[between("consumer.session.timeout.ms", 2_000, 4_000), between("consumer.heartbeat.interval.ms", 200, 650)];
+
+/// The server properties with which the controller accepts the values of [`GROUP`].
+pub(super) const GROUP_LIMITS: [(&str, u64); 2] =
+    [("group.consumer.min.session.timeout.ms", 2_000), ("group.consumer.min.heartbeat.interval.ms", 200)];
+
+/// The keys of producers and consumers. No backoff is longer than Java's default.
+pub(super) const CLIENT: &[Row] = &[
+    between("request.timeout.ms", 1_000, 8_000),
+    between("socket.connection.setup.timeout.ms", 1_000, 10_000),
+    between("reconnect.backoff.max.ms", 100, 1_000),
+    between("reconnect.backoff.ms", 10, 500),
+    between("retry.backoff.max.ms", 100, 1_000),
+    between("retry.backoff.ms", 20, 300),
+    between("linger.ms", 1, 100),
+    between("batch.size", 512, 16_384),
+    between("max.in.flight.requests.per.connection", 1, 5),
+    one_of("compression.type", &["gzip", "snappy", "lz4", "zstd"]),
+    between("fetch.max.wait.ms", 100, 2_000),
+    between("fetch.max.bytes", 4_096, 65_536),
+    between("max.partition.fetch.bytes", 2_048, 65_536),
+    between("max.poll.records", 10, 500),
+    between("max.poll.interval.ms", 3_000, 8_000),
+    between("session.timeout.ms", 2_000, 8_000),
+    between("heartbeat.interval.ms", 200, 2_000),
+    between("auto.commit.interval.ms", 100, 3_000),
+    one_of("group.remote.assignor", &["uniform", "range"]),
+];

@@ -1,0 +1,187 @@
+//! Tests that the search sets every config key that has an effect, or says why it does not.
+
+use super::*;
+use crate::{search::swarm, world::nodes};
+use metadata::config::keys::KeyTreatment;
+use scenario::ClientOptions;
+use std::{collections::BTreeSet, sync::LazyLock};
+
+/// Reasons, each with its keys. A name that ends in a dot stands for all keys that start with it.
+type Reasons = &'static [(&'static str, &'static [&'static str])];
+
+const THROTTLE: &str = "a running workload sets it, to throttle replicas";
+const REJECTS: &str = "it only rejects requests, and the checks require that the workloads make progress";
+
+/// The broker keys that no generated scenario has.
+const BROKER_KEYS: Reasons = &[
+    (
+        "it follows from the simulated hosts and disks",
+        &[
+            "advertised.listeners",
+            "controller.listener.names",
+            "controller.quorum.voters",
+            "inter.broker.listener.name",
+            "listeners",
+            "log.dirs",
+            "metadata.log.dir",
+            "node.id",
+            "process.roles",
+        ],
+    ),
+    (
+        "it is another name or unit for a key that the simulator sets",
+        &[
+            "broker.id",
+            "log.dir",
+            "log.flush.scheduler.interval.ms",
+            "log.roll.hours",
+            "security.inter.broker.protocol",
+        ],
+    ),
+    (
+        "the search sets its topic key, from which the checks learn which records must survive",
+        &[
+            "log.cleaner.delete.retention.ms",
+            "log.cleanup.policy",
+            "log.retention.bytes",
+            "log.retention.hours",
+            "log.retention.minutes",
+            "log.retention.ms",
+            "unclean.leader.election.enable",
+        ],
+    ),
+    ("only the command `gregor server` reads it", &["gregor.http.listener", "gregor.log.format"]),
+    (
+        "the simulated network has no TLS and no OAuth provider, and nodes do not log in",
+        &["ssl.", "sasl.oauthbearer.", "sasl.mechanism.", "java.security.auth.login.config"],
+    ),
+    ("its values all select the built-in code", &["principal.builder.class", "sasl.server.callback.handler.class"]),
+    ("every topic is created with its own value", &["default.replication.factor", "num.partitions"]),
+    ("a secured cluster sets it with the prefix of its listener", &["sasl.jaas.config"]),
+    (
+        "without it a late write opens a transaction that never ends, as in Kafka",
+        &["transaction.partition.verification.enable"],
+    ),
+    (THROTTLE, &["follower.replication.throttled.rate", "leader.replication.throttled.rate"]),
+    (
+        REJECTS,
+        &[
+            "delete.topic.enable",
+            "group.consumer.max.",
+            "group.consumer.migration.policy",
+            "group.coordinator.rebalance.protocols",
+            "group.max.",
+            "log.message.timestamp.after.max.ms",
+            "log.message.timestamp.before.max.ms",
+            "max.connections",
+            "max.connections.",
+            "message.max.bytes",
+            "offset.metadata.max.bytes",
+            "sasl.server.max.receive.size",
+            "socket.request.max.bytes",
+            "transaction.max.timeout.ms",
+        ],
+    ),
+];
+
+/// The topic keys that no generated scenario has.
+const TOPIC_KEYS: Reasons = &[
+    ("it is another name for segment.bytes", &["internal.segment.bytes"]),
+    ("the search sets its broker key", &["unclean.recovery.strategy"]),
+    (THROTTLE, &["follower.replication.throttled.replicas", "leader.replication.throttled.replicas"]),
+    (REJECTS, &["max.message.bytes", "message.timestamp.after.max.ms", "message.timestamp.before.max.ms"]),
+];
+
+/// The keys of clients that no generated scenario has.
+const CLIENT_KEYS: Reasons = &[
+    ("a group member draws it when it starts", &["enable.auto.commit", "group.instance.id"]),
+    ("it only names the group", &["group.id"]),
+    ("the checks require that a consumer skips no record", &["auto.offset.reset"]),
+    ("the checks rely on the consumers to notice a corrupt batch", &["check.crcs"]),
+    ("it only makes a producer give up", &["buffer.memory", "max.block.ms", "max.request.size", "retries"]),
+];
+
+/// Random scenarios, without the variations of built-in ones.
+static SCENARIOS: LazyLock<Vec<Scenario>> =
+    LazyLock::new(|| (0..400).map(swarm::scenario).filter(|scenario| !scenario.title.contains("variation")).collect());
+
+/// Returns the names of the keys of a scope that a scenario sets, at the start or in its timeline.
+fn keys_of(scenario: &Scenario, scope: ConfigScope) -> Vec<String> {
+    let mut names = Vec::new();
+    if scope == ConfigScope::Broker {
+        let properties = nodes::server_properties(&scenario.cluster, 1).unwrap();
+        names.extend(properties.iter().map(|(name, _)| name.to_owned()).chain(scenario.cluster.property_names()));
+    } else if scope == ConfigScope::Topic {
+        names.extend(scenario.topics.iter().flat_map(|topic| topic.configs().into_keys()));
+    }
+    for text in scenario.timeline.iter().filter_map(|step| step.operation.as_deref()) {
+        match (scope, AdminOperation::parse(text).unwrap()) {
+            (ConfigScope::Broker, AdminOperation::SetBroker(_, configs))
+            | (ConfigScope::Topic, AdminOperation::Set(_, configs))
+            | (ConfigScope::Group, AdminOperation::SetGroup(_, configs)) => {
+                names.extend(configs.into_iter().map(|(name, _)| name));
+            }
+            _ => {}
+        }
+    }
+    names
+}
+
+/// Returns what is wrong with the list of the keys that are not used.
+fn mistakes(all: &[&str], used: &BTreeSet<String>, unused: Reasons) -> Vec<String> {
+    let listed = || unused.iter().flat_map(|(_, names)| *names);
+    let covers = |entry: &str, name: &str| entry == name || entry.ends_with('.') && name.starts_with(entry);
+    let of_keys =
+        all.iter().filter_map(|name| match (used.contains(*name), listed().any(|entry| covers(entry, name))) {
+            (true, true) => Some(format!("{name} is listed, but the search sets it")),
+            (false, false) => Some(format!("{name} needs a row in table.rs, or a reason here")),
+            _ => None,
+        });
+    let unknown = listed().filter(|entry| !all.iter().any(|name| covers(entry, name)));
+    of_keys.chain(unknown.map(|entry| format!("{entry} is no key that has an effect"))).collect()
+}
+
+#[test]
+fn swarm_sets_every_config_key_unless_it_is_listed() {
+    let mut all_mistakes = Vec::new();
+    for (scope, unused) in
+        [(ConfigScope::Broker, BROKER_KEYS), (ConfigScope::Topic, TOPIC_KEYS), (ConfigScope::Group, &[])]
+    {
+        let honoured = keys::all(scope).filter(|key| key.treatment == KeyTreatment::Honoured);
+        let used = SCENARIOS.iter().flat_map(|scenario| keys_of(scenario, scope)).collect();
+        all_mistakes.extend(mistakes(&honoured.map(|key| key.name).collect::<Vec<_>>(), &used, unused));
+    }
+    let workloads = SCENARIOS.iter().flat_map(|scenario| &scenario.workloads);
+    let used = workloads.flat_map(|workload| workload.properties.keys().cloned()).collect();
+    all_mistakes.extend(mistakes(&ClientOptions::property_names().collect::<Vec<_>>(), &used, CLIENT_KEYS));
+    assert!(all_mistakes.is_empty(), "{all_mistakes:#?}");
+}
+
+#[test]
+fn list_check_rejects_missing_used_and_unknown_keys() {
+    let used = ["a.used".to_owned(), "b".to_owned()].into();
+    assert_eq!(mistakes(&["a.unused", "b"], &used, &[("why", &["a."])]), [""; 0]);
+    assert_eq!(mistakes(&["a.used", "c"], &used, &[("why", &["a.", "d"])]).len(), 3);
+}
+
+#[test]
+fn drawn_timeouts_have_every_order_that_a_cluster_allows() {
+    let timeouts = [
+        "broker.heartbeat.interval.ms",
+        "broker.session.timeout.ms",
+        "controller.quorum.fetch.timeout.ms",
+        "offsets.commit.timeout.ms",
+        "replica.lag.time.max.ms",
+        "replica.socket.timeout.ms",
+    ];
+    for (one, other) in timeouts.iter().flat_map(|one| timeouts[1..].iter().map(move |other| (one, other))) {
+        let is_shorter = |scenario: &Scenario| scenario.cluster.longest(one) < scenario.cluster.longest(other);
+        assert!(one == other || SCENARIOS.iter().any(is_shorter), "{one} is never shorter than {other}");
+    }
+    for Scenario { cluster, title, .. } in &SCENARIOS[..100] {
+        assert_eq!(nodes::check(cluster), Ok(()), "{title}");
+        for (lower, factor, upper) in ORDER {
+            assert!(cluster.longest(lower) * factor <= shortest(cluster, upper), "{lower} in {title}");
+        }
+    }
+}
