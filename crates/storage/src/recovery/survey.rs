@@ -193,7 +193,8 @@ impl Surveyor<'_> {
             let ends = counts.map(|count| expected.offset.plus(i64::from(count)));
             ends.contains(&run.base_offset) || before.next_offset() == run.base_offset
         };
-        Ok(follows || self.damaged_header(invalid_at)?.is_some_and(continues))
+        // If the invalid batch is the run itself, its own record count confirms nothing.
+        Ok(follows || invalid_at < run.position && self.damaged_header(invalid_at)?.is_some_and(continues))
     }
 
     /// Extends `run` over the valid batches that follow it.

@@ -84,6 +84,17 @@ fn recovery_drops_only_last_batch_when_its_offsets_have_flipped_bit() {
 }
 
 #[test]
+fn recovery_drops_last_batch_when_flipped_bit_moves_it_by_its_record_count() {
+    simulated(1, |disk, device| async move {
+        let mut log = create(&disk, LogConfig::default()).await;
+        log.append_as_follower(&batches_at(&[0, 1, 2])).expect("disk is healthy");
+        flip(&device, &path(0, "log"), (batches_at(&[0, 1]).len() + 7) * 8);
+        let log = open(&disk, LogConfig::default(), CHECK_ALL).await.expect("log should open");
+        assert_eq!((base_offsets(&log), log.log_end_offset()), (vec![0, 1], Offset(2)));
+    });
+}
+
+#[test]
 fn recovery_keeps_last_batch_when_header_before_it_cannot_be_parsed() {
     // The sign of the length, and a bit of the magic.
     for bit in [8 * 8 + 7, 16 * 8 + 6] {
