@@ -32,7 +32,7 @@ use appending::AckError;
 use config::{ReplicaConfig, ThrottledRoles};
 use context::{QueuedIsrProposal, ReplicaContext, monotonic_now, wall_now};
 use isr::{IsrProposal, IsrResponse};
-use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, TopicPartition};
+use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpoch, TopicPartition};
 use protocol::internal::{EPOCHS_MAX, LogExtent};
 use purgatory::Purgatory;
 use runtime::sync::{Lock, LockGuard, Notify};
@@ -96,8 +96,8 @@ struct Replica {
     quarantine: quarantine::QuarantineState,
     /// The last leader epoch in which this log was a prefix of the leader's.
     agreed_epoch: Option<LeaderEpoch>,
-    /// The leader epoch in which this follower last began to copy a compacted log from its start.
-    copy_epoch: Option<LeaderEpoch>,
+    /// The partition epoch up to which the replica is known to have stayed assigned since it was last in the ISR.
+    assigned_through: Option<PartitionEpoch>,
     transactions: transactions::LeaderTransactions,
 }
 
@@ -187,7 +187,7 @@ impl Partition {
             flush_ended: Arc::default(),
             is_truncating: false,
             agreed_epoch: None,
-            copy_epoch: None,
+            assigned_through: None,
             transactions: transactions::LeaderTransactions::default(),
             quarantine: quarantine::QuarantineState::default(),
         };
@@ -256,7 +256,7 @@ impl Partition {
             );
             return UpdateResult::BehindLog;
         }
-        self.clear_markers(&mut replica, update);
+        self.update_markers(&mut replica, update);
         let isr = replica.state.isr();
         match replica.state.on_metadata(update, monotonic_now()) {
             RoleTransition::Ignored => {

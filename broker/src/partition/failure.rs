@@ -35,12 +35,12 @@ use super::replicating::LeaderData;
 use super::state::{PartitionUpdate, ReplicaRole};
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
-use protocol::ids::{DirectoryId, Offset};
+use protocol::ids::{DirectoryId, Offset, PartitionEpoch};
 use protocol::record_batch::{BatchHeader, batches};
 use runtime::sync::LockGuard;
 use runtime::{mutated, observe, task};
 use std::sync::Arc;
-use storage::{Log, LogError};
+use storage::{CopyOrigin, Log, LogError};
 
 /// The minimum interval between corruption reports to the controller, since a reader may retry immediately.
 const CORRUPTION_REPORT_INTERVAL_MS: u64 = 1_000;
@@ -116,14 +116,30 @@ impl Partition {
         self.replica.lock().log.is_placeholder()
     }
 
-    /// Removes the marker of a placeholder once the partition has a leader, and that of a partial copy once the replica
-    /// is in the ISR.
-    pub(super) fn clear_markers(&self, replica: &mut LockGuard<'_, Replica>, update: &PartitionUpdate<'_>) {
-        if update.leader.is_none() || matches!(replica.state.role(), ReplicaRole::Offline) {
+    /// Removes the marker of a placeholder once the partition has a leader, and those of a partial copy once the replica
+    /// is in the ISR. Until then, keeps the origin of the copy up to date.
+    pub(super) fn update_markers(&self, replica: &mut LockGuard<'_, Replica>, update: &PartitionUpdate<'_>) {
+        if matches!(replica.state.role(), ReplicaRole::Offline) {
             return;
         }
-        let is_repairing = replica.log.is_repairing() && !update.isr.contains(&self.context.local);
-        if let Err(error) = replica.log.set_placeholder(false).and_then(|()| replica.log.set_repairing(is_repairing)) {
+        let is_in_sync = update.leader.is_some() && update.isr.contains(&self.context.local);
+        replica.assigned_through = match is_in_sync {
+            true => Some(update.partition_epoch),
+            false => replica.assigned_through.and_then(|known| advance(known, update)),
+        };
+        let origin = replica.log.origin().filter(|_| !is_in_sync).map(|origin| {
+            let is_same_leader = update.leader.is_none() || update.leader == origin.leader;
+            match advance(origin.partition_epoch, update).filter(|_| is_same_leader && origin.leader.is_some()) {
+                Some(partition_epoch) => CopyOrigin { partition_epoch, ..origin },
+                None => CopyOrigin { leader: None, ..origin },
+            }
+        });
+        let is_repairing = replica.log.is_repairing() && !is_in_sync;
+        let mut updated = replica.log.set_origin(origin).and_then(|()| replica.log.set_repairing(is_repairing));
+        if update.leader.is_some() {
+            updated = updated.and_then(|()| replica.log.set_placeholder(false));
+        }
+        if let Err(error) = updated {
             self.fail(replica, &error);
         }
     }
@@ -174,8 +190,8 @@ impl Partition {
         true
     }
 
-    /// Handles a response for a partial copy of a compacted log: one that was truncated to a gap, started empty or is
-    /// being added to the replicas. If the leader has cleaned the records, truncates the log to its start, unless all
+    /// Handles a response for a partial copy of a compacted log: one that was truncated to a gap, started empty or may
+    /// be from an earlier assignment. If the leader has cleaned the records, truncates the log to its start, unless all
     /// of it came from this leader. Returns whether the response must not be appended.
     fn continue_repair(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>, data: &LeaderData<'_>) -> bool {
         if replica.is_truncating || data.records.is_empty() || !is_compacted(&replica.log) {
@@ -187,7 +203,8 @@ impl Partition {
         // A cleaner stops at the high watermark, which a member of the ISR or the ELR has reached. Such a replica may
         // be elected, so it must never empty its log, whatever a batch claims.
         let is_electable = state.isr.contains(&local) || state.elr.contains(&local);
-        let is_partial = replica.log.is_repairing() || start == end || state.adding_replicas.contains(&local);
+        let may_be_left_over = state.adding_replicas.contains(&local) && replica.assigned_through.is_none();
+        let is_partial = replica.log.is_repairing() || start == end || may_be_left_over;
         if is_electable || !is_partial {
             return false;
         }
@@ -195,11 +212,13 @@ impl Partition {
         {
             return true;
         }
-        let leader_epoch = Some(replica.state.leader_epoch());
         if start == end {
-            replica.copy_epoch = leader_epoch;
+            let state = &replica.state;
+            let (leader_epoch, partition_epoch) = (state.leader_epoch(), state.partition_epoch());
+            let origin = CopyOrigin { leader_epoch, leader: state.leader(), partition_epoch };
+            return replica.log.set_origin(Some(origin)).inspect_err(|error| self.fail(replica, error)).is_err();
         }
-        if replica.copy_epoch == leader_epoch || !shows_cleaning(data.records, end) {
+        if replica.log.origin().is_some_and(|origin| origin.leader.is_some()) || !shows_cleaning(data.records, end) {
             return false;
         }
         replica.is_truncating = true;
@@ -278,7 +297,13 @@ impl Partition {
     }
 }
 
-/// Returns whether the topic is compacted, or was when the cleaner last worked on records that the log still has.
+/// Returns the later of `known` and the partition epoch of `update`, unless changes in between were skipped. These may
+/// have moved the leadership and back, or removed the replica and added it again.
+fn advance(known: PartitionEpoch, update: &PartitionUpdate<'_>) -> Option<PartitionEpoch> {
+    (update.partition_epoch <= known.next()).then(|| known.max(update.partition_epoch))
+}
+
+/// Returns whether the topic is or was compacted. The leader may have cleaned its log even if this replica never did.
 fn is_compacted(log: &Log) -> bool {
     log.config().compacts || log.is_repairing() || log.first_dirty_offset() > log.log_start_offset()
 }

@@ -15,7 +15,7 @@ use runtime::time;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use storage::{EpochEntry, Log, LogConfig, LogError, LogSlice};
+use storage::{CopyOrigin, EpochEntry, Log, LogConfig, LogError, LogSlice};
 
 /// How long an append waits for a frozen log. A stalled target disk must not block the producer's connection for ever.
 const FROZEN_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -39,6 +39,8 @@ pub struct MoveSource {
     pub has_gaps: bool,
     /// Whether the log is itself a partial copy of a compacted log.
     pub is_repairing: bool,
+    /// The origin of that copy, if it started empty.
+    pub origin: Option<CopyOrigin>,
 }
 
 /// A guard that blocks appends and truncations until it is dropped.
@@ -77,6 +79,7 @@ impl Partition {
             config: replica.log.config().clone(),
             has_gaps: replica.log.has_gaps(),
             is_repairing: replica.log.is_repairing(),
+            origin: replica.log.origin(),
         })
     }
 
@@ -161,6 +164,7 @@ impl Partition {
         let config = replica.log.config().clone();
         let old = std::mem::replace(&mut replica.log, copy);
         replica.log.set_config(config);
+        }
         let high_watermark = replica.state.high_watermark();
         replica.log.release_transactions(high_watermark);
         replica.moves += 1;

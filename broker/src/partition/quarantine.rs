@@ -126,6 +126,12 @@ impl Partition {
         has_spares && !self.predates_unclean_election()
     }
 
+    /// Returns whether the log is a partial copy that started empty, with no unclean election since. It has never been
+    /// in the ISR, so no acknowledgement depends on it.
+    fn is_disposable(&self, replica: &Replica) -> bool {
+        replica.log.origin().is_some_and(|origin| self.unclean_epoch() <= Some(origin.leader_epoch))
+    }
+
     fn unclean_epoch(&self) -> Option<LeaderEpoch> {
         self.context.image.get().partition(self.id)?.unclean_epoch
     }
@@ -143,12 +149,15 @@ impl Partition {
 
     /// Quarantines the records from `restart_at`, or else those after the first gap, before the follower truncates
     /// there. The leader may not have all of them, or may fail before they are re-replicated. Returns whether the log
-    /// may be truncated.
+    /// may be truncated. A disposable log starts again without a copy.
     ///
     /// If the disk is full, the truncation proceeds only if enough other replicas are known to have the records.
     pub(super) async fn quarantine_after_gap(&self, restart_at: Option<Offset>, may_be_last_copy: bool) -> bool {
         let from = {
             let replica = self.replica.lock();
+            if restart_at.is_some() && self.is_disposable(&replica) {
+                return true;
+            }
             let from = restart_at.or(replica.log.first_gap().map(|gap| gap.from));
             from.filter(|from| *from < replica.log.log_end_offset())
         };

@@ -311,6 +311,7 @@ impl ReplicaManager {
             copy.set_log_start_offset(latest.log_start_offset)?;
         }
         copy.set_repairing(latest.is_repairing)?;
+        copy.set_origin(latest.origin)?;
         copy.close()?.await?;
         drop(copy);
         self.swap_in(partition, to, name, &latest, held).await

@@ -79,6 +79,6 @@ pub use config::LogConfig;
 pub use durability::SyncTask;
 pub use error::{AppendError, LogError, ReadError};
 pub use leader_epochs::{EpochEndOffset, EpochEntry, LeaderEpochs};
-pub use log::{DeletedFiles, Gap, Log, LogAppendInfo, LogSlice, RecoveryMode};
+pub use log::{CopyOrigin, DeletedFiles, Gap, Log, LogAppendInfo, LogSlice, RecoveryMode};
 pub use producer_state::{AbortedTransaction, ProducerState};
 pub use stray::StrayCopy;

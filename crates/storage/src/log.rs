@@ -16,6 +16,7 @@ mod deletion;
 mod flushing;
 mod gaps;
 mod invariants;
+mod origin;
 mod reading;
 mod timestamps;
 mod transactions;
@@ -43,6 +44,7 @@ use std::{
 
 pub use deletion::DeletedFiles;
 pub use gaps::Gap;
+pub use origin::CopyOrigin;
 pub use reading::{InvalidSlice, LogSlice};
 pub(crate) use reading::{read, read_valid};
 pub use timestamps::{TimestampAndOffset, TimestampLookup};
@@ -98,6 +100,8 @@ pub struct Log {
     pub(crate) missing: Vec<Gap>,
     /// Whether the directory has the marker file for a partial copy of a compacted log.
     pub(crate) is_repairing: bool,
+    /// The origin of that copy, if it started empty.
+    pub(crate) origin: Option<CopyOrigin>,
     /// Whether the directory has the marker file for a log that stands in for a missing one.
     pub(crate) is_placeholder: bool,
     /// Whether the directory has the marker file for a truncation since the recovery point was checkpointed.

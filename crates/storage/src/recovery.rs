@@ -37,7 +37,7 @@ use crate::{
     error::LogError,
     event::LogEvent,
     leader_epochs::LeaderEpochs,
-    log::{Gap, Log, RecoveryMode},
+    log::{CopyOrigin, Gap, Log, RecoveryMode},
     producer_state::ProducerState,
     segment::{Segment, stem},
 };
@@ -117,6 +117,7 @@ pub(crate) async fn create(
         gaps: false,
         missing: Vec::new(),
         is_repairing: false,
+        origin: None,
         is_placeholder: false,
         is_truncated: false,
         truncated_segment: None,
@@ -201,6 +202,7 @@ async fn load(
         is_truncated: false,
         missing: Vec::new(),
         is_repairing: false,
+        origin: None,
         is_placeholder: false,
         orphans: Vec::new(),
         transaction_indexes: BTreeSet::new(),
@@ -289,6 +291,7 @@ struct LogLoader {
     missing: Vec<Gap>,
     /// Whether the log is a partial copy of a compacted log.
     is_repairing: bool,
+    origin: Option<CopyOrigin>,
     is_placeholder: bool,
     /// Index files whose segments do not exist.
     orphans: Vec<(Offset, String)>,
@@ -398,6 +401,7 @@ impl LogLoader {
             gaps,
             missing,
             is_repairing: self.is_repairing,
+            origin: self.origin,
             is_placeholder: self.is_placeholder,
             is_truncated: self.is_truncated,
             truncated_segment,
@@ -411,7 +415,7 @@ impl LogLoader {
             log.mark_gap_in_active_segment()?;
         }
         if !self.is_clean {
-            log.remove_snapshots_after_lost_write(recovery_point)?;
+            log.remove_snapshots_after_lost_write(recovery_point, now)?;
         }
         log.rebuild_transaction_indexes(now)?;
         // A crashed process may have created or deleted files without an fsync of the directory. A power loss could

@@ -65,6 +65,7 @@ const TABLE: &[(&str, FileKind)] = &[
     ("unrecovered", MARKER),
     ("*.accepted", MARKER),
     ("*.missing", MARKER),
+    ("*.origin", MARKER),
     ("*.cleaned", UNUSED),
     ("*.deleted", UNUSED),
     ("*.tmp", UNUSED),

@@ -338,20 +338,40 @@ fn follower_that_started_empty_starts_again_when_another_leader_sends_cleaned_re
 }
 
 #[test]
-fn follower_keeps_compacted_log_that_was_in_sync_unless_it_is_an_adding_replica() {
-    for (adding, end) in [(Vec::new(), 10), (vec![LOCAL], 0)] {
+fn partial_copy_continues_from_same_leader_after_restart_and_new_epoch() {
+    run(|| async {
+        let (mut fixture, _) = copying(1).await;
+        fixture.publish(&[clean_election(2, &[2])]);
+        let partition = restart_as_follower(&mut fixture, None).await;
+        assert_eq!(receive(&partition, 9).await, 10);
+    });
+}
+
+#[test]
+fn adding_replica_that_was_in_sync_keeps_compacted_log_unless_it_missed_changes() {
+    for (changes, end) in [(1, 10), (2, 0)] {
         run(move || async move {
             let (mut fixture, partition) = copying(1).await;
             fixture.publish(&[clean_election(2, &[1, 2])]);
             assert!(!is_repairing(&partition), "the copy is complete without another fetch");
             let mut change = clean_election(2, &[2]);
             if let Record::PartitionChange { adding_replicas, .. } = &mut change {
-                *adding_replicas = Some(adding);
+                *adding_replicas = Some(vec![LOCAL]);
             }
-            fixture.publish(&[change]);
+            fixture.publish(&vec![change; changes]);
             assert_eq!(receive(&partition, 9).await, end);
         });
     }
+}
+
+#[test]
+fn partial_copy_starts_again_without_quarantine_after_missed_changes() {
+    run(|| async {
+        let (mut fixture, partition) = copying(1).await;
+        fixture.publish(&[clean_election(2, &[2]), clean_election(2, &[2])]);
+        assert_eq!(receive(&partition, 9).await, 0);
+        assert!(!fixture.disk.files().iter().any(|path| path.contains("stray")));
+    });
 }
 
 #[test]
@@ -378,6 +398,7 @@ fn partial_copy_keeps_its_marker_when_it_moves_to_another_directory() {
             moving::publish_assignments(&mut fixture);
         }
         assert_eq!((partition.directory(), is_repairing(&partition)), (1, true));
+        assert!(partition.move_source().unwrap().origin.is_some());
     });
 }
 

@@ -10,6 +10,7 @@
 //! - `damaged`: the running broker detected corruption, so the next start validates the whole log.
 //! - `placeholder`: the log was created in place of one in a missing log directory, and has had no leader since.
 //! - `repairing`: the log is a partial copy of a compacted log, and has not caught up with a leader yet.
+//! - `….origin`: that copy started empty, and the name says where its records came from.
 //! - `unrecovered`: the log still needs recovery, even after a clean shutdown.
 //! - `truncated`: the last segment's new length may not be durable.
 
@@ -17,7 +18,7 @@ use super::{LogLoader, parse_offset, remove_if_present};
 use crate::{
     cleaner::SWAP_SUFFIX,
     error::LogError,
-    log::Gap,
+    log::{CopyOrigin, Gap},
     segment::{HeaderIterator, INDEX_SUFFIXES, stem, suffixes},
     transaction_index::{TXN_CHECKSUM, TXN_INDEX},
 };
@@ -148,6 +149,7 @@ impl LogLoader {
         self.snapshots.clear();
         self.transaction_indexes.clear();
         self.missing = entries.iter().filter_map(|entry| Gap::parse(&entry.name)).collect();
+        self.origin = entries.iter().find_map(|entry| CopyOrigin::parse(&entry.name));
         for entry in entries.into_iter().filter(|entry| !entry.is_directory) {
             let path = format!("{}/{}", self.directory, entry.name);
             let (name, suffix) = entry.name.rsplit_once('.').unwrap_or((&entry.name, ""));

@@ -230,6 +230,21 @@ fn retry_is_no_duplicate_when_its_batch_was_lost_above_recovery_point() {
 }
 
 #[test]
+fn retry_is_no_duplicate_when_its_batch_was_lost_inside_segment() {
+    simulated(1, |disk, device| async move {
+        let mut log = create(&disk, tiny_config()).await;
+        let lost = producer_batch((7, 0, 0), 1, 0);
+        for batch in [lost.clone(), plain_batch(1, 1)] {
+            leader_append(&mut log, batch, 0).expect("disk is healthy");
+        }
+        log.close().expect("disk is healthy").await.expect("disk is healthy");
+        device.corrupt(&segments(&device)[0], FileCorruption::FlipBit { position: 70, bit: 0 });
+        let mut log = open(&disk, tiny_config(), CHECK_ALL).await.expect("log should open");
+        assert!(!leader_append(&mut log, lost, 1).expect("the retry is appended").duplicate);
+    });
+}
+
+#[test]
 fn recovery_keeps_neighbour_when_corrupt_base_offset_duplicates_it() {
     for corrupt in 1..12 {
         simulated(1, move |disk, device| async move {
