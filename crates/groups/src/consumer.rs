@@ -178,11 +178,18 @@ impl ConsumerGroup {
 
     /// Starts the timers of all members after loading, because the times of their last heartbeats are not persisted
     /// (`onLoaded`).
+    ///
+    /// A log that has lost a batch can have an assignment without its member's record. Such a member gets a session as
+    /// well, whose expiry releases its partitions. Kafka creates the member when it replays the assignment.
     pub fn on_loaded(&mut self, now: MonotonicMillis, config: &ConsumerGroupConfig) {
         (self.needs_refresh, self.timers) = (true, MemberTimers::default());
         let members: Vec<_> = self.state.members().keys().cloned().collect();
         for member in members {
             self.start_timers(&member, now, config);
+        }
+        let assigned = self.state.currents().keys().chain(self.state.targets().keys());
+        for member in assigned.filter(|member| !self.state.members().contains_key(*member)) {
+            self.timers.start(member, now, config.session_timeout, None);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Tests of loading a group from a complete or compacted log.
 
-use super::harness::{ConsumerFixture, as_instance, join, replay, request};
+use super::harness::{ConsumerFixture, as_instance, join, owned_by, replay, request};
 use crate::consumer::{HeartbeatRequest, MemberTimeout};
 use crate::ids::{GroupEpoch, GroupId, MemberEpoch};
 use crate::record::{AssignmentEpochs, CurrentAssignmentValue, MemberState, Record, TopicPartitions};
@@ -23,6 +23,17 @@ fn reload_restarts_all_timers() {
     assert_eq!(fixture.advance(1), [("a".into(), MemberTimeout::Revocation)]);
     assert_eq!(fixture.advance(14_999), []);
     assert_eq!(fixture.advance(1), [("b".into(), MemberTimeout::Session)]);
+}
+
+#[test]
+fn assignment_expires_when_log_has_lost_its_member() {
+    let mut fixture = ConsumerFixture::new(&[("t", 2)]);
+    fixture.send_ok(&join("a", &["t"]));
+    fixture.log.retain(|record| !matches!(record, Record::Member { .. }));
+    fixture.reload();
+    assert_eq!(fixture.advance(45_000), [("a".into(), MemberTimeout::Session)]);
+    fixture.send_ok(&join("b", &["t"]));
+    assert_eq!(owned_by(fixture.state(), &"b".into()).len(), 2);
 }
 
 #[test]
