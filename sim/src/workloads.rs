@@ -5,7 +5,7 @@ use crate::{
     access::{ADMIN, APPLICATION, allow, client_address},
     event::{ClusterEvent, TransactionAction},
     operations,
-    world::{Departure, SimCluster, WorkloadClient},
+    world::{Departure, Duty, SimCluster, WorkloadClient},
 };
 use client::{
     PartitionName,
@@ -367,8 +367,8 @@ impl ClientSpec {
     fn departure(&self, current: Arc<AtomicU32>, done: Arc<Lock<Option<oneshot::Sender<()>>>>) -> Option<Departure> {
         let duty = match self.workload.kind {
             WorkloadKind::Recreate | WorkloadKind::Throttle | WorkloadKind::Acls | WorkloadKind::Quotas => return None,
-            WorkloadKind::Group | WorkloadKind::Pipeline => Some(format!("join {}", self.workload.group())),
-            WorkloadKind::Produce => Some(format!("write {}", self.workload.topic)),
+            WorkloadKind::Group | WorkloadKind::Pipeline => Some(Duty::Join(self.workload.group())),
+            WorkloadKind::Produce => Some(Duty::Write(self.workload.topic.clone())),
             _ => None,
         };
         let pending = self.pending.clone();

@@ -50,7 +50,7 @@ mod refusals;
 mod selection;
 mod shared;
 
-pub use client_process::{ClientProgram, Departure, WorkloadClient};
+pub use client_process::{ClientProgram, Departure, Duty, WorkloadClient};
 pub use disks::DiskSelector;
 pub use maintenance::Absence;
 pub use quorum::QuorumBackup;

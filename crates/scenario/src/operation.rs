@@ -153,6 +153,9 @@ impl Scenario {
                 .iter()
                 .try_for_each(|(name, value)| lookup_key(ConfigScope::Group, name)?.check(value))
                 .map_err(|error| error.to_string()),
+            AdminOperation::Move(..) if self.cluster.log_directories < 2 => {
+                Err("a move needs several log directories: write log_directories = 2 in [cluster]".into())
+            }
             AdminOperation::Move(tp, id) => self.check_partition(tp).and_then(|()| check_broker(id)),
             AdminOperation::Unregister(id) => check_broker(id),
             AdminOperation::Finalize(..) => Ok(()),
@@ -195,6 +198,19 @@ fn write_set(f: &mut fmt::Formatter<'_>, resource: &str, configs: &[(String, Str
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn scenario_rejects_move_and_directory_faults_with_one_log_directory() {
+        let faults = ["directory-unreadable", "directory-left-out"].map(|it| format!("fault = '{it}'\nnode = '1'"));
+        for step in faults.iter().map(String::as_str).chain(["operation = 'move orders-0 on 1'"]) {
+            let parse = |count: i32| {
+                let cluster = format!("title = 't'\nduration = '9s'\n[cluster]\nlog_directories = {count}");
+                Scenario::parse(&format!("{cluster}\n[[topic]]\nname = 'orders'\n[[timeline]]\nat = '1s'\n{step}"))
+            };
+            assert_eq!(parse(2).err(), None);
+            assert!(parse(1).unwrap_err().to_string().contains("write log_directories = 2"), "{step}");
+        }
+    }
 
     #[test]
     fn parse_round_trips_valid_operations_and_rejects_invalid_ones() {

@@ -326,7 +326,9 @@ impl Scenario {
             "heartbeat-cut" | "data-cut" | "control-delay" if self.cluster.combined => {
                 fail("fault", "this fault needs dedicated controllers: write combined = false in [cluster]")
             }
-            "directory-offline" | "stop-and-remove-directory" if self.cluster.log_directories < 2 => {
+            "directory-offline" | "directory-unreadable" | "directory-left-out" | "stop-and-remove-directory"
+                if self.cluster.log_directories < 2 =>
+            {
                 fail("fault", "this fault needs several log directories: write log_directories = 2 in [cluster]")
             }
             _ => Ok(()),

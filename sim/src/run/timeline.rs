@@ -192,7 +192,12 @@ impl Runner {
                     true => Err("'node' and 'other' select the same node"),
                     false => self.begin_fault((number, step), target, &mut nodes),
                 };
-                let name = if self.cluster.is_client(node) { String::new() } else { format!("on node {node}, ") };
+                let is_of_client = step.fault_spec().is_some_and(|spec| spec.target == TargetKind::Client);
+                let name = match self.cluster.is_client(node) {
+                    true => format!("on client {}, ", node - crate::event::FIRST_CLIENT),
+                    false if is_of_client => String::new(),
+                    false => format!("on node {node}, "),
+                };
                 result = result.and(began.map_err(|reason| format!("{name}{reason}")));
             }
         }

@@ -20,9 +20,18 @@ pub struct WorkloadClient {
 /// What it takes for a run to go on without a client.
 pub struct Departure {
     /// The work that the client shares with others, if the run needs it done. The last such client stays.
-    pub duty: Option<String>,
+    pub duty: Option<Duty>,
     /// Gives its operations an unknown outcome, and tells the run not to wait for it.
     pub record: Box<dyn FnOnce() + Send>,
+}
+
+/// Work that at least one client must go on doing.
+#[derive(PartialEq, Eq)]
+pub enum Duty {
+    /// To be a member of this group.
+    Join(String),
+    /// To produce to this topic.
+    Write(String),
 }
 
 impl WorkloadClient {

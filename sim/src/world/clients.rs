@@ -38,17 +38,31 @@ impl SimCluster {
         Some(id)
     }
 
-    /// Like [`Self::kill_client`], for a client that never returns.
-    pub fn lose_client(&mut self, wanted: Option<i32>, pick: u64, how: CrashKind) -> Option<i32> {
-        let is_spare = |departure: &Departure| {
-            departure.duty.is_none()
-                || self.departures.values().filter(|other| other.duty == departure.duty).count() > 1
+    /// Like [`Self::kill_client`], for a client that never returns. The error says why no client is eligible.
+    pub fn lose_client(&mut self, wanted: Option<i32>, pick: u64, how: CrashKind) -> Result<i32, &'static str> {
+        let spare = self.clients().filter(|id| self.reason_to_keep(*id).is_none());
+        let Some(id) = self.choose_client(spare, wanted, pick) else {
+            let running = self.choose_client(self.departures.keys().copied().chain(wanted), wanted, pick);
+            return Err(running.and_then(|id| self.reason_to_keep(id)).unwrap_or(match wanted {
+                Some(_) => "the client is paused or not running",
+                None => "no client is running",
+            }));
         };
-        let spare = self.departures.iter().filter(|(_, departure)| is_spare(departure)).map(|(id, _)| *id);
-        let id = self.choose_client(spare, wanted, pick)?;
         simulation::crash(self.node(id), how);
-        (self.departures.remove(&id)?.record)();
-        Some(id)
+        (self.departures.remove(&id).expect("a spare client can depart").record)();
+        Ok(id)
+    }
+
+    /// Returns why the run cannot do without a client, if it cannot.
+    fn reason_to_keep(&self, id: i32) -> Option<&'static str> {
+        let Some(Departure { duty, .. }) = self.departures.get(&id) else {
+            return Some("the client must undo its changes at the end of the run: choose a producer or a consumer");
+        };
+        let is_last = self.departures.values().filter(|other| other.duty == *duty).count() == 1;
+        duty.as_ref().filter(|_| is_last).map(|duty| match duty {
+            Duty::Join(_) => "the client is the last member of its group: raise 'clients', or write 'client-kill'",
+            Duty::Write(_) => "the client is the last producer of its topic: raise 'clients', or write 'client-kill'",
+        })
     }
 
     /// Starts a new process for a client whose host crashed.

@@ -32,8 +32,8 @@ struct ClientLoss {
 
 impl Fault for ClientLoss {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        self.client = cluster.lose_client(self.target.client(cluster), self.target.magnitude(), self.how);
-        let client = self.client.ok_or("no such client is running, or the run cannot do without it")?;
+        let client = cluster.lose_client(self.target.client(cluster), self.target.magnitude(), self.how)?;
+        self.client = Some(client);
         Ok(format!("client {} stops for good", client - FIRST_CLIENT))
     }
 
