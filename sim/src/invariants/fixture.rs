@@ -31,7 +31,7 @@ mod script;
 mod tenants;
 mod transactions;
 
-pub use exchanges::{consumer_join, fetch, list_offsets, offset_commit, topic_metadata};
+pub use exchanges::{consumer_join, fetch, list_groups, list_offsets, offset_commit, topic_metadata};
 pub use history::transactions::script::{Script, named_partition, orders_name, tag};
 pub use script::PlayScript;
 pub use tenants::read_acl;

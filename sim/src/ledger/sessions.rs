@@ -1,15 +1,16 @@
 //! Pure. What the requests of well-behaved clients say about them: how many of each API they have sent, and when each
 //! group member last spoke. All times are in nanoseconds.
 
-use super::{Exemption, Ledger};
+use super::Ledger;
 use crate::event::{Entry, Exchange, Fields};
 use broker::transaction_coordinator::partition_for;
 use client::connection::RequestStage;
+use groups::record::TopicPartitions;
 use metadata::image::Image;
 use protocol::{
     api::{self, ApiKey},
     error_code::ErrorCode,
-    ids::{BrokerId, TopicId, TopicPartition},
+    ids::{BrokerId, PartitionIndex, TopicId, TopicPartition},
     transaction::TRANSACTION_STATE_TOPIC,
 };
 use std::collections::BTreeMap;
@@ -39,6 +40,8 @@ pub struct MessageCount {
 pub struct MemberSession {
     /// The host of its client.
     pub client: Option<BrokerId>,
+    /// When a request or a response first named it.
+    pub appeared_at: u64,
     /// When it last sent a request, or got the response to a JoinGroup or SyncGroup.
     pub spoke_at: u64,
     /// Whether its last JoinGroup or SyncGroup has no response yet. Its session does not expire meanwhile.
@@ -53,6 +56,13 @@ pub struct MemberSession {
     pub unanswered_joins: u32,
     /// When the last such heartbeat was answered, and the member epoch in the response, unless it had an error.
     pub joined: Option<(u64, i32)>,
+    /// The broker that last answered its JoinGroup, and when that request was sent.
+    pub last_join: Option<(BrokerId, u64)>,
+    /// The last assignment that a ConsumerGroupHeartbeat response has told it.
+    pub assignment: Option<TopicPartitions>,
+    /// Whether it has ever given up on a heartbeat, which the coordinator may handle at any later time.
+    pub has_abandoned_heartbeat: bool,
+    awaits_heartbeat: bool,
 }
 
 /// The members of a group, and their timeouts.
@@ -113,6 +123,16 @@ impl MemberSession {
         if exchange.response().is_some() && epoch == Some(0) {
             (self.unanswered_joins, self.joined) = (self.unanswered_joins.saturating_sub(1), None);
         }
+        if is_heartbeat {
+            let is_sent = exchange.response().is_none();
+            self.has_abandoned_heartbeat |= std::mem::replace(&mut self.awaits_heartbeat, is_sent) && is_sent;
+        }
+        if let Some(assignment) = exchange.response().filter(|_| epoch.is_some()).and_then(Fields::assignment) {
+            self.assignment = Some(assignment);
+        }
+        if exchange.is(&[api::JOIN_GROUP]) && exchange.response().is_some() {
+            self.last_join = Some((exchange.broker, exchange.sent_at));
+        }
         match exchange.response() {
             None => {
                 self.spoke_at = now;
@@ -163,24 +183,11 @@ impl Ledger {
             group.rebalanced_at = self.now;
         }
         if let Some(member) = member {
-            let session = group.members.entry(member.to_owned()).or_default();
+            let new = || MemberSession { appeared_at: self.now, ..MemberSession::default() };
+            let session = group.members.entry(member.to_owned()).or_insert_with(new);
             session.client = Some(client);
             session.observe(exchange, self.now);
         }
-    }
-
-    /// Returns the loss of data, if any, that can explain a wrong answer about the subject of an entry.
-    pub fn loss_behind(&self, entry: &Entry<'_>) -> Option<Exemption> {
-        let (tp, id) = (entry.partition_in(&self.image), entry.transactional_id);
-        let reasons = [
-            (self.is_quorum_restored(), Exemption::QuorumRestored),
-            (tp.is_some_and(|tp| self.has_loss(tp)), Exemption::LossInPartition),
-            (tp.is_some_and(|tp| self.is_exposed(tp)), Exemption::ExceededTolerance),
-            (entry.group.is_some_and(|group| self.has_group_lost_state(group)), Exemption::LostGroupState),
-            (id.is_some_and(|id| self.has_id_lost_state(id)), Exemption::LostTransactionState),
-            (id.is_some() && self.transactions.is_incomplete, Exemption::UnreportedWrite),
-        ];
-        reasons.into_iter().find(|(applies, _)| *applies).map(|(_, exemption)| exemption)
     }
 
     /// Returns the name that a topic id has had, and how many topics had that name before it.
@@ -197,6 +204,16 @@ impl Ledger {
     pub fn transaction_partition(&self, id: &str) -> Option<TopicPartition> {
         let topic = self.image.topic_by_name(TRANSACTION_STATE_TOPIC).filter(|topic| topic.partition_count() > 0)?;
         Some(TopicPartition { topic_id: topic.id, partition: partition_for(id, topic.partition_count()) })
+    }
+}
+
+impl Fields {
+    /// Returns the assignment in a ConsumerGroupHeartbeat response, if it has one.
+    pub fn assignment(&self) -> Option<TopicPartitions> {
+        let of_topic = |topic: &Fields| {
+            Some((topic.topic_id()?, topic.numbers("partitions").map(|index| PartitionIndex(index as i32)).collect()))
+        };
+        self.structs("assignment").next().map(|all| all.structs("topic_partitions").filter_map(of_topic).collect())
     }
 }
 

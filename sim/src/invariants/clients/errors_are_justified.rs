@@ -12,7 +12,7 @@ use crate::{
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
     invariants::Invariant,
-    ledger::{Exemption, Ledger},
+    ledger::Ledger,
 };
 use causes::ErrorResponse;
 use protocol::{
@@ -22,7 +22,6 @@ use protocol::{
     transaction::ProducerIdAndEpoch,
 };
 use std::collections::BTreeMap;
-use table::Cause;
 
 /// Detects error codes that nothing justifies.
 #[derive(Default)]
@@ -74,9 +73,7 @@ impl Invariant for ErrorsAreJustified {
             }
             let error = ErrorResponse::new(ledger, exchange, entry, &self.acknowledged);
             match table::causes(code).iter().find(|cause| error.has(**cause)) {
-                Some(Cause::Injected) => drop(ledger.exempt(Exemption::InjectedError)),
-                Some(Cause::DataLoss) => drop(ledger.loss_behind(&entry).map(|loss| ledger.exempt(loss))),
-                Some(_) => {}
+                Some(cause) => drop(error.exemption(*cause).map(|exemption| ledger.exempt(exemption))),
                 None => return Err(format!("{exchange} got {code} for {entry}, which nothing justifies")),
             }
         }
@@ -89,8 +86,9 @@ mod tests {
     use super::*;
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, list_offsets},
+        invariants::fixture::{Fixture, elected, list_groups, list_offsets},
     };
+    use broker::group_coordinator::OFFSETS_TOPIC;
     use protocol::error_code::ErrorCode;
 
     fn leading() -> Fixture<ErrorsAreJustified> {
@@ -111,5 +109,17 @@ mod tests {
         let crashed = |broker| leading().inject(ClusterEvent::Crashed { broker, power: false });
         assert_eq!(crashed(1).exchange(1, not_leader()).verdict, Ok(()));
         assert!(crashed(3).exchange(1, not_leader()).verdict.is_err());
+    }
+
+    #[test]
+    fn check_allows_loading_from_election_until_coordinator_has_loaded() {
+        let fixture = || Fixture::new(ErrorsAreJustified::default()).coordinator(OFFSETS_TOPIC).wait(5);
+        let loading = || list_groups(ErrorCode::CoordinatorLoadInProgress);
+        assert!(fixture().exchange(2, loading()).verdict.is_err());
+        let mut election = elected(2, None);
+        if let metadata::record::Record::PartitionChange { topic_id, .. } = &mut election {
+            *topic_id = fixture().ledger.image.topic_by_name(OFFSETS_TOPIC).unwrap().id;
+        }
+        assert_eq!(fixture().record(election).exchange(2, loading()).verdict, Ok(()));
     }
 }

@@ -8,9 +8,12 @@ mod logs;
 mod lookups;
 
 use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
+    event::{
+        Entry, Exchange,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
     invariants::Invariant,
-    ledger::Ledger,
+    ledger::{AnswerSource, Ledger},
 };
 use protocol::api;
 
@@ -23,6 +26,39 @@ pub struct ResponsesMatchCluster {
 /// Returns the description of a failed check.
 fn require(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String> {
     if holds { Ok(()) } else { Err(otherwise()) }
+}
+
+impl ResponsesMatchCluster {
+    fn check_entry(&mut self, ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
+        let unless_lost = |checked: Result<(), String>, source: Option<AnswerSource<'_>>| {
+            checked.or_else(|what| require(source.is_some_and(|it| ledger.excuses_answer(exchange, it)), || what))
+        };
+        let metadata = Some(AnswerSource::Metadata);
+        let member = entry.group.zip(exchange.member()).map(|(group, id)| AnswerSource::Member(group, id));
+        unless_lost(lookups::check_leader_hint(ledger, entry), metadata)?;
+        let (checked, source) = match exchange.api.key {
+            _ if !entry.error().is_none() => return Ok(()),
+            api::METADATA | api::DESCRIBE_TOPIC_PARTITIONS => {
+                (lookups::check_partition(ledger, exchange, entry), metadata)
+            }
+            api::FIND_COORDINATOR => (lookups::check_coordinator(ledger, exchange, entry), metadata),
+            api::FETCH | api::LIST_OFFSETS | api::OFFSET_FOR_LEADER_EPOCH | api::PRODUCE => {
+                (logs::check(ledger, exchange, entry), entry.partition_in(&ledger.image).map(AnswerSource::Log))
+            }
+            api::OFFSET_COMMIT | api::OFFSET_FETCH => {
+                (self.commits.check(ledger, exchange, entry), entry.group.map(AnswerSource::Group))
+            }
+            api::SYNC_GROUP => (coordinators::check_classic_assignment(ledger, exchange, entry), member),
+            api::CONSUMER_GROUP_HEARTBEAT => (coordinators::check_assignment(ledger, exchange, entry), member),
+            // A listing has many sources.
+            api::LIST_GROUPS => return coordinators::check_group_list(ledger, exchange, entry),
+            api::LIST_TRANSACTIONS | api::DESCRIBE_TRANSACTIONS => {
+                return coordinators::check_transactions(ledger, exchange, entry);
+            }
+            _ => return Ok(()),
+        };
+        unless_lost(checked, source)
+    }
 }
 
 impl Invariant for ResponsesMatchCluster {
@@ -41,27 +77,8 @@ impl Invariant for ResponsesMatchCluster {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
         for entry in exchange.answers() {
-            let checked = lookups::check_leader_hint(ledger, &entry).and_then(|()| match exchange.api.key {
-                _ if !entry.error().is_none() => Ok(()),
-                api::METADATA | api::DESCRIBE_TOPIC_PARTITIONS => lookups::check_partition(ledger, exchange, &entry),
-                api::FIND_COORDINATOR => lookups::check_coordinator(ledger, exchange, &entry),
-                api::FETCH | api::LIST_OFFSETS | api::OFFSET_FOR_LEADER_EPOCH | api::PRODUCE => {
-                    logs::check(ledger, exchange, &entry)
-                }
-                api::OFFSET_COMMIT | api::OFFSET_FETCH => self.commits.check(ledger, exchange, &entry),
-                api::SYNC_GROUP => coordinators::check_classic_assignment(ledger, exchange, &entry),
-                api::CONSUMER_GROUP_HEARTBEAT => coordinators::check_assignment(ledger, exchange, &entry),
-                api::LIST_GROUPS => coordinators::check_group_list(ledger, exchange, &entry),
-                api::LIST_TRANSACTIONS | api::DESCRIBE_TRANSACTIONS => {
-                    coordinators::check_transactions(ledger, exchange, &entry)
-                }
-                _ => Ok(()),
-            });
-            if let Err(what) = checked
-                && !ledger.loss_behind(&entry).is_some_and(|loss| ledger.exempt(loss))
-            {
-                return Err(format!("{exchange} returned for {entry}: {what}"));
-            }
+            let checked = self.check_entry(ledger, exchange, &entry);
+            checked.map_err(|what| format!("{exchange} returned for {entry}: {what}"))?;
         }
         Ok(())
     }
@@ -70,7 +87,10 @@ impl Invariant for ResponsesMatchCluster {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, list_offsets, orders, topic_metadata};
+    use crate::{
+        event::ClusterEvent,
+        invariants::fixture::{Fixture, in_sync, list_offsets, orders, topic_metadata},
+    };
     use protocol::error_code::ErrorCode;
 
     fn leading() -> Fixture<ResponsesMatchCluster> {
@@ -87,6 +107,18 @@ mod tests {
         };
         assert_eq!(verdict(5), Ok(()));
         assert!(verdict(4).is_err() && verdict(6).is_err());
+    }
+
+    #[test]
+    fn restore_excuses_only_metadata_and_only_until_brokers_have_new_image() {
+        let offset = leading().ledger.image.offset();
+        let restored = || leading().inject(ClusterEvent::QuorumRestored { offset }).wait(2);
+        let wrong = || topic_metadata(orders().topic_id, 3);
+        assert_eq!(restored().exchange(2, wrong()).verdict, Ok(()));
+        assert!(restored().exchange(1, list_offsets(ErrorCode::None, 6)).verdict.is_err());
+        let image = || broker::event::ReplicaEvent::MetadataImage { next: offset.next(), digest: 0 };
+        let informed = (1..=4).fold(restored().record(in_sync(&[1, 2])), |fixture, id| fixture.replica(id, image()));
+        assert!(informed.wait(2).exchange(2, wrong()).verdict.is_err());
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::{
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
     invariants::Invariant,
-    ledger::{GroupSessions, Ledger, MemberSession, NEVER},
+    ledger::{Exemption, GroupSessions, Ledger, MemberSession, NEVER},
 };
 use client::connection::RequestStage;
 use groups::{ids::MemberId, record::CurrentAssignmentValue};
@@ -31,12 +31,26 @@ pub struct GroupsMeetDeadlines {
 
 /// Returns the time since which the coordinator of a group has been able to serve a client.
 fn serving_since(ledger: &Ledger, group: &str, client: Option<BrokerId>) -> u64 {
-    let Some(tp) = ledger.offsets_partition(group).filter(|_| !ledger.has_group_lost_state(group)) else {
+    let Some(tp) = ledger.offsets_partition(group) else {
         return NEVER;
     };
     let parties: Vec<BrokerId> =
         ledger.image.partition(tp).and_then(|it| it.leader).into_iter().chain(client).collect();
     ledger.committing_since(tp).max(ledger.health.calm_since(&parties))
+}
+
+/// Like [`serving_since`], for the broker that a client has asked. A former coordinator may not know that it is one
+/// for as long as any fault lasts.
+fn answering_since(ledger: &Ledger, group: &str, client: Option<BrokerId>, asked: BrokerId) -> u64 {
+    let coordinator = ledger.offsets_partition(group).and_then(|tp| ledger.image.partition(tp)?.leader);
+    let informed_since = if coordinator == Some(asked) { 0 } else { ledger.health.all_calm_since() };
+    serving_since(ledger, group, client).max(informed_since)
+}
+
+/// Like [`overdue`], unless the group has lost records.
+fn missed(ledger: &Ledger, group: &str, since: u64, timeout: u64) -> Option<String> {
+    let is_excused = || ledger.has_group_lost_state(group) && ledger.exempt(Exemption::LostGroupState);
+    overdue(ledger, since, timeout).filter(|_| !is_excused())
 }
 
 /// Returns how long a member may be silent. One that waits in a rebalance has its session restarted after each phase.
@@ -57,13 +71,13 @@ impl GroupsMeetDeadlines {
                 self.assignments.insert(key, (current.clone(), seen_at));
                 let Some(member) = group.members.get(&**id) else { continue };
                 let since = serving_since(ledger, name, member.client).max(seen_at);
-                if let Some(late) = overdue(ledger, since.max(member.spoke_at), silence_max(group, member)) {
+                if let Some(late) = missed(ledger, name, since.max(member.spoke_at), silence_max(group, member)) {
                     return Err(format!("{id} is still a member of {name}, and has been silent {late}"));
                 }
                 // A classic member first has to rejoin and to sync, and has a timeout for each.
                 let is_revoking =
                     member.joined.is_some() && current.pending_revocation.values().any(|it| !it.is_empty());
-                if let Some(late) = overdue(ledger, since, group.rebalance_timeout).filter(|_| is_revoking) {
+                if is_revoking && let Some(late) = missed(ledger, name, since, group.rebalance_timeout) {
                     return Err(format!("{id} is still a member of {name}, and has not revoked its partitions {late}"));
                 }
             }
@@ -81,8 +95,12 @@ impl GroupsMeetDeadlines {
         let was_alone = std::mem::take(unanswered) == 1;
         let name = exchange.request().text("group_id");
         let Some(group) = ledger.sessions.groups.get(name).filter(|_| was_alone) else { return Ok(()) };
-        let since = serving_since(ledger, name, Some(client)).max(exchange.sent_at);
-        let late = overdue(ledger, since, group.rebalance_timeout);
+        // A broker that loses power drops the request without closing the connection, and the client times out.
+        if exchange.response().is_none() && ledger.health.calm_since(&[exchange.broker, client]) > exchange.sent_at {
+            return Ok(());
+        }
+        let since = answering_since(ledger, name, Some(client), exchange.broker).max(exchange.sent_at);
+        let late = missed(ledger, name, since, group.rebalance_timeout);
         late.map_or(Ok(()), |late| Err(format!("{exchange} has waited for the rebalance of {name} {late}")))
     }
 }
@@ -96,9 +114,10 @@ fn check_classic_group(ledger: &Ledger, exchange: &Exchange) -> Result<(), Strin
     for id in record.members.iter().map(|member| &member.member) {
         let Some(member) = group.members.get(&**id) else { continue };
         // Each rebalance restarts the session of an absent static member.
-        let since = serving_since(ledger, name, member.client).max(member.spoke_at).max(group.rebalanced_at);
+        let since = answering_since(ledger, name, member.client, exchange.broker);
+        let since = since.max(member.spoke_at).max(group.rebalanced_at);
         let in_flight = ledger.now - exchange.sent_at;
-        if let Some(late) = overdue(ledger, since, silence_max(group, member) + in_flight) {
+        if let Some(late) = missed(ledger, name, since, silence_max(group, member) + in_flight) {
             return Err(format!("{name} is stable with {id}, which has been silent {late}"));
         }
     }

@@ -8,7 +8,7 @@ use super::{Schedule, overdue};
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
     invariants::Invariant,
-    ledger::{Ledger, NEVER},
+    ledger::{Exemption, Ledger, NEVER},
 };
 use metadata::image::Image;
 use protocol::ids::{BrokerId, TopicPartition};
@@ -77,14 +77,18 @@ impl TransactionsMeetDeadlines {
             // The next state may wait for a slow follower. Its own deadline starts when it is committed.
             let is_current = ledger.transactions.last_written(id).is_some_and(|(_, state)| state == Some(stored.state));
             let late = match stored.state {
-                _ if !is_current || ledger.has_id_lost_state(id) => None,
+                _ if !is_current => None,
                 TransactionState::Ongoing => {
                     let timeout = u64::from(stored.timeout_ms.unsigned_abs()) * 1_000_000;
                     overdue(ledger, phase.began_at.max(ledger.committing_since(log)), timeout)
                 }
                 _ => phase.completable_since(ledger, log, stored).and_then(|since| overdue(ledger, since, 0)),
             };
-            if let Some(late) = late {
+            let is_excused = || {
+                ledger.transactions.is_incomplete && ledger.exempt(Exemption::UnreportedWrite)
+                    || ledger.has_id_lost_state(id) && ledger.exempt(Exemption::LostTransactionState)
+            };
+            if let Some(late) = late.filter(|_| !is_excused()) {
                 return Err(format!("the transaction of {id} has stayed {} {late}", stored.state));
             }
         }
@@ -121,11 +125,7 @@ impl Invariant for TransactionsMeetDeadlines {
                 phase.markers.insert(*tp, observed.at);
             }
         }
-        if self.schedule.is_due(ledger) && !ledger.transactions.is_incomplete {
-            self.check_deadlines(ledger)
-        } else {
-            Ok(())
-        }
+        if self.schedule.is_due(ledger) { self.check_deadlines(ledger) } else { Ok(()) }
     }
 }
 

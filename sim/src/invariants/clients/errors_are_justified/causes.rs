@@ -3,13 +3,13 @@
 use super::{batch, table::Cause};
 use crate::{
     event::{Entry, Exchange},
-    ledger::{AFTERMATH_MAX, Ledger, NEVER, SECOND, is_in_progress},
+    ledger::{AFTERMATH_MAX, AnswerSource, Exemption, GroupSessions, Ledger, NEVER, SECOND, is_in_progress},
 };
 use groups::record::CurrentAssignmentValue;
 use metadata::image::Image;
 use protocol::{
     api::{self, ApiKey},
-    ids::{BrokerId, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition},
+    ids::{BrokerId, MetadataOffset, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition},
     transaction::ProducerIdAndEpoch,
 };
 use std::collections::BTreeMap;
@@ -92,8 +92,38 @@ impl<'a> ErrorResponse<'a> {
                 ledger.transactions.written_at() >= from || ledger.transactions.all().any(|(_, it)| is_in_progress(it))
             }
             Cause::Quota => ledger.health.has_had_quotas,
-            Cause::Injected => ledger.health.injects_until >= from && !exchange.is(&LISTINGS) && self.may_be_injected(),
-            Cause::DataLoss => ledger.loss_behind(&self.entry).is_some(),
+            Cause::Injected
+            | Cause::InjectedRebalance
+            | Cause::RestoredMetadata
+            | Cause::LostBatch
+            | Cause::LostMember
+            | Cause::LostOutcome
+            | Cause::LostTransaction => self.exemption(cause).is_some(),
+        }
+    }
+
+    /// Returns the exemption as which a run counts a cause that the ledger cannot confirm, if it may have held.
+    pub(super) fn exemption(&self, cause: Cause) -> Option<Exemption> {
+        let Self { ledger, exchange, entry, .. } = *self;
+        let loss = |source| ledger.loss_behind(exchange, source);
+        let injected = |from| (ledger.health.injects_until >= from).then_some(Exemption::InjectedError);
+        match cause {
+            Cause::Injected => injected(self.from).filter(|_| !exchange.is(&LISTINGS) && self.may_be_injected()),
+            Cause::InjectedRebalance => injected(self.stable_since()?.1).filter(|_| self.has_stale_epoch().is_none()),
+            Cause::RestoredMetadata => loss(AnswerSource::Metadata),
+            Cause::LostBatch => {
+                loss(AnswerSource::Producer(entry.partition_in(&ledger.image)?, batch(exchange, &entry)?.1))
+            }
+            Cause::LostMember => loss(AnswerSource::Member(entry.group?, exchange.member()?)),
+            Cause::LostOutcome => {
+                let of_any = || ledger.transactions.all().find_map(|(id, _)| loss(AnswerSource::Transaction(id)));
+                let is_torn = !ledger.guarantees_transactions();
+                loss(AnswerSource::Group(entry.group?))
+                    .or(is_torn.then_some(Exemption::LostTransactionState))
+                    .or_else(of_any)
+            }
+            Cause::LostTransaction => loss(AnswerSource::Transaction(entry.transactional_id?)),
+            _ => None,
         }
     }
 
@@ -129,13 +159,15 @@ impl<'a> ErrorResponse<'a> {
         self.oldest_image().is_none_or(|image| image.offset() != self.ledger.image.offset())
     }
 
+    /// A coordinator is loading as soon as the broker has the image that elects it, before its replica leads.
     fn loads_any(&self) -> bool {
         let (ledger, broker) = (self.ledger, self.exchange.broker);
-        let replicas = ledger.nodes.get(&broker).into_iter().flat_map(|node| &node.replicas);
-        replicas.filter(|(tp, _)| ledger.has_coordinator(**tp)).any(|(tp, replica)| {
-            ledger.role_changed_at(broker, *tp) >= self.from
-                || replica.leading.is_some() && ledger.leading_since(broker, *tp) >= self.from
-        })
+        let is_unready = |tp| ledger.has_coordinator(tp) && ledger.leading_since(broker, tp) >= self.from;
+        let elects = |image: &Image| image.partitions().any(|(tp, it)| it.leader == Some(broker) && is_unready(tp));
+        let mut replicas = ledger.nodes.get(&broker).into_iter().flat_map(|node| &node.replicas);
+        replicas.any(|(tp, it)| {
+            (it.leading.is_some() || ledger.role_changed_at(broker, *tp) >= self.from) && is_unready(*tp)
+        }) || ledger.images_back_to(self.oldest_image().map_or(MetadataOffset(0), Image::offset)).any(elects)
     }
 
     fn lacks_leader(&self) -> bool {
@@ -170,16 +202,19 @@ impl<'a> ErrorResponse<'a> {
         self.entry.group.is_some() || self.entry.transactional_id.is_some() || is_session || is_replicated
     }
 
+    /// Returns the member's group, and the time before which no event can have started the rebalance that it sees.
+    fn stable_since(&self) -> Option<(&'a GroupSessions, u64)> {
+        let group = self.ledger.sessions.groups.get(self.entry.group?)?;
+        let confirmed_at = self.exchange.member().and_then(|id| group.members.get(id)?.confirmed_at);
+        let delay_max = group.session_timeout + group.rebalance_timeout + self.ledger.slack();
+        Some((group, confirmed_at.unwrap_or(0).min(self.from).saturating_sub(delay_max)))
+    }
+
     /// Returns whether a member has joined, left or fallen silent since this one last knew its group to be stable.
     fn may_rebalance(&self) -> bool {
-        let Self { ledger, exchange, .. } = *self;
-        let Some(group) = self.entry.group.and_then(|group| ledger.sessions.groups.get(group)) else { return false };
-        let confirmed_at = exchange.member().and_then(|id| group.members.get(id)?.confirmed_at);
-        let delay_max = group.session_timeout + group.rebalance_timeout + ledger.slack();
-        let from = confirmed_at.unwrap_or(0).min(self.from).saturating_sub(delay_max);
+        let (ledger, Some((group, from))) = (self.ledger, self.stable_since()) else { return false };
         let is_silent = |spoke_at: u64| spoke_at >= from && spoke_at + group.timeout_min.unwrap_or(0) <= ledger.now;
-        let health = &ledger.health;
-        group.changed_at.max(health.all_calm_since()).max(health.metadata_changed_at).max(health.injects_until) >= from
+        group.changed_at.max(ledger.health.all_calm_since()).max(ledger.health.metadata_changed_at) >= from
             || group.members.values().any(|member| is_silent(member.spoke_at))
     }
 

@@ -59,22 +59,32 @@ pub(super) enum Cause {
     Quota,
     /// `buggify!` may have injected the error.
     Injected,
-    /// A partition that the request needs, or the metadata log, may have lost committed records.
-    DataLoss,
+    /// An error that `buggify!` injected may have made a member of a classic group rejoin.
+    InjectedRebalance,
+    /// A broker may still have metadata that a restore of the quorum has rolled back.
+    RestoredMetadata,
+    /// The partition may have lost a batch of the producer.
+    LostBatch,
+    /// The coordinator may have lost a record of the member.
+    LostMember,
+    /// The outcome of a transaction with offsets of the group may be lost.
+    LostOutcome,
+    /// A record of the transactional id may be lost.
+    LostTransaction,
 }
 
 /// The codes that a well-behaved client may receive, with the causes of which at least one must hold. Any other code
 /// means a bug: it answers a request that no such client sends, or only nodes send it to each other.
 const CAUSES: &[(&[E], &[Cause])] = &[
     // Partitions and their leaders.
-    (&[E::NotLeaderOrFollower], &[NotLeading, Injected, DataLoss]),
-    (&[E::FencedLeaderEpoch, E::UnknownLeaderEpoch], &[OtherLeaderEpoch, NotLeading, DataLoss]),
-    (&[E::LeaderNotAvailable], &[NoLeader, NotLeading, DataLoss]),
+    (&[E::NotLeaderOrFollower], &[NotLeading, Injected, RestoredMetadata]),
+    (&[E::FencedLeaderEpoch, E::UnknownLeaderEpoch], &[OtherLeaderEpoch, NotLeading, RestoredMetadata]),
+    (&[E::LeaderNotAvailable], &[NoLeader, NotLeading, RestoredMetadata]),
     (&[E::ReplicaNotAvailable, E::ListenerNotFound], &[NoLeader, NotLeading, AnswerOf(&[api::ALTER_REPLICA_LOG_DIRS])]),
     (&[E::OffsetNotAvailable], &[NotLeading, NotCommitting, Injected]),
     (
         &[E::UnknownTopicOrPartition, E::UnknownTopicId, E::InconsistentTopicId],
-        &[NoSuchTopic, BrokerDisturbed, DataLoss],
+        &[NoSuchTopic, BrokerDisturbed, RestoredMetadata],
     ),
     (&[E::NotEnoughReplicas], &[NotCommitting, CoordinatorUnreachable, TransactionChanging, Injected]),
     (&[E::NotEnoughReplicasAfterAppend], &[NotCommitting]),
@@ -94,7 +104,7 @@ const CAUSES: &[(&[E], &[Cause])] = &[
     // `out_of_range_is_justified` checks the offset.
     (&[E::OffsetOutOfRange], &[AnswerOf(&[api::FETCH, api::DELETE_RECORDS])]),
     // Coordinators.
-    (&[E::NotCoordinator], &[NotLeading, CoordinatorUnreachable, DataLoss]),
+    (&[E::NotCoordinator], &[NotLeading, CoordinatorUnreachable, RestoredMetadata]),
     // A broker also has to get its first block of producer ids. TxnOffsetCommit uses it for a failed verification.
     (
         &[E::CoordinatorLoadInProgress],
@@ -108,31 +118,40 @@ const CAUSES: &[(&[E], &[Cause])] = &[
             Injected,
         ],
     ),
-    (&[E::CoordinatorNotAvailable], &[NoLeader, NotCommitting, CoordinatorUnreachable, Injected, DataLoss]),
+    (
+        &[E::CoordinatorNotAvailable],
+        &[NoLeader, NotCommitting, CoordinatorUnreachable, Injected, RestoredMetadata, LostTransaction],
+    ),
     // Groups.
     (&[E::MemberIdRequired], &[AnswerOf(&[api::JOIN_GROUP])]),
-    (&[E::RebalanceInProgress], &[Rebalance]),
-    (&[E::UnknownMemberId], &[MemberRemoved, DataLoss]),
-    (&[E::IllegalGeneration, E::StaleMemberEpoch, E::FencedMemberEpoch], &[OlderGeneration, NotLeading, DataLoss]),
+    (&[E::RebalanceInProgress], &[Rebalance, InjectedRebalance]),
+    (&[E::UnknownMemberId], &[MemberRemoved, LostMember]),
+    (
+        &[E::IllegalGeneration, E::StaleMemberEpoch, E::FencedMemberEpoch],
+        &[OlderGeneration, NotLeading, LostMember, InjectedRebalance],
+    ),
     (&[E::FencedInstanceId, E::UnreleasedInstanceId], &[StaticMember]),
     (
         &[E::GroupIdNotFound],
         &[
             AnswerOf(&[api::DESCRIBE_GROUPS, api::CONSUMER_GROUP_DESCRIBE, api::DELETE_GROUPS, api::OFFSET_DELETE]),
             MemberRemoved,
-            DataLoss,
+            LostMember,
         ],
     ),
     (&[E::NonEmptyGroup, E::GroupSubscribedToTopic], &[AnswerOf(&[api::DELETE_GROUPS, api::OFFSET_DELETE])]),
-    (&[E::UnstableOffsetCommit], &[OpenTransaction, NotCommitting, DataLoss]),
+    (&[E::UnstableOffsetCommit], &[OpenTransaction, NotCommitting, LostOutcome]),
     // Producers and transactions.
-    (&[E::OutOfOrderSequenceNumber, E::UnknownProducerId], &[SequenceGap, DataLoss]),
+    (&[E::OutOfOrderSequenceNumber, E::UnknownProducerId], &[SequenceGap, LostBatch, LostTransaction]),
     (
         &[E::InvalidProducerEpoch, E::ProducerFenced, E::InvalidProducerIdMapping],
-        &[OlderProducerEpoch, NotLeading, DataLoss],
+        &[OlderProducerEpoch, NotLeading, LostBatch, LostTransaction],
     ),
-    (&[E::InvalidTxnState, E::TransactionAbortable], &[TransactionEnded, OlderProducerEpoch, NotCommitting, DataLoss]),
-    (&[E::ConcurrentTransactions], &[TransactionChanging, NotCommitting, DataLoss]),
+    (
+        &[E::InvalidTxnState, E::TransactionAbortable],
+        &[TransactionEnded, OlderProducerEpoch, NotCommitting, LostTransaction],
+    ),
+    (&[E::ConcurrentTransactions], &[TransactionChanging, NotCommitting, LostTransaction]),
     (&[E::TransactionalIdNotFound], &[AnswerOf(&[api::DESCRIBE_TRANSACTIONS])]),
     (&[E::OperationNotAttempted], &[AnswerOf(&[api::ADD_PARTITIONS_TO_TXN])]),
     // Permissions and quotas.

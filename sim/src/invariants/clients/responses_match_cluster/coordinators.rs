@@ -2,13 +2,12 @@
 
 use super::require;
 use crate::{
-    event::{Entry, Exchange, Fields},
-    ledger::{Ledger, MemberSession, SECOND},
+    event::{Entry, Exchange},
+    ledger::{AnswerSource, Ledger, MemberSession, SECOND},
 };
-use groups::record::TopicPartitions;
 use protocol::{
     api,
-    ids::{PartitionIndex, TopicId, TopicPartition},
+    ids::{TopicId, TopicPartition},
 };
 use std::collections::BTreeMap;
 
@@ -40,14 +39,32 @@ impl AcknowledgedCommits {
     }
 }
 
-/// Returns whether the broker has coordinated this partition since before the request, and no record of it is lost.
+/// Returns whether the broker has coordinated this partition since before the request.
 fn is_served(ledger: &Ledger, exchange: &Exchange, tp: Option<TopicPartition>) -> bool {
-    tp.is_some_and(|tp| ledger.leading_since(exchange.broker, tp) < exchange.sent_at && !ledger.has_loss(tp))
+    tp.is_some_and(|tp| ledger.leading_since(exchange.broker, tp) < exchange.sent_at)
+}
+
+/// Checks that an accepted SyncGroup of the leader gives partitions only to members of its generation. Nobody would
+/// consume the others.
+fn check_assignees(ledger: &Ledger, exchange: &Exchange, group: &str, id: &str) -> Result<(), String> {
+    // Another coordinator may have formed another generation with the same number.
+    let last_join = ledger.sessions.member(group, id).and_then(|session| session.last_join);
+    let is_same_coordinator = last_join.zip(ledger.offsets_partition(group)).is_some_and(|((broker, at), tp)| {
+        let leader = ledger.image.partition(tp).and_then(|state| state.leader);
+        broker == exchange.broker && leader == Some(broker) && ledger.role_changed_at(broker, tp) < at
+    });
+    let records = ledger.groups.classic(group).filter_map(|(_, value)| value);
+    let members = records.filter(|it| Some(it.generation.0) == exchange.generation()).flat_map(|it| &it.members);
+    let members: Vec<&str> = members.map(|member| &*member.member).collect();
+    let mut assignees = exchange.request().structs("assignments").map(|it| it.text("member_id"));
+    let stranger = assignees.find(|id| is_same_coordinator && !members.is_empty() && !members.contains(id));
+    stranger.map_or(Ok(()), |id| Err(format!("no error, although the assignee {id} is not in the generation")))
 }
 
 /// Checks the assignment in a SyncGroup response against the group's record of that generation.
 pub(super) fn check_classic_assignment(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
     let Some((group, id)) = entry.group.zip(exchange.member()) else { return Ok(()) };
+    check_assignees(ledger, exchange, group, id)?;
     let records = ledger.groups.classic(group).rev().map_while(|(_, value)| value);
     let members = records.filter(|it| Some(it.generation.0) == exchange.generation()).flat_map(|it| &it.members);
     let mut logged = members.filter(|member| *member.member == *id).peekable();
@@ -61,11 +78,13 @@ pub(super) fn check_classic_assignment(ledger: &Ledger, exchange: &Exchange, ent
 pub(super) fn check_assignment(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
     let epoch = entry.fields.find_number(&["member_epoch"]).filter(|epoch| *epoch > 0);
     let (Some(group), Some(id), Some(epoch)) = (entry.group, exchange.member(), epoch) else { return Ok(()) };
-    let of_topic = |topic: &Fields| {
-        Some((topic.topic_id()?, topic.numbers("partitions").map(|index| PartitionIndex(index as i32)).collect()))
-    };
-    let of_all = |all: &Fields| all.structs("topic_partitions").filter_map(of_topic).collect::<TopicPartitions>();
-    let assigned = entry.fields.structs("assignment").next().map(of_all);
+    // After a lost response a member sends all fields, and only the answer to that can tell it what it has missed.
+    let is_full = exchange.request().number("rebalance_timeout_ms") >= 0;
+    let assigned = entry.fields.assignment();
+    require(assigned.is_some() || !is_full, || format!("no assignment for a full heartbeat of {id}"))?;
+    // A response without an assignment confirms the previous one.
+    let session = ledger.sessions.member(group, id).filter(|session| !session.has_abandoned_heartbeat);
+    let assigned = assigned.or_else(|| session?.assignment.clone());
     let mut logged = ledger.groups.assignments(group).rev().filter(|(_, member, _)| ***member == *id);
     let is_logged = logged.any(|(.., current)| {
         current.is_some_and(|it| {
@@ -93,7 +112,8 @@ pub(super) fn check_group_list(ledger: &Ledger, exchange: &Exchange, entry: &Ent
         };
         if group.members.values().any(is_active) && is_served(ledger, exchange, ledger.offsets_partition(id)) {
             let is_listed = entry.fields.structs("groups").any(|listed| listed.text("group_id") == id);
-            require(is_listed, || format!("a list without {id}, which has members"))?;
+            let is_excused = || ledger.excuses_answer(exchange, AnswerSource::Group(id));
+            require(is_listed || is_excused(), || format!("a list without {id}, which has members"))?;
         }
     }
     Ok(())
@@ -103,10 +123,10 @@ pub(super) fn check_group_list(ledger: &Ledger, exchange: &Exchange, entry: &Ent
 /// list has each transactional id that the broker has stored all the time.
 pub(super) fn check_transactions(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
     let (logs, fields) = (&ledger.transactions, entry.fields);
-    let is_checked = |id: &str| !logs.is_incomplete && is_served(ledger, exchange, ledger.transaction_partition(id));
+    let is_excused = |id: &str| ledger.excuses_answer(exchange, AnswerSource::Transaction(id));
     // A new coordinator takes what it has loaded as committed.
     let is_settled = |id: &str| {
-        is_checked(id)
+        is_served(ledger, exchange, ledger.transaction_partition(id))
             && ledger.transaction_partition(id).is_some_and(|tp| {
                 ledger.committed.get(&tp).and_then(|it| it.log.all().last()).map(|batch| batch.leader_epoch)
                     == ledger.image.partition(tp).map(|state| state.leader_epoch)
@@ -116,13 +136,15 @@ pub(super) fn check_transactions(ledger: &Ledger, exchange: &Exchange, entry: &E
         let (state, producer_id) = (fields.text("transaction_state"), fields.number("producer_id"));
         let mut states = logs.states_since(id, exchange.sent_at).flatten();
         let was_stored = states.any(|it| it.state.name() == state && it.producer.id.0 == producer_id);
-        return require(was_stored, || format!("state {state} of producer id {producer_id}, which it has not had"));
+        return require(was_stored || is_excused(id), || {
+            format!("state {state} of producer id {producer_id}, which it has not had")
+        });
     }
     if !fields.has("unknown_state_filters") || !lists_all(exchange, &["state_filters", "producer_id_filters"]) {
         return Ok(());
     }
     let was_kept = |id: &str| logs.states_since(id, exchange.sent_at).all(|state| state.is_some());
     let is_listed = |id: &str| fields.structs("transaction_states").any(|it| it.text("transactional_id") == id);
-    let missing = logs.all().find(|(id, _)| !is_listed(id) && is_settled(id) && was_kept(id));
+    let missing = logs.all().find(|(id, _)| !is_listed(id) && is_settled(id) && was_kept(id) && !is_excused(id));
     missing.map_or(Ok(()), |(id, _)| Err(format!("a list without {id}")))
 }

@@ -1,0 +1,67 @@
+//! Pure. Which wrong answers to a client a loss of records or a restore of the quorum can explain, and for how long.
+
+use super::{Exemption, Ledger, SECOND};
+use crate::event::Exchange;
+use protocol::{ids::TopicPartition, transaction::ProducerIdAndEpoch};
+
+/// The state from which a broker has answered a client.
+#[derive(Clone, Copy, Debug)]
+pub enum AnswerSource<'a> {
+    /// Its metadata: the topics, their leaders and the leader epochs.
+    Metadata,
+    /// The offsets that describe its log of a partition.
+    Log(TopicPartition),
+    /// The epoch and the sequence numbers of a producer in a partition.
+    Producer(TopicPartition, ProducerIdAndEpoch),
+    /// The records of a group.
+    Group(&'a str),
+    /// Those of one member of a group, by group id and member id.
+    Member(&'a str, &'a str),
+    /// The records of a transactional id.
+    Transaction(&'a str),
+}
+
+impl Ledger {
+    /// Returns the loss, if any, that can have changed `source` on the broker of an exchange.
+    pub fn loss_behind(&self, exchange: &Exchange, source: AnswerSource<'_>) -> Option<Exemption> {
+        let (broker, from) = (exchange.broker, exchange.sent_at.saturating_sub(SECOND));
+        let (tp, loss) = match source {
+            AnswerSource::Metadata => {
+                return (self.restore_known_since(broker) > from).then_some(Exemption::QuorumRestored);
+            }
+            // Once the partition is repaired, its leader agrees with what remains of the committed log.
+            AnswerSource::Log(tp) => {
+                let is_unsettled =
+                    self.is_exposed(tp) || self.is_superseded(broker, tp) || self.leading_since(broker, tp) >= from;
+                (tp, (self.has_loss(tp) && is_unsettled).then_some(Exemption::LossInPartition))
+            }
+            AnswerSource::Producer(tp, producer) => {
+                (tp, self.has_lost_batch_of(tp, producer).then_some(Exemption::LostRecord))
+            }
+            AnswerSource::Group(group) => {
+                (self.offsets_partition(group)?, self.has_group_lost_state(group).then_some(Exemption::LostGroupState))
+            }
+            // A coordinator misses records only when it loads, so it knows all about a member that came later.
+            AnswerSource::Member(group, id) => {
+                let leads_since = self.leading_since(broker, self.offsets_partition(group)?);
+                let is_later = self.sessions.member(group, id).is_some_and(|it| it.appeared_at > leads_since + SECOND);
+                return self.loss_behind(exchange, AnswerSource::Group(group)).filter(|_| !is_later);
+            }
+            AnswerSource::Transaction(_) if self.transactions.is_incomplete => return Some(Exemption::UnreportedWrite),
+            AnswerSource::Transaction(id) => {
+                (self.transaction_partition(id)?, self.has_id_lost_state(id).then_some(Exemption::LostTransactionState))
+            }
+        };
+        let of_partition = [
+            (self.has_gap(tp), Exemption::GapInLog),
+            (self.is_exposed(tp) && self.is_corrupt(broker, tp), Exemption::ExceededTolerance),
+            (self.is_topic_rolled_back(tp.topic_id), Exemption::QuorumRestored),
+        ];
+        loss.or(of_partition.into_iter().find(|(applies, _)| *applies).map(|(_, exemption)| exemption))
+    }
+
+    /// Returns whether there is such a loss, and counts the exemption.
+    pub fn excuses_answer(&self, exchange: &Exchange, source: AnswerSource<'_>) -> bool {
+        self.loss_behind(exchange, source).is_some_and(|loss| self.exempt(loss))
+    }
+}
