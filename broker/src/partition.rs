@@ -247,7 +247,7 @@ impl Partition {
     /// keeps in the ELR (KIP-966).
     pub fn update(self: &Arc<Self>, update: &PartitionUpdate<'_>, config: Option<ReplicaConfig>) -> UpdateResult {
         let mut replica = self.replica.lock();
-        let reconfigured = config.map(|config| replica.set_config(config)).is_some();
+        let reconfigured = config.map(|config| replica.set_config(&self.topic, config)).is_some();
         let is_local_leader = update.leader == Some(self.context.local);
         if is_local_leader && replica.log.latest_epoch().is_some_and(|latest| latest > update.leader_epoch) {
             tracing::warn!(
@@ -352,7 +352,7 @@ impl Partition {
     /// Applies the current topic configuration.
     pub fn set_config(&self, config: ReplicaConfig) {
         let mut replica = self.replica.lock();
-        replica.set_config(config);
+        replica.set_config(&self.topic, config);
         self.reevaluate(&mut replica);
     }
 

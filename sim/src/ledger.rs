@@ -28,6 +28,7 @@ use std::{
 
 mod access;
 mod agreement;
+mod answers;
 mod batches;
 mod budget;
 mod client_transactions;
@@ -54,6 +55,7 @@ mod transactions;
 
 pub use access::{AccessHistory, SentRequest};
 pub use agreement::LogDivergence;
+pub use answers::AnswerSource;
 pub use batches::{Batch, Batches};
 pub use clocks::ClockError;
 pub use committed::CommittedLog;
@@ -103,6 +105,8 @@ pub struct Replica {
     pub missing: Vec<(Offset, Offset)>,
     /// The gaps reported for a log that is about to be opened.
     pub found_missing: Vec<(Offset, Offset)>,
+    /// The base offsets of the corrupt batches in those gaps, which the ledger no longer tracks as corruption.
+    pub found_corrupt: Vec<Offset>,
     /// The CRCs of the batches in a missing range. The log keeps valid batches between two corrupt ones of a segment.
     pub missing_crcs: BTreeMap<Offset, u32>,
     /// The batches that the log recovery in progress has scanned.
@@ -177,8 +181,8 @@ pub struct Ledger {
     /// The lowest replication factor that each partition has had.
     lowest_replica_count: BTreeMap<TopicPartition, usize>,
     /// The partitions for which an operator requested, or the configuration permits, an unclean election, until
-    /// they are no longer exposed.
-    unclean_requests: BTreeSet<TopicPartition>,
+    /// they are no longer exposed. Each has the time of the request.
+    unclean_requests: BTreeMap<TopicPartition, u64>,
     /// The topics that also receive untagged records, or `None` if a program under test may write to any topic.
     pub untagged_topics: Option<BTreeSet<String>>,
     /// The nodes, by id.
@@ -189,8 +193,8 @@ pub struct Ledger {
     pub image: Image,
     /// Recent metadata images by next offset, for comparison with snapshots.
     images: BTreeMap<MetadataOffset, Image>,
-    /// The images that a restore of the quorum rolled back, or `None` if there was no restore.
-    lost_images: Option<Vec<Image>>,
+    /// What the restores of the quorum have rolled back, or `None` if there was none.
+    rollback: Option<quorum::Rollback>,
     /// The controllers that have not caught up since they lost their disks or the voters changed.
     pub catching_up: BTreeSet<BrokerId>,
     /// The number of faults started, by kind.
@@ -259,7 +263,7 @@ impl Ledger {
                 self.world_event(event);
             }
             AnyEvent::Client(event) => {
-                self.sent.observe(event);
+                self.sent.observe(event, observed.at);
                 self.reads.client_event(event);
             }
             AnyEvent::Member(event) => self.reads.member_event(event),
@@ -373,7 +377,7 @@ impl Ledger {
             ClusterEvent::Started { broker } => self.nodes.entry(BrokerId(*broker)).or_default().running = true,
             ClusterEvent::Operation { what } => {
                 if let Ok(AdminOperation::ElectUncleanly(name)) = AdminOperation::parse(what) {
-                    self.unclean_requests.extend(self.resolve_name(&name));
+                    self.unclean_requests.extend(self.resolve_name(&name).map(|tp| (tp, self.now)));
                 }
             }
             ClusterEvent::ClockSet { broker, offset_ms, rate_ppm } => {

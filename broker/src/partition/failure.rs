@@ -305,7 +305,8 @@ fn advance(known: PartitionEpoch, update: &PartitionUpdate<'_>) -> Option<Partit
 
 /// Returns whether the topic is or was compacted. The leader may have cleaned its log even if this replica never did.
 fn is_compacted(log: &Log) -> bool {
-    log.config().compacts || log.is_repairing() || log.first_dirty_offset() > log.log_start_offset()
+    let was_compactable = mutated!("repair-forgets-former-compaction", log.was_compactable(), false);
+    log.config().compacts || was_compactable || log.is_repairing() || log.first_dirty_offset() > log.log_start_offset()
 }
 
 /// Returns whether a cleaner has removed records from the batches fetched at `from`, or set a delete horizon in them.

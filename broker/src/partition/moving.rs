@@ -164,6 +164,8 @@ impl Partition {
         let config = replica.log.config().clone();
         let old = std::mem::replace(&mut replica.log, copy);
         replica.log.set_config(config);
+        if old.was_compactable() {
+            replica.log.mark_compactable();
         }
         let high_watermark = replica.state.high_watermark();
         replica.log.release_transactions(high_watermark);

@@ -102,6 +102,7 @@ pub struct Log {
     pub(crate) is_repairing: bool,
     /// The origin of that copy, if it started empty.
     pub(crate) origin: Option<CopyOrigin>,
+    pub(crate) was_compactable: bool,
     /// Whether the directory has the marker file for a log that stands in for a missing one.
     pub(crate) is_placeholder: bool,
     /// Whether the directory has the marker file for a truncation since the recovery point was checkpointed.

@@ -25,7 +25,7 @@ mod transactions;
 mod validation;
 
 pub(crate) use leftovers::{
-    PLACEHOLDER_MARKER, REPAIRING_MARKER, mark_gaps, mark_truncated, set_marker, unmark_truncated,
+    COMPACTABLE_MARKER, PLACEHOLDER_MARKER, REPAIRING_MARKER, mark_gaps, mark_truncated, set_marker, unmark_truncated,
 };
 pub use leftovers::{is_unrecovered, mark_corrupt, mark_unrecovered};
 pub(crate) use partition_metadata::{read_partition_metadata, write_partition_metadata};
@@ -44,10 +44,7 @@ use crate::{
 use corruption::{LoadError, LogDefect, repair};
 use epochs::assign_epoch;
 use partition_metadata::PARTITION_METADATA;
-use protocol::{
-    ids::{Offset, TopicPartition, WallMillis},
-    record_batch::BatchHeader,
-};
+use protocol::ids::{Offset, TopicPartition, WallMillis};
 use runtime::disk::{Disk, DiskWork, File, OpenMode};
 use std::{
     collections::BTreeSet,
@@ -118,6 +115,7 @@ pub(crate) async fn create(
         missing: Vec::new(),
         is_repairing: false,
         origin: None,
+        was_compactable: false,
         is_placeholder: false,
         is_truncated: false,
         truncated_segment: None,
@@ -203,6 +201,7 @@ async fn load(
         missing: Vec::new(),
         is_repairing: false,
         origin: None,
+        was_compactable: false,
         is_placeholder: false,
         orphans: Vec::new(),
         transaction_indexes: BTreeSet::new(),
@@ -227,20 +226,6 @@ async fn load(
         Err(LoadError::NeedsRepair(corruption)) => Ok(Err(corruption)),
         Err(LoadError::Log(error)) => Err(error),
     }
-}
-
-fn emit_recovered(loader: &LogLoader, header: &BatchHeader) {
-    crate::event::emit(&loader.disk, &loader.directory, || LogEvent::Recovered {
-        partition: loader.partition,
-        base_offset: header.base_offset,
-        last_offset: header.last_offset(),
-        leader_epoch: header.leader_epoch,
-        crc: header.crc,
-        producer_id: header.producer_id,
-        producer_epoch: header.producer_epoch,
-        base_sequence: header.base_sequence,
-        kind: crate::event::BatchKind::of(header, None),
-    });
 }
 
 fn emit_opened(log: &Log, truncated_bytes: u64) {
@@ -292,6 +277,7 @@ struct LogLoader {
     /// Whether the log is a partial copy of a compacted log.
     is_repairing: bool,
     origin: Option<CopyOrigin>,
+    was_compactable: bool,
     is_placeholder: bool,
     /// Index files whose segments do not exist.
     orphans: Vec<(Offset, String)>,
@@ -402,6 +388,7 @@ impl LogLoader {
             missing,
             is_repairing: self.is_repairing,
             origin: self.origin,
+            was_compactable: self.was_compactable,
             is_placeholder: self.is_placeholder,
             is_truncated: self.is_truncated,
             truncated_segment,

@@ -66,6 +66,19 @@ const OF_REPLICA: [&str; 17] = [
     "one_coordinator",
 ];
 
+/// The subset of `OF_REPLICA` that compares batches, and not state that is derived from them. A gap excuses none.
+const OF_BATCHES: [&str; 5] = [
+    "prefixes_agree",
+    "follower_high_watermark_is_committed",
+    "follower_log_is_leader_prefix",
+    "no_truncation_of_committed",
+    "acknowledged_is_replicated",
+];
+
+/// The invariants that need every record of `__transaction_state`.
+const OF_COORDINATOR_STATE: [&str; 3] =
+    ["decisions_are_stable", "no_hanging_transactions", "transaction_transitions_are_legal"];
+
 /// The invariants that a quorum restore inherently violates: metadata offsets and broker epochs are reused, and the
 /// restored ISRs are stale until a broker reports the restore. Every invariant about logs, leaders and clients still
 /// holds.
@@ -122,7 +135,7 @@ pub(super) fn is_excused(name: &str, ledger: &Ledger, observed: Option<&Observed
     });
     let of_replica = || match observed.zip(partition)? {
         (observed, tp) if ledger.is_superseded(observed.broker, tp) => Some(Exemption::SupersededReplica),
-        (_, tp) => ledger.has_gap(tp).then_some(Exemption::GapInLog),
+        (_, tp) => (ledger.has_gap(tp) && !OF_BATCHES.contains(&name)).then_some(Exemption::GapInLog),
     };
     let exemption = match Reliance::of(name) {
         Reliance::None => None,
@@ -131,7 +144,9 @@ pub(super) fn is_excused(name: &str, ledger: &Ledger, observed: Option<&Observed
             let groups = observed.map_or_else(Vec::new, |observed| groups_of(ledger, observed.event));
             groups.into_iter().any(|group| ledger.has_group_lost_state(group)).then_some(Exemption::LostGroupState)
         }
-        Reliance::Transaction if ledger.transactions.is_incomplete => Some(Exemption::UnreportedWrite),
+        Reliance::Transaction if ledger.transactions.is_incomplete && OF_COORDINATOR_STATE.contains(&name) => {
+            Some(Exemption::UnreportedWrite)
+        }
         Reliance::Transaction => has_lost_transaction(ledger, observed).then_some(Exemption::LostTransactionState),
         Reliance::Partition => {
             partition.map_or(ledger.has_any_loss(), |tp| ledger.has_loss(tp)).then_some(Exemption::LossInPartition)
@@ -185,6 +200,9 @@ mod tests {
     #[test]
     fn lists_name_only_invariants_that_exist_and_each_once() {
         let (all, listed) = (super::super::all(), [&UNCONDITIONAL[..], &EXACT, &OF_REPLICA].concat());
+        for name in OF_BATCHES.iter().chain(&OF_COORDINATOR_STATE) {
+            assert!(all.iter().any(|invariant| invariant.name() == *name), "{name}");
+        }
         for name in listed.iter().chain(&VIOLATED_BY_RESTORE) {
             assert!(all.iter().any(|invariant| invariant.name() == *name), "{name}");
             assert_eq!(listed.iter().filter(|other| *other == name).count(), 1, "{name}");

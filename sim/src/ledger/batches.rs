@@ -97,9 +97,8 @@ impl Batches {
         self.batches.push(batch);
     }
 
-    pub(super) fn remove(&mut self, from: Offset, to: Offset) {
-        let (first, end) = (self.count_below(from), self.count_below(to));
-        self.batches.drain(first..end.max(first));
+    pub(super) fn retain(&mut self, is_kept: impl FnMut(&Batch) -> bool) {
+        self.batches.retain(is_kept);
     }
 
     pub(super) fn truncate(&mut self, to: Offset) {

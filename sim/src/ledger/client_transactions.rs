@@ -23,17 +23,20 @@ impl Ledger {
     }
 
     fn exemption_of(&self, Anomaly { kind, transactions, record, group, .. }: &Anomaly) -> Option<Exemption> {
-        // A consumer whose position was lost may process any input again, and any member's transaction may be torn.
+        // A consumer whose position was lost may process any input again, and any of its group's transactions may be torn.
         let is_of_pipeline = matches!(kind, AnomalyKind::ProcessedTwice | AnomalyKind::NotProcessed);
         let is_lost = |(tp, offset): &(NamedPartition, Offset)| {
-            if is_of_pipeline { self.has_loss(tp.by_id()) } else { self.is_lost(tp.by_id(), *offset) }
+            let tp = self.resolve_topic_id(tp).by_id();
+            if group.is_some() { self.has_loss(tp) } else { self.is_lost(tp, *offset) }
         };
-        let mut producers = transactions.iter().map(|name| self.client_transactions.producer_of(*name));
+        let history = &self.client_transactions;
+        let members = group.iter().filter(|_| is_of_pipeline).flat_map(|group| history.producers_in(group));
+        let mut producers = transactions.iter().map(|name| history.producer_of(*name)).chain(members);
         if record.as_ref().is_some_and(is_lost) {
             Some(Exemption::LostRecord)
         } else if group.as_ref().is_some_and(|group| self.has_group_lost_state(group)) {
             Some(Exemption::LostGroupState)
-        } else if is_of_pipeline || transactions.is_empty() {
+        } else if !is_of_pipeline && transactions.is_empty() {
             (!self.guarantees_transactions()).then_some(Exemption::LostTransactionState)
         } else {
             producers.any(|id| self.has_producer_lost_state(id)).then_some(Exemption::LostTransactionState)

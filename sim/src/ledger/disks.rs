@@ -65,7 +65,6 @@ impl Ledger {
                     node.replicas.entry(*tp).or_insert_with(|| copy.restored(copy));
                 }
                 self.drop_corruption(broker);
-                self.supersede_replicas_of(broker);
             }
             // A node does not start on the disks of another node.
             DiskChange::SwappedWith(_) => {}

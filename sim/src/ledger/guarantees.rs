@@ -15,7 +15,15 @@ use metadata::{
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::BTreeMap;
 
+/// How long after it was sent an operator's request may still reach the controller, in nanoseconds.
+const REQUEST_DELAY_MAX: u64 = 21_000_000_000;
+
 impl Ledger {
+    /// Returns whether an exposed partition has no leader, and so may wait for an operator.
+    pub fn may_need_operator(&self) -> bool {
+        self.exposed.iter().any(|tp| self.image.partition(*tp).is_some_and(|state| state.leader.is_none()))
+    }
+
     /// Returns whether the partition may lose committed records now.
     pub fn is_exposed(&self, tp: TopicPartition) -> bool {
         self.exposed.contains(&tp)
@@ -77,10 +85,18 @@ impl Ledger {
                 let is_unclean = new.leader_recovery_state == LeaderRecoveryState::Recovering
                     && !old.isr.contains(leader)
                     && !old.elr.contains(leader);
-                if is_unclean && (self.unclean_requests.contains(&tp) || self.permits_unclean_election(tp)) {
-                    self.unclean_requests.insert(tp);
+                if is_unclean && (self.unclean_requests.contains_key(&tp) || self.permits_unclean_election(tp)) {
+                    self.unclean_requests.insert(tp, self.now);
                     self.exposed.insert(tp);
                     self.unguaranteed.insert(tp);
+                }
+            }
+            // A request for a partition that has kept its leader since was rejected.
+            Record::PartitionChange { topic_id, partition, leader: Some(None), .. } => {
+                let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
+                let is_old = self.unclean_requests.get(&tp).is_some_and(|at| self.now > at + REQUEST_DELAY_MAX);
+                if is_old && !self.is_exposed(tp) {
+                    self.unclean_requests.remove(&tp);
                 }
             }
             // The controller no longer waits for this broker, which may have the only copy of a record.

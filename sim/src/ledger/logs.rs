@@ -33,6 +33,9 @@ impl Ledger {
             }
             _ => self.log_changed(broker, tp, event),
         }
+        if let LogEvent::Opened { .. } = event {
+            self.log_opened(broker, tp);
+        }
     }
 
     fn log_changed(&mut self, broker: BrokerId, tp: TopicPartition, event: &LogEvent) {
@@ -54,6 +57,10 @@ impl Ledger {
         if let LogEvent::Deleted { .. } = event {
             node.deleted.extend(node.replicas.remove_entry(&tp));
             self.replica_removed(broker, tp);
+        }
+        if let LogEvent::Missing { from, to, .. } = event {
+            let corrupt: Vec<_> = self.corrupt_offsets(broker, tp).filter(|at| (from..to).contains(&at)).collect();
+            self.nodes.entry(broker).or_default().replicas.entry(tp).or_default().found_corrupt.extend(corrupt);
         }
         self.update_corruption(broker, tp, event);
         if matches!(event, LogEvent::Deleted { .. }) {
@@ -97,6 +104,24 @@ impl Replica {
         (self.truncated_batches, self.previously_synced) = (Vec::new(), Offset::ZERO);
     }
 
+    /// Removes the batches that the reported gaps have lost. A gap may enclose valid batches: those that log recovery
+    /// has scanned, from `scanned_from` on, and those that survived when the gap was first reported.
+    fn apply_gaps(&mut self, cleaned: &CompactionHistory, scanned_from: Offset) {
+        let earlier = std::mem::replace(&mut self.missing, std::mem::take(&mut self.found_missing));
+        let corrupt = std::mem::take(&mut self.found_corrupt);
+        for gap @ (from, to) in &self.missing {
+            self.missing_crcs.extend(self.log.between(*from, *to).iter().map(|batch| (batch.base_offset, batch.crc)));
+            let is_intact = |batch: &Batch| {
+                let at = batch.base_offset;
+                (at >= scanned_from || earlier.contains(gap)) && !corrupt.contains(&at) && !cleaned.is_batch_removed(at)
+            };
+            self.log.retain(|batch| !(from..to).contains(&&batch.base_offset) || is_intact(batch));
+        }
+        // The log stops reporting a gap if the leader is missing those records too.
+        let is_empty = |(from, to): &(Offset, Offset)| self.log.between(*from, *to).is_empty();
+        self.missing.extend(earlier.into_iter().filter(is_empty));
+    }
+
     fn opened(&mut self, cleaned: &CompactionHistory, log_start_offset: Offset, log_end_offset: Offset) {
         // Log recovery shows what the device kept: a power loss undoes unsynced truncations.
         let (recovered, synced) = (std::mem::take(&mut self.recovered), self.synced);
@@ -112,14 +137,7 @@ impl Replica {
             let removed = cleaned.removed_between(end, log_end_offset);
             recovered.iter().copied().chain(removed).for_each(|batch| self.log.push(batch));
         }
-        let earlier = std::mem::replace(&mut self.missing, std::mem::take(&mut self.found_missing));
-        for (from, to) in &self.missing {
-            self.missing_crcs.extend(self.log.between(*from, *to).iter().map(|batch| (batch.base_offset, batch.crc)));
-            self.log.remove(*from, *to);
-        }
-        // The log stops reporting a gap if the leader is missing those records too.
-        let is_empty = |(from, to): &(Offset, Offset)| self.log.between(*from, *to).is_empty();
-        self.missing.extend(earlier.into_iter().filter(is_empty));
+        self.apply_gaps(cleaned, recovered.first().map_or(Offset(i64::MAX), |first| first.base_offset));
         self.truncate(log_end_offset);
         self.forget_truncated();
         // A later power loss may still undo a truncation that is not durable.
@@ -245,5 +263,40 @@ fn partition_of(event: &LogEvent) -> TopicPartition {
         | LogEvent::Deleted { partition }
         | LogEvent::Failed { partition, .. }
         | LogEvent::Epochs { partition, .. } => *partition,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, NoInvariant, orders};
+    use protocol::ids::{ProducerEpoch, ProducerId, Sequence};
+    use storage::event::AppendOrigin;
+
+    #[test]
+    fn ledger_keeps_batches_that_recovery_finds_inside_gap() {
+        let partition = orders();
+        let recovered = |at| LogEvent::Recovered {
+            partition,
+            base_offset: Offset(at),
+            last_offset: Offset(at),
+            leader_epoch: LeaderEpoch(0),
+            crc: 7,
+            producer_id: ProducerId::NONE,
+            producer_epoch: ProducerEpoch::NONE,
+            base_sequence: Sequence::NONE,
+            kind: BatchKind::Plain,
+        };
+        let (log_start_offset, log_end_offset) = (Offset(0), Offset(4));
+        let open = |fixture: Fixture<NoInvariant>| {
+            let opened = LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 };
+            fixture.log(1, LogEvent::Missing { partition, from: Offset(0), to: Offset(3) }).log(1, opened)
+        };
+        let append = |fixture: Fixture<NoInvariant>, at| fixture.append(1, at, 0, 7, AppendOrigin::Leader);
+        let fixture = (0..4).fold(Fixture::new(NoInvariant), append);
+        // The second start scans nothing.
+        let ledger = open(open(fixture.log(1, recovered(1)).log(1, recovered(3)))).ledger;
+        let log = &ledger.replica(BrokerId(1), partition).expect("the log is open").log;
+        assert_eq!(log.all().iter().map(|batch| batch.base_offset.0).collect::<Vec<_>>(), [1, 3]);
     }
 }

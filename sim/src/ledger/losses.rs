@@ -1,13 +1,14 @@
 //! Pure. The committed batches that faults have destroyed, and the clients that they belonged to.
 //!
-//! A partition can lose batches that are not deleted only while it is [exposed](Ledger::is_exposed), and does so when a leader starts without
-//! them. They leave the committed log, and the invariants compare the replicas with what remains. A replaced leader
-//! that goes on committing by itself adds to the loss. Exemptions extend to the offsets of these batches, and to the
-//! groups and transactional ids that have a record in them.
+//! A partition can lose retained batches only while it is [exposed](Ledger::is_exposed), and does so when a leader
+//! starts without them. They leave the committed log, and the invariants compare the replicas with what remains. A
+//! replaced leader that goes on committing by itself adds to the loss. Exemptions extend to the records of these
+//! batches, and to the groups and transactional ids that have a record in them.
 
 use super::{Batch, BatchContents, Exemption, Ledger, PartitionTransactions};
 use crate::event::RecordTag;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition};
+use protocol::transaction::ProducerIdAndEpoch;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
@@ -20,6 +21,8 @@ use transactions::record::TransactionRecord;
 pub(super) struct PartitionLoss {
     /// The lost batches, by base offset and leader epoch.
     batches: BTreeMap<(Offset, LeaderEpoch), Batch>,
+    /// When the latest of them was lost, in nanoseconds.
+    at: u64,
     /// Those that were given up without an operator's request or a config that permits it.
     unrequested: Vec<Batch>,
     /// The brokers that may still have lost batches, or follow a leader that has.
@@ -47,9 +50,9 @@ impl Ledger {
         let end = kept.last().map_or(Offset::ZERO, Batch::end);
         let high_watermark = committed.true_high_watermark.min(end.max(first)).min(own.log_end_offset);
         let loss = self.losses.entry(tp).or_default();
-        loss.has_gap |= end > first;
+        (loss.at, loss.has_gap) = (self.now, loss.has_gap || end > first);
         loss.batches.extend(lost.iter().map(|batch| ((batch.base_offset, batch.leader_epoch), *batch)));
-        match self.unclean_requests.contains(&tp) {
+        match self.unclean_requests.contains_key(&tp) {
             true => loss.unrequested.clear(),
             false => loss.unrequested.extend(&lost),
         }
@@ -76,8 +79,8 @@ impl Ledger {
         }
     }
 
-    /// Records the batches below the high watermark of a replaced leader that its successor lacks. Returns the offset up
-    /// to which the two agree.
+    /// Records the batches below the high watermark of a replaced leader that its successor lacks. Returns the offset
+    /// up to which the two agree.
     pub(super) fn lose_stale_commits(&mut self, stale: BrokerId, tp: TopicPartition, to: Offset) -> Offset {
         let (Some(committed), Some(own)) = (self.committed.get(&tp), self.replica(stale, tp)) else { return to };
         let successor = committed.leader.and_then(|(id, _)| self.replica(id, tp));
@@ -90,7 +93,11 @@ impl Ledger {
         let followers = self.nodes.keys().filter(|id| committed.leader.is_none_or(|(leader, _)| leader != **id));
         let loss = self.losses.entry(tp).or_default();
         loss.superseded.extend(followers);
-        loss.batches.extend(lost.into_iter().map(|batch| ((batch.base_offset, batch.leader_epoch), batch)));
+        for batch in lost {
+            if loss.batches.insert((batch.base_offset, batch.leader_epoch), batch).is_none() {
+                loss.at = self.now;
+            }
+        }
         first
     }
 
@@ -101,9 +108,12 @@ impl Ledger {
         }
     }
 
-    /// Records that a broker has its logs from a backup, which may be older than any loss.
-    pub(super) fn supersede_replicas_of(&mut self, broker: BrokerId) {
-        for loss in self.losses.values_mut() {
+    /// Records that a log was opened. It may come from a backup, or from a disk that was missing at the time of a loss.
+    pub(super) fn log_opened(&mut self, broker: BrokerId, tp: TopicPartition) {
+        let replica = self.nodes.get(&broker).and_then(|node| node.replicas.get(&tp));
+        if let Some((loss, replica)) = self.losses.get_mut(&tp).zip(replica)
+            && loss.batches.values().any(|batch| replica.log.at(batch.base_offset) == Some(batch))
+        {
             loss.superseded.insert(broker);
         }
     }
@@ -124,7 +134,7 @@ impl Ledger {
         loss.batches.range(..(offset.plus(1), LeaderEpoch(i32::MIN))).rev().any(|(_, batch)| offset < batch.end())
     }
 
-    /// Returns whether the leaders have never committed a record at this offset, although they have committed later ones.
+    /// Returns whether no record at this offset was ever committed, although later ones were.
     pub fn is_in_uncommitted_gap(&self, tp: TopicPartition, offset: Offset) -> bool {
         self.losses.get(&tp).is_some_and(|loss| loss.uncommitted_gaps.iter().any(|gap| gap.contains(&offset)))
     }
@@ -132,6 +142,16 @@ impl Ledger {
     /// Like [`Self::is_lost`], and counts the exemption.
     pub fn excuses_offset(&self, tp: TopicPartition, offset: Offset) -> bool {
         self.is_lost(tp, offset) && self.exempt(Exemption::LostRecord)
+    }
+
+    /// Returns when the partition last lost a batch, in nanoseconds.
+    pub fn lost_at(&self, tp: TopicPartition) -> Option<u64> {
+        self.losses.get(&tp).map(|loss| loss.at)
+    }
+
+    /// Like [`Self::excuses_offset`], but not for a record that was sent after the loss and has taken the offset.
+    pub fn excuses_record_at(&self, tag: RecordTag, tp: TopicPartition, offset: Offset) -> bool {
+        self.sent.get(tag).is_none_or(|sent| Some(sent.sent_at) <= self.lost_at(tp)) && self.excuses_offset(tp, offset)
     }
 
     /// Returns whether a committed record at or after this offset was lost, and counts the exemption.
@@ -157,6 +177,12 @@ impl Ledger {
 
     fn lost_batches(&self) -> impl Iterator<Item = (TopicPartition, &Batch)> {
         self.losses.iter().flat_map(|(tp, loss)| loss.batches.values().map(|batch| (*tp, batch)))
+    }
+
+    /// Returns whether the partition has lost a batch of this producer, in this producer epoch or a later one.
+    pub(super) fn has_lost_batch_of(&self, tp: TopicPartition, producer: ProducerIdAndEpoch) -> bool {
+        let mut lost = self.lost_batches().filter(|(of, _)| *of == tp).map(|(_, batch)| batch.producer());
+        lost.any(|other| other.id == producer.id && other.epoch >= producer.epoch)
     }
 
     /// Returns whether a lost batch had a record of this group, or may have decided its pending offsets.
@@ -212,7 +238,7 @@ mod tests {
     use super::*;
     use crate::{
         event::{Budget, ClusterEvent},
-        invariants::fixture::{Fixture, NoInvariant, in_sync, orders},
+        invariants::fixture::{Fixture, NoInvariant, in_sync, orders, tag},
     };
     use storage::event::AppendOrigin;
 
@@ -244,6 +270,17 @@ mod tests {
         assert_eq!(lost(&fixture), [1, 2, 3]);
         let crcs: Vec<u32> = fixture.ledger.committed[&orders()].log.all().iter().map(|batch| batch.crc).collect();
         assert_eq!(crcs, [0, 77]);
+    }
+
+    #[test]
+    fn loss_does_not_excuse_record_that_takes_a_lost_offset() {
+        let early = Fixture::new(NoInvariant).cluster().invoked(1).append(1, 0, 0, 7, AppendOrigin::Leader);
+        let lost = early.high_watermark(1, 0, 1, &[1], &[1]).append(2, 0, 9, 8, AppendOrigin::Leader);
+        let ledger = lost.elect_uncleanly(2, 10, 1).invoked(2).ledger;
+        assert_eq!(
+            [1, 2].map(|operation| ledger.excuses_record_at(tag(operation), orders(), Offset(0))),
+            [true, false]
+        );
     }
 
     #[test]

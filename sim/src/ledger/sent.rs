@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 pub struct SentRecord {
     /// The destination partition.
     pub to: NamedPartition,
+    /// When it was sent, in nanoseconds.
+    pub sent_at: u64,
     /// The record's offset, as first reported to a producer or a consumer.
     pub offset: Option<Offset>,
     /// Whether an idempotent producer sent it with acks=all, which is the strongest guarantee.
@@ -56,9 +58,12 @@ impl SentRecords {
         })
     }
 
-    pub(super) fn observe(&mut self, event: &ClientEvent) {
+    pub(super) fn observe(&mut self, event: &ClientEvent, now: u64) {
         match event {
-            ClientEvent::SendInvoked { to, tag, safe, .. } => self.entry(*tag, to).safe = *safe,
+            ClientEvent::SendInvoked { to, tag, safe, .. } => {
+                let sent = self.entry(*tag, to);
+                (sent.safe, sent.sent_at) = (*safe, now);
+            }
             ClientEvent::SendAcknowledged { to, tag, offset, safe } => {
                 let sent = self.entry(*tag, to);
                 // The topic may have been deleted and recreated since the send. A broker that no longer knows the
@@ -89,6 +94,7 @@ impl SentRecords {
     fn entry(&mut self, tag: RecordTag, to: &NamedPartition) -> &mut SentRecord {
         self.writers.entry(tag.writer).or_default().or_insert_with(tag.operation, || SentRecord {
             to: to.clone(),
+            sent_at: 0,
             offset: None,
             safe: false,
             acked: false,
@@ -108,9 +114,9 @@ mod tests {
     fn recorded_offset(safe: bool) -> Option<Offset> {
         let (to, tag) = (named_partition(), tag(1));
         let mut sent = SentRecords::default();
-        sent.observe(&ClientEvent::SendInvoked { to: to.clone(), tag, safe, keyed: None });
-        sent.observe(&ClientEvent::Polled { from: to.clone(), offset: Offset(3), tag, reader: 1 });
-        sent.observe(&ClientEvent::SendAcknowledged { to, tag, offset: Some(Offset(5)), safe });
+        sent.observe(&ClientEvent::SendInvoked { to: to.clone(), tag, safe, keyed: None }, 0);
+        sent.observe(&ClientEvent::Polled { from: to.clone(), offset: Offset(3), tag, reader: 1 }, 0);
+        sent.observe(&ClientEvent::SendAcknowledged { to, tag, offset: Some(Offset(5)), safe }, 0);
         sent.get(tag).and_then(|sent| sent.offset)
     }
 

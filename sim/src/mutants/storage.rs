@@ -170,6 +170,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 400,
     },
     Mutant {
+        name: "repair-forgets-former-compaction",
+        source: "KIP-534",
+        about: "a follower fills a gap from the leader's compacted records once the topic is no longer compacted",
+        expected: &["copies_miss_no_deletion"],
+        seeds_max: 400,
+    },
+    Mutant {
         name: "expiry-ignores-absent-replica",
         source: "Kafka's cleaner",
         about: "tombstones and markers expire while a replica is outside the ISR",

@@ -21,6 +21,7 @@ mod coordinators;
 mod draws;
 mod given;
 mod messages;
+mod reassignments;
 mod security;
 mod sparse;
 mod storage;
@@ -74,6 +75,7 @@ pub fn scenario(seed: u64) -> Scenario {
     if !is_varied {
         transactions::add(&draws, &mut scenario);
         storage::add(&draws, &mut scenario);
+        reassignments::add(&draws, &mut scenario);
         security::add(&draws, &mut scenario);
         unkind::add(&draws, &mut scenario);
         scenario.workloads.iter_mut().for_each(|workload| workload.churn = workload.kind == WorkloadKind::Group);
@@ -298,7 +300,10 @@ impl Topology {
     /// workload gets four or five brokers.
     fn draw(draws: &KeyedRng, workloads: &[Workload]) -> Self {
         let reassigns = workloads.iter().any(|workload| workload.kind == WorkloadKind::Reassign);
+        // The controllers must outlast an outage of most brokers.
+        let has_outages = reassigns && reassignments::is_drawn(draws);
         let brokers = match draws.draw("brokers", 0) % 20 {
+            _ if has_outages => reassignments::BROKERS as u64,
             _ if reassigns => draws.between("brokers", 1, 4, 5),
             0 => 1,
             1 => 2,
@@ -312,7 +317,7 @@ impl Topology {
         };
         // An even number of controllers tolerates no more failures than the next lower odd number.
         let odd = |count: i32| count - (count + 1) % 2;
-        match draws.chance("combined", 0, 60) {
+        match draws.chance("combined", 0, 60) && !has_outages {
             true => Self { brokers, controllers: odd(controllers.min(brokers)), combined: true },
             false => Self { brokers, controllers, combined: false },
         }

@@ -56,6 +56,7 @@ const TABLE: &[(&str, FileKind)] = &[
     ("newest-segment", Quorum),
     ("voters", Quorum),
     (".lock", MARKER),
+    ("compactable", MARKER),
     ("compacted", MARKER),
     ("damaged", MARKER),
     ("placeholder", MARKER),

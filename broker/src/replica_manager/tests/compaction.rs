@@ -408,6 +408,8 @@ fn follower_on_full_disk_truncates_to_gap_only_with_two_other_copies() {
         run(move || async move {
             let (mut fixture, _) = compacted(1).await;
             fixture.publish(&[set("cleanup.policy", "delete"), with_replicas(clean_election(1, &[1, 2]), &[1, 2, 3])]);
+            // The repair of a log that was ever compactable begins with a write.
+            Disk::simulated(fixture.disk.clone()).remove_file("orders-0/compactable").unwrap();
             let partition = restart_as_follower(&mut fixture, Some(5)).await;
             fixture.publish(&[clean_election(2, isr)]);
             fixture.disk.set_faults(simulated::DiskFaults { no_space: true, ..Default::default() });

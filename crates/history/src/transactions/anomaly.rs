@@ -11,7 +11,7 @@ pub struct Anomaly {
     pub kind: AnomalyKind,
     /// The transactions that contradict each other or a read. Without any one of them there is no contradiction.
     pub transactions: Vec<TransactionName>,
-    /// The record that was skipped, or processed twice or never.
+    /// The record that was skipped, or processed twice or never; or the group's offset that was undone.
     pub record: Option<(NamedPartition, Offset)>,
     /// The group whose offsets or input are concerned.
     pub group: Option<Arc<str>>,

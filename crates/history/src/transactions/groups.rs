@@ -6,8 +6,12 @@
 
 use super::{AnomalyKind, IsRemoved, Ordinal, Outcome, TransactionHistory};
 use crate::event::{CommitValue, NamedPartition, PartitionName, TransactionName};
-use protocol::ids::Offset;
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use protocol::ids::{Offset, ProducerId, TopicId};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    sync::Arc,
+};
 
 /// One partition of one group.
 #[derive(Clone, Copy, Default)]
@@ -82,6 +86,13 @@ impl TransactionHistory {
         self.groups.deletions.entry((group.into(), tp.clone())).or_default().push(self.now);
     }
 
+    /// Returns the producer ids of the transactions of a group's members.
+    pub fn producers_in(&self, group: &str) -> BTreeSet<ProducerId> {
+        let is_member =
+            |name: &TransactionName| self.groups.members.get(&name.client).is_some_and(|own| **own == *group);
+        self.transactions.iter().filter(|(name, _)| is_member(name)).map(|(_, own)| own.producer.id).collect()
+    }
+
     pub(super) fn overwritten(&mut self, client: u32, group: &Arc<str>, offsets: &BTreeMap<PartitionName, Offset>) {
         if let Some(name) = self.current.get(&client) {
             self.groups.advance(group, offsets, (*name, self.transactions[name].began_at));
@@ -118,7 +129,8 @@ impl TransactionHistory {
             if offset < Some(committed) && !self.forgive_offsets(&[name]) {
                 let message = format!("{}, after offset {committed} was committed during {name}", what());
                 if let Some(anomaly) = self.report(AnomalyKind::StaleOffset, &[name], message) {
-                    anomaly.group = Some(group.clone());
+                    let record = (NamedPartition::new(tp.clone(), TopicId::ZERO), committed);
+                    (anomaly.record, anomaly.group) = (Some(record), Some(group.clone()));
                 }
             }
         }

@@ -40,6 +40,23 @@ impl Log {
         self.first_dirty_offset = checkpointed;
     }
 
+    /// Whether [`Self::mark_compactable`] was ever called on this log.
+    pub fn was_compactable(&self) -> bool {
+        self.was_compactable
+    }
+
+    /// Records in a marker file that the topic is compacted, so that this is still known after `cleanup.policy` has
+    /// changed. An I/O error does not take the log offline: it only loses the marker at the next start.
+    pub fn mark_compactable(&mut self) {
+        if std::mem::replace(&mut self.was_compactable, true) {
+            return;
+        }
+        match recovery::set_marker(&self.disk, &self.directory, recovery::COMPACTABLE_MARKER, true) {
+            Ok(()) => self.durability.dir_changed(),
+            Err(error) => tracing::warn!(%error, "cannot record that the topic is compacted"),
+        }
+    }
+
     /// Whether the log may have offset gaps between batches.
     pub fn has_gaps(&self) -> bool {
         self.gaps

@@ -6,6 +6,7 @@
 //!
 //! The marker files are:
 //!
+//! - `compactable`: the topic is or was compacted.
 //! - `compacted`: the log may have offset gaps.
 //! - `damaged`: the running broker detected corruption, so the next start validates the whole log.
 //! - `placeholder`: the log was created in place of one in a missing log directory, and has had no leader since.
@@ -83,6 +84,9 @@ pub(super) fn unmark_corrupt(disk: &Disk, directory: &str) -> Result<(), LogErro
 
 /// Marker file: the log is a partial copy of a compacted log, and has not caught up with a leader yet.
 pub(crate) const REPAIRING_MARKER: &str = "repairing";
+
+/// Marker file: the topic is or was compacted, so another replica may be even if this one is not.
+pub(crate) const COMPACTABLE_MARKER: &str = "compactable";
 
 /// Marker file: the log was created in place of one in a missing log directory, and has had no leader since.
 pub(crate) const PLACEHOLDER_MARKER: &str = "placeholder";
@@ -174,6 +178,7 @@ impl LogLoader {
                         self.disk.read(&path).is_ok_and(|contents| contents == COMPACTED_BY_KAFKA);
                 }
                 ("", _) if entry.name == CORRUPT_MARKER => self.is_corrupt = true,
+                ("", _) if entry.name == COMPACTABLE_MARKER => self.was_compactable = true,
                 ("", _) if entry.name == REPAIRING_MARKER => self.is_repairing = true,
                 ("", _) if entry.name == PLACEHOLDER_MARKER => self.is_placeholder = true,
                 ("", _) if entry.name == UNRECOVERED_MARKER => self.is_unrecovered = true,

@@ -9,7 +9,6 @@
 use super::{
     LogLoader, SCAN_BYTES,
     corruption::{LoadError, LogDefect},
-    emit_recovered,
     epochs::{assign_epoch, assign_epochs_in_gap},
     remove_if_present,
     survey::{SegmentSurvey, SurveyContext, ValidRun},
@@ -18,6 +17,7 @@ use super::{
 use crate::{
     batch_reader::BatchReader,
     error::LogError,
+    event::LogEvent,
     gap_index::GAP_INDEX,
     leader_epochs::LeaderEpochs,
     segment::{BatchBoundary, Segment, stem, suffixes},
@@ -25,7 +25,7 @@ use crate::{
 };
 use protocol::{
     ids::{LeaderEpoch, Offset},
-    record_batch::{HEADER_BYTES, is_legacy_message},
+    record_batch::{BatchHeader, HEADER_BYTES, is_legacy_message},
 };
 use runtime::disk::OpenMode;
 
@@ -375,4 +375,18 @@ impl LogLoader {
 /// Returns the base offset of the next segment if this one is empty.
 fn next_after_empty(segment: &Segment, after: &[Offset]) -> Option<Offset> {
     after.first().copied().filter(|_| segment.size == 0)
+}
+
+fn emit_recovered(loader: &LogLoader, header: &BatchHeader) {
+    crate::event::emit(&loader.disk, &loader.directory, || LogEvent::Recovered {
+        partition: loader.partition,
+        base_offset: header.base_offset,
+        last_offset: header.last_offset(),
+        leader_epoch: header.leader_epoch,
+        crc: header.crc,
+        producer_id: header.producer_id,
+        producer_epoch: header.producer_epoch,
+        base_sequence: header.base_sequence,
+        kind: crate::event::BatchKind::of(header, None),
+    });
 }

@@ -39,8 +39,8 @@ impl Invariant for AckedRecordsAreDurable {
             }
             None => ledger.deleted_below(partition.by_id()) == Offset::ZERO && !ledger.is_any_removed(partition),
         });
-        let lost = lost.filter(|(_, partition, offset)| match offset {
-            Some(offset) => !ledger.excuses_offset(partition.by_id(), *offset),
+        let lost = lost.filter(|(tag, partition, offset)| match offset {
+            Some(offset) => !ledger.excuses_record_at(*tag, partition.by_id(), *offset),
             None => !ledger.excuses_offsets_from(partition.by_id(), Offset::ZERO),
         });
         let mut lost = lost.filter(|(tag, ..)| !ledger.excuses_record(*tag));

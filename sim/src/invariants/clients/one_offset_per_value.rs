@@ -38,7 +38,7 @@ impl Invariant for OneOffsetPerValue {
             Some(_) if sent.to.topic_id != tp.topic_id => Ok(()),
             Some(first)
                 if (&sent.to, first) != (tp, *offset)
-                    && ![first, *offset].into_iter().any(|at| ledger.excuses_offset(tp.by_id(), at)) =>
+                    && ![first, *offset].into_iter().any(|at| ledger.excuses_record_at(*tag, tp.by_id(), at)) =>
             {
                 Err(format!("record {tag} appears at {} offset {first} and at {tp} offset {offset}", sent.to))
             }

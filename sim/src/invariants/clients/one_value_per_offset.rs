@@ -45,9 +45,17 @@ impl Invariant for OneValuePerOffset {
             self.seen.insert(tp.clone(), SortedMap::default());
         }
         let seen = self.seen.get_mut(tp).expect("inserted above");
-        let first = *seen.or_insert_with(*offset, || tag);
-        let mut tags = first.into_iter().chain(tag);
-        if first == tag || ledger.excuses_offset(tp.by_id(), *offset) || tags.any(|tag| ledger.excuses_record(tag)) {
+        let known = seen.or_insert_with(*offset, || tag);
+        let first = *known;
+        let is_lost = |tag: Option<RecordTag>| match tag {
+            Some(tag) => ledger.excuses_record_at(tag, tp.by_id(), *offset) || ledger.excuses_record(tag),
+            None => ledger.excuses_offset(tp.by_id(), *offset),
+        };
+        if first == tag || is_lost(tag) {
+            return Ok(());
+        }
+        if is_lost(first) {
+            *known = tag;
             return Ok(());
         }
         let name = |tag: Option<RecordTag>| tag.map_or("a record without a tag".to_owned(), |tag| tag.to_string());

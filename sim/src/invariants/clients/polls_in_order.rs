@@ -17,6 +17,8 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub struct PollsInOrder {
     last: BTreeMap<(u32, NamedPartition), Offset>,
+    /// The time of the loss that last explained a consumer's change of position.
+    repositioned: BTreeMap<(u32, NamedPartition), Option<u64>>,
 }
 
 impl Invariant for PollsInOrder {
@@ -57,9 +59,16 @@ impl Invariant for PollsInOrder {
         let is_lost = |at| ledger.excuses_offset(from.by_id(), at);
         let may_skip =
             |at| is_removed(at) || is_hidden(at) || ledger.is_in_uncommitted_gap(from.by_id(), at) || is_lost(at);
-        // A consumer that may have passed a lost record goes back to where the logs diverge, or resets its position.
-        let has_lost_position = || last.is_some_and(|last| ledger.excuses_offsets_from(from.by_id(), last));
-        if *offset >= expected && (expected.0..offset.0).map(Offset).all(may_skip) || has_lost_position() {
+        if *offset >= expected && (expected.0..offset.0).map(Offset).all(may_skip) {
+            return Ok(());
+        }
+        // A consumer that has passed a lost record goes back once: to where the logs diverge, or to a reset position.
+        let ahead = (expected.0..ledger.true_high_watermark(from.by_id()).0).map(Offset);
+        let passed = ahead.take_while(|at| is_removed(*at) || is_hidden(*at)).count() as i64;
+        let lost_at = ledger.lost_at(from.by_id());
+        if last.is_some_and(|last| (last.0..=expected.0 + passed).map(Offset).any(is_lost))
+            && self.repositioned.insert((*reader, from.clone()), lost_at) != Some(lost_at)
+        {
             return Ok(());
         }
         Err(format!("{from}: consumer {reader} expected offset {expected} but received {offset}"))

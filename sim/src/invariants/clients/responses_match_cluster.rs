@@ -89,7 +89,7 @@ mod tests {
     use super::*;
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, in_sync, list_offsets, orders, topic_metadata},
+        invariants::fixture::{Fixture, consumer_join, in_sync, list_offsets, orders, topic_metadata},
     };
     use protocol::error_code::ErrorCode;
 
@@ -119,6 +119,11 @@ mod tests {
         let image = || broker::event::ReplicaEvent::MetadataImage { next: offset.next(), digest: 0 };
         let informed = (1..=4).fold(restored().record(in_sync(&[1, 2])), |fixture, id| fixture.replica(id, image()));
         assert!(informed.wait(2).exchange(2, wrong()).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_full_heartbeat_gets_no_assignment() {
+        assert!(leading().exchange(1, consumer_join(1)).verdict.is_err_and(|what| what.contains("no assignment")));
     }
 
     #[test]

@@ -147,6 +147,7 @@ impl CommittedCopiesSurvive {
         let Some(replica) = ledger.replica(broker, tp) else { return Ok(()) };
         let is_only_copy = |batch: &Batch| {
             batch.end() <= replica.synced
+                && !replica.found_corrupt.contains(&batch.base_offset)
                 && !ledger.nodes.keys().any(|id| *id != broker && has_batch(ledger, *id, tp, batch))
         };
         match committed_batches(ledger, (broker, tp), self.deleted(ledger, tp), end).find(is_only_copy) {
@@ -359,6 +360,22 @@ mod tests {
         };
         assert!(opens(2).is_ok());
         assert!(opens(1).is_err());
+    }
+
+    #[test]
+    fn recovery_may_discard_only_corrupt_batches_of_reported_gap() {
+        let opens = |corrupt, end| {
+            let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(end));
+            fixture()
+                .log(1, LogEvent::Synced { partition, up_to: Offset(2) })
+                .inject(ClusterEvent::DiskReplaced { broker: 3 })
+                .inject(ClusterEvent::Corrupted { broker: 1, partition, offset: Offset(corrupt) })
+                .log(1, LogEvent::Missing { partition, from: log_end_offset, to: Offset(i64::MAX) })
+                .log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 })
+                .verdict
+        };
+        assert!(opens(1, 1).is_ok());
+        assert!(opens(0, 0).is_err());
     }
 
     #[test]

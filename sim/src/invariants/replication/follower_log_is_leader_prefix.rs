@@ -7,7 +7,7 @@
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
     invariants::Invariant,
-    ledger::{Batch, Ledger},
+    ledger::{Batch, Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -79,7 +79,12 @@ impl Invariant for FollowerLogIsLeaderPrefix {
                 for batch in local.log.between(from, to) {
                     let same = |held: &Batch| held.crc == batch.crc && held.leader_epoch == batch.leader_epoch;
                     // The leader may be missing a batch that compaction removed completely.
-                    let is_removed = || ledger.is_compacted_away(*partition, batch);
+                    // A follower also keeps its copy of a batch that the leader has lost in a gap.
+                    let is_removed = || {
+                        ledger.is_compacted_away(*partition, batch)
+                            || leader.missing.iter().any(|(from, to)| (*from..*to).contains(&batch.base_offset))
+                                && ledger.exempt(Exemption::GapInLog)
+                    };
                     if !leader.log.at(batch.base_offset).map_or_else(is_removed, same) {
                         return Err(format!(
                             "{partition}: follower {follower} appends up to {to} and has batch {:08x} of leader \

@@ -1,5 +1,6 @@
 //! Pure. A partition reassignment completes only when all target replicas are in the ISR, and does not shrink the ISR
-//! below `min.insync.replicas` (KAFKA-15665). A cancelled reassignment adds no replicas.
+//! below `min.insync.replicas` (KAFKA-15665). A cancelled reassignment adds no replicas, and does not take away
+//! the leader together with every other in-sync replica.
 
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
@@ -21,6 +22,9 @@ impl ReassignmentEndsInSync {
             set(&before.replicas).difference(&set(&before.removing_replicas)).copied().collect();
         let original: BTreeSet<BrokerId> =
             set(&before.replicas).difference(&set(&before.adding_replicas)).copied().collect();
+        if before.leader.is_some() && after.leader.is_none() && replicas.is_disjoint(&set(&before.isr)) {
+            return Err(format!("{tp}: the end of a reassignment removed the leader and all of ISR {:?}", before.isr));
+        }
         // A cancellation restores the original replicas. A new reassignment that completes at once may replace this
         // one.
         if isr.is_subset(&replicas) && (replicas == original || isr == replicas) {
@@ -98,6 +102,17 @@ mod tests {
         assert!(run(change(&[2, 1, 3], &[], &[], &[1, 2, 3])).is_ok());
         assert!(run(change(&[2, 1, 3], &[], &[], &[1, 2, 4])).is_err(), "broker 4 is no longer a replica");
         assert!(run(change(&[4, 1], &[], &[], &[1])).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_cancellation_removes_leader_and_whole_isr() {
+        let mut cancellation = change(&[2, 3], &[], &[], &[]);
+        if let Record::PartitionChange { leader, .. } = &mut cancellation {
+            *leader = Some(None);
+        }
+        let fixture = Fixture::new(ReassignmentEndsInSync).cluster();
+        let stalled = fixture.record(change(&[1, 4, 2, 3], &[1, 4], &[2, 3], &[1]));
+        assert!(stalled.record(cancellation).verdict.is_err_and(|what| what.contains("removed the leader")));
     }
 
     #[test]

@@ -37,6 +37,8 @@ struct KnownRecord {
 #[derive(Default)]
 struct PartitionHistory {
     records: BTreeMap<Offset, KnownRecord>,
+    /// The keys of all records that clients have seen at lost offsets.
+    displaced: BTreeSet<(Offset, u32)>,
     /// The offsets of records without a key.
     unkeyed: BTreeSet<Offset>,
 }
@@ -132,6 +134,15 @@ impl CompactionKeepsLatestValue {
         self.indeterminate.get(&name.name()).is_some_and(|indeterminate| indeterminate.values().any(is_match))
     }
 
+    /// Returns whether the partition may have lost a record of this key at or after an offset, and counts the exemption.
+    fn has_lost(&self, ledger: &Ledger, name: &NamedPartition, key: u32, from: Offset) -> bool {
+        let (tp, partition) = (name.by_id(), &self.partitions[name]);
+        let known = partition.records.range(from..).map(|(offset, known)| (*offset, known.keyed.key));
+        let mut all = known.chain(partition.displaced.range((from, 0)..).copied());
+        all.any(|(offset, other)| other == key && ledger.excuses_offset(tp, offset))
+            || self.has_indeterminate(name, key, false) && ledger.excuses_offsets_from(tp, from)
+    }
+
     fn client_event(&mut self, ledger: &Ledger, event: &ClientEvent, at: u64) {
         match event {
             ClientEvent::SendInvoked { to, tag, keyed: Some(keyed), .. } => {
@@ -172,7 +183,16 @@ impl CompactionKeepsLatestValue {
             self.indeterminate.entry(name.name()).or_default().remove(&tag);
         }
         let partition = self.partitions.entry(name.clone()).or_default();
-        partition.records.entry(offset).or_insert(KnownRecord { keyed, sent_at, is_read }).is_read |= is_read;
+        if ledger.is_lost(name.by_id(), offset) {
+            let earlier = partition.records.get(&offset).map(|known| known.keyed.key);
+            partition.displaced.extend(earlier.into_iter().chain([keyed.key]).map(|key| (offset, key)));
+        }
+        let record = KnownRecord { keyed, sent_at, is_read };
+        let known = partition.records.entry(offset).or_insert(record);
+        // After data loss, the drain may read another record at an offset that clients have seen before.
+        if is_read {
+            *known = record;
+        }
     }
 
     /// Checks the records that one replica's cleaner removes, against the client history so far.
@@ -211,7 +231,7 @@ impl CompactionKeepsLatestValue {
             let age_ms = ledger.now.saturating_sub(known.sent_at) / 1_000_000;
             let limit_ms = delete_retention_ms(ledger, &name.topic);
             // The record that replaced it may be among the lost ones.
-            if is_tombstone && age_ms >= limit_ms || ledger.excuses_offsets_from(tp, *offset) {
+            if is_tombstone && age_ms >= limit_ms || self.has_lost(ledger, &name, key, *offset) {
                 continue;
             }
             if !is_tombstone {
@@ -249,7 +269,7 @@ impl CompactionKeepsLatestValue {
             let is_replaced = || {
                 self.has_indeterminate(name, key, true) && may_be_later() && ledger.exempt(Exemption::IndeterminateSend)
             };
-            if known.is_read || is_replaced() || ledger.excuses_offsets_from(name.by_id(), *last) {
+            if known.is_read || is_replaced() || self.has_lost(ledger, name, key, *last) {
                 continue;
             }
             if !known.keyed.is_tombstone {
@@ -392,6 +412,14 @@ mod tests {
         let deleted = || fixture(&[(1, false), (2, true)]);
         assert!(compact(deleted().wait(21), 5, &[0, 1]).is_ok());
         assert!(compact(deleted().wait(19), 5, &[0, 1]).is_err());
+    }
+
+    #[test]
+    fn check_passes_at_end_when_offset_of_deleted_value_holds_another_record() {
+        let keyed = Some(RecordKey { key: 8, is_tombstone: false });
+        let other = ClientEvent::SendInvoked { to: named_partition(), tag: tag(3), safe: true, keyed };
+        let fixture = fixture(&[(1, false), (2, true)]).client(other).polled(3, 0, ClientEvent::DRAIN);
+        assert_eq!(fixture.end(&RunEnd { drained: true, ..RunEnd::default() }), Ok(()));
     }
 
     #[test]

@@ -17,7 +17,7 @@ use crate::{
 use broker::event::ReplicaEvent;
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
 /// How long after it was sent a DeleteRecords request may take effect, in nanoseconds. The client retries for 10
@@ -33,6 +33,8 @@ pub struct DeletionIsAllowed {
     delete_all_until: BTreeMap<TopicPartition, u64>,
     /// The smallest retention limits that each topic has ever had, because brokers see config changes late.
     retention: BTreeMap<TopicId, Retention>,
+    /// The configs that each topic has had ever since its creation.
+    overridden: BTreeSet<(TopicId, String)>,
     /// The replicas that must apply the latest DeleteRecords request before it is acknowledged.
     pending: BTreeMap<TopicPartition, Option<PendingDeletion>>,
     /// The send time of each unacknowledged record, in nanoseconds.
@@ -131,8 +133,11 @@ impl DeletionIsAllowed {
         // Topics without a retention config use the broker default.
         let (own, (ms, bytes)) =
             (self.retention.get(&tp.topic_id).copied().unwrap_or_default(), ledger.default_retention);
-        let lower = |own: Option<u64>, default| own.into_iter().chain(default).min();
-        let retention = Retention { ms: lower(own.ms, ms), bytes: lower(own.bytes, bytes) };
+        let lower = |name: &str, own: Option<u64>, default: Option<u64>| {
+            own.into_iter().chain(default.filter(|_| !self.overridden.contains(&(tp.topic_id, name.into())))).min()
+        };
+        let retention =
+            Retention { ms: lower("retention.ms", own.ms, ms), bytes: lower("retention.bytes", own.bytes, bytes) };
         let forbids = |age_ms| retention.forbids(is_first.then_some(kept_bytes), age_ms);
         let is_clock_error = || forbids(youngest.map(|(age_ms, error_ms)| age_ms + error_ms)).is_none();
         match forbids(youngest.map(|(age_ms, _)| age_ms)) {
@@ -203,6 +208,15 @@ impl DeletionIsAllowed {
 
     /// Tracks the smallest retention limits of each topic.
     fn config_changed(&mut self, ledger: &Ledger) {
+        if let Some((_, Record::Config { resource: ConfigResource::Topic(topic), name, value }, _)) = &ledger.new_record
+            && let Some(topic) = ledger.image.topic_by_name(topic)
+        {
+            if value.is_none() {
+                self.overridden.remove(&(topic.id, name.clone()));
+            } else if topic.partitions().next().is_none() {
+                self.overridden.insert((topic.id, name.clone()));
+            }
+        }
         if let Some((_, Record::Config { resource: ConfigResource::Topic(topic), name, value: Some(value) }, _)) =
             &ledger.new_record
             && name.starts_with("retention.")

@@ -10,7 +10,7 @@ use crate::{
     ledger::{Batch, Ledger, Node},
 };
 use protocol::ids::{BrokerId, Offset, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use storage::event::LogEvent;
 
 /// Compares each recovered log with its contents before the crash.
@@ -19,8 +19,6 @@ pub struct RecoveryKeepsSynced {
     /// The replicas whose host lost power since they were last opened. All others had at most a process crash and must
     /// lose nothing. A process crash during recovery does not clear the entry, because the data stays lost.
     lost_power: BTreeSet<(BrokerId, TopicPartition)>,
-    /// The corrupt batches that a recovery in progress has reported as missing. The ledger drops them at that report.
-    removed_corrupt: BTreeMap<(BrokerId, TopicPartition), Vec<Offset>>,
 }
 
 /// Checks that a batch recovered below the synced offset equals the batch that was synced there.
@@ -66,14 +64,9 @@ impl Invariant for RecoveryKeepsSynced {
         if let AnyEvent::Log(event @ LogEvent::Recovered { .. }) = observed.event {
             return recovered(ledger, observed.broker, event);
         }
-        if let AnyEvent::Log(LogEvent::Missing { partition, from, to }) = observed.event {
-            let corrupt = ledger.corrupt_offsets(observed.broker, *partition).filter(|at| (*from..*to).contains(at));
-            self.removed_corrupt.entry((observed.broker, *partition)).or_default().extend(corrupt);
-        }
         let AnyEvent::Log(LogEvent::Opened { partition, log_start_offset, log_end_offset, .. }) = observed.event else {
             return Ok(());
         };
-        let removed_corrupt = self.removed_corrupt.remove(&(observed.broker, *partition)).unwrap_or_default();
         let Some(replica) = ledger.replica(observed.broker, *partition) else { return Ok(()) };
         let broker = observed.broker;
         let deleted = ledger.deleted_below(*partition);
@@ -108,7 +101,7 @@ impl Invariant for RecoveryKeepsSynced {
             Some(batch) if batch.end() >= end => batch.base_offset.min(end),
             _ => end,
         };
-        let floor = removed_corrupt.iter().rev().fold(floor, start_of_removed);
+        let floor = replica.found_corrupt.iter().rev().fold(floor, start_of_removed);
         // A log that is truncated there ends with the last batch that compaction retained.
         let floor = ledger.cleaned(*partition).map_or(floor, |cleaned| cleaned.removed_run_start(floor));
         if *log_end_offset < floor {

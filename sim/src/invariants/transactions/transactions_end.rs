@@ -56,12 +56,16 @@ impl Invariant for TransactionsEnd {
             }
             _ => {}
         }
-        let Some(healthy_since) = self.healthy_since.filter(|_| !ledger.transactions.is_incomplete) else {
+        let Some(healthy_since) = self.healthy_since.filter(|_| !self.in_progress.is_empty()) else { return Ok(()) };
+        if ledger.may_need_operator() && ledger.exempt(Exemption::ExceededTolerance) {
+            self.healthy_since = Some(now);
             return Ok(());
-        };
+        }
         let is_overdue = |(began, timeout): &(u64, u64)| now > healthy_since.max(*began) + timeout + SLACK;
         self.in_progress.retain(|id, times| {
-            !(is_overdue(times) && ledger.has_id_lost_state(id) && ledger.exempt(Exemption::LostTransactionState))
+            let is_unknown = || ledger.transactions.is_incomplete && ledger.exempt(Exemption::UnreportedWrite);
+            let is_lost = || ledger.has_id_lost_state(id) && ledger.exempt(Exemption::LostTransactionState);
+            !(is_overdue(times) && (is_unknown() || is_lost()))
         });
         match self.in_progress.iter().find(|(_, times)| is_overdue(times)) {
             Some((id, (began, timeout))) => Err(format!(
@@ -74,7 +78,9 @@ impl Invariant for TransactionsEnd {
     }
 
     fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
-        match ledger.open_transactions().next().filter(|_| end.drained && ledger.guarantees_transactions()) {
+        // After a loss, the run does not wait for transactions to end.
+        let is_excused = || !ledger.guarantees_transactions() && ledger.exempt(Exemption::LostTransactionState);
+        match ledger.open_transactions().next().filter(|_| end.drained && !is_excused()) {
             Some((tp, open)) => Err(format!(
                 "{tp}: the transaction of {} from offset {} never ended",
                 open.producer(),

@@ -12,6 +12,8 @@ use {Cause::*, Sender::*};
 /// The percentage of generated scenarios that have such faults, and the most that one has.
 const HOLDS_PERCENT: u64 = 55;
 const HOLDS_MAX: u64 = 5;
+/// The percentage of these faults that lose responses.
+const LOST_PERCENT: u64 = 20;
 /// The range of delays, in milliseconds. It exceeds most session and request timeouts.
 const DELAY_MS: (u64, u64) = (50, 8_000);
 /// How long a fault lasts after its traffic begins, in milliseconds.
@@ -221,15 +223,20 @@ fn step(draws: &KeyedRng, nth: u64, scenario: &Scenario, traffic: &Traffic) -> T
     };
     let kinds = [hold::REQUESTS.name, hold::RESPONSES.name, hold::LATE.name];
     let kinds = if HANDSHAKES.contains(&traffic.api) { &kinds[..2] } else { &kinds };
+    // A response that arrives after its request has timed out is lost, although the receiver has acted.
+    let (kind, delay_ms) = match traffic.cause != Chance && draws.chance("late-is-lost", nth, LOST_PERCENT) {
+        true => (hold::RESPONSES.name, DELAY_MS.1),
+        false => (*draws.pick("late-kind", nth, kinds), draws.log_between("late-by", nth, DELAY_MS.0, DELAY_MS.1)),
+    };
     let step = TimelineStep {
         at: Some(TimeSpan::millis(at)),
-        fault: Some((*draws.pick("late-kind", nth, kinds)).into()),
+        fault: Some(kind.into()),
         node: Some(node),
         api: api::find(traffic.api).map(|api| api.name.into()),
         duration: Some(TimeSpan::millis(lasts)),
         ..TimelineStep::default()
     };
-    with_strength(step, Some(draws.log_between("late-by", nth, DELAY_MS.0, DELAY_MS.1)))
+    with_strength(step, Some(delay_ms))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //!
 //! Every draw uses separate keys, so seeds without these events are unaffected.
 
-use super::{DURATION_MS, KeyedRng, RECORD_BYTES, with_strength};
+use super::{DURATION_MS, KeyedRng, QUIET_MS, RECORD_BYTES, with_strength};
 use scenario::{Budget, Generated, Scenario, TimeSpan, TimelineStep, WorkloadKind};
 
 /// The faults in which a broker starts without one of its log directories.
@@ -82,6 +82,9 @@ impl Storage<'_> {
             properties.set("replica.alter.log.dirs.io.max.bytes.per.second", rate);
             properties.set("alter.log.dirs.replication.quota.window.num", 2);
         }
+        if variant >= 7 {
+            self.repeated_moves();
+        }
         for nth in 0..self.draws.between("moves-count", 0, 1, 3) {
             let (at, partition) = (self.time("moves-at", nth), self.partition(self.draws.draw("moves-partition", nth)));
             for id in 1..=self.scenario.cluster.brokers.min(3) {
@@ -92,6 +95,17 @@ impl Storage<'_> {
                     format!("delete {partition}"),
                     at + self.draws.between("moves-deletion", nth, 50, 1_500),
                 );
+            }
+        }
+    }
+
+    /// Moves replicas back and forth. The last step of a move takes milliseconds, so few moves would meet no request.
+    fn repeated_moves(&mut self) {
+        for number in 0..self.scenario.topics[0].partitions.min(2) as u64 {
+            let every = TimeSpan::millis(self.draws.between("moves-every", number, 500, 1_200));
+            for id in 1..=self.scenario.cluster.brokers.min(3) {
+                self.operation(format!("move {} on {id}", self.partition(number)), QUIET_MS);
+                self.scenario.timeline.last_mut().expect("a step was added").every = Some(every);
             }
         }
     }

@@ -4,7 +4,7 @@
 //! cluster, stopping before a request is the same as stopping after the message that precedes it.
 
 use super::{COORDINATOR, KeyedRng, QUIET_MS, messages::is_sent_by_clients, with_strength};
-use crate::world::faults::{client_kill, client_loss};
+use crate::world::faults::{client_kill, client_loss, hold};
 use protocol::api::API_TABLE;
 use scenario::{Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind};
 
@@ -14,6 +14,8 @@ const STOPS: [&str; 4] = [client_loss::LOSS.name, client_loss::EXIT.name, client
 const OFFSETS_PARTITIONS: &str = "offsets.topic.num.partitions";
 /// The longest time for which a client stops if it returns, in milliseconds. It exceeds the timeouts of its group.
 const STOP_MS_MAX: u64 = 12_000;
+/// How often a run aims a fault at the same step of a protocol.
+const AIMED_STEPS: u64 = 5;
 
 /// Returns whether only this module generates the given kind of fault.
 pub fn draws(kind: &str) -> bool {
@@ -23,6 +25,9 @@ pub fn draws(kind: &str) -> bool {
 /// Adds the tools and the stops that the seed selects.
 pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     add_tools(draws, scenario);
+    if draws.chance("quick-restarts", 0, 40) {
+        add_quick_restarts(draws, scenario);
+    }
     if draws.chance("client-stops", 0, 50) {
         let percent = draws.between("client-stops-percent", 0, 10, 50);
         let apis = API_TABLE.iter().filter(|api| is_sent_by_clients(scenario, api.key)).map(|api| api.name);
@@ -51,6 +56,45 @@ fn stop(draws: &KeyedRng, api: &str, end_ms: u64) -> TimelineStep {
     }
 }
 
+/// Slows down one phase of a group's rebalances, and restarts members so quickly that they return within that phase.
+/// Mostly the members are static, so that a new process takes the place of the old one.
+fn add_quick_restarts(draws: &KeyedRng, scenario: &mut Scenario) {
+    let key = "quick-restart";
+    let Some(group) = scenario.workloads.iter_mut().find(|load| load.kind == WorkloadKind::Group) else { return };
+    if draws.chance(key, 0, 80) {
+        group.properties.set("group.instance.id", "instance");
+    }
+    let slow = match group.properties.get("group.protocol").is_some_and(|name| name == "consumer") {
+        true => "ConsumerGroupHeartbeat",
+        false if draws.chance(key, 1, 75) => "SyncGroup",
+        false => "JoinGroup",
+    };
+    let (name, end_ms) = (group.group(), scenario.duration.0.as_millis() as u64 - QUIET_MS);
+    let members = (1..).zip(scenario.clients()).filter(|(_, load)| load.kind.joins_group() && load.group() == name);
+    let holds = members.map(|(number, _): (u32, _)| TimelineStep {
+        at: Some(TimeSpan::millis(QUIET_MS)),
+        fault: Some(hold::REQUESTS.name.into()),
+        node: Some(format!("client {number}")),
+        api: Some(slow.into()),
+        duration: Some(TimeSpan::millis(end_ms - QUIET_MS)),
+        ..TimelineStep::default()
+    });
+    let holds: Vec<_> = holds.map(|step| with_strength(step, Some(draws.between(key, 2, 500, 1_500)))).collect();
+    scenario.timeline.extend(holds);
+    scenario.timeline.extend((0..AIMED_STEPS).map(|nth| TimelineStep {
+        at: Some(TimeSpan::millis(aimed_at(draws, "quick-restart-at", nth, end_ms))),
+        when: Some(format!("requests({slow}) changes")),
+        fault: Some(client_kill::KIND.name.into()),
+        duration: Some(TimeSpan::millis(draws.log_between("quick-restart-lasts", nth, 10, 300))),
+        ..TimelineStep::default()
+    }));
+}
+
+/// Draws when one of the [`AIMED_STEPS`] starts to wait. They are spread over the run, so that few hit one message.
+fn aimed_at(draws: &KeyedRng, key: &str, nth: u64, end_ms: u64) -> u64 {
+    QUIET_MS + nth * (end_ms - QUIET_MS) / AIMED_STEPS + draws.between(key, nth, 0, QUIET_MS)
+}
+
 /// Adds a monitoring tool, and clients that commit offsets without a group, preferably for a topic that is recreated.
 fn add_tools(draws: &KeyedRng, scenario: &mut Scenario) {
     let first = scenario.workloads[0].clone();
@@ -67,26 +111,30 @@ fn add_tools(draws: &KeyedRng, scenario: &mut Scenario) {
     if let Some(topic) = recreated.map(|load| load.topic.clone()).filter(|_| draws.chance("commits-recreated", 0, 70)) {
         scenario.workloads.push(tool(WorkloadKind::Commit, &topic, 1, 4));
         scenario.cluster.properties.insert(OFFSETS_PARTITIONS.into(), "1".into());
-        scenario.timeline.push(absent_coordinator(draws));
+        let end_ms = scenario.duration.0.as_millis() as u64 - QUIET_MS;
+        scenario.timeline.extend((0..AIMED_STEPS).map(|nth| absent_coordinator(draws, nth, end_ms)));
     }
     let commits_in_transactions =
         |load: &Workload| load.kind == WorkloadKind::Pipeline || load.transactions.offsets_percent > 0;
     if scenario.workloads.iter().any(commits_in_transactions) && draws.chance("busy-coordinator", 0, 35) {
         scenario.workloads.push(tool(WorkloadKind::Commit, &first.topic, 12, 1));
         scenario.cluster.properties.insert(OFFSETS_PARTITIONS.into(), "1".into());
+        // A deadline counts only while its parties are undisturbed, so starvation shows only among few other faults.
+        if draws.chance("slow-follower-alone", 0, 50) {
+            scenario.timeline.retain(|step| step.operation.is_some());
+        }
         scenario.timeline.push(slow_follower(draws));
     }
 }
 
-/// Returns a repeated step during which no coordinator has loaded the groups, so that none sees a topic being deleted.
-fn absent_coordinator(draws: &KeyedRng) -> TimelineStep {
-    let key = "absent-coordinator";
+/// Returns a step that stops the coordinator just before a topic is deleted, so that no coordinator sees the deletion.
+fn absent_coordinator(draws: &KeyedRng, nth: u64, end_ms: u64) -> TimelineStep {
     TimelineStep {
-        at: Some(TimeSpan::millis(draws.between(key, 0, QUIET_MS, 10_000))),
-        every: Some(TimeSpan::millis(draws.between(key, 1, 6_000, 12_000))),
-        fault: Some("pause".into()),
+        at: Some(TimeSpan::millis(aimed_at(draws, "absent-coordinator-at", nth, end_ms))),
+        when: Some("requests(DeleteTopics) changes".into()),
+        fault: Some((*draws.pick("absent-coordinator-kind", nth, &["kill", "kill", "pause"])).into()),
         node: Some(COORDINATOR.into()),
-        duration: Some(TimeSpan::millis(draws.between(key, 2, 3_000, 4_500))),
+        duration: Some(TimeSpan::millis(draws.between("absent-coordinator-lasts", nth, 1_000, 4_500))),
         ..TimelineStep::default()
     }
 }
