@@ -57,13 +57,14 @@ fn stop(draws: &KeyedRng, api: &str, end_ms: u64) -> TimelineStep {
 }
 
 /// Slows down one phase of a group's rebalances, and restarts members so quickly that they return within that phase.
-/// Mostly the members are static, so that a new process takes the place of the old one.
+/// These are added static members, whose new process takes the place of the old one. The others cause the rebalances.
 fn add_quick_restarts(draws: &KeyedRng, scenario: &mut Scenario) {
     let key = "quick-restart";
-    let Some(group) = scenario.workloads.iter_mut().find(|load| load.kind == WorkloadKind::Group) else { return };
-    if draws.chance(key, 0, 80) {
-        group.properties.set("group.instance.id", "instance");
-    }
+    let Some(group) = scenario.workloads.iter().find(|load| load.kind == WorkloadKind::Group) else { return };
+    let mut group = Workload { clients: 2, ..group.clone() };
+    group.properties.set("group.instance.id", "instance");
+    let first_static = scenario.clients().count() as u64 + 1;
+    scenario.workloads.push(group.clone());
     let slow = match group.properties.get("group.protocol").is_some_and(|name| name == "consumer") {
         true => "ConsumerGroupHeartbeat",
         false if draws.chance(key, 1, 75) => "SyncGroup",
@@ -85,6 +86,7 @@ fn add_quick_restarts(draws: &KeyedRng, scenario: &mut Scenario) {
         at: Some(TimeSpan::millis(aimed_at(draws, "quick-restart-at", nth, end_ms))),
         when: Some(format!("requests({slow}) changes")),
         fault: Some(client_kill::KIND.name.into()),
+        node: Some(format!("client {}", first_static + nth % 2)),
         duration: Some(TimeSpan::millis(draws.log_between("quick-restart-lasts", nth, 10, 300))),
         ..TimelineStep::default()
     }));
@@ -121,7 +123,7 @@ fn add_tools(draws: &KeyedRng, scenario: &mut Scenario) {
         scenario.cluster.properties.insert(OFFSETS_PARTITIONS.into(), "1".into());
         // A deadline counts only while its parties are undisturbed, so starvation shows only among few other faults.
         if draws.chance("slow-follower-alone", 0, 50) {
-            scenario.timeline.retain(|step| step.operation.is_some());
+            scenario.timeline.retain(|step| step.fault.as_deref().is_none_or(|kind| kind == "upgrade"));
         }
         scenario.timeline.push(slow_follower(draws));
     }
