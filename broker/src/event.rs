@@ -350,9 +350,7 @@ impl Event for ReplicaEvent {
             Self::Directory { partition, .. }
             | Self::CorruptionFound { partition }
             | Self::CorruptBatch { partition }
-            | Self::Stopped { partition } => {
-                partition_and_epoch(into, partition, LeaderEpoch::UNKNOWN);
-            }
+            | Self::Stopped { partition } => partition_and_epoch(into, partition, LeaderEpoch::UNKNOWN),
         }
     }
 }

@@ -39,8 +39,6 @@ impl Ledger {
         let (Some(committed), Some(own)) = (self.committed.get(&tp), self.replica(leader, tp)) else { return };
         let has = |batch: &&Batch| match own.log.containing(batch.base_offset) {
             _ if batch.base_offset < own.log_start_offset => true,
-            // The CRC does not cover the leader epoch.
-            Some(held) if self.is_corrupt_at(leader, tp, batch.base_offset) => held.crc == batch.crc,
             Some(held) => held == *batch,
             None => batch.end() <= own.log_end_offset && self.is_compacted_away(tp, batch),
         };

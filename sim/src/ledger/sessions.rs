@@ -62,7 +62,7 @@ pub struct MemberSession {
     pub assignment: Option<TopicPartitions>,
     /// Whether it has ever given up on a heartbeat, which the coordinator may handle at any later time.
     pub has_abandoned_heartbeat: bool,
-    awaits_heartbeat: bool,
+    has_pending_heartbeat: bool,
 }
 
 /// The members of a group, and their timeouts.
@@ -125,7 +125,7 @@ impl MemberSession {
         }
         if is_heartbeat {
             let is_sent = exchange.response().is_none();
-            self.has_abandoned_heartbeat |= std::mem::replace(&mut self.awaits_heartbeat, is_sent) && is_sent;
+            self.has_abandoned_heartbeat |= std::mem::replace(&mut self.has_pending_heartbeat, is_sent) && is_sent;
         }
         if let Some(assignment) = exchange.response().filter(|_| epoch.is_some()).and_then(Fields::assignment) {
             self.assignment = Some(assignment);

@@ -34,7 +34,7 @@ pub(super) struct DiskFaultState {
     waiting: BTreeSet<i32>,
     /// The hosts that currently have another host's disks.
     pub(super) swapped: BTreeSet<i32>,
-    /// The path of the log directory without which each broker starts for now.
+    /// The path of the log directory that each broker leaves out while the fault lasts.
     pub(super) absent: BTreeMap<i32, (String, Absence)>,
     /// The corrupt files of each host that may keep its node from starting.
     pub(super) corrupt: BTreeMap<i32, Vec<CorruptFile>>,

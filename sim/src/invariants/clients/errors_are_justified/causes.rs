@@ -71,7 +71,12 @@ impl<'a> ErrorResponse<'a> {
             Cause::BrokerDisturbed => ledger.health.calm_since(&[exchange.broker]) >= from,
             Cause::Corruption => ledger.health.has_corruption && !exchange.is(&[api::PRODUCE]),
             Cause::OversizedBatch => {
-                batch(exchange, &self.entry).is_some_and(|(it, _)| it.size() as u64 > ledger.health.batch_limit_min)
+                // The limit applies after the leader has converted the batch to the topic's `compression.type`.
+                batch(exchange, &self.entry).is_some_and(|(it, _)| {
+                    let may_expand =
+                        it.record_count > 1 && it.compression() != Some(protocol::compression::Compression::None);
+                    may_expand || it.size() as u64 * 9 / 8 > ledger.health.batch_limit_min
+                })
             }
             Cause::CompactedTopic => exchange.is(&[api::PRODUCE]) && ledger.health.compacts,
             Cause::Rebalance => self.may_rebalance(),

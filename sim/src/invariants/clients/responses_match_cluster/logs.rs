@@ -85,6 +85,7 @@ impl<'a> LogBounds<'a> {
         let is_exact = |_: &&Batch| !self.ledger.health.compacts;
         let after = log.containing(end).filter(|batch| batch.end() <= self.high_watermark_min && !is_later(batch));
         let before = log.containing(Offset(end.0 - 1)).filter(|batch| end > self.start_max && is_later(batch));
+        let after = after.filter(|batch| !self.ledger.is_compacted_away(self.tp, batch));
         match after.or(before.filter(is_exact)) {
             Some(batch) => Err(format!(
                 "end offset {end} of leader epoch {epoch}, but offset {} has epoch {}",
