@@ -234,11 +234,9 @@ impl ReplicaManager {
             true => Ok(()),
             false => self.remove_checkpoints(dir_index, topic, tp.partition).await,
         };
+        let is_placeholder = state.is_some_and(|state| is_placeholder(&image, state, local));
         let created = match cleared {
-            Ok(()) => {
-                let is_placeholder = state.is_some_and(|state| is_placeholder(&image, state, local));
-                create_empty(disk, name, tp, config, is_placeholder).await
-            }
+            Ok(()) => create_empty(disk, name, tp, config, is_placeholder).await,
             Err(error) => Err(error),
         };
         drop(permit);

@@ -16,7 +16,7 @@ use metadata::record::Record;
 use protocol::ids::{BrokerId, Offset};
 use runtime::{observe::EventEnvelope, sync::Lock};
 use std::{any::Any, sync::Arc};
-use storage::event::{AppendOrigin, LogEvent};
+use storage::event::{AppendOrigin, LocatedLogEvent, LogEvent};
 
 mod members;
 mod transactions;
@@ -62,8 +62,8 @@ type History = Vec<HistoryEntry>;
 
 fn to_entry(envelope: &EventEnvelope, event: &dyn observe::Event) -> Option<HistoryEntry> {
     let any: &dyn Any = event;
-    let event = if let Some(event) = any.downcast_ref::<LogEvent>() {
-        OwnedEvent::Log(event.clone())
+    let event = if let Some(event) = any.downcast_ref::<LocatedLogEvent>() {
+        OwnedEvent::Log(event.event.clone())
     } else if let Some(event) = any.downcast_ref::<ReplicaEvent>() {
         OwnedEvent::Replica(event.clone())
     } else if let Some(event) = any.downcast_ref::<ControllerEvent>() {

@@ -24,9 +24,9 @@ async fn bystander(_bootstrap: Vec<String>) -> Result<(), String> {
 fn schedule(seed: u64, service: Option<ProgramUnderTest>) -> Vec<String> {
     let options = RunOptions { keep: Some(0..u64::MAX), ..RunOptions::default() };
     let mut scenario = swarm::scenario(seed);
-    // Drop conditional steps, whose timing depends on the cluster: an admin request may take slightly longer from
-    // another host.
-    scenario.timeline.retain(|step| step.when.is_none());
+    // Drop conditional steps, whose timing depends on the cluster, and operations: an admin request may take slightly
+    // longer from another host.
+    scenario.timeline.retain(|step| step.when.is_none() && step.until.is_none() && step.operation.is_none());
     // A synchronous producer sends its next record when the response arrives, and that time can shift by nanoseconds.
     scenario.workloads.iter_mut().for_each(|load| load.waits = false);
     let outcome = run_with(&scenario, seed, options, service);

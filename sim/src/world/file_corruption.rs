@@ -182,11 +182,12 @@ impl SimCluster {
         let is_last_with_gaps = candidates.last().is_some_and(|last| last.path == file.path)
             && disk.written(&file.path.replace(".log", ".gapindex")).is_some();
         let is_base_offset = starts.iter().any(|start| (*start..start + FIELD_STARTS[1]).contains(&position));
-        if position < file.bytes.len() as u64
-            && !(is_last_with_gaps && is_base_offset)
-            && !keeps_epochs_in_order(&file.bytes, (position, bit), self.leader_epoch_max(tp))
-            && !is_undetectable(disk, &file.path, &file.bytes, position, bit)
-        {
+        let is_hidden = || {
+            is_last_with_gaps && is_base_offset
+                || keeps_epochs_in_order(&file.bytes, (position, bit), self.leader_epoch_max(tp))
+                || is_undetectable(disk, &file.path, &file.bytes, position, bit)
+        };
+        if position < file.bytes.len() as u64 && !is_hidden() {
             flip(id, disk, file, (position, bit));
             corrupted(offset_at(&file.bytes, position));
         }

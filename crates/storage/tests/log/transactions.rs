@@ -384,13 +384,19 @@ async fn lose_marker(mut fixture: Fixture, is_followed: bool, corrupt: fn(u64, u
     if is_followed {
         fixture.append(1, Some(TransactionResult::Commit));
     }
-    fixture.log.roll(NOW).unwrap();
+    fixture.log.roll(NOW).expect("disk is healthy");
     fixture.append(1, Some(TransactionResult::Commit));
     fixture.close().await;
     fixture.device.corrupt(&path(0, "log"), corrupt(position, length));
     let recovery = RecoveryMode::Unclean { recovery_point: Offset(0) };
-    fixture.log = open(&fixture.disk, tiny_config(), recovery).await.unwrap();
-    fixture.log.accept_missing(Offset(i64::MAX)).unwrap().expect("the marker is missing").await.unwrap();
+    fixture.log = open(&fixture.disk, tiny_config(), recovery).await.expect("disk is healthy");
+    fixture
+        .log
+        .accept_missing(Offset(i64::MAX))
+        .expect("disk is healthy")
+        .expect("the marker is missing")
+        .await
+        .expect("disk is healthy");
     fixture
 }
 

@@ -75,10 +75,11 @@ impl Invariant for ProcessedOnce {
                     (of, &**topic, *partition) == (group, &*from.topic, from.partition) && range.contains(offset)
                 };
                 // A member whose position was lost resets it.
-                if !processed.entry(from.clone()).or_default().insert(*offset)
-                    && !ledger.excuses_offsets_from(from.by_id(), *offset)
-                    && !(self.rewound.iter().any(is_rewound) && ledger.exempt(Exemption::LateCommit))
-                {
+                let is_excused = || {
+                    ledger.excuses_offsets_from(from.by_id(), *offset)
+                        || self.rewound.iter().any(is_rewound) && ledger.exempt(Exemption::LateCommit)
+                };
+                if !processed.entry(from.clone()).or_default().insert(*offset) && !is_excused() {
                     return Err(format!("{group} processes offset {offset} of {from} twice"));
                 }
             }

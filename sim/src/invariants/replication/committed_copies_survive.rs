@@ -307,7 +307,7 @@ impl Invariant for CommittedCopiesSurvive {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, elected, orders, partition_record};
+    use crate::invariants::fixture::{Fixture, elected, orders};
     use protocol::ids::LeaderEpoch;
     use storage::event::AppendOrigin;
 
@@ -388,7 +388,11 @@ mod tests {
     #[test]
     fn check_fails_when_unassigned_replica_deletes_last_copy() {
         let deleted = LogEvent::Deleted { partition: orders() };
-        let moved = fixture().record(partition_record(&[2])).log(3, deleted.clone());
+        let mut reassigned = elected(2, None);
+        if let metadata::record::Record::PartitionChange { replicas, .. } = &mut reassigned {
+            *replicas = Some([BrokerId(2)].into_iter().collect());
+        }
+        let moved = fixture().record(reassigned).log(3, deleted.clone());
         assert!(moved.verdict.is_ok());
         assert!(moved.log(1, deleted).verdict.is_err());
     }

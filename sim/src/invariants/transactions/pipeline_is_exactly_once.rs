@@ -50,7 +50,7 @@ mod tests {
             if let Record::Offset { value, .. } = &mut expired {
                 *value = None;
             }
-            let again = (0..times).fold(Script::new(), |script, _| process(script, 2, 0).commit(2));
+            let again = (0..times).fold(Script::new().init(3).join(3), |script, _| process(script, 3, 0).commit(3));
             again.play(first.groups(0, 1, vec![expired])).end(&RunEnd::default())
         };
         assert!(repeats(1).is_ok());

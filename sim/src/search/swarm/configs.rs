@@ -160,7 +160,7 @@ fn set_client_properties(draws: &KeyedRng, workload: &mut Workload, place: &str,
 /// Adds a step that changes a dynamic config of a topic, of one or all brokers, or of a group.
 fn change(draws: &KeyedRng, nth: u64, scenario: &mut Scenario, of_servers: &[Row]) {
     let pair = |row: &Row| (row.name.to_owned(), row.value(draws, &format!("change {nth}")));
-    let one_of = |rows: Vec<&Row>| vec![pair(*draws.pick("config-change-key", nth, &rows))];
+    let one_of = |rows: Vec<&Row>| vec![pair(draws.pick::<&Row>("config-change-key", nth, &rows))];
     let operation = match (draws.draw("config-change", nth) % 4, scenario.first_group()) {
         (0, Some(group)) => {
             for (name, value) in GROUP_LIMITS {

@@ -94,7 +94,7 @@ const TOPIC_KEYS: Reasons = &[
 
 /// The keys of clients that no generated scenario has.
 const CLIENT_KEYS: Reasons = &[
-    ("a group member draws it when it starts", &["enable.auto.commit", "group.instance.id"]),
+    ("a group member draws it when it starts", &["enable.auto.commit"]),
     ("it only names the group", &["group.id"]),
     ("the checks require that a consumer skips no record", &["auto.offset.reset"]),
     ("the checks rely on the consumers to notice a corrupt batch", &["check.crcs"]),
