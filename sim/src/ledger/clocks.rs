@@ -44,9 +44,10 @@ impl Ledger {
         self.clocks.keys().map(|node| self.clock_error(*node, since).behind_ms).max().unwrap_or(0)
     }
 
-    /// Returns by how many milliseconds a node can overestimate the age of such a timestamp.
-    pub fn age_error_ms(&self, node: BrokerId, since: u64) -> u64 {
-        self.clock_error(node, since).ahead_ms + self.timestamp_error_ms(since)
+    /// Returns by how many milliseconds a node can overestimate the age of a delete horizon. A broker distrusts a jump
+    /// of its clock, also the one that corrects it, so an error can outlast its fault.
+    pub fn age_error_ms(&self, node: BrokerId) -> u64 {
+        self.clock_error(node, 0).ahead_ms + self.timestamp_error_ms(0)
     }
 }
 

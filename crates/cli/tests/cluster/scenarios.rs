@@ -38,7 +38,8 @@ matrix = { "producer.acks" = [1, "all"] }
 when = "high_watermark(orders-0) >= 5"
 fault = "isolate"
 node = "leader of orders-0"
-until = "leader_epoch(orders-0) changes"
+# If it ended with the election, the next leader could still fetch the records before it learns of that.
+duration = "9s"
 "#;
     let (code, stdout, stderr) = run(lines, &["-o", "json"]);
     assert_eq!(code, Some(1), "{stdout}{stderr}");

@@ -80,11 +80,14 @@ impl Invariant for FollowerLogIsLeaderPrefix {
                     let same = |held: &Batch| held.crc == batch.crc && held.leader_epoch == batch.leader_epoch;
                     // The leader may be missing a batch that compaction removed completely.
                     // A follower also keeps its copy of a batch that the leader has lost in a gap.
-                    let is_removed = || {
-                        ledger.is_compacted_away(*partition, batch)
-                            || leader.missing.iter().any(|(from, to)| (*from..*to).contains(&batch.base_offset))
-                                && ledger.exempt(Exemption::GapInLog)
+                    let (tp, at) = (*partition, batch.base_offset);
+                    let is_in_gap = || {
+                        let is_lost = leader.missing.iter().any(|(from, to)| (*from..*to).contains(&at))
+                            || ledger.is_lost(tp, at)
+                            || ledger.is_in_uncommitted_gap(tp, at);
+                        is_lost && leader.log.containing(at).is_none() && ledger.exempt(Exemption::GapInLog)
                     };
+                    let is_removed = || ledger.is_compacted_away(tp, batch) || is_in_gap();
                     if !leader.log.at(batch.base_offset).map_or_else(is_removed, same) {
                         return Err(format!(
                             "{partition}: follower {follower} appends up to {to} and has batch {:08x} of leader \

@@ -237,7 +237,7 @@ impl CompactionKeepsLatestValue {
             if !is_tombstone {
                 return Err(format!("{name}: broker {broker} removed {offset}, the latest value of key {key}"));
             }
-            if age_ms + ledger.age_error_ms(broker, known.sent_at) < limit_ms || !ledger.exempt(Exemption::ClockError) {
+            if age_ms + ledger.age_error_ms(broker) < limit_ms || !ledger.exempt(Exemption::ClockError) {
                 return Err(format!(
                     "{name}: broker {broker} removed {offset}, a tombstone for key {key}, after only {age_ms} ms"
                 ));

@@ -56,9 +56,8 @@ impl Invariant for CompactionKeepsMarkers {
             let committed_at = self.committed_at[&(*partition, offset)];
             let missing_ms =
                 delete_retention_ms(ledger, &topic.name).saturating_sub((observed.at - committed_at) / 1_000_000);
-            let is_clock_error = || {
-                missing_ms <= ledger.age_error_ms(observed.broker, committed_at) && ledger.exempt(Exemption::ClockError)
-            };
+            let is_clock_error =
+                || missing_ms <= ledger.age_error_ms(observed.broker) && ledger.exempt(Exemption::ClockError);
             if missing_ms > 0 && !is_clock_error() {
                 return violation(format!("a marker, {missing_ms} ms before delete.retention.ms had passed"));
             }
