@@ -65,6 +65,8 @@ struct GroupIndex {
 pub struct GroupLogs {
     partitions: BTreeMap<TopicPartition, Vec<GroupBatch>>,
     indexes: BTreeMap<GroupId, BTreeMap<TopicPartition, GroupIndex>>,
+    /// The highest leader epoch in which a coordinator has loaded each partition.
+    loaded: BTreeMap<TopicPartition, LeaderEpoch>,
     /// Every batch that was ever appended, by partition, leader epoch and base offset.
     appended: BTreeMap<(TopicPartition, LeaderEpoch, Offset), BatchContents>,
 }
@@ -87,13 +89,18 @@ impl GroupLogs {
                 }
                 OffsetsAction::CommitAccepted { .. } | OffsetsAction::Fetched { .. } => return,
             },
+            ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, .. } => {
+                let latest = self.loaded.entry(*partition).or_insert(*leader_epoch);
+                *latest = (*leader_epoch).max(*latest);
+                return;
+            }
             _ => return,
         };
         self.appended.insert((partition, leader_epoch, base_offset), contents.clone());
-        let batches = self.partitions.entry(partition).or_default();
-        if batches.last().is_some_and(|last| last.leader_epoch > leader_epoch) {
+        if !self.is_latest(partition, leader_epoch) {
             return;
         }
+        let batches = self.partitions.entry(partition).or_default();
         let kept = batches.partition_point(|batch| batch.end <= base_offset);
         if kept < batches.len() {
             batches.truncate(kept);
@@ -123,11 +130,12 @@ impl GroupLogs {
         self.appended.get(&(tp, batch.leader_epoch, batch.base_offset))
     }
 
-    /// Returns whether no coordinator has written to the partition in a later leader epoch. The writes of a superseded
-    /// coordinator do not count.
+    /// Returns whether no coordinator has loaded or written the partition in a later leader epoch. The writes of a
+    /// superseded coordinator do not count.
     pub fn is_latest(&self, tp: TopicPartition, leader_epoch: LeaderEpoch) -> bool {
         let last = self.partitions.get(&tp).and_then(|all| all.last());
         last.is_none_or(|last| last.leader_epoch <= leader_epoch)
+            && self.loaded.get(&tp).is_none_or(|loaded| *loaded <= leader_epoch)
     }
 
     /// Returns the partition that stores a group, once a record of the group has been written.

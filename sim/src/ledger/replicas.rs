@@ -45,7 +45,9 @@ impl Ledger {
             ReplicaEvent::Registered { broker_epoch } => {
                 self.nodes.entry(broker).or_default().broker_epoch = Some(*broker_epoch);
             }
-            ReplicaEvent::GroupsWritten { .. } | ReplicaEvent::GroupOffsets { .. } => self.groups.observe(event),
+            ReplicaEvent::GroupsWritten { .. }
+            | ReplicaEvent::GroupOffsets { .. }
+            | ReplicaEvent::CoordinatorLoaded { .. } => self.groups.observe(event),
             ReplicaEvent::MetadataApplied { offset, record } => self.broker_applied(broker, *offset, record),
             ReplicaEvent::MetadataSnapshot { next, .. } | ReplicaEvent::MetadataImage { next, .. } => {
                 self.nodes.entry(broker).or_default().applied = *next;
@@ -103,7 +105,6 @@ impl Ledger {
             | ReplicaEvent::Acknowledged { .. }
             | ReplicaEvent::Quarantined { .. }
             | ReplicaEvent::CorruptionFound { .. }
-            | ReplicaEvent::CoordinatorLoaded { .. }
             | ReplicaEvent::CorruptBatch { .. }
             | ReplicaEvent::Diverged { .. } => {}
         }
