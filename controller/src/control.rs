@@ -36,7 +36,7 @@ mod users;
 
 pub use sessions::{BrokerSessions, ProbeResult, SessionEffect};
 
-use draft::MetadataDraft;
+pub(crate) use draft::MetadataDraft;
 use metadata::config::Properties;
 use metadata::image::Image;
 use metadata::record::Record;

@@ -19,6 +19,8 @@ use std::collections::BTreeSet;
 const COMPARISONS_MAX: usize = 20_000_000;
 /// The most ACLs that the filters of one request may match (`QuorumController.MAX_RECORDS_PER_USER_OP`).
 const MATCHES_MAX: usize = 10_000;
+/// The most bytes of names in the ACLs that a response repeats because several filters match them.
+const REPEATED_BYTES_MAX: usize = 1 << 20;
 
 #[instrumentation::mutate]
 fn check_request(draft: &MetadataDraft<'_>, elements: usize, bytes: usize) -> Result<(), ApiError> {
@@ -65,7 +67,7 @@ pub(super) fn delete(
 ) -> Result<DeleteAclsResponse, ApiError> {
     check_request(draft, request.filters.len(), super::slices::size(request, 3))?;
     let (before, mut deleted, mut results) = (draft.image().security.clone(), BTreeSet::new(), Vec::new());
-    let (mut comparisons, mut matches) = (0, 0);
+    let (mut comparisons, mut matches, mut repeated_bytes) = (0, 0, 0);
     for filter in &request.filters {
         let codes = [filter.resource_type_filter, filter.pattern_type_filter, filter.operation, filter.permission_type];
         let texts = [&filter.resource_name_filter, &filter.principal_filter, &filter.host_filter].map(Option::as_deref);
@@ -82,8 +84,16 @@ pub(super) fn delete(
                 format!("Cannot remove more than {MATCHES_MAX} ACLs in one request: use fewer or narrower filters");
             return Err((ErrorCode::InvalidRequest, why));
         }
+        let repeated = matching.iter().filter(|acl| !deleted.insert(**acl));
+        repeated_bytes +=
+            repeated.map(|acl| acl.resource_name.len() + acl.principal.len() + acl.host.len()).sum::<usize>();
+        if repeated_bytes > REPEATED_BYTES_MAX {
+            return Err((
+                ErrorCode::InvalidRequest,
+                "Too many filters match the same ACLs: use fewer filters".to_owned(),
+            ));
+        }
         results.push(result.with_matching_acls(matching.iter().map(|acl| describe(acl)).collect()));
-        deleted.extend(matching);
     }
     for acl in deleted {
         draft.push(Record::RemoveAccessControlEntry { acl: acl.clone() });

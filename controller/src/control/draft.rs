@@ -62,6 +62,7 @@ impl<'a> MetadataDraft<'a> {
     }
 
     /// Returns the number of records so far.
+    #[cfg(test)]
     pub fn len(&self) -> usize {
         self.records.len()
     }

@@ -56,6 +56,9 @@ pub trait Operation: Clone + Send + Sync + 'static {
     const IS_FROM_BROKER: bool = false;
     /// The permission on the cluster that the client of a forwarded request needs.
     const CLUSTER_OPERATION: AclOperation = AclOperation::Alter;
+    /// The most records that a client's request, or one slice of it, may write. A request that needs more writes
+    /// nothing and fails with `POLICY_VIOLATION` (`QuorumController.MAX_RECORDS_PER_USER_OP`).
+    const RECORDS_MAX: usize = 10_000;
     /// Sets the response's throttle time. The default is for a response without that field.
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> = |response, _| response;
 

@@ -78,7 +78,11 @@ impl<O: Operation> QueuedRequest for Submission<O> {
         image: &Image,
         now: MonotonicMillis,
     ) -> Decision<Option<Completion>> {
-        let Decision { records, response } = self.operation.handle(control, image, now);
+        let Decision { mut records, mut response } = self.operation.handle(control, image, now);
+        let is_from_client = self.responder.is_some() && !O::IS_FROM_BROKER;
+        if is_from_client && records.len() > O::RECORDS_MAX {
+            (records, response) = (Vec::new(), self.operation.error_response(ErrorCode::PolicyViolation));
+        }
         let completion = self.responder.map(|responder| -> Completion {
             // The caller may have stopped waiting.
             Box::new(move |outcome| drop(responder.send(outcome.map(|()| response))))
@@ -203,7 +207,7 @@ impl DecisionBatch {
 mod tests {
     use super::*;
     use crate::control::{
-        ControllerStateConfig,
+        ControllerStateConfig, MetadataDraft,
         operations::{Bootstrap, CreateTopics},
     };
     use metadata::config::Properties;
@@ -320,6 +324,37 @@ mod tests {
         assert_eq!(commit(&mut control, &mut image, restarted, later), 0);
         let unfence = heartbeat(&image);
         assert_eq!(commit(&mut control, &mut image, unfence, later), 1);
+    }
+
+    /// Writes this number of records.
+    #[derive(Clone)]
+    struct WriteRecords(usize);
+
+    impl Operation for WriteRecords {
+        type Response = ErrorCode;
+
+        fn decide(&self, _: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) -> ErrorCode {
+            (0..self.0).for_each(|_| draft.push(Record::FeatureLevel { name: "feature".to_owned(), level: 1 }));
+            ErrorCode::None
+        }
+
+        fn error_response(&self, code: ErrorCode) -> ErrorCode {
+            code
+        }
+    }
+
+    #[test]
+    fn only_client_request_writes_nothing_when_it_exceeds_record_limit() {
+        let (mut control, mut queue) = (control(), RequestQueue::default());
+        for (count, code, written) in [(10_000, ErrorCode::None, 10_000), (10_001, ErrorCode::PolicyViolation, 0)] {
+            let response = enqueue(&mut queue, WriteRecords(count));
+            let batch = DecisionBatch::decide(&mut control, Image::default(), &mut queue, NOW);
+            assert_eq!(batch.records.len(), written);
+            batch.respond_all(&Ok(()));
+            assert_eq!(response.blocking_recv().unwrap(), Ok(code));
+        }
+        queue.push_internal(WriteRecords(10_001));
+        assert_eq!(DecisionBatch::decide(&mut control, Image::default(), &mut queue, NOW).records.len(), 10_001);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use crate::{
 };
 use bytes::{BufMut, Bytes};
 use protocol::coordinator::wire::{RecordReader, RecordWriter};
+use protocol::guard::MessageLimits;
 use protocol::ids::PartitionIndex;
 use std::collections::BTreeSet;
 
@@ -23,6 +24,8 @@ const OWNED_SINCE: i16 = 1;
 const GENERATION_SINCE: i16 = 2;
 /// The first version with the member's rack (KIP-881).
 const RACK_SINCE: i16 = 3;
+/// The most topics in a subscription. The guard cannot count them, because they are opaque bytes in the request.
+pub(crate) const TOPICS_MAX: usize = MessageLimits::REQUEST.total_elements_max;
 
 /// A parsed `ConsumerProtocolSubscription`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,16 +48,15 @@ fn versioned(bytes: &[u8]) -> Result<(RecordReader<'_>, i16), RecordError> {
 /// Reads partitions by topic name and maps them to topic ids, omitting topics that do not exist.
 #[instrumentation::mutate]
 fn partitions(reader: &mut RecordReader<'_>, topics: &dyn Topics) -> Result<TopicPartitions, RecordError> {
-    let named = reader.list(|reader| {
-        let name = TopicName::from(reader.string()?);
-        Ok((name, reader.list(|reader| reader.i32().map(PartitionIndex))?))
-    })?;
     let mut known = TopicPartitions::new();
-    for (name, partitions) in named {
+    reader.list(|reader| {
+        let name = TopicName::from(reader.string()?);
+        let partitions = reader.list(|reader| reader.i32().map(PartitionIndex))?;
         if let Some(topic) = topics.topic(&name) {
             known.entry(topic.id).or_default().extend(partitions);
         }
-    }
+        Ok(())
+    })?;
     known.retain(|_, partitions| !partitions.is_empty());
     Ok(known)
 }
@@ -71,11 +73,15 @@ pub(crate) fn version(bytes: &[u8]) -> Result<i16, RecordError> {
 /// Parses a subscription (`ConsumerProtocol.deserializeConsumerProtocolSubscription`).
 ///
 /// # Errors
-/// If the bytes are malformed.
+/// If the bytes are malformed, or name more than [`TOPICS_MAX`] topics.
 #[instrumentation::mutate]
 pub(crate) fn subscription(bytes: &[u8], topics: &dyn Topics) -> Result<Subscription, RecordError> {
     let (mut reader, version) = versioned(bytes)?;
-    let names = reader.list(|reader| reader.string().map(TopicName::from))?;
+    let mut names = BTreeSet::new();
+    reader.list(|reader| {
+        names.insert(TopicName::from(reader.string()?));
+        if names.len() > TOPICS_MAX { Err(RecordError::Malformed) } else { Ok(()) }
+    })?;
     reader.nullable_bytes()?;
     let owned = if version >= OWNED_SINCE { partitions(&mut reader, topics)? } else { TopicPartitions::new() };
     if version >= GENERATION_SINCE {
@@ -83,7 +89,7 @@ pub(crate) fn subscription(bytes: &[u8], topics: &dyn Topics) -> Result<Subscrip
     }
     let rack = if version >= RACK_SINCE { reader.nullable_string()? } else { None };
     let rack = rack.filter(|rack| !rack.is_empty()).map(str::to_owned);
-    Ok(Subscription { topics: names.into_iter().collect(), owned, rack })
+    Ok(Subscription { topics: names, owned, rack })
 }
 
 /// A parsed `ConsumerProtocolAssignment`.

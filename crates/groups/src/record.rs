@@ -112,6 +112,22 @@ impl Record {
             | Self::RegularExpression { group, .. } => group,
         }
     }
+
+    /// Returns the total length of the names in the record's key, in bytes.
+    pub fn key_name_bytes(&self) -> usize {
+        let second: &str = match self {
+            Self::Offset { topic, .. } => topic,
+            Self::Member { member, .. }
+            | Self::TargetAssignment { member, .. }
+            | Self::CurrentAssignment { member, .. } => member,
+            Self::RegularExpression { regex, .. } => regex,
+            Self::ClassicGroup { .. }
+            | Self::ConsumerGroup { .. }
+            | Self::PartitionMetadata { .. }
+            | Self::TargetEpoch { .. } => "",
+        };
+        self.group().len() + second.len()
+    }
 }
 
 /// A group's committed offset for one partition.

@@ -33,6 +33,8 @@ macro_rules! config_operation {
 
             impl Operation for $request {
                 type Response = $response;
+                /// `min.insync.replicas` affects the ELR of every partition. Config records have a limit in bytes.
+                const RECORDS_MAX: usize = usize::MAX;
                 const WITH_THROTTLE_TIME: ThrottleSetter<$response> = <$response>::with_throttle_time_ms;
 
                 fn decide(&self, _: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) -> $response {

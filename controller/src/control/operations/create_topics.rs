@@ -51,6 +51,8 @@ impl IntoOperation for CreateTopicsRequest {
 #[instrumentation::mutate]
 impl Operation for CreateTopics {
     type Response = CreateTopicsResponse;
+    /// The request has a limit on its partitions instead.
+    const RECORDS_MAX: usize = usize::MAX;
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> = CreateTopicsResponse::with_throttle_time_ms;
 
     fn decide(&self, _: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) -> Self::Response {

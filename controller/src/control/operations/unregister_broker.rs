@@ -11,6 +11,8 @@ use protocol::{
 #[instrumentation::mutate]
 impl Operation for UnregisterBrokerRequest {
     type Response = UnregisterBrokerResponse;
+    /// The broker leaves every ISR.
+    const RECORDS_MAX: usize = usize::MAX;
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> = UnregisterBrokerResponse::with_throttle_time_ms;
 
     fn decide(&self, control: &ControllerState, draft: &mut MetadataDraft<'_>, now: MonotonicMillis) -> Self::Response {

@@ -34,6 +34,8 @@ impl IntoOperation for UpdateFeaturesRequest {
 #[instrumentation::mutate]
 impl Operation for UpdateFeatures {
     type Response = UpdateFeaturesResponse;
+    /// A feature level can affect every partition.
+    const RECORDS_MAX: usize = usize::MAX;
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> = UpdateFeaturesResponse::with_throttle_time_ms;
 
     fn decide(&self, control: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) -> Self::Response {

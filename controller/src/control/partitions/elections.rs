@@ -17,15 +17,13 @@ use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, StrBytes, To
 /// The election types of the wire protocol (`ElectionType.java`).
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
-/// The maximum number of leader changes per request (`QuorumController.MAX_RECORDS_PER_USER_OP`).
-const ELECTIONS_PER_REQUEST: usize = 10_000;
 
 /// Runs a preferred or unclean election for the requested partitions. If the list is null, it covers all partitions,
 /// and the response omits those that need no election.
 ///
 /// A partition fails with UNKNOWN_TOPIC_OR_PARTITION (3), ELECTION_NOT_NEEDED (84), PREFERRED_LEADER_NOT_AVAILABLE (80)
 /// or ELIGIBLE_LEADERS_NOT_AVAILABLE (83). The whole request fails with INVALID_REQUEST (42) for an unknown election
-/// type, and with POLICY_VIOLATION (44) if it would change too many leaders.
+/// type.
 #[instrumentation::mutate]
 pub(in crate::control) fn elect(
     draft: &mut MetadataDraft<'_>,
@@ -64,11 +62,6 @@ pub(in crate::control) fn elect(
             });
         }
         results.push(ReplicaElectionResult::default().with_topic(name).with_partition_result(partition_results));
-    }
-    if draft.len() > ELECTIONS_PER_REQUEST {
-        draft.discard();
-        let why = "Unable to perform excessively large batch operation.";
-        return error_response(request, version, ErrorCode::PolicyViolation, why);
     }
     ElectLeadersResponse::default().with_replica_election_results(results)
 }
@@ -153,8 +146,6 @@ mod tests {
     use super::*;
     use crate::control::fixture::Fixture;
     use crate::control::operations::ElectLeaders;
-    use metadata::record::Record;
-    use protocol::ids::{BrokerEpoch, BrokerId, ProducerId};
     use protocol::messages::elect_leaders_request::TopicPartitions;
 
     fn named(election_type: i8, topics: &[(&str, &[i32])]) -> ElectLeadersRequest {
@@ -293,24 +284,5 @@ mod tests {
         fixture.report_log_end(1, "orders", (0, 0));
         assert!(outcomes(&mut fixture, all(PREFERRED), 2).contains("orders-0 PREFERRED_LEADER_NOT_AVAILABLE"));
         assert_eq!(fixture.partition("orders").leader, None);
-    }
-
-    #[test]
-    fn election_request_writes_nothing_when_batch_exceeds_record_limit() {
-        let mut fixture = Fixture::with_brokers(&[], 2);
-        fixture.topic("orders", &[&[2, 1]], &[]);
-        fixture.reassign("orders", Some(&[1, 2]), true);
-        for (earlier, code, written) in [(9_999, ErrorCode::None, 10_000), (10_000, ErrorCode::PolicyViolation, 0)] {
-            // Cheap records stand in for the earlier elections of the request.
-            let mut draft = MetadataDraft::new(&fixture.image, &fixture.control.config.properties);
-            let record = |id| Record::ProducerIds {
-                broker_id: BrokerId(1),
-                broker_epoch: BrokerEpoch(fixture.epoch(1)),
-                next_producer_id: ProducerId(id),
-            };
-            (1..=earlier).for_each(|id| draft.push(record(id)));
-            let response = elect(&mut draft, &fixture.control.recoveries, &all(PREFERRED), 2);
-            assert_eq!((response.error_code, draft.len()), (code.code(), written));
-        }
     }
 }

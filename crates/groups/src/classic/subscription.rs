@@ -32,11 +32,11 @@ impl ClassicMemberValue {
 }
 
 /// Adds the topics of a `ConsumerProtocolSubscription` to `topics`. Only the fields of version 0 are read, which are a
-/// prefix of every later version. Returns `None` if they are malformed.
+/// prefix of every later version. Returns `None` if they are malformed or too many.
 #[instrumentation::mutate]
 fn read_topics(mut from: Bytes, topics: &mut BTreeSet<TopicName>) -> Option<()> {
     let _version = from.try_get_i16().ok()?;
-    let count = usize::try_from(from.try_get_i32().ok()?).ok()?;
+    let count = usize::try_from(from.try_get_i32().ok()?).ok().filter(|count| *count <= crate::embedded::TOPICS_MAX)?;
     for _ in 0..count {
         let length = usize::try_from(from.try_get_i16().ok()?).ok()?;
         let name = take(&mut from, length)?;
