@@ -116,18 +116,13 @@ async fn request(services: &Services, client: Option<&RequestContext>, names: &[
         CreateTopicsRequest::default().with_topics(names.iter().map(topic).collect()).with_timeout_ms(timeout);
     match forward::to_controller(&services.forwarding, client, VERSION, &request, deadline).await {
         Ok((response, _)) => {
-            let mut all_exist = true;
-            for topic in &response.topics {
-                match ErrorCode::from_wire(topic.error_code) {
-                    ErrorCode::None | ErrorCode::TopicAlreadyExists => {}
-                    error => {
-                        let message = topic.error_message.clone().unwrap_or_else(|| text(""));
-                        tracing::warn!(topic = topic.name.as_str(), %error, reason = %message, "automatic topic creation failed");
-                        all_exist = false;
-                    }
-                }
-            }
-            all_exist
+            let existing = [ErrorCode::None.code(), ErrorCode::TopicAlreadyExists.code()];
+            let mut failed = response.topics.iter().filter(|topic| !existing.contains(&topic.error_code));
+            let Some(first) = failed.next() else { return true };
+            let (topic, error) = (first.name.as_str(), ErrorCode::from_wire(first.error_code));
+            let (reason, other_topics) = (first.error_message.as_deref().unwrap_or_default(), failed.count());
+            tracing::warn!(topic, %error, %reason, other_topics, "automatic topic creation failed");
+            false
         }
         Err(error) => {
             tracing::warn!(topics = names.len(), %error, "automatic topic creation request failed");

@@ -22,8 +22,8 @@ pub(super) fn split<T: Clone, R>(
     let keys: Vec<_> = resources.iter().map(key).collect();
     let (mut valid, mut results) = (Vec::new(), Vec::new());
     for (resource, rejection) in resources.iter().zip(rejections(node_id, &keys)) {
-        let own = own_rejection.clone().filter(|_| is_own(node_id, key(resource)));
-        let rejection = rejection.or(own.map(|why| (ErrorCode::InvalidRequest, why)));
+        let own = own_rejection.as_ref().filter(|_| is_own(node_id, key(resource)));
+        let rejection = rejection.or_else(|| own.map(|why| (ErrorCode::InvalidRequest, why.clone())));
         if rejection.is_none() {
             valid.push(resource.clone());
         }

@@ -81,7 +81,10 @@ pub(super) fn build(
     response.topics = match &request.topics {
         // Version 0 has no null list, so an empty list means all topics.
         Some(topics) if !topics.is_empty() || version > 0 => {
-            let topics = distinct(topics.iter().collect(), |topic| (topic.name.clone(), topic.topic_id));
+            // The name of a topic that is requested by id is ignored, so it must not make a duplicate distinct.
+            let topics = distinct(topics.iter().collect(), |topic| {
+                (topic.name.clone().filter(|_| topic.topic_id.is_nil() || version < TOPIC_IDS_SINCE), topic.topic_id)
+            });
             topics.into_iter().map(describe_requested).collect()
         }
         _ => {
