@@ -14,6 +14,7 @@ pub use contents::LogOwner;
 pub use segments::LogOpenError;
 
 use crate::raft::admission::{RaftProgress, VoterSet};
+use crate::raft::backoff::ElectionBackoff;
 use crate::raft::types::{LogEntry, LogId, RaftTypes, Vote};
 use contents::{LogContents, LogFrame};
 use openraft::{
@@ -22,11 +23,12 @@ use openraft::{
 };
 use runtime::{
     disk::Disk,
-    sync::{Lock, oneshot},
-    task,
+    rand,
+    sync::{Lock, LockGuard, oneshot},
+    task, time,
 };
 use segments::{ActiveSegment, SealedSegment, SegmentDirectory};
-use std::{collections::VecDeque, fmt::Debug, io, ops::RangeBounds, sync::Arc};
+use std::{collections::VecDeque, fmt::Debug, io, ops::RangeBounds, sync::Arc, time::Duration};
 
 /// The lock rank of the log. No other lock is taken while this one is held.
 const RANK: u8 = 40;
@@ -42,6 +44,7 @@ struct Shared {
     directory: SegmentDirectory,
     segment_bytes: u64,
     state: Lock<State>,
+    backoff: Lock<ElectionBackoff>,
 }
 
 struct State {
@@ -104,7 +107,18 @@ impl LogStore {
         let directory = SegmentDirectory::create(disk, path).await?;
         let segments::RecoveredLog { contents, active, sealed } = directory.open(identity).await?;
         let state = State { contents, active, sealed, waiters: Vec::new(), syncing: false, failed: None };
-        Ok(Self(Arc::new(Shared { directory, segment_bytes, state: Lock::new(RANK, state) })))
+        let (state, backoff) = (Lock::new(RANK, state), Lock::new(RANK, ElectionBackoff::default()));
+        Ok(Self(Arc::new(Shared { directory, segment_bytes, state, backoff })))
+    }
+
+    /// Returns whether another thread holds the log's lock for some milliseconds, as a blocked write does.
+    pub fn is_locked(&self) -> bool {
+        self.0.state.lock_unless(|| true).is_none()
+    }
+
+    /// Returns the election backoff, which follows the time that votes take to store, and the current time for it.
+    pub fn backoff(&self) -> (LockGuard<'_, ElectionBackoff>, Duration) {
+        (self.0.backoff.lock(), Duration::from_nanos(time::now().as_nanos()))
     }
 
     /// Returns the term of the latest vote and the id of the last entry.
@@ -255,7 +269,11 @@ impl RaftLogStorage<RaftTypes> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.write_durably(Some(LogFrame::Vote(*vote))).await
+        let started = time::now();
+        self.write_durably(Some(LogFrame::Vote(*vote))).await?;
+        let (mut backoff, now) = self.backoff();
+        backoff.on_vote_stored(now, started.elapsed(), vote.committed, || rand::range(0..100) as u32);
+        Ok(())
     }
 
     /// Writes the commit point without a sync; it becomes durable with the next entry. After a restart a single node

@@ -60,7 +60,7 @@ pub struct PeerOptions {
 }
 
 /// Returns the time to transfer `bytes` at `rate`, not counting the first 1 KiB. A heartbeat or vote gets no extra
-/// time, because it must time out here before openraft drops it.
+/// time.
 fn transfer_time(bytes: usize, rate: f64) -> Duration {
     Duration::from_secs_f64(bytes.saturating_sub(1_024) as f64 / rate)
 }
@@ -188,6 +188,11 @@ impl Link {
         self.changed.notify_waiters();
     }
 
+    /// Returns whether the peer has responded on the open connection within `age`.
+    fn has_responded_within(&self, age: Duration) -> bool {
+        matches!(&*self.state.lock(), LinkState::Open { last_response, .. } if last_response.elapsed() <= age)
+    }
+
     /// Records a response, or closes the connection if there has been none for longer than `peer_timeout`.
     fn record_result(&self, on: &Connection, responded: bool) {
         let now = time::now();
@@ -275,6 +280,8 @@ enum CallError {
     UnknownPeer(BrokerId),
     #[error("this controller is shutting down")]
     Stopped,
+    #[error("the last election may still be waiting for a slow disk")]
+    BackingOff,
 }
 
 impl From<CallError> for RPCError<RaftTypes> {
@@ -290,7 +297,8 @@ impl From<CallError> for RPCError<RaftTypes> {
             | CallError::Rejected(_)
             | CallError::Codec(_)
             | CallError::UnknownPeer(_)
-            | CallError::Stopped => Unreachable::new(&error).into(),
+            | CallError::Stopped
+            | CallError::BackingOff => Unreachable::new(&error).into(),
         }
     }
 }
@@ -346,7 +354,15 @@ impl RaftNetworkV2<RaftTypes> for Peer {
         request: VoteRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
-        Ok(self.call(RaftMessageType::Vote, &request, option.hard_ttl()).await?)
+        let link = self.link.as_ref().ok_or(CallError::UnknownPeer(self.target))?;
+        let timeout = option.hard_ttl() + link.voter.log.backoff().0.extra_wait();
+        // The pre-vote shows whether the peer is alive.
+        let is_alive = link.has_responded_within(timeout);
+        let response = self.call(RaftMessageType::Vote, &request, timeout).await;
+        if is_alive && matches!(response, Err(CallError::Client(ClientError::Timeout { .. }))) {
+            link.voter.log.backoff().0.on_vote_timeout(timeout);
+        }
+        Ok(response?)
     }
 
     async fn pre_vote(
@@ -354,6 +370,11 @@ impl RaftNetworkV2<RaftTypes> for Peer {
         request: VoteRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
+        let link = self.link.as_ref().ok_or(CallError::UnknownPeer(self.target))?;
+        // An election starts only after a successful pre-vote.
+        if !matches!(link.voter.log.backoff(), (backoff, now) if backoff.allows_election(now)) {
+            return Err(CallError::BackingOff.into());
+        }
         Ok(self.call(RaftMessageType::PreVote, &request, option.hard_ttl()).await?)
     }
 

@@ -99,8 +99,10 @@ pub struct LocalVoter {
     stored: VotersFile,
     had_voters_file: bool,
     metadata_versions: FeatureRange,
-    disk: Disk,
-    log: LogStore,
+    /// The disk of the metadata log.
+    pub disk: Disk,
+    /// The Raft log.
+    pub log: LogStore,
     applied: AppliedMetadata,
     mismatches: Lock<BTreeMap<BrokerId, PeerMismatch>>,
     /// Limits the warning about a second quorum to one line.

@@ -12,6 +12,10 @@ use openraft_rt::{AsyncRuntime, OptionalSend, OptionalSync, RecvError, WatchRece
 use openraft_rt_tokio::{TokioMpsc, TokioMutex, TokioOneshot};
 use std::{future::Future, io, time::Duration};
 
+/// The longest time that openraft lets an RPC take beyond its own timeout for it. openraft would drop a vote request
+/// after the minimum election timeout, which the voter's fsync alone may exceed, so the transport decides instead.
+pub const RPC_GRACE: Duration = Duration::from_secs(20);
+
 /// The runtime that openraft is instantiated with.
 #[derive(Debug)]
 pub struct RaftRuntime;
@@ -57,7 +61,7 @@ impl AsyncRuntime for RaftRuntime {
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> time::Timeout<F> {
-        time::timeout(duration, future)
+        time::timeout(duration.saturating_add(RPC_GRACE), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: time::Instant, future: F) -> time::Timeout<F> {
