@@ -23,8 +23,11 @@ pub mod purgatory;
 mod quarantine;
 pub mod rejection;
 pub mod replicating;
+mod stalls;
 pub mod state;
 pub mod transactions;
+
+pub use stalls::{STALL_POLL_INTERVAL, STALL_WAIT_MAX};
 
 use crate::event::ReplicaEvent;
 use crate::metrics::ReplicaTraffic;
@@ -35,7 +38,8 @@ use isr::{IsrProposal, IsrResponse};
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpoch, TopicPartition};
 use protocol::internal::{EPOCHS_MAX, LogExtent};
 use purgatory::Purgatory;
-use runtime::sync::{Lock, LockGuard, Notify};
+use runtime::disk::DiskLock;
+use runtime::sync::{LockGuard, Notify};
 use runtime::{buggify, mutated, observe, rand, sometimes, task, time};
 use state::{
     AlterPartitionResult, PartitionState, PartitionUpdate, ReplicaEffects, ReplicaRole, RoleTransition,
@@ -58,7 +62,8 @@ pub struct Partition {
     directory: AtomicUsize,
     context: Arc<ReplicaContext>,
     traffic: Arc<ReplicaTraffic>,
-    replica: Lock<Replica>,
+    replica: DiskLock<Replica>,
+    stalled_batches: stalls::StalledBatches,
 }
 
 struct Replica {
@@ -167,33 +172,20 @@ impl Partition {
         log.release_transactions(high_watermark);
         let lag_max = runtime::mutated!("lag-limit-too-long", context.lag_max, context.lag_max * 5);
         let state = PartitionState::new(context.local, lag_max, (start, end), high_watermark);
-        let low_watermark_moved = Arc::default();
-        let replica = Replica {
-            state,
-            log,
-            purgatory: Purgatory::new(id),
-            low_watermark_moved,
-            throttled: ThrottledRoles::default(),
-            truncations: 0,
-            producers_seeded: None,
-            moves: 0,
-            loads: BTreeMap::new(),
-            corruption_reported_at: None,
-            is_frozen: false,
-            unfrozen: Arc::default(),
-            compaction_pauses: 0,
-            pending_syncs: 0,
-            is_flushing: false,
-            flush_ended: Arc::default(),
-            is_truncating: false,
-            agreed_epoch: None,
-            assigned_through: None,
-            transactions: transactions::LeaderTransactions::default(),
-            quarantine: quarantine::QuarantineState::default(),
-        };
+        let (local, name) = (context.local, topic.clone());
+        let stand_in = move || Replica::unavailable(id, &name, local);
+        let replica = DiskLock::new(RANK, log.disk().clone(), Replica::new(id, state, log), stand_in);
         let directory = AtomicUsize::new(directory);
         let traffic = Arc::default();
-        Arc::new(Self { id, topic, directory, context, traffic, replica: Lock::new(RANK, replica) })
+        Arc::new(Self {
+            id,
+            topic,
+            directory,
+            context,
+            traffic,
+            replica,
+            stalled_batches: stalls::StalledBatches::default(),
+        })
     }
 
     /// Returns the topic id and partition index.
@@ -443,7 +435,8 @@ impl Partition {
         task::spawn("log-sync", async move {
             let done = durable.await;
             let mut replica = partition.replica.lock();
-            replica.pending_syncs -= 1;
+            // The lock may have been replaced by its stand-in.
+            replica.pending_syncs = replica.pending_syncs.saturating_sub(1);
             if let Err(error) = done
                 && directory == partition.directory()
             {
@@ -513,6 +506,32 @@ impl Partition {
 }
 
 impl Replica {
+    fn new(id: TopicPartition, state: PartitionState, log: Log) -> Self {
+        Self {
+            state,
+            log,
+            purgatory: Purgatory::new(id),
+            low_watermark_moved: Arc::default(),
+            throttled: ThrottledRoles::default(),
+            truncations: 0,
+            producers_seeded: None,
+            moves: 0,
+            loads: BTreeMap::new(),
+            corruption_reported_at: None,
+            is_frozen: false,
+            unfrozen: Arc::default(),
+            compaction_pauses: 0,
+            pending_syncs: 0,
+            is_flushing: false,
+            flush_ended: Arc::default(),
+            is_truncating: false,
+            agreed_epoch: None,
+            assigned_through: None,
+            transactions: transactions::LeaderTransactions::default(),
+            quarantine: quarantine::QuarantineState::default(),
+        }
+    }
+
     /// Completes all delayed produces with `result` and wakes all other requests, when the replica's role ends.
     fn complete_delayed(&mut self, result: Result<(), AckError>) {
         self.purgatory.complete_all_produces(result, self.state.high_watermark());

@@ -9,10 +9,12 @@ mod compaction;
 mod creation;
 mod loading;
 mod metadata_checkpoint;
+mod monitoring;
 pub mod moving;
 mod removal;
 mod repairs;
 mod retention;
+mod updates;
 
 pub use compaction::{CleanerStats, CleanerStatus};
 pub use loading::{LoadedReplicas, LogDirLoadError, ReplicaManagerConfig, ReplicationChannels};
@@ -25,16 +27,14 @@ use crate::partition::{
 };
 use metadata::config::effective::{ConfigLayers, broker_long};
 use metadata::config::{Properties, TopicConfig};
-use metadata::delta::MetadataChanges;
 use metadata::image::{Image, PartitionImage};
 use metadata::record::ConfigResource;
 use protocol::ids::{
     BrokerId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset, PartitionIndex, TopicPartition,
 };
-use removal::observe_quarantine;
 use runtime::disk::{DirectoryLock, Disk};
 use runtime::sync::{AsyncMutex, Lock, Notify, Semaphore, mpsc};
-use runtime::{reachable, sometimes, task};
+use runtime::{reachable, task};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -43,7 +43,7 @@ use storage::{Checkpoint, LogError};
 /// The limit on concurrent log creations, and on concurrent leader epoch syncs. Each one blocks a thread on the disk.
 const DISK_CONCURRENCY: usize = 64;
 
-/// The lock-order rank of the replica map. A partition's lock may be taken under it.
+/// The lock-order rank of the replica map. No partition's lock is taken under it, because its holder may be blocked.
 const RANK: u8 = 5;
 /// The lock-order rank of the lock that serializes metadata updates. It is taken first.
 const ORDER_RANK: u8 = 2;
@@ -65,6 +65,8 @@ pub enum FetcherCommand {
         /// The partition to remove from its fetcher.
         partition: TopicPartition,
     },
+    /// Replace the fetchers' tasks, which may be blocked on a stalled disk. The new ones skip its partitions.
+    Restart,
 }
 
 /// The state of one log directory.
@@ -150,6 +152,12 @@ struct ReplicaMap {
     without_log: BTreeMap<TopicPartition, bool>,
     /// The replicas in `without_log` for which a creation retry is scheduled.
     retried: BTreeSet<TopicPartition>,
+    /// The replica of each log directory to which metadata is being applied.
+    updating: BTreeMap<usize, Arc<Partition>>,
+    /// The replicas that have missed metadata because their disk was stalled.
+    deferred: BTreeSet<TopicPartition>,
+    /// Whether the task that updates the `deferred` replicas is running.
+    is_catching_up: bool,
     /// Whether the metadata contains the registration of this incarnation.
     is_active: bool,
     stopped: bool,
@@ -254,72 +262,8 @@ impl ReplicaManager {
 
     /// Runs the periodic ISR shrink check on every leader replica.
     pub fn tick(&self) {
-        self.all().iter().for_each(|partition| partition.tick());
-    }
-
-    /// Applies the next image and its changes without waiting. Log creations and leader epoch syncs continue in
-    /// background tasks, and newer metadata may supersede them.
-    pub fn apply(self: &Arc<Self>, image: &Image, changes: &MetadataChanges) {
-        let _guard = self.apply_lock.lock();
-        let image = Arc::new(image.clone());
-        self.context.image.set(image.clone());
-        let is_active = {
-            let replicas = self.replicas.lock();
-            if replicas.stopped {
-                return;
-            }
-            replicas.is_active
-        };
-        if !is_active {
-            let registered = image.broker(self.context.local).map(|broker| broker.incarnation_id);
-            if registered == Some(self.incarnation_id) {
-                self.activate(&image);
-            }
-            return;
-        }
-        for topic in changes.topics_removed.values() {
-            for (partition, _) in topic.partitions() {
-                self.remove(&image, TopicPartition { topic_id: topic.id, partition });
-            }
-        }
-        let reconfigured = ConfigChanges::new(&changes.configs, self.context.local);
-        if reconfigured.all_topics {
-            self.configure_throttles(&image);
-        }
-        for tp in &changes.partitions {
-            self.reconcile(&image, *tp, &reconfigured);
-        }
-        if !reconfigured.is_empty() {
-            // Replicas whose partition also changed received both changes atomically above.
-            self.reconfigure(&image, &reconfigured, &changes.partitions);
-        }
-        if !changes.brokers.is_empty() {
-            self.all().iter().for_each(|partition| partition.on_brokers_changed());
-            self.reconcile_leaderless(&image);
-        }
-    }
-
-    /// Activates the replica manager once the metadata contains this incarnation's registration. Logs that the metadata
-    /// does not assign to this broker are quarantined and never used again (KAFKA-14616).
-    fn activate(self: &Arc<Self>, image: &Arc<Image>) {
-        self.replicas.lock().is_active = true;
-        self.check_min_insync_replicas(image);
-        self.configure_throttles(image);
-        for (tp, partition) in image.partitions() {
-            if partition.replicas.contains(&self.context.local) {
-                self.reconcile(image, tp, &ConfigChanges::default());
-            }
-        }
-        self.resume_moves(image);
-        let stray: Vec<_> = self.replicas.lock().unclaimed.values().cloned().collect();
-        sometimes!(!stray.is_empty(), "broker found a log that is not assigned to it");
-        for partition in stray {
-            tracing::warn!(partition = %partition.id(), topic = %partition.topic(), "quarantining stray log: replica is not assigned to this broker");
-            partition.stop();
-            self.quarantine(partition.directory(), &partition.directory_name());
-            observe_quarantine(partition.id());
-            // Another log may reuse the directory name only after this point.
-            self.replicas.lock().unclaimed.remove(&partition.id());
+        for partition in self.all() {
+            partition.unless_stalled(|| partition.tick());
         }
     }
 
@@ -338,18 +282,6 @@ impl ReplicaManager {
         }
     }
 
-    /// Reconciles the leaderless replicas whose log creation was deferred because another broker might have their
-    /// records.
-    fn reconcile_leaderless(self: &Arc<Self>, image: &Image) {
-        let local = self.context.local;
-        let is_unavailable = |state: &PartitionImage| {
-            state.leader.is_none() && state.replicas.contains(&local) && !image.is_online(state, local)
-        };
-        for (tp, _) in image.partitions().filter(|(_, state)| is_unavailable(state)) {
-            self.reconcile(image, tp, &ConfigChanges::default());
-        }
-    }
-
     /// Reconciles one partition with the metadata: creates, updates or removes the local replica.
     fn reconcile(self: &Arc<Self>, image: &Image, tp: TopicPartition, reconfigured: &ConfigChanges) {
         let state = image.partition(tp).filter(|state| state.replicas.contains(&self.context.local));
@@ -358,10 +290,17 @@ impl ReplicaManager {
             return;
         };
         let lost = is_replaceable(state, self.context.local);
+        // A replica may wait for its disk, so it is never called under the lock of the map.
+        let is_corrupt = lost && self.get(tp).is_some_and(|partition| partition.is_corrupt());
+        let unclaimed = self.replicas.lock().unclaimed.get(&tp).filter(|_| !lost).cloned();
+        if let Some(found) = unclaimed {
+            found.set_config(self.replica_config(image, &found));
+            self.correct_assignment(image, &found);
+        }
         let (partition, corrupt, creation) = {
             let mut replicas = self.replicas.lock();
             let (partition, corrupt) = match replicas.hosted.get(&tp).cloned() {
-                Some(HostedPartition::Online(corrupt)) if lost && corrupt.is_corrupt() => {
+                Some(HostedPartition::Online(corrupt)) if is_corrupt => {
                     let creating = replicas.begin_creation();
                     replicas.hosted.insert(tp, creating);
                     (None, Some(corrupt))
@@ -381,10 +320,6 @@ impl ReplicaManager {
                     };
                     let hosted = found.clone().map_or_else(|| replicas.begin_creation(), HostedPartition::Online);
                     replicas.hosted.insert(tp, hosted);
-                    if let Some(found) = &found {
-                        found.set_config(self.replica_config(image, found));
-                        self.correct_assignment(image, found);
-                    }
                     (found, corrupt)
                 }
             };
@@ -445,16 +380,6 @@ impl ReplicaManager {
         let _ = self.fetcher_commands.send(command);
     }
 
-    /// Applies changed configurations to the affected replicas, skipping those in `except`.
-    fn reconfigure(&self, image: &Image, reconfigured: &ConfigChanges, except: &BTreeSet<TopicPartition>) {
-        let is_affected =
-            |partition: &Arc<Partition>| reconfigured.affects(partition) && !except.contains(&partition.id());
-        for partition in self.all().into_iter().filter(is_affected) {
-            reachable!("replica configuration changed");
-            partition.set_config(self.replica_config(image, &partition));
-        }
-    }
-
     fn configure_throttles(&self, image: &Image) {
         let layers = ConfigLayers::for_broker(image, &self.properties, Some(self.context.local));
         let rate = |name| broker_long(&layers, name).unsigned_abs();
@@ -508,6 +433,10 @@ impl ConfigChanges {
             }
         }
         reconfigured
+    }
+
+    fn all() -> Self {
+        Self { all_topics: true, topics: BTreeSet::new() }
     }
 
     fn is_empty(&self) -> bool {

@@ -5,6 +5,8 @@
 mod admission;
 pub mod applied;
 mod background;
+mod backoff;
+mod contact;
 mod log_store;
 mod network;
 mod parts;
@@ -15,6 +17,7 @@ mod voter;
 use admission::{Participation, VoterSet};
 use applied::AppliedMetadata;
 use bytes::Bytes;
+use contact::LeaderContact;
 use log_store::{LogOwner, LogStore};
 use metadata::record::FeatureRange;
 use network::{PeerOptions, Peers, SnapshotMessage};
@@ -253,6 +256,7 @@ pub struct Raft {
     voter: Arc<LocalVoter>,
     peers: Peers,
     reassembly: Arc<Lock<Reassembly>>,
+    contact: Arc<LeaderContact>,
     quorum: Arc<QuorumConfig>,
     options: Arc<QuorumOptions>,
 }
@@ -289,7 +293,8 @@ impl Raft {
             return Err(error);
         }
         let reassembly = Arc::new(Lock::new(REASSEMBLY_RANK, Reassembly::default()));
-        Ok(Self { raft, machine, log, voter, peers, reassembly, quorum: Arc::new(quorum), options: Arc::new(options) })
+        let (contact, quorum, options) = (Arc::default(), Arc::new(quorum), Arc::new(options));
+        Ok(Self { raft, machine, log, voter, peers, reassembly, contact, quorum, options })
     }
 
     /// Queries the `metadata.version` range that each other voter supports. `None` marks a voter that does not respond.
@@ -308,6 +313,16 @@ impl Raft {
     /// Returns the committed metadata that this node has applied.
     pub fn applied(&self) -> &AppliedMetadata {
         self.machine.applied()
+    }
+
+    /// Returns whether this controller has applied everything that the current leader reports as committed. Until that
+    /// has been true once, its image may lack any number of changes.
+    pub fn has_caught_up(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow();
+        // A leader knows what is committed only once it has committed an entry of its own term.
+        let committed = metrics.cluster_committed.filter(|id| id.committed_leader_id().term == metrics.current_term);
+        committed.is_some() && metrics.last_applied >= committed
     }
 
     /// Subscribes to leadership changes.
@@ -355,6 +370,14 @@ impl Raft {
         own.or_else(|| self.raft.metrics().borrow().running_state.clone().err().map(|fatal| fatal.to_string()))
     }
 
+    /// Waits until an operation on the metadata log directory has hung for the timeout, and returns the reason to stop.
+    /// A leader whose write is blocked sends no heartbeats, so the others have usually replaced it long before.
+    pub async fn directory_hangs(&self, timeout: Duration) -> String {
+        let on_stall = || tracing::warn!("metadata log directory is stalled: a read or write does not return");
+        self.voter.disk.monitor(timeout, on_stall).await;
+        format!("an operation on the metadata log directory has not returned for {timeout:?}")
+    }
+
     /// Commits a blank entry, waits until it is applied, and returns the leader's term. Before that, a new leader's
     /// image may be missing records that the previous leader committed.
     ///
@@ -398,6 +421,10 @@ impl Raft {
     /// `INVALID_REQUEST` if the message cannot be decoded, `BROKER_NOT_AVAILABLE` if Raft has stopped or this
     /// controller may not participate yet, `INCONSISTENT_CLUSTER_ID` if the entries belong to a diverged history.
     pub async fn handle(&self, kind: RaftMessageType, body: Bytes) -> Result<Bytes, ErrorCode> {
+        // A blocked write holds the log's lock, and each request would wait for it on another thread.
+        if self.voter.disk.is_stalled() && self.log.is_locked() {
+            return Err(ErrorCode::BrokerNotAvailable);
+        }
         self.voter.unless_stopped(self.dispatch(kind, body)).await.unwrap_or(Err(ErrorCode::BrokerNotAvailable))
     }
 
@@ -418,7 +445,7 @@ impl Raft {
                 let request: AppendEntriesRequest<RaftTypes> = decode(&body)?;
                 let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
                 self.voter.check_entries(&request.vote, ids).map_err(diverged)?;
-                response(self.raft.append_entries(request).await)
+                response(self.append_entries(request).await)
             }
             RaftMessageType::TransferLeader => {
                 self.require(|participation| participation == Participation::Voting)?;

@@ -8,7 +8,12 @@
 //! An append that fails and leaves the log unchanged fails only its own operation. If the log may hold a part of the
 //! operation, the shard is reloaded. A response that depends on other clients, such as that of JoinGroup, is held until
 //! a later operation or a timeout completes it.
+//!
+//! Every record repeats names in its key, so a small request with a long name could write a thousand times its size.
+//! Kafka rejects an operation above `max.message.bytes`, and with it large groups. This runtime limits only the keys
+//! ([`check_size`]), and exempts timers and metadata changes, which remove state.
 
+mod stalls;
 mod transactions;
 
 pub use transactions::TransactionalShard;
@@ -38,7 +43,7 @@ use runtime::{
 };
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::Arc,
+    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -55,6 +60,11 @@ const UNWRITABLE_BACKOFF: Duration = Duration::from_millis(500);
 const DEFERRED_BACKOFF_MS: u64 = 500;
 /// The batch size in bytes at which a new batch starts: about the default `max.message.bytes`.
 const BATCH_BYTES: usize = 1 << 20;
+/// The size of a key, in bytes, of which a request may write any number: two names of 249 characters.
+const ORDINARY_KEY_BYTES: usize = 512;
+
+/// Decides whether an operation's records may be appended.
+type RecordCheck<S> = fn(&[<S as CoordinatorShard>::Record]) -> Result<(), ErrorCode>;
 
 /// The state machine of one partition in one leader epoch, with its timers and waiting requests.
 pub struct Shard<S: CoordinatorShard> {
@@ -62,6 +72,8 @@ pub struct Shard<S: CoordinatorShard> {
     state: Lock<ShardState<S>>,
     /// Notified when the next deadline moves earlier or the state changes.
     changed: Notify,
+    /// Whether a stalled disk has kept a metadata change from the state machine.
+    has_missed_update: AtomicBool,
 }
 
 enum ShardState<S: CoordinatorShard> {
@@ -151,7 +163,8 @@ impl CommitBarrier {
 impl<S: CoordinatorShard> Shard<S> {
     /// Creates a shard in the loading state. [`Self::run`] loads it.
     pub(super) fn new(context: ShardContext<S>) -> Self {
-        Self { context, state: Lock::new(RANK, ShardState::Loading), changed: Notify::new() }
+        let state = Lock::new(RANK, ShardState::Loading);
+        Self { context, state, changed: Notify::new(), has_missed_update: AtomicBool::new(false) }
     }
 
     /// Returns the partition and the leader epoch that this shard belongs to.
@@ -197,7 +210,9 @@ impl<S: CoordinatorShard> Shard<S> {
         };
         *state = ShardState::Active(Box::new(active));
         reachable!("coordinator finishes loading");
-        self.apply_effects(&mut state, Effects::default()).map(drop).map_err(|_| ShardLoadError::NotLeader)
+        self.apply_effects(&mut state, Effects::default(), check_size::<S>)
+            .map(drop)
+            .map_err(|_| ShardLoadError::NotLeader)
     }
 
     /// Runs each timer at its deadline for as long as the shard is active.
@@ -224,33 +239,11 @@ impl<S: CoordinatorShard> Shard<S> {
     /// Runs the expired timers. They are postponed while their records cannot be appended, as below
     /// `min.insync.replicas`.
     async fn expire(&self) {
-        if self.execute_write(|machine, clock| ((), machine.expire(&self.context, clock))).is_err() {
+        if self.write(|machine, clock| ((), machine.expire(&self.context, clock)), |_| Ok(())).is_err() {
             if self.require_writable(&mut self.state.lock()).is_err() {
                 let _ = self.execute(|machine, clock| (machine.on_timers_postponed(clock), Effects::default()));
             }
             time::sleep(UNWRITABLE_BACKOFF).await;
-        }
-    }
-
-    /// Closes the shard when its leader epoch ends. Waiting requests fail with `NOT_COORDINATOR`.
-    pub(super) fn close(&self) {
-        // Dropping the state drops the senders, which wakes the waiting requests.
-        *self.state.lock() = ShardState::Closed;
-        self.changed.notify_one();
-    }
-
-    /// Passes a committed metadata change to the state machine; does nothing unless the shard is active.
-    ///
-    /// Such a change cannot be rejected, so `change` applies its records itself, and they are appended as soon as the
-    /// partition accepts them. The next coordinator must derive the same records when it has loaded.
-    pub fn update(&self, change: impl FnOnce(&mut S) -> Vec<S::Record>) {
-        let mut state = self.state.lock();
-        let ShardState::Active(active) = &mut *state else { return };
-        let records = change(&mut active.machine);
-        if !records.is_empty() {
-            active.deferred.extend(records);
-            // No request waits for these records.
-            let _ = self.apply_effects(&mut state, Effects::default());
         }
     }
 
@@ -262,9 +255,9 @@ impl<S: CoordinatorShard> Shard<S> {
         &self,
         operation: impl FnOnce(&mut S, CoordinatorTime) -> (T, ShardEffects<S>),
     ) -> UncommittedResult<T> {
-        let mut state = self.state.lock();
+        let mut state = self.lock()?;
         let (result, effects) = operation(&mut require_active(&mut state)?.machine, self.clock());
-        Ok((result, self.apply_effects(&mut state, effects)?))
+        Ok((result, self.apply_effects(&mut state, effects, check_size::<S>)?))
     }
 
     /// Reads the state without waiting for a commit. `read` also gets the records that, applied in order, would undo
@@ -273,7 +266,7 @@ impl<S: CoordinatorShard> Shard<S> {
     /// # Errors
     /// `COORDINATOR_LOAD_IN_PROGRESS` or `NOT_COORDINATOR`.
     pub fn read_without_waiting<T>(&self, read: impl FnOnce(&S, &[&S::Record]) -> T) -> Result<T, ErrorCode> {
-        let mut state = self.state.lock();
+        let mut state = self.lock()?;
         let active = require_active(&mut state)?;
         active.trim_undo_log(self.context.leader_epoch);
         let undo: Vec<_> = active.undo_log.iter().rev().map(|(_, record)| record).collect();
@@ -289,9 +282,17 @@ impl<S: CoordinatorShard> Shard<S> {
         &self,
         operation: impl FnOnce(&mut S, CoordinatorTime) -> (T, ShardEffects<S>),
     ) -> UncommittedResult<T> {
-        let mut state = self.state.lock();
+        self.write(operation, check_size::<S>)
+    }
+
+    fn write<T>(
+        &self,
+        operation: impl FnOnce(&mut S, CoordinatorTime) -> (T, ShardEffects<S>),
+        check: RecordCheck<S>,
+    ) -> UncommittedResult<T> {
+        let mut state = self.lock()?;
         let (result, effects) = operation(&mut self.require_writable(&mut state)?.machine, self.clock());
-        Ok((result, self.apply_effects(&mut state, effects)?))
+        Ok((result, self.apply_effects(&mut state, effects, check)?))
     }
 
     /// Runs an operation whose response may come from a later operation or a timeout, and waits for that response.
@@ -304,14 +305,14 @@ impl<S: CoordinatorShard> Shard<S> {
         operation: impl FnOnce(&mut S, Ticket, CoordinatorTime) -> ShardEffects<S>,
     ) -> Result<S::Response, ErrorCode> {
         let response = {
-            let mut state = self.state.lock();
+            let mut state = self.lock()?;
             let active = self.require_writable(&mut state)?;
             active.tickets += 1;
             let ticket = Ticket(active.tickets);
             let (sender, response) = oneshot::channel();
             active.waiting.insert(ticket, sender);
             let effects = operation(&mut active.machine, ticket, self.clock());
-            if let Err(error) = self.apply_effects(&mut state, effects) {
+            if let Err(error) = self.apply_effects(&mut state, effects, check_size::<S>) {
                 if let ShardState::Active(active) = &mut *state {
                     active.waiting.remove(&ticket);
                 }
@@ -332,13 +333,18 @@ impl<S: CoordinatorShard> Shard<S> {
 
     /// Appends the records, applies them, and passes the responses to the waiting requests. Returns the barrier for the
     /// operation's own result.
-    fn apply_effects(&self, state: &mut ShardState<S>, effects: ShardEffects<S>) -> Result<CommitBarrier, ErrorCode> {
+    fn apply_effects(
+        &self,
+        state: &mut ShardState<S>,
+        effects: ShardEffects<S>,
+        check: RecordCheck<S>,
+    ) -> Result<CommitBarrier, ErrorCode> {
         let Effects { records, responses } = effects;
         let active = require_active(state)?;
         let mut appended = self.append_deferred(active, !records.is_empty());
         let end_before = active.written_end;
         if !records.is_empty() {
-            appended = appended.and_then(|()| self.append(active, &records));
+            appended = appended.and_then(|()| check(&records)).and_then(|()| self.append(active, &records));
         }
         if let Err(error) = appended
             && active.replica.log_end_if_leader(self.context.leader_epoch) != Some(end_before)
@@ -444,6 +450,14 @@ impl<S: CoordinatorShard> Shard<S> {
     }
 }
 
+/// Checks that the keys of a request's records fill at most one batch more than as many ordinary keys. The values are
+/// in the request, or the state machine bounds them.
+fn check_size<S: CoordinatorShard>(records: &[S::Record]) -> Result<(), ErrorCode> {
+    let [first, _, ..] = records else { return Ok(()) };
+    let bytes: usize = records.iter().map(S::key_bytes).sum();
+    if bytes > BATCH_BYTES + records.len() * ORDINARY_KEY_BYTES { Err(S::too_large_error(first)) } else { Ok(()) }
+}
+
 fn require_active<S: CoordinatorShard>(state: &mut ShardState<S>) -> Result<&mut Active<S>, ErrorCode> {
     match state {
         ShardState::Active(active) => Ok(active),
@@ -459,6 +473,6 @@ fn error_code_for(rejection: AppendRejection) -> ErrorCode {
         AppendRejection::NotLeader | AppendRejection::Offline => ErrorCode::NotCoordinator,
         AppendRejection::NotEnoughReplicas { .. } | AppendRejection::Frozen => ErrorCode::CoordinatorNotAvailable,
         // The client retries with the same coordinator, which verifies the transaction again.
-        AppendRejection::Unverified => ErrorCode::CoordinatorLoadInProgress,
+        AppendRejection::Unverified | AppendRejection::Stalled => ErrorCode::CoordinatorLoadInProgress,
     }
 }

@@ -83,7 +83,9 @@ async fn describe(
     }
     for replica in replicas {
         if is_requested(replica.topic(), replica.id().partition) {
-            topics.entry(replica.topic().clone()).or_default().push(describe_replica(&replica));
+            let described = replica.unless_stalled(|| describe_replica(&replica));
+            let Some(described) = described else { return result.with_error_code(ErrorCode::KafkaStorageError.code()) };
+            topics.entry(replica.topic().clone()).or_default().push(described);
         }
     }
     let topic = |(name, partitions): (Arc<str>, Vec<DescribeLogDirsPartition>)| {
@@ -91,7 +93,12 @@ async fn describe(
     };
     let result = result.with_topics(topics.into_iter().map(topic).collect());
     let disk = directory.disk;
-    match disk.clone().blocking(DiskWork::Maintenance, move || disk.space()).await {
+    let queried = disk.clone();
+    let space = runtime::select! {
+        space = disk.blocking(DiskWork::Read, move || queried.space()) => space,
+        () = disk.unresponsive(std::time::Duration::ZERO) => return result,
+    };
+    match space {
         Ok(Ok(DiskSpace { total_bytes, usable_bytes })) => {
             let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
             result.with_total_bytes(signed(total_bytes)).with_usable_bytes(signed(usable_bytes))

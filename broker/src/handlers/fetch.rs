@@ -1,9 +1,13 @@
 //! Fetch (1): serves records to consumers and followers as zero-copy file slices.
 //!
 //! A fetch below `min_bytes` waits in purgatory on all its partitions, and reads again when one changes. `partition`
-//! decides the readable range and the effect on the ISR; `fetch_sessions` resolves incremental fetches (KIP-227).
+//! decides the readable range and the effect on the ISR; `session` resolves incremental fetches (KIP-227).
+//!
+//! A partition on a stalled disk neither delays a fetch nor ends its wait. It gets `KAFKA_STORAGE_ERROR` if it is still
+//! stalled when the fetch completes.
 
 mod encoding;
+mod session;
 
 use super::{
     Services,
@@ -12,10 +16,9 @@ use super::{
     new_partitions,
 };
 use crate::{
-    fetch_sessions::{FetchContext, LastSent, PartitionFetchParams, SessionPartition, SessionTopic},
+    fetch_sessions::{FetchContext, PartitionFetchParams, SessionPartition, SessionTopic},
     partition::{
-        Partition,
-        context::monotonic_now,
+        Partition, STALL_POLL_INTERVAL,
         fetching::{FetchAttempt, FetchLimits, INLINE_CHECK_BYTES_MAX, LogReadResult},
         isr::FollowerFetch,
         purgatory::DelayedFetch,
@@ -29,16 +32,16 @@ use protocol::{
     error_code::ErrorCode,
     fetch_response::{FetchedPartition, FetchedTopic, NodeEndpoint},
     ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition},
-    messages::{FetchRequest, fetch_request::FetchPartition},
+    messages::FetchRequest,
 };
 use requests::authorizer::{AclOperation, Resource};
 use runtime::{
     buggify,
     disk::DiskWork,
-    mutated, rand, reachable, sometimes, task,
+    mutated, reachable, sometimes, task,
     time::{self, Instant},
 };
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 const FOLLOWER_READS_SINCE: i16 = 11; // KIP-392: consumers may fetch from followers.
 const TOPIC_IDS_SINCE: i16 = 13; // KIP-516: topics are identified by id.
@@ -93,6 +96,8 @@ struct ReadResults {
     has_new_high_watermark: bool,
     /// Whether a partition has records that could not be located from the page cache.
     is_uncached: bool,
+    /// Whether a partition was skipped because its disk is stalled.
+    is_stalled: bool,
 }
 
 /// Responds once `min_bytes` are available, waiting is pointless, or `max_wait_ms` has passed.
@@ -124,7 +129,7 @@ impl new_partitions::LeaderRequest for FetchRequest {
 }
 
 fn fetch(services: &Arc<Services>, context: &RequestContext, request: FetchRequest) -> HandlerResult {
-    let (session, requested) = match resolve_session(services, context, &request) {
+    let (session, requested) = match session::resolve(services, context, &request) {
         Ok(resolved) => resolved,
         Err(error) => {
             sometimes!(error == ErrorCode::InvalidFetchSessionEpoch, "fetch request has an invalid session epoch");
@@ -141,59 +146,17 @@ fn fetch(services: &Arc<Services>, context: &RequestContext, request: FetchReque
     HandlerResult::Waiting(Box::pin(fetch.wait(results)))
 }
 
-fn resolve_session(
-    services: &Services,
-    context: &RequestContext,
-    request: &FetchRequest,
-) -> Result<(FetchContext, Vec<(SessionPartition, PartitionFetchParams)>), ErrorCode> {
-    let by_id = context.api_version >= TOPIC_IDS_SINCE;
-    let topic = |id, name: &str| if by_id { SessionTopic::Id(TopicId(id)) } else { SessionTopic::Name(name.into()) };
-    let mut entries = Vec::with_capacity(request.topics.iter().map(|topic| topic.partitions.len()).sum());
-    for entry in &request.topics {
-        let topic = topic(entry.topic_id, entry.topic.as_str());
-        let key = |partition: &FetchPartition| (topic.clone(), PartitionIndex(partition.partition));
-        entries
-            .extend(entry.partitions.iter().map(|partition| (key(partition), PartitionFetchParams::from(partition))));
-    }
-    // Drop duplicate partitions, as `FetchRequest.fetchData` does: each entry costs a log lookup.
-    if !entries.is_sorted_by(|(one, _), (next, _)| one < next) {
-        let mut seen = BTreeSet::new();
-        entries.retain(|(tp, _)| seen.insert(tp.clone()));
-    }
-    let mut forgotten = Vec::new();
-    for entry in &request.forgotten_topics_data {
-        let topic = topic(entry.topic_id, entry.topic.as_str());
-        forgotten.extend(entry.partitions.iter().map(|partition| (topic.clone(), PartitionIndex(*partition))));
-    }
-    // After an eviction the fetcher creates a new session.
-    if request.session_epoch > 0 && buggify!("fetch-session-eviction") {
-        services.fetch_sessions.lock().remove(request.session_id);
-        return Err(ErrorCode::FetchSessionIdNotFound);
-    }
-    // Versions before 7 have no sessions: the epoch defaults to -1, which means sessionless.
-    let mut meta = (request.session_id, request.session_epoch);
-    // The cache limits the number of partitions, so it must not keep a name longer than any topic's.
-    if request.topics.iter().any(|entry| entry.topic.len() > protocol::topic_name::LENGTH_MAX) {
-        meta.1 = -1;
-    }
-    let session = services.fetch_sessions.lock().new_context(meta, by_id, &mut entries, &forgotten, monotonic_now())?;
-    Ok((session, entries))
-}
-
-impl From<&FetchPartition> for PartitionFetchParams {
-    fn from(params: &FetchPartition) -> Self {
-        Self {
-            current_leader_epoch: params.current_leader_epoch,
-            fetch_offset: params.fetch_offset,
-            last_fetched_epoch: params.last_fetched_epoch,
-            log_start_offset: params.log_start_offset,
-            partition_max_bytes: params.partition_max_bytes,
-            high_watermark: params.high_watermark,
-        }
-    }
-}
-
 impl PartitionFetch {
+    /// Returns `None` if the partition's disk is stalled.
+    fn read(&self, limits: FetchLimits, attempt: FetchAttempt) -> Option<Result<LogReadResult, ErrorCode>> {
+        let replica = match &self.replica {
+            Ok(replica) => replica,
+            Err(error) => return Some(Err(*error)),
+        };
+        let fetched = replica.unless_stalled(|| replica.fetch(&self.position, &self.reader, limits, attempt))?;
+        Some(fetched.map_err(|error| error.error_code()))
+    }
+
     fn record_bytes_out(&self, bytes: usize) {
         let Ok(replica) = &self.replica else { return };
         match self.reader {
@@ -291,7 +254,7 @@ impl Fetch {
                 leader_only: self.context.api_version < FOLLOWER_READS_SINCE,
             },
         };
-        let replica = topic.and_then(|topic| locate::replica(&self.services, topic, partition));
+        let replica = topic.and_then(|topic| locate::replica_even_if_stalled(&self.services, topic, partition));
         PartitionFetch { partition, params, position, reader, bytes_max: bytes(params.partition_max_bytes), replica }
     }
 
@@ -311,10 +274,11 @@ impl Fetch {
                 bytes_max: requested.bytes_max.min(self.bytes_max - results.bytes.min(self.bytes_max)),
                 at_least_one: results.bytes == 0 && !self.is_throttled,
             };
-            let fetched = requested.replica.as_ref().map_err(|error| *error).and_then(|replica| {
-                let fetched = replica.fetch(&requested.position, &requested.reader, limits, arrival);
-                fetched.map_err(|error| error.error_code())
-            });
+            let Some(fetched) = requested.read(limits, arrival) else {
+                results.is_stalled = true;
+                results.partitions.push(Err(ErrorCode::KafkaStorageError));
+                continue;
+            };
             match &fetched {
                 Ok(fetched) => {
                     results.bytes += length(fetched) + size_of_val(&fetched.aborted_transactions[..]);
@@ -347,14 +311,19 @@ impl Fetch {
             let wait = DelayedFetch::new();
             for (requested, fetched) in self.requested().zip(&results.partitions) {
                 if let (Ok(replica), Ok(fetched)) = (&requested.replica, fetched) {
-                    replica.delay_fetch(&wait, &requested.position, &requested.reader, fetched.max_offset);
+                    let delay =
+                        || replica.delay_fetch(&wait, &requested.position, &requested.reader, fetched.max_offset);
+                    results.is_stalled |= replica.unless_stalled(delay).is_none();
                 }
             }
             // Appends may arrive faster than a fetch of many partitions can read them.
             if std::mem::replace(&mut is_repeated, true) && wait.is_notified() {
                 time::sleep(BUSY_PAUSE).await;
             }
-            let notified = time::timeout_at(self.deadline, wait.ready()).await.is_ok() && time::now() < self.deadline;
+            let until =
+                if results.is_stalled { self.deadline.min(time::now() + STALL_POLL_INTERVAL) } else { self.deadline };
+            let is_woken = time::timeout_at(until, wait.ready()).await.is_ok() || results.is_stalled;
+            let notified = is_woken && time::now() < self.deadline;
             results = self.read(FetchAttempt::Delayed);
             if !notified || self.is_satisfied(&results) {
                 return self.complete(results).await;
@@ -377,11 +346,8 @@ impl Fetch {
                 if let (Ok(replica), Ok(LogReadResult { uncached_bytes: Some(bytes), max_offset, .. })) =
                     (&requested.replica, fetched)
                 {
-                    loads.push(replica.prefetch(
-                        self.disk_work(),
-                        requested.position.fetch_offset..*max_offset,
-                        *bytes,
-                    ));
+                    let offsets = requested.position.fetch_offset..*max_offset;
+                    loads.push(replica.until_stalled(replica.prefetch(self.disk_work(), offsets, *bytes)));
                     loading_bytes += bytes;
                     if loading_bytes >= self.bytes_max {
                         break;
@@ -423,8 +389,10 @@ impl Fetch {
                 unpaced_bytes = 0;
                 task::yield_to_cheap_work().await;
             }
-            if let Err(error) = replica.verify(self.disk_work(), fetched).await {
-                *result = Err(error.error_code());
+            match replica.until_stalled(replica.verify(self.disk_work(), fetched)).await {
+                Some(Ok(())) => {}
+                Some(Err(error)) => *result = Err(error.error_code()),
+                None => *result = Err(ErrorCode::KafkaStorageError),
             }
         }
         for (requested, result) in self.requested().zip(&mut results.partitions) {
@@ -519,58 +487,6 @@ impl Fetch {
         };
         response.node_endpoints = leaders.endpoints().map(endpoint).collect();
         encode(&self.context, response)
-    }
-
-    /// Updates the session, and returns its id and which partitions to send. `None` if a later request has advanced it.
-    fn update_session(&self, results: &ReadResults) -> Option<(i32, Vec<bool>)> {
-        let state = self
-            .topics
-            .iter()
-            .flat_map(|topic| topic.partitions.iter().map(move |requested| (topic, requested)))
-            .zip(&results.partitions)
-            .map(|((topic, requested), fetched)| {
-                (
-                    (topic.key.clone(), requested.partition),
-                    requested.params,
-                    fetched.as_ref().map(to_last_sent).map_err(|error| *error),
-                )
-            });
-        match self.session {
-            FetchContext::Sessionless => Some((0, vec![true; results.partitions.len()])),
-            // A client without permissions must not take the sessions of others.
-            FetchContext::Full
-                if self.services.authorizer.is_enabled() && results.partitions.iter().all(is_inaccessible) =>
-            {
-                Some((0, vec![true; results.partitions.len()]))
-            }
-            FetchContext::Full => {
-                let owner = self.follower.filter(|_| self.is_from_follower()).map(|(id, _)| id);
-                let mut sessions = self.services.fetch_sessions.lock();
-                let ids = || i32::try_from(rand::range(1..1 << 31)).expect("the range fits in 31 bits");
-                let id = sessions.open(owner, self.context.api_version >= TOPIC_IDS_SINCE, state, monotonic_now(), ids);
-                Some((id, vec![true; results.partitions.len()]))
-            }
-            FetchContext::Incremental { session_id, epoch } => {
-                let state = state.map(|(tp, _, state)| (tp, state));
-                let sent = self.services.fetch_sessions.lock().filter_response(session_id, epoch, state)?;
-                if sent.contains(&false) {
-                    reachable!("incremental fetch response omits an unchanged partition");
-                }
-                Some((session_id, sent))
-            }
-        }
-    }
-}
-
-fn is_inaccessible(result: &Result<LogReadResult, ErrorCode>) -> bool {
-    matches!(result, Err(ErrorCode::TopicAuthorizationFailed | ErrorCode::UnknownTopicId))
-}
-
-fn to_last_sent(fetched: &LogReadResult) -> LastSent {
-    LastSent {
-        high_watermark: fetched.high_watermark,
-        log_start_offset: fetched.log_start_offset,
-        has_more: fetched.records.is_some() || fetched.diverging.is_some(),
     }
 }
 

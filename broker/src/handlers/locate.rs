@@ -62,8 +62,19 @@ pub(super) fn topic_id(topic: &TopicImage, partition: PartitionIndex) -> Result<
 ///
 /// # Errors
 /// `NOT_LEADER_OR_FOLLOWER` if the partition exists but has no local replica (yet), so that the client refreshes its
-/// metadata; `UNKNOWN_TOPIC_OR_PARTITION` if it does not exist (`ReplicaManager.getPartitionOrError`).
+/// metadata; `UNKNOWN_TOPIC_OR_PARTITION` if it does not exist (`ReplicaManager.getPartitionOrError`);
+/// `KAFKA_STORAGE_ERROR` while its disk is stalled.
 pub(super) fn replica(
+    services: &Services,
+    topic: &TopicImage,
+    partition: PartitionIndex,
+) -> Result<Arc<Partition>, ErrorCode> {
+    let replica = replica_even_if_stalled(services, topic, partition)?;
+    if replica.is_stalled() { Err(ErrorCode::KafkaStorageError) } else { Ok(replica) }
+}
+
+/// Like [`replica`], for a request that waits for a stalled disk without blocking.
+pub(super) fn replica_even_if_stalled(
     services: &Services,
     topic: &TopicImage,
     partition: PartitionIndex,

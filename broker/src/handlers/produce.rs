@@ -3,11 +3,14 @@
 //! A partition's batch is fully validated before it is appended, and partitions succeed or fail independently. With
 //! acks=all the response waits for the high watermark, while later requests on the connection proceed. They do not
 //! start while a transaction is being verified, so batches keep their order.
+//!
+//! A batch for a stalled disk waits for at most two seconds, and is then rejected. If its own write hangs, its outcome
+//! is unknown, and its retry is appended behind it.
 
 mod transactional;
 mod validation;
 
-pub(super) use validation::VALIDATION_THREADS;
+pub(super) use validation::ValidationSlots;
 
 use super::{
     Services,
@@ -17,10 +20,11 @@ use super::{
     view::{is_internal, text},
 };
 use crate::partition::{
-    Partition,
+    Partition, STALL_POLL_INTERVAL, STALL_WAIT_MAX,
     appending::{AckError, Acks, AppendError, LogAppendResult},
     flushing::PendingFlush,
     purgatory::DelayedProduce,
+    rejection::AppendRejection,
 };
 use crate::transaction_coordinator::verification::VerificationError;
 use bytes::{Bytes, BytesMut};
@@ -96,6 +100,11 @@ enum Rejection {
 ///
 /// With acks=0 there is no response; an error closes the connection, so that the client notices it (`KafkaApis`).
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ProduceRequest) -> HandlerResult {
+    context.charge_produce(|| {
+        let image = services.metadata.image();
+        let mut topics = request.topic_data.iter().map(|topic| topic_ref(topic, context.api_version));
+        topics.all(|topic| topic.find_authorized(context, AclOperation::Write, &image).is_err())
+    });
     new_partitions::when_ready(services, context, request, produce)
 }
 
@@ -124,7 +133,7 @@ fn produce(services: &Arc<Services>, context: &RequestContext, request: ProduceR
     let image = services.metadata.image();
     let waits = (request.acks, request.timeout_ms);
     let transactional_id = request.transactional_id.as_ref().map(|id| id.as_str().to_owned());
-    let transactional = TransactionalAppends::new(transactional_id, context.api_version);
+    let transactional = TransactionalAppends::new(services, transactional_id, context.api_version);
     let topics = extract_batches(context, &image, request);
     let (services, context) = (services.clone(), context.clone());
     let mut appending = Box::pin(async move { append(services, context, &image, waits, topics, transactional).await });
@@ -171,7 +180,7 @@ async fn append(
     mut transactional: TransactionalAppends,
 ) -> HandlerResult {
     let (mut pending, version) = (Vec::new(), context.api_version);
-    let mut validator = BatchValidator::new(&services.validation_slots, version);
+    let mut validator = BatchValidator::new(&services.validation_slots, &context);
     let mut response = ProduceResponse::default();
     for topic in topics {
         let mut partitions = Vec::with_capacity(topic.batches.len());
@@ -185,14 +194,8 @@ async fn append(
                     Ok((replica, bytes, header)) if header.is_transactional() => {
                         transactional.append(ValidBatch { replica, bytes, header, acks, position }).await
                     }
-                    Ok((replica, mut bytes, header)) => {
-                        let append = || replica.append_as_leader(&mut bytes, &[header], acks);
-                        let appended = replica.retry_if_frozen(append).await;
-                        Some(
-                            appended
-                                .inspect_err(|_| replica.traffic().failed_produces.add(1))
-                                .map_err(Rejection::Append),
-                        )
+                    Ok((replica, bytes, header)) => {
+                        Some(append_batch(&services, ValidBatch { replica, bytes, header, acks, position }).await)
                     }
                     Err(rejection) => Some(Err(rejection)),
                 },
@@ -227,6 +230,46 @@ async fn append(
     }))
 }
 
+/// Appends a batch that is not transactional.
+async fn append_batch(services: &Services, batch: ValidBatch) -> Result<LogAppendResult, Rejection> {
+    let ValidBatch { replica, mut bytes, header, acks, .. } = batch;
+    let isolated_from = services.partitions.has_several_directories().then(|| replica.clone());
+    let append = async move {
+        let appended = replica.append_when_ready(|| replica.append_as_leader(&mut bytes, &[header], acks)).await;
+        if matches!(appended, Err(AppendError::Rejected(AppendRejection::Stalled | AppendRejection::Frozen))) {
+            replica.expect_retry_after_stall(&header);
+        }
+        appended.inspect_err(|_| replica.traffic().failed_produces.add(1))
+    };
+    isolate(isolated_from, header, append).await?.map_err(Rejection::Append)
+}
+
+/// Runs an append. Given its replica, runs it in another task, so that the connection can go on to other log
+/// directories if the write hangs. A broker with one directory saves that cost.
+async fn isolate<T: Send + 'static>(
+    replica: Option<Arc<Partition>>,
+    header: BatchHeader,
+    append: impl Future<Output = T> + Send + 'static,
+) -> Result<T, Rejection> {
+    let Some(replica) = replica else { return Ok(append.await) };
+    Box::pin(async move {
+        let disk = replica.disk();
+        let rejection = if !replica.wait_for_disk().await {
+            Rejection::Append(AppendRejection::Stalled.into())
+        } else if let Some(appended) = disk.isolate(STALL_WAIT_MAX + 2 * STALL_POLL_INTERVAL, append).await {
+            return Ok(appended);
+        } else if disk.has_timed_out() {
+            Rejection::Code(ErrorCode::KafkaStorageError)
+        } else {
+            Rejection::Code(ErrorCode::RequestTimedOut)
+        };
+        replica.expect_retry_after_stall(&header);
+        replica.traffic().failed_produces.add(1);
+        Err(rejection)
+    })
+    .await
+}
+
 /// Finds the replica of one batch, and validates the batch.
 async fn validate(
     services: &Services,
@@ -236,7 +279,7 @@ async fn validate(
     validator: &mut BatchValidator<'_>,
 ) -> Result<(Arc<Partition>, BytesMut, BatchHeader), Rejection> {
     let topic = image.topic(tp.topic_id).ok_or(Rejection::Code(ErrorCode::UnknownTopicOrPartition))?;
-    let replica = locate::replica(services, topic, tp.partition).map_err(Rejection::Code)?;
+    let replica = locate::replica_even_if_stalled(services, topic, tp.partition).map_err(Rejection::Code)?;
     let config = services.topic_configs.get(image, topic);
     let (records, header) = validator.validate(records, config).await?;
     // Offsets and leader epoch are assigned in place if nothing else references the request buffer; otherwise in a

@@ -139,7 +139,12 @@ impl Partition {
         headers: &[BatchHeader],
         acks: Acks,
     ) -> Result<LogAppendResult, AppendError> {
-        self.append_locked(&mut self.replica.lock(), NOT_TRANSACTIONAL, batches, headers, acks)
+        let mut replica = self.replica.lock();
+        if let Some(first) = headers.first().filter(|first| first.producer_id.0 >= 0 && replica.state.is_leader()) {
+            self.record_stalled_batches(&mut replica);
+            replica.check_tentative_sequence(first).map_err(storage::AppendError::from)?;
+        }
+        self.append_locked(&mut replica, NOT_TRANSACTIONAL, batches, headers, acks)
     }
 
     /// Like [`Self::append_as_leader`], for a caller that holds the lock.

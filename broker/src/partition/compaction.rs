@@ -31,7 +31,9 @@ pub struct CompactionPause(Arc<Partition>);
 
 impl Drop for CompactionPause {
     fn drop(&mut self) {
-        self.0.replica.lock().compaction_pauses -= 1;
+        let mut replica = self.0.replica.lock();
+        // The lock may have been replaced by its stand-in.
+        replica.compaction_pauses = replica.compaction_pauses.saturating_sub(1);
     }
 }
 

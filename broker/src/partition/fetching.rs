@@ -163,8 +163,10 @@ impl Partition {
     }
 
     /// Returns whether the log was truncated or moved after these records were located, which invalidates the slice.
+    /// A stalled disk does too, because sending the slice might block.
     pub fn is_stale(&self, fetched: &LogReadResult) -> bool {
-        fetched.records.is_some() && self.replica.lock().log_generation() != fetched.generation
+        let generation = || self.replica.lock().log_generation();
+        fetched.records.is_some() && self.unless_stalled(generation) != Some(fetched.generation)
     }
 
     async fn on_disk_thread<T: Send + 'static>(
@@ -280,7 +282,7 @@ impl Partition {
     /// Records `bytes` sent to a follower in the metrics and the leader's replication quota.
     pub fn on_sent_to_follower(&self, bytes: u64) {
         self.traffic.replication_bytes_out.add(bytes);
-        if self.replica.lock().throttled.leader {
+        if self.unless_stalled(|| self.replica.lock().throttled.leader) == Some(true) {
             self.context.throttles.leaders.record(bytes, monotonic_now());
         }
     }

@@ -48,10 +48,7 @@ pub struct FreezeGuard(Arc<Partition>);
 
 impl Drop for FreezeGuard {
     fn drop(&mut self) {
-        let mut replica = self.0.replica.lock();
-        replica.is_frozen = false;
-        replica.unfrozen.notify_waiters();
-        DirectoryAction::Unfrozen.emit(self.0.id);
+        self.0.unfreeze();
     }
 }
 
@@ -106,22 +103,26 @@ impl Partition {
         self.replica.lock().log.size_from(offset)
     }
 
-    /// Calls `append`, and calls it again after the swap if it finds the log frozen. In Kafka an append waits for the
-    /// lock of the swap (`Partition.maybeReplaceCurrentWithFutureReplica`).
+    /// Calls `append` once the disk is not stalled, and again after the swap if it finds the log frozen. In Kafka an
+    /// append waits for the lock of the swap (`Partition.maybeReplaceCurrentWithFutureReplica`).
     ///
     /// # Errors
-    /// Those of `append`, which include `Frozen` only if the swap has stalled.
-    pub async fn retry_if_frozen(
+    /// `Stalled`, and those of `append`, which include `Frozen` only if the swap has stalled.
+    pub async fn append_when_ready(
         &self,
         mut append: impl FnMut() -> Result<LogAppendResult, AppendError>,
     ) -> Result<LogAppendResult, AppendError> {
-        match append() {
-            Err(AppendError::Rejected(AppendRejection::Frozen)) => {}
-            result => return result,
+        loop {
+            match self.unless_stalled(&mut append) {
+                Some(Err(AppendError::Rejected(AppendRejection::Frozen))) => break,
+                Some(result) => return result,
+                None if Box::pin(self.wait_for_disk()).await => {}
+                None => return Err(AppendRejection::Stalled.into()),
+            }
         }
         // Boxed, so that other appends do not allocate room for this future.
         Box::pin(self.wait_until_unfrozen()).await;
-        append().inspect_err(|error| {
+        self.unless_stalled(append).unwrap_or(Err(AppendRejection::Stalled.into())).inspect_err(|error| {
             if matches!(error, AppendError::Rejected(AppendRejection::Frozen)) {
                 DirectoryAction::ProduceRejected.emit(self.id);
             }
@@ -148,6 +149,15 @@ impl Partition {
         Some(FreezeGuard(self.clone()))
     }
 
+    /// Ends a freeze, as dropping its guard does. The task that has the guard may be blocked on the target disk.
+    pub fn unfreeze(&self) {
+        let mut replica = self.replica.lock();
+        if std::mem::take(&mut replica.is_frozen) {
+            replica.unfrozen.notify_waiters();
+            DirectoryAction::Unfrozen.emit(self.id);
+        }
+    }
+
     /// Replaces the frozen log with `copy` and returns the old log
     /// (`ReplicaManager.maybeReplaceCurrentWithFutureReplica`).
     ///
@@ -161,6 +171,8 @@ impl Partition {
         if !same || !is_online(&replica) || copy.set_log_start_offset(replica.log.log_start_offset()).is_err() {
             return Err(Box::new(copy));
         }
+        self.replica.set_disk(copy.disk().clone());
+        self.directory.store(directory, Ordering::Release);
         let config = replica.log.config().clone();
         let old = std::mem::replace(&mut replica.log, copy);
         replica.log.set_config(config);
@@ -170,7 +182,6 @@ impl Partition {
         let high_watermark = replica.state.high_watermark();
         replica.log.release_transactions(high_watermark);
         replica.moves += 1;
-        self.directory.store(directory, Ordering::Release);
         DirectoryAction::Moved.emit(self.id);
         Ok(old)
     }

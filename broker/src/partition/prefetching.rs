@@ -5,7 +5,7 @@
 
 use super::{Partition, Replica};
 use protocol::ids::{BrokerId, Offset};
-use runtime::disk::{self, Disk, DiskWork};
+use runtime::disk::{self, DiskWork};
 use runtime::task;
 use std::{ops::Range, sync::Arc};
 use storage::LogSlice;
@@ -19,11 +19,6 @@ pub(super) enum FollowerPrefetch {
 }
 
 impl Partition {
-    /// Returns the disk that currently holds the log.
-    pub fn disk(&self) -> Disk {
-        self.replica.lock().log.disk().clone()
-    }
-
     /// Loads the indexes and batch headers that locate these records, and for a consumer their aborted transactions.
     /// Returns the slice of the records, or `None` on any error.
     pub async fn prefetch(&self, kind: DiskWork, offsets: Range<Offset>, bytes_max: usize) -> Option<LogSlice> {
@@ -36,7 +31,7 @@ impl Partition {
             }
             Some(records)
         };
-        disk::prefetch(kind, locate).await?
+        disk::prefetch(kind, || self.unless_stalled(locate).flatten()).await?
     }
 
     /// Starts a background prefetch of these records for a follower.

@@ -195,7 +195,8 @@ impl Partition {
 }
 
 impl DelayedProduce {
-    /// Waits until the batch is committed or the deadline passes.
+    /// Waits until the batch is committed or the deadline passes. It times out early if the disk stalls for seconds,
+    /// because followers cannot fetch the batch, and the responses behind it may be for other disks.
     ///
     /// # Errors
     /// See [`AckError`].
@@ -205,9 +206,16 @@ impl DelayedProduce {
             let within_ms = u64::try_from((deadline - time::now()).as_millis()).unwrap_or(u64::MAX);
             ReplicaEvent::ProduceDelayed { partition: self.partition.id, required: self.key.0, within_ms }
         });
+        let partition = self.partition.clone();
+        let committed = async {
+            runtime::select! {
+                result = self.wait() => result,
+                () = async { partition.disk().unresponsive(super::STALL_WAIT_MAX).await } => Err(AckError::TimedOut),
+            }
+        };
         let outcome = time::timeout_at(
             mutated!("produce-never-times-out", deadline, deadline + std::time::Duration::from_secs(3600)),
-            self.wait(),
+            committed,
         )
         .await;
         sometimes!(outcome.is_err(), "produce with acks=all timed out");
@@ -229,7 +237,8 @@ impl Drop for DelayedProduce {
         if !self.result.is_terminated() {
             // Dropping the sender of an open channel would wake this task.
             self.result.close();
-            self.partition.replica.lock().purgatory.produces.remove(&self.key);
+            // An entry that a stalled disk leaves behind is removed when it completes.
+            self.partition.unless_stalled(|| self.partition.replica.lock().purgatory.produces.remove(&self.key));
         }
     }
 }

@@ -25,6 +25,9 @@ pub enum AppendRejection {
     /// The last records are being copied to another log directory (`KAFKA_STORAGE_ERROR`).
     #[error("the log is moving to another log directory")]
     Frozen,
+    /// A call on the log's disk has been blocked for seconds (`KAFKA_STORAGE_ERROR`).
+    #[error("the log directory does not respond")]
+    Stalled,
     /// A batch would open a transaction without a valid verification guard (`INVALID_TXN_STATE`).
     #[error("the partition is not verified to be in the transaction")]
     Unverified,
@@ -37,7 +40,7 @@ impl AppendRejection {
         match self {
             Self::NotLeader => ErrorCode::NotLeaderOrFollower,
             Self::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
-            Self::Offline | Self::Frozen => ErrorCode::KafkaStorageError,
+            Self::Offline | Self::Frozen | Self::Stalled => ErrorCode::KafkaStorageError,
             Self::Unverified => ErrorCode::InvalidTxnState,
         }
     }

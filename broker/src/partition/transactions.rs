@@ -70,7 +70,8 @@ impl VerificationGuard {
 
 impl Drop for VerificationGuard {
     fn drop(&mut self) {
-        self.partition.replica.lock().transactions.release_guard(self.key);
+        // A guard that a stalled disk leaves behind is released with the leadership.
+        self.partition.unless_stalled(|| self.partition.replica.lock().transactions.release_guard(self.key));
     }
 }
 
@@ -109,6 +110,7 @@ impl Partition {
         replica.state.check_append(acks == Acks::All)?;
         let source = AppendSource::Client(version);
         replica.check_verified(source, &header, guard)?;
+        self.record_stalled_batches(&mut replica);
         replica.check_tentative_sequence(&header).map_err(storage::AppendError::from)?;
         self.append_locked(&mut replica, source, batch, &[header], acks)
     }
@@ -219,7 +221,7 @@ impl Replica {
         }
     }
 
-    fn check_tentative_sequence(&self, header: &BatchHeader) -> Result<(), ProducerError> {
+    pub(super) fn check_tentative_sequence(&self, header: &BatchHeader) -> Result<(), ProducerError> {
         let (producer_id, got) = (header.producer_id, header.base_sequence);
         match self.transactions.overtaken(ProducerIdAndEpoch::of_batch(header), got) {
             Some(first) if self.log.producers().get(producer_id).is_none() => {

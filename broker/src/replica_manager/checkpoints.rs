@@ -7,7 +7,7 @@
 //! does when an append fails.
 
 use super::{Checkpoints, LogDirectory, OpenFailure, ReplicaManager};
-use crate::partition::Partition;
+use crate::partition::{Partition, STALL_WAIT_MAX};
 use futures_util::future::{join_all, join3};
 use protocol::ids::{BrokerEpoch, Offset, PartitionIndex};
 use runtime::sync::{Shutdown, mpsc};
@@ -38,8 +38,14 @@ impl ReplicaManager {
     pub async fn run(self: Arc<Self>, shutdown: Shutdown) {
         let failures = self.failures.lock().take();
         let failures = failures.expect("run is called only once");
-        let flushes = (0..self.directories.len()).map(|dir_index| self.flush_periodically(dir_index, &shutdown));
-        let checkpoints = (0..self.directories.len()).map(|dir_index| self.run_maintenance(dir_index, &shutdown));
+        let flushes = self.directories.iter().enumerate().map(|(dir_index, directory)| {
+            let (this, shutdown) = (self.clone(), shutdown.clone());
+            directory.disk.isolate(Duration::MAX, async move { this.flush_periodically(dir_index, &shutdown).await })
+        });
+        let checkpoints = self.directories.iter().enumerate().map(|(dir_index, directory)| {
+            let (this, shutdown) = (self.clone(), shutdown.clone());
+            directory.disk.isolate(Duration::MAX, async move { this.run_maintenance(dir_index, &shutdown).await })
+        });
         join3(self.fail_directories(failures, &shutdown), join_all(flushes), join_all(checkpoints)).await;
     }
 
@@ -242,40 +248,36 @@ impl ReplicaManager {
 
     /// Stops every replica and shuts down cleanly, so that the next start needs no log recovery: closes the logs,
     /// writes the checkpoints, and finally writes the clean shutdown file. That file is omitted without a broker epoch
-    /// or after any failure.
-    pub async fn shutdown(&self, broker_epoch: Option<BrokerEpoch>) {
-        let partitions: Vec<Arc<Partition>> = {
-            let mut replicas = self.replicas.lock();
-            replicas.stopped = true;
-            replicas.with_open_log().collect()
-        };
+    /// or after any failure. A log directory that hangs is left as after a crash.
+    pub async fn shutdown(self: &Arc<Self>, broker_epoch: Option<BrokerEpoch>) {
+        self.replicas.lock().stopped = true;
+        join_all(self.directories.iter().enumerate().map(|(dir_index, directory)| {
+            let this = self.clone();
+            directory.disk.isolate(STALL_WAIT_MAX, async move { this.close_directory(dir_index, broker_epoch).await })
+        }))
+        .await;
+    }
+
+    async fn close_directory(&self, dir_index: usize, broker_epoch: Option<BrokerEpoch>) {
+        let (directory, partitions) = (&self.directories[dir_index], self.replicas_in(dir_index));
         partitions.iter().for_each(|partition| partition.stop());
-        let closed = join_all(partitions.iter().map(|partition| async {
-            let closing = partition.close();
-            let closed = match closing {
-                Ok(durable) => durable.await,
-                Err(error) => Err(error),
-            };
-            (partition.directory(), closed)
-        }));
-        let mut clean: Vec<bool> = self.directories.iter().map(|directory| !directory.has_failed()).collect();
-        for (dir_index, closed) in closed.await {
+        let mut is_clean = true;
+        for closed in join_all(partitions.iter().map(|partition| async { partition.close()?.await })).await {
             if let Err(error) = closed {
                 tracing::warn!(%error, "failed to close log");
-                clean[dir_index] = false;
+                is_clean = false;
             }
         }
-        self.directories.iter().for_each(|directory| directory.has_stale_checkpoint.store(false, Ordering::Release));
-        join_all((0..self.directories.len()).map(|dir_index| self.write_metadata_checkpoint(dir_index))).await;
-        self.checkpoint_high_watermarks().await;
-        self.checkpoint_recovery_points().await;
-        for (dir_index, directory) in self.live_directories() {
-            let is_marked = !directory.checkpoints.lock().await.is_any_unmarked;
-            let is_clean = clean[dir_index] && is_marked && !directory.has_stale_checkpoint.load(Ordering::Acquire);
-            let Some(broker_epoch) = broker_epoch.filter(|_| is_clean) else { continue };
-            if let Err(error) = directory::write_clean_shutdown(&directory.disk, broker_epoch).await {
-                tracing::warn!(directory = %directory.disk.root(), %error, "failed to write the clean shutdown file");
-            }
+        directory.has_stale_checkpoint.store(false, Ordering::Release);
+        self.write_metadata_checkpoint(dir_index).await;
+        self.write_high_watermarks(dir_index).await;
+        self.write_recovery_points(dir_index).await;
+        is_clean &= !directory.has_failed() && !directory.checkpoints.lock().await.is_any_unmarked;
+        is_clean &= !directory.has_stale_checkpoint.load(Ordering::Acquire);
+        if let Some(broker_epoch) = broker_epoch.filter(|_| is_clean)
+            && let Err(error) = directory::write_clean_shutdown(&directory.disk, broker_epoch).await
+        {
+            tracing::warn!(directory = %directory.disk.root(), %error, "failed to write the clean shutdown file");
         }
     }
 

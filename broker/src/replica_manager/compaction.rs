@@ -81,11 +81,14 @@ impl ReplicaManager {
     }
 
     /// Compacts the logs that are due, dirtiest first, until none is left or a compaction fails.
-    pub async fn compact_due_logs(&self) {
+    pub async fn compact_due_logs(self: &Arc<Self>) {
         let mut skipped = BTreeSet::new();
         while let Some(partition) = self.dirtiest(&skipped) {
             let (tp, directory) = (partition.id(), partition.directory());
-            match self.compact(&partition).await {
+            let (this, compacted) = (self.clone(), partition.clone());
+            let compaction = async move { this.compact(&compacted).await };
+            let Some(result) = partition.disk().isolate(Duration::MAX, compaction).await else { return };
+            match result {
                 Ok(()) => {}
                 Err(error @ CleanError::Blocked(_)) => {
                     tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "log compaction skipped");
@@ -122,8 +125,10 @@ impl ReplicaManager {
         let mut status = self.cleaner();
         status.uncleanable.retain(|_, known| known.strong_count() > 0);
         let candidates = self.all().into_iter().filter(|partition| !status.is_uncleanable(partition));
-        let due =
-            candidates.filter_map(|partition| partition.due_compaction().map(|due| (due.dirty_ratio(), partition)));
+        let due = candidates.filter_map(|partition| {
+            let due = partition.unless_stalled(|| partition.due_compaction())??;
+            Some((due.dirty_ratio(), partition))
+        });
         let mut due: Vec<_> = due.collect();
         status.max_dirty_ratio = due.iter().map(|(ratio, _)| *ratio).fold(0.0, f64::max);
         due.retain(|(_, partition)| !skipped.contains(&partition.id()));

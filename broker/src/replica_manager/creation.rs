@@ -9,9 +9,7 @@
 //! A full disk does not fail the log directory here: the creation is retried.
 
 use super::removal::observe_quarantine;
-use super::{
-    ConfigChanges, HostedPartition, LogDirectory, OpenFailure, ReplicaManager, ReplicaMap, is_out_of_sync, log_config,
-};
+use super::{HostedPartition, LogDirectory, OpenFailure, ReplicaManager, ReplicaMap, is_out_of_sync, log_config};
 use crate::partition::Partition;
 use crate::partition::context::DirAssignment;
 use crate::partition::context::wall_now;
@@ -37,7 +35,7 @@ impl ReplicaManager {
     /// longer assigned to this broker.
     pub(super) async fn create(self: Arc<Self>, tp: TopicPartition, topic: Arc<str>, creation: u64) {
         let name = Log::directory_name(&topic, tp.partition);
-        while !self.replicas.lock().creating.insert(name.clone()) {
+        while !self.replicas.lock().reserve_name(&name) {
             time::sleep(NAME_POLL_INTERVAL).await;
         }
         let mut is_unrepaired = false;
@@ -78,7 +76,7 @@ impl ReplicaManager {
                 let partition = Partition::new(tp, topic, dir_index, log, None, self.context.clone());
                 // This blocks while a large metadata change is being applied.
                 let partitions = self.clone();
-                let adopted = task::blocking(move || partitions.adopt(&partition, creation)).await;
+                let adopted = task::blocking(move || partitions.adopt(partition, creation)).await;
                 adopted.expect("the task neither panics nor is dropped while the broker runs");
             }
             None => {
@@ -95,7 +93,9 @@ impl ReplicaManager {
         let hosted = self.replicas.lock().hosted.get(&tp).cloned();
         match hosted {
             Some(HostedPartition::Creating(_)) => true,
-            Some(HostedPartition::Online(partition)) => partition.awaits_first_leadership(),
+            Some(HostedPartition::Online(partition)) => {
+                partition.unless_stalled(|| partition.awaits_first_leadership()) == Some(true)
+            }
             None => false,
         }
     }
@@ -126,8 +126,7 @@ impl ReplicaManager {
                     replicas.stopped
                 };
                 if !is_stopped {
-                    let image = partitions.context.image.get();
-                    partitions.reconcile(&image, tp, &ConfigChanges::default());
+                    partitions.reconcile_each([tp], Arc::default());
                 }
             });
             let _ = retry.await;
@@ -137,17 +136,21 @@ impl ReplicaManager {
     /// Registers a replica whose log was just created, or deletes it if it is no longer needed. Applies the current
     /// role and configuration under the ordering lock, because the replica missed earlier images and later ones must
     /// not overtake this one.
-    fn adopt(self: &Arc<Self>, partition: &Arc<Partition>, creation: u64) {
+    fn adopt(self: &Arc<Self>, partition: Arc<Partition>, creation: u64) {
         let _guard = self.apply_lock.lock();
-        if !self.register(partition, creation) {
-            return;
-        }
-        let image = self.context.image.get();
-        partition.set_config(self.replica_config(&image, partition));
-        self.correct_assignment(&image, partition);
-        if let Some(state) = image.partition(partition.id()) {
-            self.update(partition, state, None);
-        }
+        let this = self.clone();
+        task::run_in_order(vec![Box::new(move || {
+            if !this.register(&partition, creation) {
+                return;
+            }
+            this.correct_assignment(&this.context.image.get(), &partition);
+            this.update_or_defer(partition.id(), |image| {
+                partition.set_config(this.replica_config(image, &partition));
+                if let Some(state) = image.partition(partition.id()) {
+                    this.update(&partition, state, None);
+                }
+            });
+        })]);
     }
 
     /// Adds the replica to the map if this creation is still current, and otherwise deletes it. Returns whether it was
@@ -223,7 +226,7 @@ impl ReplicaManager {
             return Err(LogError::Offline { directory: name.to_owned() });
         }
         // Check for an existing log that could not be opened or belongs to an earlier topic.
-        let existing = self.find_log(name).await;
+        let existing = self.find_log(name, |directory| is_new && Some(directory.id) != assigned).await;
         let dir_index = existing.unwrap_or_else(|| self.choose_directory(tp, state));
         let disk = &self.directories[dir_index].disk;
         self.make_room_for_repair(tp, dir_index).await?;
@@ -275,10 +278,14 @@ impl ReplicaManager {
     }
 
     /// Returns the index of the online log directory that contains a log with this name.
-    async fn find_log(&self, name: &str) -> Option<usize> {
-        for (dir_index, directory) in self.directories.iter().enumerate() {
-            if !directory.has_failed() && has_log(&directory.disk, name).await {
-                return Some(dir_index);
+    /// Does not wait for a stalled directory that `is_unlikely` to have it.
+    async fn find_log(&self, name: &str, is_unlikely: impl Fn(&LogDirectory) -> bool) -> Option<usize> {
+        for (dir_index, directory) in self.live_directories() {
+            runtime::select! {
+                () = directory.disk.unresponsive(Duration::ZERO), if is_unlikely(directory) => {}
+                is_found = has_log(&directory.disk, name) => if is_found {
+                    return Some(dir_index);
+                }
             }
         }
         None
@@ -295,7 +302,7 @@ impl ReplicaManager {
     }
 
     /// Returns the log directory that the operator requested or the metadata assigns, if it is local and online.
-    /// Otherwise returns the one with the fewest replicas (KIP-858).
+    /// Otherwise returns the one with the fewest replicas (KIP-858), and a stalled one only if all are.
     fn choose_directory(&self, tp: TopicPartition, state: Option<&PartitionImage>) -> usize {
         let is_online = |dir_index: &usize| !self.directories[*dir_index].has_failed();
         if let Some(preferred) = self.moves.lock().preferred.remove(&tp).filter(is_online) {
@@ -303,7 +310,13 @@ impl ReplicaManager {
         }
         let assigned = state.map(|state| state.directory_of(self.context.local));
         let named = self.directories.iter().position(|directory| Some(directory.id) == assigned).filter(is_online);
-        named.unwrap_or_else(|| self.replicas.lock().assign_least_loaded(tp, self.directories.len(), is_online))
+        let is_responsive = |dir_index: &usize| is_online(dir_index) && !self.directories[*dir_index].disk.is_stalled();
+        let mut usable: Vec<usize> = (0..self.directories.len()).filter(is_responsive).collect();
+        if usable.is_empty() {
+            usable.extend((0..self.directories.len()).filter(is_online));
+        }
+        let is_usable = |dir_index: &usize| usable.contains(dir_index);
+        named.unwrap_or_else(|| self.replicas.lock().assign_least_loaded(tp, self.directories.len(), is_usable))
     }
 }
 

@@ -172,7 +172,7 @@ impl ReplicaManager {
             self.moves.lock().preferred.insert(tp, to);
             return Err(ErrorCode::ReplicaNotAvailable);
         };
-        if partition.move_source().is_none() {
+        if partition.unless_stalled(|| partition.move_source()).flatten().is_none() {
             return Err(ErrorCode::KafkaStorageError);
         }
         self.start_move(partition, to);
@@ -209,7 +209,7 @@ impl ReplicaManager {
                 topic: partition.topic().clone(),
                 partition: tp.partition,
                 size: progress.bytes.load(Ordering::Relaxed),
-                lag: (partition.status().log_end_offset.0 - end_offset).max(0),
+                lag: (partition.unless_stalled(|| partition.status())?.log_end_offset.0 - end_offset).max(0),
             })
         };
         moving.into_iter().filter_map(describe).collect()
@@ -236,9 +236,24 @@ impl ReplicaManager {
     /// Runs a move until the future log replaces the current log, the move is cancelled, or the replica or a directory
     /// fails.
     async fn run_move(self: Arc<Self>, partition: Arc<Partition>, to: usize, progress: Arc<MoveProgress>) {
+        let (this, moved, shared) = (self.clone(), partition.clone(), progress.clone());
+        let attempts = async move { this.copy_until_done(&moved, to, &shared).await };
+        if self.directories[to].disk.isolate(Duration::MAX, attempts).await.is_none() {
+            tracing::warn!(partition = %partition.id(), "replica move aborted: the target log directory hangs");
+            DirectoryAction::MoveAborted.emit(partition.id());
+            partition.unfreeze();
+            self.correct_assignment(&self.context.image.get(), &partition);
+        }
+        let (mut moves, tp) = (self.moves.lock(), partition.id());
+        if moves.in_progress.get(&tp).is_some_and(|ongoing| Arc::ptr_eq(&ongoing.progress, &progress)) {
+            moves.in_progress.remove(&tp);
+        }
+    }
+
+    async fn copy_until_done(self: &Arc<Self>, partition: &Arc<Partition>, to: usize, progress: &MoveProgress) {
         loop {
             let name = directory::future_name(&partition.directory_name(), rand::uuid());
-            match self.copy(&partition, to, &name, &progress).await {
+            match self.copy(partition, to, &name, progress).await {
                 Ok(()) => break,
                 Err(MoveError::Changed) => {
                     sometimes!(true, "a log changed while it was copied to another directory");
@@ -258,15 +273,11 @@ impl ReplicaManager {
                     self.discard(to, &name).await;
                     // An assignment would overwrite the report that the replica is corrupt.
                     if !matches!(&error, MoveError::Read(ReadError::Log(cause)) if cause.is_corruption()) {
-                        self.correct_assignment(&self.context.image.get(), &partition);
+                        self.correct_assignment(&self.context.image.get(), partition);
                     }
                     break;
                 }
             }
-        }
-        let (mut moves, tp) = (self.moves.lock(), partition.id());
-        if moves.in_progress.get(&tp).is_some_and(|ongoing| Arc::ptr_eq(&ongoing.progress, &progress)) {
-            moves.in_progress.remove(&tp);
         }
     }
 

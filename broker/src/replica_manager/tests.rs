@@ -558,6 +558,7 @@ const OFFLINE: simulated::DiskFaults = simulated::DiskFaults {
     sync_error: 0,
     slow_sync: 0,
     stalled_sync: false,
+    hung: false,
     slow_read: 0,
     slow_append: 0,
     no_space: false,

@@ -15,12 +15,12 @@ mod request;
 
 use super::session::{FetchRequestData, FetchSessionHandler};
 use super::truncation;
-use crate::partition::Partition;
 use crate::partition::context::{ReplicaContext, monotonic_now};
 use crate::partition::flushing::PendingFlush;
 use crate::partition::isr::BrokerLookup;
 use crate::partition::replicating::{LeaderData, ReplicationResult};
 use crate::partition::state::{EpochEnd, FollowerPosition, Truncation};
+use crate::partition::{Partition, STALL_POLL_INTERVAL};
 use crate::throttle::Throttle;
 use client::{ClientError, Connection, ConnectionOptions, PendingResponse};
 use futures_util::future::join_all;
@@ -56,6 +56,9 @@ const POLL_GRACE: Duration = Duration::from_millis(5);
 
 /// The minimum interval between two fetch cancellations.
 const POLL_CANCEL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How long all partitions wait for the syncs of some. A partition is not fetched while its flush runs.
+const SYNC_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The configuration of a broker's replica fetchers.
 #[derive(Clone, Debug)]
@@ -98,6 +101,22 @@ struct FetchState {
     caught_up: bool,
 }
 
+impl FetchState {
+    /// Returns the position to fetch from now, unless the partition is delayed.
+    fn position(&mut self, is_throttle_exceeded: bool, now: Instant) -> Option<FollowerPosition> {
+        if is_throttle_exceeded && !self.caught_up && self.partition.is_throttled_follower() {
+            reachable!("a follower is throttled");
+            self.not_before = Some(now + THROTTLE_DELAY);
+        }
+        // A flush or quarantine that a previous fetcher started must finish first.
+        if let Some(backoff) = self.partition.fetch_pause() {
+            self.not_before = Some(now + backoff);
+        }
+        let is_due = self.not_before.is_none_or(|not_before| not_before <= now);
+        is_due.then(|| self.partition.follower_position(self.leader_epoch))?
+    }
+}
+
 impl Default for FetcherPartitions {
     fn default() -> Self {
         Self { partitions: Lock::new(RANK, BTreeMap::new()), changed: Notify::new(), additions: Default::default() }
@@ -137,26 +156,17 @@ impl FetcherPartitions {
     /// (`ReplicaFetcherThread.shouldFollowerThrottle`).
     fn positions(&self, throttle: &Throttle) -> (BTreeMap<TopicPartition, FollowerPosition>, Option<Instant>) {
         let now = time::now();
-        let mut next = None;
+        let mut next: Option<Instant> = None;
         let mut positions = BTreeMap::new();
         let exceeded = throttle.is_exceeded(monotonic_now());
         for (tp, state) in self.partitions.lock().iter_mut() {
-            if exceeded && !state.caught_up && state.partition.is_throttled_follower() {
-                reachable!("a follower is throttled");
-                state.not_before = Some(now + THROTTLE_DELAY);
-            }
-            // A flush or quarantine that a previous fetcher started must finish first.
-            if let Some(backoff) = state.partition.fetch_pause() {
-                state.not_before = Some(now + backoff);
-            }
-            match state.not_before.filter(|not_before| *not_before > now) {
-                Some(not_before) => next = Some(next.map_or(not_before, |next: Instant| next.min(not_before))),
-                None => {
-                    if let Some(position) = state.partition.follower_position(state.leader_epoch) {
-                        positions.insert(*tp, position);
-                    }
-                }
-            }
+            let partition = state.partition.clone();
+            let position = partition.unless_stalled(|| state.position(exceeded, now)).unwrap_or_else(|| {
+                state.not_before = Some(now + STALL_POLL_INTERVAL);
+                None
+            });
+            positions.extend(position.map(|position| (*tp, position)));
+            next = next.into_iter().chain(state.not_before.filter(|not_before| *not_before > now)).min();
         }
         (positions, next)
     }
@@ -167,7 +177,8 @@ impl FetcherPartitions {
         let added = partitions.iter().filter(|(tp, state)| {
             let sent = session.last_sent(tp).map(|sent| sent.leader_epoch);
             let is_new = state.not_before == state.batched_until && sent != Some(state.leader_epoch);
-            is_new && state.partition.follower_position(state.leader_epoch).is_some()
+            let position = || state.partition.follower_position(state.leader_epoch);
+            is_new && state.partition.unless_stalled(position).flatten().is_some()
         });
         added.map(|(_, state)| state.batched_until.unwrap_or(Instant::from_nanos(0))).min()
     }
@@ -403,9 +414,14 @@ impl Fetcher {
         for (tp, sent, partition) in out_of_range {
             settled.extend(self.reset(&tp, &sent, &partition).await);
         }
-        join_all(settled).await;
-        // A failed flush takes its replica offline.
-        join_all(flushes.into_iter().map(PendingFlush::finish)).await;
+        if !settled.is_empty() || !flushes.is_empty() {
+            let synced = async {
+                join_all(settled).await;
+                // A failed flush takes its replica offline.
+                join_all(flushes.into_iter().map(PendingFlush::finish)).await;
+            };
+            let _ = time::timeout(SYNC_WAIT_MAX, synced).await;
+        }
     }
 
     /// Charges the bytes fetched for a throttled replica to the follower throttle.
@@ -562,7 +578,8 @@ fn process_partition(partition: &Arc<Partition>, sent: &FollowerPosition, data: 
 
 /// Returns whether a partition is empty and in its first leader epoch.
 fn is_new(partition: &Partition, leader_epoch: LeaderEpoch) -> bool {
-    leader_epoch == LeaderEpoch(0) && partition.status().log_end_offset == Offset::ZERO
+    leader_epoch == LeaderEpoch(0)
+        && partition.unless_stalled(|| partition.status().log_end_offset) == Some(Offset::ZERO)
 }
 
 fn backoff(failures: u32, max: Duration) -> Duration {

@@ -26,6 +26,18 @@ struct FetcherHandle {
     task: JoinHandle<()>,
 }
 
+impl FetcherHandle {
+    fn start(
+        leader: BrokerId,
+        context: &Arc<ReplicaContext>,
+        config: &Arc<FetcherConfig>,
+        followed: Arc<FetcherPartitions>,
+    ) -> Self {
+        let fetcher = Fetcher::new(leader, context.clone(), config.clone(), followed.clone());
+        Self { followed, task: task::spawn_critical("replica-fetcher", fetcher.run()) }
+    }
+}
+
 impl Drop for FetcherHandle {
     fn drop(&mut self) {
         self.task.abort();
@@ -64,6 +76,11 @@ impl FetcherManager {
     fn apply(&mut self, change: FetcherCommand) {
         match change {
             FetcherCommand::Stop { partition } => self.stop(&partition),
+            FetcherCommand::Restart => {
+                for (leader, running) in &mut self.running {
+                    *running = FetcherHandle::start(*leader, &self.context, &self.config, running.followed.clone());
+                }
+            }
             FetcherCommand::Follow { partition, leader, leader_epoch } => {
                 let tp = partition.id();
                 let before = self.leaders.get(&tp).copied();
@@ -73,11 +90,8 @@ impl FetcherManager {
                 if before.is_some_and(|(before, _)| before != leader) {
                     self.stop(&tp);
                 }
-                let running = self.running.entry(leader).or_insert_with(|| {
-                    let followed = Arc::new(FetcherPartitions::default());
-                    let fetcher = Fetcher::new(leader, self.context.clone(), self.config.clone(), followed.clone());
-                    FetcherHandle { followed, task: task::spawn_critical("replica-fetcher", fetcher.run()) }
-                });
+                let start = || FetcherHandle::start(leader, &self.context, &self.config, Arc::default());
+                let running = self.running.entry(leader).or_insert_with(start);
                 running.followed.add(partition, leader_epoch);
                 self.leaders.insert(tp, (leader, leader_epoch));
             }

@@ -5,6 +5,7 @@
 //! Kafka's `AlterPartitionManager`. This task also drives the periodic check for lagging followers.
 
 use crate::controller_link::ControllerLink;
+use crate::partition::STALL_POLL_INTERVAL;
 use crate::partition::context::{QueuedIsrProposal, ReplicaContext};
 use crate::partition::isr::{BrokerLookup, IsrProposal, IsrResponse};
 use crate::replica_manager::ReplicaManager;
@@ -39,6 +40,8 @@ pub struct AlterPartitionManager {
     pending: BTreeMap<TopicPartition, IsrProposal>,
     /// The end of the retry backoff. No request is sent before it.
     not_before: Instant,
+    /// The responses for partitions whose disk is stalled.
+    undelivered: Vec<(TopicPartition, IsrProposal, IsrResponse)>,
 }
 
 impl AlterPartitionManager {
@@ -49,7 +52,8 @@ impl AlterPartitionManager {
         proposals: mpsc::UnboundedReceiver<QueuedIsrProposal>,
     ) -> Self {
         let context = partitions.context().clone();
-        Self { context, partitions, controller, proposals, pending: BTreeMap::new(), not_before: time::now() }
+        let (pending, undelivered) = (BTreeMap::new(), Vec::new());
+        Self { context, partitions, controller, proposals, pending, not_before: time::now(), undelivered }
     }
 
     /// Sends proposals until shutdown is requested, and checks for lagging followers every half
@@ -58,6 +62,9 @@ impl AlterPartitionManager {
         let interval = (self.context.lag_max / 2).max(Duration::from_millis(1));
         let mut tick = time::now() + interval;
         while !shutdown.is_requested() {
+            for (tp, proposal, response) in std::mem::take(&mut self.undelivered) {
+                self.deliver(tp, proposal, response);
+            }
             let due = !self.pending.is_empty();
             runtime::select! {
                 () = shutdown.requested() => return,
@@ -69,6 +76,7 @@ impl AlterPartitionManager {
                     Some(proposed) => self.enqueue(proposed),
                     None => return,
                 },
+                () = async { time::sleep(STALL_POLL_INTERVAL).await }, if !self.undelivered.is_empty() => {}
                 () = time::sleep_until(self.not_before), if due => {
                     runtime::select! {
                         () = shutdown.requested() => return,
@@ -104,12 +112,20 @@ impl AlterPartitionManager {
         for (tp, proposal) in sent {
             let result = results.get(&tp);
             tracing::debug!(partition = %tp, ?result, "ISR proposal completed");
-            let retry = self.partitions.get(tp).and_then(|partition| partition.on_isr_response(&proposal, &result));
-            if let Some(retry) = retry {
+            self.deliver(tp, proposal, result);
+        }
+    }
+
+    fn deliver(&mut self, tp: TopicPartition, proposal: IsrProposal, response: IsrResponse) {
+        let Some(partition) = self.partitions.get(tp) else { return };
+        match partition.unless_stalled(|| partition.on_isr_response(&proposal, &response)) {
+            Some(None) => {}
+            Some(Some(retry)) => {
                 // A newer pending proposal takes precedence.
                 self.pending.entry(tp).or_insert(retry);
                 self.not_before = time::now() + RETRY_BACKOFF;
             }
+            None => self.undelivered.push((tp, proposal, response)),
         }
     }
 }

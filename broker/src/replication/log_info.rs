@@ -5,6 +5,7 @@
 //! does not wait for it. Reports are repeated every second.
 
 use crate::controller_link::ControllerLink;
+use crate::partition::Partition;
 use crate::partition::isr::BrokerLookup;
 use crate::replica_manager::ReplicaManager;
 use metadata::image::PartitionImage;
@@ -38,7 +39,7 @@ pub async fn run(
     let context = partitions.context();
     loop {
         let changed = partitions.leader_lost().notified();
-        let replicas = leaderless(&partitions);
+        let (replicas, is_complete) = leaderless(&partitions);
         let report = async {
             for replicas in replicas.chunks(replicas_max()) {
                 let request = ReplicaLogInfoRequest {
@@ -53,7 +54,7 @@ pub async fn run(
                     tracing::debug!("ReplicaLogInfo request failed");
                 }
             }
-            if replicas.is_empty() { changed.await } else { time::sleep(REPORT_INTERVAL).await }
+            if replicas.is_empty() && is_complete { changed.await } else { time::sleep(REPORT_INTERVAL).await }
         };
         runtime::select! {
             () = shutdown.requested() => return,
@@ -64,11 +65,12 @@ pub async fn run(
 
 /// Returns the log info of each replica whose partition has no leader, or that cannot lead because its log has a later
 /// leader epoch than the metadata.
-fn leaderless(partitions: &ReplicaManager) -> Vec<ReplicaLogInfo> {
+/// Also returns whether the list is complete: it omits the replicas on a stalled disk.
+fn leaderless(partitions: &ReplicaManager) -> (Vec<ReplicaLogInfo>, bool) {
     let image = partitions.context().image.get();
     let local = partitions.context().local;
     let leaderless = |tp: TopicPartition| image.partition(tp).filter(|state| state.leader.is_none());
-    let hosted = partitions.all().into_iter().filter_map(|replica| {
+    let describe = |replica: &Partition| {
         let is_behind_log =
             |state: &&PartitionImage| state.leader == Some(local) && replica.latest_epoch() > Some(state.leader_epoch);
         let state = leaderless(replica.id()).or_else(|| image.partition(replica.id()).filter(is_behind_log))?;
@@ -81,12 +83,14 @@ fn leaderless(partitions: &ReplicaManager) -> Vec<ReplicaLogInfo> {
                 ..empty_info(replica.id(), state)
             },
         })
-    });
+    };
+    let hosted: Vec<_> = partitions.all().iter().map(|replica| replica.unless_stalled(|| describe(replica))).collect();
+    let is_complete = hosted.iter().all(Option::is_some);
     let without_log = partitions.without_log().into_iter().filter_map(|(tp, is_corrupt)| {
         let state = leaderless(tp).filter(|state| state.replicas.contains(&local))?;
         Some(ReplicaLogInfo { is_corrupt, ..empty_info(tp, state) })
     });
-    hosted.chain(without_log).collect()
+    (hosted.into_iter().flatten().flatten().chain(without_log).collect(), is_complete)
 }
 
 fn empty_info(partition: TopicPartition, state: &PartitionImage) -> ReplicaLogInfo {

@@ -18,7 +18,7 @@ use crate::{
     inter_broker::InterBrokerClient,
     metadata_cache::MetadataCache,
     metrics::VerificationMetrics,
-    partition::{Partition, transactions::VerificationGuard},
+    partition::{Partition, rejection::AppendRejection, transactions::VerificationGuard},
 };
 use metadata::{
     config::{
@@ -158,7 +158,8 @@ impl TransactionVerifier {
         let mut guards = Vec::with_capacity(replicas.len());
         let (mut positions, mut asked, mut epoch_min) = (Vec::new(), Vec::new(), None);
         for replica in replicas {
-            let guard = replica.start_verification(transaction.producer);
+            let guard = replica.unless_stalled(|| replica.start_verification(transaction.producer));
+            let guard = guard.unwrap_or(Err(AppendRejection::Stalled));
             if let Some(guard) = guard.as_ref().ok().filter(|guard| !guard.is_open()) {
                 positions.push(guards.len());
                 asked.push(&**replica);

@@ -16,7 +16,15 @@ use rustix::{
     io::Errno,
     process::{Resource, Rlimit, getrlimit, setrlimit},
 };
-use std::{fmt, io, os::fd::AsRawFd, sync::OnceLock, time::Duration};
+use std::{
+    fmt, io,
+    os::fd::AsRawFd,
+    sync::{
+        OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 /// The reserve is an eighth of the limit, and at most this many descriptors.
 const RESERVED_MAX: u64 = 4_096;
@@ -28,6 +36,8 @@ const SHORTAGE_PAUSE: Duration = Duration::from_millis(5);
 const SHORTAGE_REPORT_EVERY: u64 = 1_000;
 
 static SHORTAGE_HANDLER: OnceLock<fn(&io::Error)> = OnceLock::new();
+/// The time of the last backoff, in nanoseconds.
+static LAST_SHORTAGE: AtomicU64 = AtomicU64::new(0);
 
 /// Raises the soft limit to the hard limit, as the JVM does for Kafka.
 ///
@@ -88,6 +98,11 @@ pub(crate) fn is_reserved_for_files(descriptor: &impl AsRawFd) -> bool {
     is_in_reserve(descriptor, 2)
 }
 
+/// Returns when any file operation last waited for descriptors or memory, in nanoseconds of [`crate::time::now`].
+pub(crate) fn last_shortage() -> u64 {
+    LAST_SHORTAGE.load(Ordering::Relaxed)
+}
+
 /// Retries an idempotent file operation while the system is out of descriptors or memory; such errors are not disk
 /// failures. Must not be used for `fsync`: a retry could succeed although the kernel dropped the dirty pages.
 pub(crate) fn retry_while_busy<T>(mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
@@ -103,6 +118,7 @@ pub(crate) fn retry_while_busy<T>(mut operation: impl FnMut() -> io::Result<T>) 
             _ => return Err(error),
         }
         std::thread::sleep(SHORTAGE_PAUSE);
+        LAST_SHORTAGE.store(crate::time::now().as_nanos(), Ordering::Relaxed);
         pauses += 1;
         if let Some(handler) = SHORTAGE_HANDLER.get().filter(|_| pauses.is_multiple_of(SHORTAGE_REPORT_EVERY)) {
             handler(&error);

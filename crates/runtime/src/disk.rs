@@ -9,13 +9,18 @@
 //! A [`Disk`] is passed to the code that uses it. It belongs to one node and survives that node's crashes. Paths are
 //! relative to its root and separated by `/`; the empty path is the root.
 //!
-//! **Limitation.** Appends, segment rolls, truncations and file opens run on the async threads, so a file system that
-//! blocks writes stalls the whole node.
+//! A synchronous operation that does wait for the device blocks only its own task, and `disk/health.rs` detects it.
 
+mod health;
+mod lock;
 mod page_cache;
 mod private;
 mod real;
 
+pub(crate) use health::DiskHealth;
+#[cfg(feature = "simulation")]
+pub(crate) use health::timeout_error;
+pub use lock::DiskLock;
 pub use page_cache::{CacheMiss, cached_only, prefetch};
 
 use crate::descriptors::{self, retry_while_busy};
@@ -151,7 +156,7 @@ impl Disk {
     /// Like [`crate::task::blocking`], but runs on one of this disk's threads for that kind of work.
     ///
     /// # Errors
-    /// Fails if the work panics or the runtime is shutting down.
+    /// Fails if the work panics, the disk times out or the runtime is shutting down.
     pub async fn blocking<T: Send + 'static>(
         &self,
         kind: DiskWork,
@@ -159,11 +164,15 @@ impl Disk {
     ) -> io::Result<T> {
         match &self.0 {
             Backend::Real(real) => real.run(kind, work).await,
-            // A simulated disk runs this work inline, without a thread pool delay.
             #[cfg(feature = "simulation")]
-            Backend::Simulated(_) if matches!(kind, DiskWork::Sync | DiskWork::Lookup) => Ok(work()),
-            #[cfg(feature = "simulation")]
-            Backend::Simulated(_) => crate::task::blocking(|| simulated::as_if_cached(work)).await,
+            Backend::Simulated(disk) => {
+                disk.wait_while_hung().await?;
+                match kind {
+                    // A simulated disk runs this work inline, without a thread pool delay.
+                    DiskWork::Sync | DiskWork::Lookup => Ok(work()),
+                    _ => crate::task::blocking(|| simulated::as_if_cached(work)).await,
+                }
+            }
         }
     }
 
@@ -182,12 +191,17 @@ impl Disk {
         }
     }
 
+    /// Returns the durations of this disk's syncs, or `None` for a simulated disk.
+    pub fn sync_latency(&self) -> Option<&crate::histogram::LatencyHistogram> {
+        either!(&self.0, Backend, real => Some(&real.sync_latency), _ => None)
+    }
+
     /// Creates the root directory, with its parents, if it is missing. A simulated disk always has one.
     ///
     /// # Errors
     /// Any I/O error.
     pub fn create_root(&self) -> io::Result<()> {
-        either!(&self.0, Backend, real => fs::create_dir_all(&real.root), _ => Ok(()))
+        either!(&self.0, Backend, real => real.health.call(|| fs::create_dir_all(&real.root)), _ => Ok(()))
     }
 
     /// Opens a file for reading and writing.
@@ -209,7 +223,7 @@ impl Disk {
     /// Any I/O error.
     pub fn create_directory(&self, path: &str) -> io::Result<()> {
         match &self.0 {
-            Backend::Real(real) => retry_while_busy(|| fs::create_dir_all(real.resolve(path))),
+            Backend::Real(real) => real.health.call(|| retry_while_busy(|| fs::create_dir_all(real.resolve(path)))),
             #[cfg(feature = "simulation")]
             Backend::Simulated(disk) => disk.create_directory(path),
         }
@@ -221,16 +235,7 @@ impl Disk {
     /// `NotFound` if the directory does not exist.
     pub fn list(&self, path: &str) -> io::Result<Vec<DirEntry>> {
         match &self.0 {
-            Backend::Real(real) => {
-                let mut entries = Vec::new();
-                for entry in retry_while_busy(|| fs::read_dir(real.resolve(path)))? {
-                    let entry = entry?;
-                    let name = entry.file_name().to_string_lossy().into_owned();
-                    entries.push(DirEntry { name, is_directory: entry.file_type()?.is_dir() });
-                }
-                entries.sort();
-                Ok(entries)
-            }
+            Backend::Real(real) => real.health.call(|| real.list(path)),
             #[cfg(feature = "simulation")]
             Backend::Simulated(disk) => disk.list(path),
         }
@@ -244,7 +249,7 @@ impl Disk {
     pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         assert_eq!(parent(from), parent(to), "cannot rename across directories: {from:?} to {to:?}");
         match &self.0 {
-            Backend::Real(real) => descriptors::rename(&real.resolve(from), &real.resolve(to)),
+            Backend::Real(real) => real.health.call(|| descriptors::rename(&real.resolve(from), &real.resolve(to))),
             #[cfg(feature = "simulation")]
             Backend::Simulated(disk) => disk.rename(from, to),
         }
@@ -256,7 +261,7 @@ impl Disk {
     /// `NotFound` if the file does not exist.
     pub fn remove_file(&self, path: &str) -> io::Result<()> {
         match &self.0 {
-            Backend::Real(real) => descriptors::remove(&real.resolve(path), |path| fs::remove_file(path)),
+            Backend::Real(real) => real.remove(path, |path| fs::remove_file(path)),
             #[cfg(feature = "simulation")]
             Backend::Simulated(disk) => disk.remove_file(path),
         }
@@ -268,7 +273,7 @@ impl Disk {
     /// `NotFound` if the directory does not exist.
     pub fn remove_directory(&self, path: &str) -> io::Result<()> {
         match &self.0 {
-            Backend::Real(real) => descriptors::remove(&real.resolve(path), |path| fs::remove_dir_all(path)),
+            Backend::Real(real) => real.remove(path, |path| real.remove_tree(path)),
             #[cfg(feature = "simulation")]
             Backend::Simulated(disk) => disk.remove_directory(path),
         }
@@ -277,7 +282,7 @@ impl Disk {
     /// Returns whether a file or a directory exists at this path.
     pub fn exists(&self, path: &str) -> bool {
         match &self.0 {
-            Backend::Real(real) => real.resolve(path).exists(),
+            Backend::Real(real) => real.health.call(|| fs::metadata(real.resolve(path))).is_ok(),
             #[cfg(feature = "simulation")]
             Backend::Simulated(disk) => disk.exists(path),
         }
@@ -310,7 +315,7 @@ impl Disk {
     pub fn space(&self) -> io::Result<DiskSpace> {
         match &self.0 {
             Backend::Real(real) => {
-                let found = rustix::fs::statvfs(&real.root)?;
+                let found = real.health.call(|| Ok(rustix::fs::statvfs(&real.root)?))?;
                 let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
                 Ok(DiskSpace { total_bytes: bytes(found.f_blocks), usable_bytes: bytes(found.f_bavail) })
             }
@@ -325,15 +330,7 @@ impl Disk {
     /// `Unsupported` if the file system cannot preallocate, or any other I/O error. No new file is left behind.
     pub fn reserve(&self, path: &str, bytes: u64) -> io::Result<()> {
         match &self.0 {
-            Backend::Real(real) => {
-                let path = real.resolve(path);
-                let file = fs::File::create_new(&path)?;
-                let reserved = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes);
-                if reserved.is_err() {
-                    fs::remove_file(&path)?;
-                }
-                Ok(reserved?)
-            }
+            Backend::Real(real) => real.health.call(|| real.reserve(path, bytes)),
             #[cfg(feature = "simulation")]
             Backend::Simulated(_) => Ok(()),
         }
@@ -388,13 +385,7 @@ impl Disk {
     /// `WouldBlock` if another process holds the lock.
     pub fn lock(&self, path: &str) -> io::Result<DirectoryLock> {
         let handle = match &self.0 {
-            Backend::Real(real) => {
-                let file = retry_while_busy(|| {
-                    fs::File::options().create(true).truncate(false).write(true).open(real.resolve(path))
-                })?;
-                rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)?;
-                LockHandle::Real(file)
-            }
+            Backend::Real(real) => LockHandle::Real(real.health.call(|| real.lock(path))?),
             #[cfg(feature = "simulation")]
             Backend::Simulated(disk) => LockHandle::Simulated(disk.lock(path)?),
         };
@@ -409,6 +400,12 @@ impl fmt::Debug for Disk {
 }
 
 impl File {
+    /// Returns an empty file on a disk of its own that has timed out, for the stand-in of a [`DiskLock`].
+    pub fn unavailable() -> (Disk, Self) {
+        let file = RealFile::unavailable();
+        (Disk(Backend::Real(file.disk.clone())), Self(Handle::Real(Arc::new(file))))
+    }
+
     /// Appends data and returns the position of its first byte.
     ///
     /// # Errors
@@ -482,8 +479,7 @@ impl File {
     pub fn modified(&self) -> io::Result<i64> {
         match &self.0 {
             Handle::Real(real) => {
-                let since =
-                    real.descriptor.get()?.metadata()?.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+                let since = real.call(fs::File::metadata)?.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
                 Ok(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
             }
             #[cfg(feature = "simulation")]
@@ -499,7 +495,7 @@ impl File {
         match &self.0 {
             Handle::Real(real) => {
                 let since = Duration::from_millis(u64::try_from(millis).unwrap_or(0));
-                real.descriptor.get()?.set_modified(UNIX_EPOCH + since)
+                real.call(|file| file.set_modified(UNIX_EPOCH + since))
             }
             #[cfg(feature = "simulation")]
             Handle::Simulated(file) => file.set_modified(millis),
@@ -536,13 +532,16 @@ impl File {
         }
     }
 
-    /// Returns the OS file for one `sendfile` call, or `None` for a simulated file.
-    pub(crate) fn real(&self) -> Option<io::Result<Arc<fs::File>>> {
-        match &self.0 {
-            Handle::Real(real) => Some(real.descriptor.get()),
-            #[cfg(feature = "simulation")]
-            Handle::Simulated(_) => None,
-        }
+    /// Makes a system call with the OS file, or returns `None` for a simulated file.
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    pub(crate) fn call<T>(&self, call: impl FnOnce(&fs::File) -> io::Result<T>) -> Option<io::Result<T>> {
+        either!(&self.0, Handle, real => Some(real.call(call)), _ => None)
+    }
+
+    /// Returns whether the file is on a real disk.
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    pub(crate) fn is_real(&self) -> bool {
+        either!(&self.0, Handle, _ => true, _ => false)
     }
 }
 

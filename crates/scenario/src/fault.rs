@@ -206,6 +206,8 @@ pub const ALL: &[FaultSpec] = &[
     fault("disk-error", Node, "some reads and writes fail with EIO, some after a partial write").with(Rate, 20),
     fault("disk-offline", Node, "every operation on the node's data disks fails with EIO"),
     fault("directory-offline", Broker, "every operation on one of several log directories fails with EIO"),
+    fault("disk-hang", Node, "no operation on the node's disks returns, so they time out"),
+    fault("directory-hang", Broker, "no operation on one of several log directories returns, so it times out"),
     fault("sync-fails", Node, "syncs fail with EIO and drop the dirty pages").with(Rate, 1_000),
     fault("bit-flip", Broker, "one bit of a closed segment flips on disk").with(Pick, 1).without_duration(),
     fault("header-flip", Broker, "one bit of a batch's offset, length, leader epoch or version flips on disk")

@@ -326,7 +326,11 @@ impl Scenario {
             "heartbeat-cut" | "data-cut" | "control-delay" if self.cluster.combined => {
                 fail("fault", "this fault needs dedicated controllers: write combined = false in [cluster]")
             }
-            "directory-offline" | "directory-unreadable" | "directory-left-out" | "stop-and-remove-directory"
+            "directory-offline"
+            | "directory-hang"
+            | "directory-unreadable"
+            | "directory-left-out"
+            | "stop-and-remove-directory"
                 if self.cluster.log_directories < 2 =>
             {
                 fail("fault", "this fault needs several log directories: write log_directories = 2 in [cluster]")

@@ -33,7 +33,7 @@ use crate::{
     segment::{Segment, stem},
 };
 use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition, WallMillis};
-use runtime::disk::{Disk, OpenMode};
+use runtime::disk::{Disk, File, OpenMode};
 use std::{
     collections::BTreeSet,
     sync::{
@@ -136,6 +136,15 @@ impl Log {
         now: WallMillis,
     ) -> Result<Self, LogError> {
         recovery::create(disk, directory, TopicPartition { topic_id, partition }, config, now).await
+    }
+
+    /// Returns an empty offline log without files, to stand in for one on a hung disk.
+    pub fn unavailable(directory: &str, partition: TopicPartition) -> Self {
+        let (disk, file) = File::unavailable();
+        let segment = Segment::with_file(stem(directory, Offset::ZERO), Offset::ZERO, (file, 0), WallMillis(0));
+        let log = recovery::empty(&disk, directory, partition, LogConfig::default(), segment);
+        log.abandon();
+        log
     }
 
     /// Opens a log. After an unclean shutdown, validates every batch from the recovery point on, durably truncates a

@@ -97,9 +97,22 @@ pub(crate) async fn create(
     }
     write_partition_metadata(disk, directory, partition).await?;
     disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))?;
+    let log = empty(disk, directory, partition, config, segment);
+    emit_opened(&log, 0);
+    Ok(log)
+}
+
+/// Returns a log that consists of one empty segment.
+pub(crate) fn empty(
+    disk: &Disk,
+    directory: &str,
+    partition: TopicPartition,
+    config: LogConfig,
+    segment: Segment,
+) -> Log {
     let epochs = LeaderEpochs::default();
     let durability = Durability::new(disk, directory, partition, Offset::ZERO, Offset::ZERO, &epochs);
-    let log = Log {
+    Log {
         disk: disk.clone(),
         directory: directory.to_owned(),
         partition,
@@ -122,9 +135,7 @@ pub(crate) async fn create(
         first_dirty_offset: Offset::ZERO,
         truncations: Arc::new(AtomicU64::new(0)),
         undecodable_logged: Arc::new((-1).into()),
-    };
-    emit_opened(&log, 0);
-    Ok(log)
+    }
 }
 
 /// Implements [`Log::open`].

@@ -128,7 +128,12 @@ impl Segment {
         let path = format!("{stem}.log{suffix}");
         let file = disk.open(&path, mode).map_err(|error| LogError::io("open", &path, error))?;
         let size = file.len().map_err(|error| LogError::io("measure", &path, error))?;
-        Ok(Self {
+        Ok(Self::with_file(stem, base_offset, (file, size), now))
+    }
+
+    /// Returns a segment with empty in-memory indexes for an open file of this size.
+    pub fn with_file(stem: String, base_offset: Offset, (file, size): (File, u64), now: WallMillis) -> Self {
+        Self {
             base_offset,
             end_offset: base_offset,
             file,
@@ -144,7 +149,7 @@ impl Segment {
             size_at_open: size,
             recent: VecDeque::new(),
             stem: stem.into(),
-        })
+        }
     }
 
     /// Returns the largest record timestamp, or the file's modification time if the records have none

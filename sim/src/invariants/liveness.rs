@@ -5,6 +5,7 @@ use crate::ledger::{Ledger, SECOND};
 
 mod failures_are_detected;
 mod groups_meet_deadlines;
+mod hung_directories_fail;
 mod progress_under_minority_fault;
 mod settles;
 mod transactions_meet_deadlines;
@@ -19,6 +20,7 @@ pub(super) fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(failures_are_detected::FailuresAreDetected::default()),
         Box::new(transactions_meet_deadlines::TransactionsMeetDeadlines::default()),
         Box::new(groups_meet_deadlines::GroupsMeetDeadlines::default()),
+        Box::new(hung_directories_fail::HungDirectoriesFail::default()),
     ]
 }
 

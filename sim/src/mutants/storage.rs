@@ -25,6 +25,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 200,
     },
     Mutant {
+        name: "hung-directory-never-fails",
+        source: "Kafka waits for ever for a hung disk",
+        about: "a broker keeps its leaderships although their log directory hangs",
+        expected: &["hung_directories_fail"],
+        seeds_max: 2000,
+    },
+    Mutant {
         name: "unchecked-reads",
         source: "Kafka leaves CRC validation to the recipient",
         about: "a leader sends the batches that it reads from disk without checking their CRCs",

@@ -273,5 +273,6 @@ fn combine<'a>(all: impl Iterator<Item = &'a DiskFaults>) -> DiskFaults {
         slow_append: sum.slow_append.max(one.slow_append),
         no_space: sum.no_space || one.no_space,
         offline: sum.offline || one.offline,
+        hung: sum.hung || one.hung,
     })
 }

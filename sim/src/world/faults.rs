@@ -23,6 +23,7 @@ mod directory_away;
 mod directory_offline;
 mod disk_error;
 mod disk_full;
+pub(crate) mod disk_hang;
 mod disk_offline;
 mod disk_replaced;
 mod disk_slow;
@@ -174,6 +175,8 @@ pub fn all() -> &'static [FaultKind] {
         maintenance::CORRUPT_FILES,
         directory_away::UNREADABLE,
         directory_away::LEFT_OUT,
+        disk_hang::DIRECTORY,
+        disk_hang::DISKS,
     ]
 }
 

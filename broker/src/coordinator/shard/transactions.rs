@@ -4,7 +4,7 @@
 //! Both go through the shard's lock, so the state machine sees them in log order. Each batch is applied as soon as it
 //! is appended, because the marker makes the records atomic, and not the batch.
 
-use super::{Active, BATCH_BYTES, CommitBarrier, Shard, ShardState, UncommittedResult, require_active};
+use super::{Active, BATCH_BYTES, CommitBarrier, Shard, ShardState, UncommittedResult, check_size, require_active};
 use crate::coordinator::{CoordinatorShard, ShardContext};
 use crate::partition::{
     Partition,
@@ -43,7 +43,7 @@ impl<S: TransactionalShard> Shard<S> {
     /// # Errors
     /// If the shard cannot write now, as [`Self::execute_write`].
     pub fn writable_replica(&self) -> Result<Arc<Partition>, ErrorCode> {
-        Ok(self.require_writable(&mut self.state.lock())?.replica.clone())
+        Ok(self.require_writable(&mut *self.lock()?)?.replica.clone())
     }
 
     /// Like [`Self::execute_write`], for an operation whose records belong to the transaction of `producer`.
@@ -57,7 +57,7 @@ impl<S: TransactionalShard> Shard<S> {
         guard: &VerificationGuard,
         operation: impl FnOnce(&mut S, CoordinatorTime) -> (T, Vec<S::Record>),
     ) -> UncommittedResult<T> {
-        let mut state = self.state.lock();
+        let mut state = self.lock()?;
         let active = self.require_writable(&mut state)?;
         let (result, records) = operation(&mut active.machine, self.clock());
         let appended = self.append_transactional(active, producer, guard, &records);
@@ -70,7 +70,7 @@ impl<S: TransactionalShard> Shard<S> {
     /// # Errors
     /// Those of [`Self::execute_write`]; `INVALID_PRODUCER_EPOCH` or `TRANSACTION_COORDINATOR_FENCED` if it is stale.
     pub fn complete_transaction(&self, marker: &TransactionMarker) -> UncommittedResult<()> {
-        let mut state = self.state.lock();
+        let mut state = self.lock()?;
         let active = require_active(&mut state)?;
         let appended = active.replica.append_marker(self.context.leader_epoch, marker);
         if let Ok(appended) = &appended
@@ -91,6 +91,7 @@ impl<S: TransactionalShard> Shard<S> {
         guard: &VerificationGuard,
         mut records: &[S::Record],
     ) -> Result<(), ErrorCode> {
+        check_size::<S>(records)?;
         if !records.is_empty() {
             self.append_deferred(active, true)?;
         }

@@ -1,7 +1,7 @@
 //! The transactional batches of a Produce request. A batch that continues an open transaction is appended at once.
 //! The others wait until the end of the request, and are verified with the coordinator together.
 
-use super::Rejection;
+use super::{Rejection, Services, isolate};
 use crate::{
     partition::{
         Partition,
@@ -38,12 +38,14 @@ pub(super) struct TransactionalAppends {
     /// The producer of the first batch. A request has one transactional id, and so one producer.
     producer: Option<ProducerIdAndEpoch>,
     unverified: Vec<ValidBatch>,
+    has_several_directories: bool,
 }
 
 impl TransactionalAppends {
-    pub fn new(transactional_id: Option<String>, api_version: i16) -> Self {
+    pub fn new(services: &Services, transactional_id: Option<String>, api_version: i16) -> Self {
         let operation = SupportedOperation::of_produce(api_version);
-        Self { transactional_id, operation, producer: None, unverified: Vec::new() }
+        let has_several_directories = services.partitions.has_several_directories();
+        Self { transactional_id, operation, producer: None, unverified: Vec::new(), has_several_directories }
     }
 
     pub fn awaits_verification(&self) -> bool {
@@ -85,7 +87,7 @@ impl TransactionalAppends {
         for (batch, guard) in batches.into_iter().zip(verifier.verify(transaction, &replicas).await) {
             let position = batch.position;
             let outcome = match guard {
-                Ok(guard) => self.try_append(batch, Some(&guard)).await,
+                Ok(guard) => self.try_append(batch, Some(guard)).await,
                 Err(error) => Some(Err(self.reject(&batch, error))),
             };
             outcomes.extend(outcome.map(|outcome| (position, outcome)));
@@ -100,10 +102,19 @@ impl TransactionalAppends {
         outcomes
     }
 
-    async fn try_append(&mut self, mut batch: ValidBatch, guard: Option<&VerificationGuard>) -> Outcome {
-        let version = self.operation.version();
-        let append = || batch.replica.append_transactional(&mut batch.bytes, batch.header, batch.acks, version, guard);
-        let appended = batch.replica.retry_if_frozen(append).await;
+    async fn try_append(&mut self, mut batch: ValidBatch, guard: Option<VerificationGuard>) -> Outcome {
+        let (version, header) = (self.operation.version(), batch.header);
+        let isolated_from = self.has_several_directories.then(|| batch.replica.clone());
+        let append = async move {
+            let ValidBatch { replica, bytes, header, acks, .. } = &mut batch;
+            let append = || replica.append_transactional(bytes, *header, *acks, version, guard.as_ref());
+            let appended = replica.append_when_ready(append).await;
+            (batch, appended)
+        };
+        let (batch, appended) = match isolate(isolated_from, header, append).await {
+            Ok(finished) => finished,
+            Err(rejection) => return Some(Err(rejection)),
+        };
         match appended {
             Ok(appended) => Some(Ok(appended)),
             Err(AppendError::Rejected(AppendRejection::Unverified)) => {
@@ -127,8 +138,8 @@ impl TransactionalAppends {
 impl ValidBatch {
     fn on_rejected(&self, error: ErrorCode) {
         self.replica.traffic().failed_produces.add(1);
-        if error.is_retriable() {
-            self.replica.expect_retry(&self.header);
+        if error.is_retriable() && self.replica.unless_stalled(|| self.replica.expect_retry(&self.header)).is_none() {
+            self.replica.expect_retry_after_stall(&self.header);
         }
     }
 }

@@ -59,7 +59,12 @@ impl LeaderTransactions {
     }
 
     /// Records that the producer will retry the batch that starts at `sequence`.
-    pub(super) fn expect_retry(&mut self, producer: ProducerIdAndEpoch, sequence: Sequence, now: MonotonicMillis) {
+    pub(in crate::partition) fn expect_retry(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        sequence: Sequence,
+        now: MonotonicMillis,
+    ) {
         if self.tentative.len() >= TENTATIVE_MAX && !self.tentative.contains_key(&producer.id) {
             // The lowest producer id is the oldest.
             self.tentative.pop_first();

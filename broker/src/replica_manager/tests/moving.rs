@@ -203,7 +203,7 @@ fn append_waits_while_log_is_frozen() {
     run(|| async {
         let (_fixture, partition) = two_directories().await;
         let frozen = partition.freeze(&partition.move_source().unwrap()).unwrap();
-        let append = || partition.retry_if_frozen(|| try_append(&partition));
+        let append = || partition.append_when_ready(|| try_append(&partition));
         let stalled = append().await.expect_err("the wait is limited");
         assert_eq!(stalled.error_code(), ErrorCode::KafkaStorageError);
         let swap = async {

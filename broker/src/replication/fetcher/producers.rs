@@ -60,7 +60,7 @@ impl Fetcher {
                 Err(error) => self.backoff(&partition.id(), at.leader_epoch, error),
             }
         }
-        join_all(syncs).await;
+        let _ = runtime::time::timeout(super::SYNC_WAIT_MAX, join_all(syncs)).await;
         Ok(())
     }
 }

@@ -42,6 +42,21 @@ impl MarkerWriter {
         marker: TransactionMarker,
         deadline: Instant,
     ) -> impl Future<Output = Result<(), ErrorCode>> + Send + use<> {
+        let (writer, topic) = (self.clone(), topic.to_owned());
+        let commit =
+            self.partitions.unless_blocked(move || writer.append(&topic, partition, addressed, marker, deadline));
+        // An `async` block would hold the wait twice, for each partition of a request.
+        commit.map_or_else(|| Either::Right(std::future::ready(Err(ErrorCode::KafkaStorageError))), Either::Left)
+    }
+
+    fn append(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        addressed: Option<(TopicId, LeaderEpoch)>,
+        marker: TransactionMarker,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<(), ErrorCode>> + Send + use<> {
         let appended = match self.locate(topic, partition, addressed) {
             Ok((_, leader_epoch)) if topic == OFFSETS_TOPIC => {
                 let completed = self.groups.complete_transaction(partition, leader_epoch, marker, deadline);
@@ -51,7 +66,8 @@ impl MarkerWriter {
             Ok(_) if topic == TRANSACTION_STATE_TOPIC => Ok(None),
             Ok((tp, leader_epoch)) => {
                 self.partitions.get(tp).ok_or(ErrorCode::NotLeaderOrFollower).and_then(|replica| {
-                    let appended = replica.append_marker(leader_epoch, &marker);
+                    let appended = replica.unless_stalled(|| replica.append_marker(leader_epoch, &marker));
+                    let appended = appended.ok_or(ErrorCode::KafkaStorageError)?;
                     appended.map(|appended| appended.delayed).map_err(|error| error.error_code())
                 })
             }

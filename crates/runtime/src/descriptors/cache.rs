@@ -3,10 +3,15 @@
 //!
 //! A closed file is reopened by its path, so every rename and removal goes through this module. Files with unsynced
 //! writes are closed last: Linux reports a writeback error to a later `fsync` only while the inode stays cached, so the
-//! next sync of such a file must sync the whole file system.
+//! next sync of such a file must sync the whole file system. The files of a disk that does not respond stay open,
+//! because a close can wait for the device too.
 
 use super::{RemovedFile, is_reserved, limit, reserve, retry_while_busy};
-use crate::lock;
+use crate::{
+    disk::DiskHealth,
+    lock,
+    task::{self, BlockingJob},
+};
 use std::{
     collections::BTreeMap,
     fs, io,
@@ -28,6 +33,7 @@ static OPEN: Mutex<BTreeMap<u64, Weak<CachedDescriptor>>> = Mutex::new(BTreeMap:
 /// A file handle that stays usable while its descriptor is closed and reopened.
 pub(crate) struct CachedDescriptor {
     id: u64,
+    health: Arc<DiskHealth>,
     /// Detects on reopening that another program replaced the file.
     identity: FileIdentity,
     is_writable: bool,
@@ -53,26 +59,41 @@ pub(crate) fn tick() -> u64 {
 
 impl CachedDescriptor {
     /// Opens a file and returns it with its length in bytes.
-    pub fn open(path: PathBuf, options: &mut fs::OpenOptions, is_writable: bool) -> io::Result<(Arc<Self>, u64)> {
+    pub fn open(
+        health: &Arc<DiskHealth>,
+        path: PathBuf,
+        options: &mut fs::OpenOptions,
+        is_writable: bool,
+    ) -> io::Result<(Arc<Self>, u64)> {
         let file = retry_while_busy(|| options.read(true).write(is_writable).open(&path))?;
         let metadata = retry_while_busy(|| file.metadata())?;
-        let cached = Arc::new(Self {
-            id: tick(),
-            identity: identity(&metadata),
-            is_writable,
-            path: Mutex::new(Some(path.clone())),
-            descriptor: Mutex::default(),
-            last_used: AtomicU64::default(),
-            is_dirty: AtomicBool::default(),
-            closed_dirty_at: AtomicU64::default(),
-        });
+        let cached = Self::closed(health, Some(path.clone()), identity(&metadata), is_writable);
         lock(&NAMED).insert((path, cached.id), Arc::downgrade(&cached));
         cached.register(file);
         Ok((cached, metadata.len()))
     }
 
+    /// Returns a handle that behaves like that of a removed and closed file.
+    pub fn without_file(health: &Arc<DiskHealth>) -> Arc<Self> {
+        Self::closed(health, None, FileIdentity::default(), false)
+    }
+
+    fn closed(health: &Arc<DiskHealth>, path: Option<PathBuf>, identity: FileIdentity, is_writable: bool) -> Arc<Self> {
+        Arc::new(Self {
+            id: tick(),
+            health: health.clone(),
+            identity,
+            is_writable,
+            path: Mutex::new(path),
+            descriptor: Mutex::default(),
+            last_used: AtomicU64::default(),
+            is_dirty: AtomicBool::default(),
+            closed_dirty_at: AtomicU64::default(),
+        })
+    }
+
     /// Returns the descriptor if the file is open. It is not closed while the caller holds it.
-    fn get_if_open(&self) -> Option<Arc<fs::File>> {
+    pub fn get_if_open(&self) -> Option<Arc<fs::File>> {
         self.last_used.store(CLOCK.load(SeqCst), SeqCst);
         lock(&self.descriptor).clone()
     }
@@ -126,35 +147,39 @@ impl CachedDescriptor {
         file
     }
 
-    /// Closes the descriptor unless it is in use. Returns whether it did.
-    fn close(&self, even_if_removed: bool) -> bool {
+    /// Takes the descriptor unless it is in use, and returns the job that closes it.
+    fn release(&self, even_if_removed: bool) -> Option<BlockingJob> {
         // A removal takes this lock before it reopens the file.
         if !even_if_removed {
-            let Ok(path) = self.path.try_lock() else { return false };
-            return path.is_some() && self.close(true);
+            let path = self.path.try_lock().ok()?;
+            return path.as_ref().and_then(|_| self.release(true));
         }
         let mut descriptor = lock(&self.descriptor);
-        let closed = descriptor.take_if(|file| Arc::strong_count(file) == 1);
-        if closed.is_some() {
-            if self.is_dirty.load(SeqCst) {
-                self.closed_dirty_at.store(tick(), SeqCst);
-            }
-            lock(&OPEN).remove(&self.id);
+        let file = descriptor.take_if(|file| Arc::strong_count(file) == 1)?;
+        if self.is_dirty.load(SeqCst) {
+            self.closed_dirty_at.store(tick(), SeqCst);
         }
-        drop(descriptor);
-        closed.is_some()
+        lock(&OPEN).remove(&self.id);
+        let health = self.health.clone();
+        Some(Box::new(move || health.close(file)))
     }
 }
 
 impl Drop for CachedDescriptor {
     fn drop(&mut self) {
         lock(&OPEN).remove(&self.id);
-        if let Some(path) = lock(&self.path).take() {
+        let path = lock(&self.path).take();
+        let is_removed = path.is_none();
+        if let Some(path) = path {
             lock(&NAMED).remove(&(path, self.id));
-        } else if let (Some(file), Ok(runtime)) = (lock(&self.descriptor).take(), tokio::runtime::Handle::try_current())
-        {
+        }
+        let Some(file) = lock(&self.descriptor).take() else { return };
+        match tokio::runtime::Handle::try_current() {
             // The last close of a removed file frees its blocks, which waits for the journal.
-            runtime.spawn_blocking(move || drop(file));
+            Ok(runtime) if is_removed && self.health.is_responsive() => {
+                drop(runtime.spawn_blocking(move || drop(file)))
+            }
+            _ => self.health.close(file),
         }
     }
 }
@@ -169,7 +194,13 @@ pub(crate) fn close_idle() -> bool {
 fn close_oldest(even_if_removed: bool) -> bool {
     let mut open: Vec<_> = lock(&OPEN).values().filter_map(Weak::upgrade).collect();
     open.sort_by_cached_key(|file| (file.is_dirty.load(SeqCst), file.last_used.load(SeqCst)));
-    open.iter().filter(|file| file.close(even_if_removed)).take(open.len().div_ceil(8)).count() > 0
+    let released =
+        open.iter().filter(|file| file.health.is_responsive()).filter_map(|file| file.release(even_if_removed));
+    let closes: Vec<_> = released.take(open.len().div_ceil(8)).collect();
+    let has_closed = !closes.is_empty();
+    // The files may be on another disk than the caller's.
+    task::run_in_order(closes);
+    has_closed
 }
 
 /// Returns the files at or below these paths, in lock order.
@@ -230,9 +261,8 @@ mod tests {
 
     impl CachedDescriptor {
         /// Closes only this descriptor, because the cache also holds the files of other tests.
-        #[cfg(target_os = "linux")]
         pub(crate) fn evict(&self) -> bool {
-            self.close(false)
+            self.release(false).map(|close| close()).is_some()
         }
     }
 
@@ -244,13 +274,13 @@ mod tests {
             let path = root.join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(&path, &name[name.len() - 1..]).unwrap();
-            CachedDescriptor::open(path, &mut fs::File::options(), true).unwrap().0
+            CachedDescriptor::open(&DiskHealth::new(), path, &mut fs::File::options(), true).unwrap().0
         });
         let read_and_close = || {
             files.each_ref().map(|file| {
                 let mut byte = *b"-";
                 let _ = file.get().and_then(|file| file.read_at(&mut byte, 0));
-                file.close(false);
+                file.evict();
                 byte[0]
             })
         };

@@ -15,7 +15,7 @@ impl Disk {
     pub async fn write_private(&self, path: &str, contents: &[u8]) -> io::Result<()> {
         let mut private = fs::File::options();
         private.append(true).create(true).mode(0o600);
-        either!(&self.0, Backend, real => drop(private.open(real.resolve(path))?), _ => ());
+        either!(&self.0, Backend, real => real.health.call(|| private.open(real.resolve(path)).map(drop))?, _ => ());
         let file = self.open(path, OpenMode::Create)?;
         file.truncate(0)?;
         file.append(contents)?;
@@ -28,6 +28,8 @@ impl Disk {
     /// Any I/O error.
     pub fn make_directory_private(&self, path: &str) -> io::Result<()> {
         let private = fs::Permissions::from_mode(0o700);
-        either!(&self.0, Backend, real => fs::set_permissions(real.resolve(path), private), _ => Ok(()))
+        either!(&self.0, Backend,
+            real => real.health.call(|| fs::set_permissions(real.resolve(path), private)),
+            _ => Ok(()))
     }
 }

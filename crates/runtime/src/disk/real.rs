@@ -1,7 +1,9 @@
 //! The real disk: a directory of the host's file system, its open files, and the threads for its blocking I/O.
 
-use super::{DiskWork, OpenMode, parent};
+use super::health::{self, DiskHealth};
+use super::{DirEntry, DiskWork, OpenMode, parent};
 use crate::descriptors::{self, CachedDescriptor, retry_while_busy};
+use crate::histogram::LatencyHistogram;
 use crate::lock;
 use crate::sync::{AsyncMutex, Semaphore};
 use std::{
@@ -9,18 +11,23 @@ use std::{
     fs, io,
     ops::Range,
     os::unix::fs::FileExt,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{
         Arc, Mutex, OnceLock, Weak,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
+/// The duration from which a read on one of the disk's threads is a stall.
+const READ_STALL_AFTER: Duration = Duration::from_secs(1);
 /// The size of the buffer used to read a range into the page cache.
 const LOAD_BUFFER_BYTES: u64 = 256 << 10;
 
 pub(super) struct RealDisk {
     pub root: PathBuf,
+    /// Every system call that may wait for the device goes through it.
+    pub health: Arc<DiskHealth>,
     sync_threads: Arc<Semaphore>,
     lookup_threads: Arc<Semaphore>,
     read_threads: Arc<Semaphore>,
@@ -35,6 +42,7 @@ pub(super) struct RealDisk {
     root_descriptor: OnceLock<fs::File>,
     /// The history of `syncfs` calls, which cover the whole file system.
     syncs: Mutex<SyncHistory>,
+    pub sync_latency: LatencyHistogram,
 }
 
 /// Serializes syncs and makes a failure permanent, because the kernel reports a writeback error to only one sync.
@@ -66,6 +74,7 @@ impl RealDisk {
         let threads = |count| Arc::new(Semaphore::new(count));
         Self {
             root,
+            health: DiskHealth::new(),
             // A journaling file system commits all waiting syncs together.
             sync_threads: threads(192),
             lookup_threads: threads(2),
@@ -76,7 +85,17 @@ impl RealDisk {
             replacing: Mutex::default(),
             root_descriptor: OnceLock::new(),
             syncs: Mutex::default(),
+            sync_latency: LatencyHistogram::default(),
         }
+    }
+
+    /// Makes one of the system calls that sync, and records its duration.
+    fn timed_sync(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let started = crate::time::now();
+        let synced = sync();
+        self.sync_latency.record(started.elapsed());
+        self.health.record_sync();
+        synced
     }
 
     /// Resolves a path against the disk's root.
@@ -93,40 +112,89 @@ impl RealDisk {
         kind: DiskWork,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> io::Result<T> {
-        let threads = match kind {
-            DiskWork::Sync => &self.sync_threads,
-            DiskWork::Lookup => &self.lookup_threads,
-            DiskWork::Read => &self.read_threads,
-            DiskWork::InternalRead => &self.internal_read_threads,
-            DiskWork::Scan => &self.scan_threads,
-            DiskWork::Maintenance => &self.maintenance_threads,
+        let (threads, stall_after) = match kind {
+            DiskWork::Sync => (&self.sync_threads, Duration::MAX),
+            DiskWork::Lookup => (&self.lookup_threads, READ_STALL_AFTER),
+            DiskWork::Read => (&self.read_threads, READ_STALL_AFTER),
+            DiskWork::InternalRead => (&self.internal_read_threads, READ_STALL_AFTER),
+            DiskWork::Scan => (&self.scan_threads, READ_STALL_AFTER),
+            DiskWork::Maintenance => (&self.maintenance_threads, Duration::MAX),
         };
-        let permit = threads.clone().acquire_owned().await.map_err(io::Error::other)?;
-        crate::task::blocking(move || {
-            let _permit = permit;
-            work()
-        })
-        .await
+        let run = async {
+            let permit = threads.clone().acquire_owned().await.map_err(io::Error::other)?;
+            crate::task::blocking(move || {
+                let _permit = permit;
+                health::stalling_after(stall_after, work)
+            })
+            .await
+        };
+        crate::select! {
+            () = self.health.timed_out() => Err(health::timeout_error()),
+            output = run => output,
+        }
     }
 
     pub fn open(self: &Arc<Self>, path: &str, mode: OpenMode, is_writable: bool) -> io::Result<Arc<RealFile>> {
-        if is_writable && self.root_descriptor.get().is_none() {
-            let _ = self.root_descriptor.set(retry_while_busy(|| fs::File::open(self.root.join(".")))?);
-        }
         let mut options = fs::File::options();
         options.create(mode == OpenMode::Create).create_new(mode == OpenMode::CreateNew);
-        let (descriptor, length) = CachedDescriptor::open(self.resolve(path), &mut options, is_writable)?;
-        Ok(Arc::new(RealFile {
-            disk: self.clone(),
-            descriptor,
-            length: length.into(),
-            writing: Mutex::default(),
-            syncs: Mutex::default(),
-        }))
+        let (descriptor, length) = self.health.call(|| {
+            if is_writable && self.root_descriptor.get().is_none() {
+                let _ = self.root_descriptor.set(retry_while_busy(|| fs::File::open(self.root.join(".")))?);
+            }
+            CachedDescriptor::open(&self.health, self.resolve(path), &mut options, is_writable)
+        })?;
+        Ok(Arc::new(RealFile::new(self.clone(), descriptor, length)))
+    }
+
+    pub fn list(&self, path: &str) -> io::Result<Vec<DirEntry>> {
+        let mut entries = Vec::new();
+        for entry in retry_while_busy(|| fs::read_dir(self.resolve(path)))? {
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            entries.push(DirEntry { name, is_directory: entry.file_type()?.is_dir() });
+        }
+        entries.sort();
+        Ok(entries)
+    }
+
+    pub fn remove(&self, path: &str, removal: impl Fn(&Path) -> io::Result<()>) -> io::Result<()> {
+        self.health.call(|| descriptors::remove(&self.resolve(path), removal))
+    }
+
+    /// Removes a directory. For a large log that can take longer than the disk's timeout, so each file counts.
+    pub fn remove_tree(&self, path: &Path) -> io::Result<()> {
+        if !path.is_symlink() {
+            for entry in fs::read_dir(path)?.flatten() {
+                // The final removal gets the same error, unless the entry is a directory.
+                let _ = fs::remove_file(entry.path());
+                self.health.record_progress();
+            }
+        }
+        fs::remove_dir_all(path)
+    }
+
+    pub fn reserve(&self, path: &str, bytes: u64) -> io::Result<()> {
+        let path = self.resolve(path);
+        let file = fs::File::create_new(&path)?;
+        let reserved = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes);
+        if reserved.is_err() {
+            fs::remove_file(&path)?;
+        }
+        Ok(reserved?)
+    }
+
+    pub fn lock(&self, path: &str) -> io::Result<fs::File> {
+        let file =
+            retry_while_busy(|| fs::File::options().create(true).truncate(false).write(true).open(self.resolve(path)))?;
+        rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)?;
+        Ok(file)
     }
 
     pub fn sync_directory(&self, path: &str) -> io::Result<()> {
-        retry_while_busy(|| fs::File::open(self.resolve(path)))?.sync_all()
+        self.health.call(|| {
+            let directory = retry_while_busy(|| fs::File::open(self.resolve(path)))?;
+            self.timed_sync(|| directory.sync_all())
+        })
     }
 
     pub async fn write_atomically(self: Arc<Self>, path: String, contents: Vec<u8>) -> io::Result<()> {
@@ -135,11 +203,12 @@ impl RealDisk {
         let replace = move || {
             let _guard = guard;
             let temporary = disk.resolve(&format!("{path}.tmp"));
-            let file = retry_while_busy(|| fs::File::create(&temporary))?;
-            retry_while_busy(|| file.write_all_at(&contents, 0))?;
-            file.sync_data()?;
-            drop(file);
-            descriptors::rename(&temporary, &disk.resolve(&path))?;
+            disk.health.call(|| {
+                let file = retry_while_busy(|| fs::File::create(&temporary))?;
+                retry_while_busy(|| file.write_all_at(&contents, 0))?;
+                disk.timed_sync(|| file.sync_data())
+            })?;
+            disk.health.call(|| descriptors::rename(&temporary, &disk.resolve(&path)))?;
             disk.sync_directory(parent(&path))
         };
         self.run(DiskWork::Sync, replace).await?
@@ -168,60 +237,80 @@ pub(super) struct RealFile {
 }
 
 impl RealFile {
+    fn new(disk: Arc<RealDisk>, descriptor: Arc<CachedDescriptor>, length: u64) -> Self {
+        Self { disk, descriptor, length: length.into(), writing: Mutex::default(), syncs: Mutex::default() }
+    }
+
+    pub fn unavailable() -> Self {
+        let disk = Arc::new(RealDisk::new(PathBuf::new()));
+        disk.health.time_out();
+        let descriptor = CachedDescriptor::without_file(&disk.health);
+        Self::new(disk, descriptor, 0)
+    }
+
+    /// Makes a call with the descriptor, which is reopened if necessary.
+    pub fn call<T>(&self, call: impl FnOnce(&fs::File) -> io::Result<T>) -> io::Result<T> {
+        self.disk.health.call(|| call(&*self.descriptor.get()?))
+    }
+
     pub fn len(&self) -> u64 {
         self.length.load(Ordering::Acquire)
     }
 
     /// Writes at `position`, or appends if it is `None`. Returns the position written.
     pub fn write(&self, data: &[u8], position: Option<u64>) -> io::Result<u64> {
-        let _writing = lock(&self.writing);
-        let (file, position) = (self.descriptor.get()?, position.unwrap_or_else(|| self.len()));
-        retry_while_busy(|| file.write_all_at(data, position))?;
-        self.descriptor.set_dirty(true);
-        self.length.fetch_max(position + data.len() as u64, Ordering::AcqRel);
-        Ok(position)
+        self.call(|file| {
+            let _writing = lock(&self.writing);
+            let position = position.unwrap_or_else(|| self.len());
+            retry_while_busy(|| file.write_all_at(data, position))?;
+            self.descriptor.set_dirty(true);
+            self.length.fetch_max(position + data.len() as u64, Ordering::AcqRel);
+            Ok(position)
+        })
     }
 
     pub fn truncate(&self, length: u64) -> io::Result<()> {
-        let _writing = lock(&self.writing);
-        let file = self.descriptor.get()?;
-        retry_while_busy(|| file.set_len(length))?;
-        self.descriptor.set_dirty(true);
-        self.length.store(length, Ordering::Release);
-        Ok(())
+        self.call(|file| {
+            let _writing = lock(&self.writing);
+            retry_while_busy(|| file.set_len(length))?;
+            self.descriptor.set_dirty(true);
+            self.length.store(length, Ordering::Release);
+            Ok(())
+        })
     }
 
     pub fn sync(&self) -> io::Result<()> {
-        let file = match self.descriptor.get() {
-            Err(error) if descriptors::is_removed_file(&error) => return Ok(()),
-            file => file?,
-        };
+        match self.call(|file| self.sync_open(file)) {
+            Err(error) if descriptors::is_removed_file(&error) => Ok(()),
+            synced => synced,
+        }
+    }
+
+    fn sync_open(&self, file: &fs::File) -> io::Result<()> {
         SyncHistory::sync(&self.syncs, descriptors::tick(), || {
             self.descriptor.set_dirty(false);
-            file.sync_data()?;
+            self.disk.timed_sync(|| file.sync_data())?;
             // The kernel may have discarded a writeback error while the file was closed.
             #[cfg(target_os = "linux")]
             if let (closed_at @ 1.., Some(root)) = (self.descriptor.closed_dirty_at(), self.disk.root_descriptor.get())
             {
-                SyncHistory::sync(&self.disk.syncs, closed_at, || Ok(rustix::fs::syncfs(root)?))?;
+                SyncHistory::sync(&self.disk.syncs, closed_at, || {
+                    self.disk.timed_sync(|| Ok(rustix::fs::syncfs(root)?))
+                })?;
             }
             Ok(())
         })
     }
 
     pub fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        let file = self.descriptor.get()?;
-        fill(buffer, position, |buffer, position| retry_while_busy(|| file.read_at(buffer, position)))
+        self.call(|file| fill(buffer, position, |buffer, position| retry_while_busy(|| file.read_at(buffer, position))))
     }
 
-    /// Like [`Self::read_at`], but returns `None` on a page cache miss.
+    /// Like [`Self::read_at`], but returns `None` on a page cache miss, or if the file must be reopened.
     #[cfg(target_os = "linux")]
     pub fn read_cached(&self, buffer: &mut [u8], position: u64) -> Option<io::Result<usize>> {
         use rustix::io::{ReadWriteFlags, preadv2};
-        let file = match self.descriptor.get() {
-            Ok(file) => file,
-            Err(error) => return Some(Err(error)),
-        };
+        let file = self.descriptor.get_if_open()?;
         let read = fill(buffer, position, |buffer, position| {
             Ok(preadv2(&*file, &mut [io::IoSliceMut::new(buffer)], position, ReadWriteFlags::NOWAIT)?)
         });
@@ -240,6 +329,7 @@ impl RealFile {
 
     /// Reads a range into the page cache.
     pub fn load(&self, range: Range<u64>) -> io::Result<()> {
+        self.call(|_reopened| Ok(()))?;
         let mut buffer = vec![0; (range.end - range.start).min(LOAD_BUFFER_BYTES) as usize];
         let mut positions = (range.start..range.end.min(self.len())).step_by(LOAD_BUFFER_BYTES as usize);
         positions.try_for_each(|position| self.read_at(&mut buffer, position).map(drop))

@@ -183,7 +183,7 @@ impl RealWriteHalf {
 
     #[cfg(any(target_os = "linux", target_os = "android"))]
     async fn send_file(&self, slice: &FileSlice) -> io::Result<()> {
-        if slice.file.real().is_none() {
+        if !slice.file.is_real() {
             return self.copy_file(slice).await;
         }
         let (mut position, end) = (slice.position, slice.position + slice.length);
@@ -197,9 +197,10 @@ impl RealWriteHalf {
             }
             let sent = self
                 .when_writable(|socket| {
-                    let file = slice.file.real().ok_or(io::ErrorKind::Unsupported)??;
                     let mut offset = position;
-                    Ok(rustix::fs::sendfile(socket, file, Some(&mut offset), count)?)
+                    let sent =
+                        slice.file.call(|file| Ok(rustix::fs::sendfile(socket, file, Some(&mut offset), count)?));
+                    sent.ok_or(io::ErrorKind::Unsupported)?
                 })
                 .await?;
             if sent == 0 {

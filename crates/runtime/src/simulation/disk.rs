@@ -10,6 +10,7 @@ mod contents;
 mod copying;
 mod faults;
 mod file;
+mod hanging;
 
 pub use faults::{DiskFaults, FileCorruption};
 pub(crate) use file::as_if_cached;
@@ -22,6 +23,7 @@ use super::{
 use crate::{
     disk::{DirEntry, DiskSpace, OpenMode},
     lock,
+    sync::Notify,
 };
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -41,6 +43,8 @@ const STALL_TICK_NS: u64 = 5_000_000;
 pub struct SimDisk {
     key: u64,
     state: Arc<Mutex<DiskState>>,
+    /// Notified when the disk begins to hang, and by its monitor.
+    changed: Arc<Notify>,
 }
 
 struct DiskState {
@@ -51,6 +55,10 @@ struct DiskState {
     last_lock_id: u64,
     /// The number of operations that failed because of [`DiskFaults`].
     injected_errors: u64,
+    /// The time at which the disk last began to hang, in nanoseconds.
+    hung_at: u64,
+    /// The process for which the disk has timed out.
+    timed_out_for: Option<ProcessId>,
 }
 
 /// The file or directory that a directory entry refers to.
@@ -107,8 +115,10 @@ impl SimDisk {
             locks: BTreeMap::new(),
             last_lock_id: 0,
             injected_errors: 0,
+            hung_at: 0,
+            timed_out_for: None,
         };
-        Self { key, state: Arc::new(Mutex::new(state)) }
+        Self { key, state: Arc::new(Mutex::new(state)), changed: Arc::default() }
     }
 
     /// Returns a fictitious root path, for messages.
@@ -118,7 +128,10 @@ impl SimDisk {
 
     /// Replaces the faults that the disk injects.
     pub fn set_faults(&self, faults: DiskFaults) {
-        lock(&self.state).faults = faults;
+        let before = std::mem::replace(&mut lock(&self.state).faults, faults);
+        if faults.hung && !before.hung {
+            self.begin_hang();
+        }
     }
 
     /// Returns the faults that the disk currently injects.
@@ -211,6 +224,18 @@ impl SimDisk {
         found
     }
 
+    /// Returns the total size of all files visible to the running system, in bytes.
+    pub fn used_bytes(&self) -> usize {
+        fn size(inode: &Inode) -> usize {
+            match inode {
+                Inode::File(contents) => lock(contents).written().len(),
+                Inode::Directory(directory) => lock(directory).names.values().map(size).sum(),
+            }
+        }
+        let root = lock(&self.state).root.clone();
+        size(&root)
+    }
+
     /// Returns the contents of a file, unsynced writes included. Ignores injected faults and the state of the caller's
     /// node.
     pub fn written(&self, path: &str) -> Option<Vec<u8>> {
@@ -247,11 +272,11 @@ impl SimDisk {
         draw("disk", self.key ^ ((kind as u64) << 56), file)
     }
 
-    /// Fails if the calling process has crashed or the disk is offline.
+    /// Fails if the calling process has crashed, or the disk is offline or has timed out.
     fn check(&self) -> io::Result<(ProcessId, DiskFaults)> {
         let process = check_alive()?;
         let faults = self.faults();
-        if faults.offline { self.fail_with(EIO) } else { Ok((process, faults)) }
+        if faults.offline || self.has_timed_out() { self.fail_with(EIO) } else { Ok((process, faults)) }
     }
 
     fn find(&self, path: &str) -> io::Result<Inode> {
@@ -375,7 +400,7 @@ impl SimDisk {
         let directory = self.find_directory(path)?;
         let until = lock(&directory).changes();
         let file = path_key(self.key, path) ^ DiskDraw::Directory as u64;
-        self.wait_for_sync(process, file).await;
+        self.wait_for_sync(process, file).await?;
         let (_, faults) = self.check()?;
         if self.should_inject(DiskDraw::Sync, file, faults.sync_error) {
             return self.fail_with(EIO);
@@ -399,7 +424,7 @@ impl SimDisk {
     }
 
     /// Waits for the duration of a sync that starts now, including any stall.
-    async fn wait_for_sync(&self, process: ProcessId, file: u64) {
+    async fn wait_for_sync(&self, process: ProcessId, file: u64) -> io::Result<()> {
         sleep_until_ns(self.sync_ends_at(process, file)).await;
         if self.faults().stalled_sync {
             count_fault("disk stalled sync");
@@ -407,6 +432,7 @@ impl SimDisk {
         while self.faults().stalled_sync {
             sleep_until_ns(now_ns() + STALL_TICK_NS).await;
         }
+        self.wait_while_hung().await
     }
 
     /// Returns the completion time of a sync that starts now. If the node is blocked in a slow write, the sync starts

@@ -1,13 +1,22 @@
 //! A mutex with a rank, which enforces lock ordering.
 
-use crate::fatal::PanicGuard;
+use crate::{fatal::PanicGuard, task::may_block};
 use std::{
     cell::RefCell,
     fmt,
     ops::{Deref, DerefMut},
     panic::Location,
-    sync::{Mutex, MutexGuard, TryLockError},
+    sync::{
+        Condvar, Mutex, MutexGuard, TryLockError,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
 };
+
+/// The number of attempts before a thread sleeps until a lock is released.
+const SPINS: u32 = 100;
+/// The interval at which [`Lock::lock_unless`] asks whether to give up.
+const GIVE_UP_INTERVAL: Duration = Duration::from_millis(10);
 
 thread_local! {
     /// The rank and acquisition site of each lock that this thread holds.
@@ -20,22 +29,46 @@ thread_local! {
 pub struct Lock<T> {
     rank: u8,
     value: Mutex<T>,
+    waiters: Waiters,
+}
+
+/// The threads in [`Lock::lock_unless`]. They sleep here because a wait for a `Mutex` cannot time out.
+struct Waiters {
+    count: AtomicUsize,
+    gate: Mutex<()>,
+    released: Condvar,
+}
+
+/// Wakes one of the [`Waiters`] when it is dropped.
+struct WakeWaiter<'a>(&'a Waiters);
+
+impl Drop for WakeWaiter<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        if self.0.count.load(SeqCst) > 0 {
+            drop(crate::lock(&self.0.gate));
+            self.0.released.notify_one();
+        }
+    }
 }
 
 /// Exclusive access to a [`Lock`]'s value. Dropping the guard releases the lock.
 pub struct LockGuard<'a, T> {
     rank: u8,
     value: MutexGuard<'a, T>,
+    /// Dropped after `value`.
+    _wake: WakeWaiter<'a>,
     _fatal: PanicGuard,
 }
 
 impl<T> Lock<T> {
     /// Creates a lock with this rank. A thread must acquire locks in strictly increasing rank order.
     pub const fn new(rank: u8, value: T) -> Self {
-        Self { rank, value: Mutex::new(value) }
+        let waiters = Waiters { count: AtomicUsize::new(0), gate: Mutex::new(()), released: Condvar::new() };
+        Self { rank, value: Mutex::new(value), waiters }
     }
 
-    /// Acquires the lock, blocking the thread.
+    /// Acquires the lock. If that takes milliseconds, another thread runs the other tasks of this one.
     ///
     /// # Panics
     /// Panics if the lock is poisoned, because the value may be inconsistent. With debug assertions, also panics if
@@ -45,15 +78,50 @@ impl<T> Lock<T> {
         if cfg!(debug_assertions) {
             check_order(self.rank, Location::caller());
         }
-        let value = match self.value.try_lock() {
-            Ok(value) => value,
-            Err(TryLockError::WouldBlock) => self.wait(),
-            Err(TryLockError::Poisoned(_)) => panic!("lock of rank {} is poisoned: its holder panicked", self.rank),
-        };
+        let wait = || may_block(|| self.value.lock()).expect("the lock is not poisoned");
+        self.guard(self.try_lock().unwrap_or_else(wait))
+    }
+
+    /// Like [`Self::lock`], but returns `None` once `gives_up`, which is called every 10 ms of the wait.
+    #[track_caller]
+    pub fn lock_unless(&self, gives_up: impl Fn() -> bool) -> Option<LockGuard<'_, T>> {
         if cfg!(debug_assertions) {
-            HELD.with_borrow_mut(|held| held.push((self.rank, Location::caller())));
+            check_order(self.rank, Location::caller());
         }
-        LockGuard { rank: self.rank, value, _fatal: PanicGuard::new() }
+        let spin = |_| {
+            self.try_lock().or_else(|| {
+                std::hint::spin_loop();
+                None
+            })
+        };
+        let value = (0..SPINS).find_map(spin).or_else(|| may_block(|| self.wait_unless(&gives_up)))?;
+        Some(self.guard(value))
+    }
+
+    fn wait_unless(&self, gives_up: &dyn Fn() -> bool) -> Option<MutexGuard<'_, T>> {
+        let Waiters { count, gate, released } = &self.waiters;
+        count.fetch_add(1, SeqCst);
+        let value = loop {
+            let gate = crate::lock(gate);
+            if let Some(value) = self.try_lock() {
+                break Some(value);
+            }
+            let timed_out = released.wait_timeout(gate, GIVE_UP_INTERVAL).is_ok_and(|(_, wait)| wait.timed_out());
+            if timed_out && gives_up() {
+                break self.try_lock();
+            }
+        };
+        count.fetch_sub(1, SeqCst);
+        value
+    }
+
+    #[track_caller]
+    fn guard<'a>(&'a self, value: MutexGuard<'a, T>) -> LockGuard<'a, T> {
+        if cfg!(debug_assertions) {
+            let taken_at = Location::caller();
+            HELD.with_borrow_mut(|held| held.push((self.rank, taken_at)));
+        }
+        LockGuard { rank: self.rank, value, _wake: WakeWaiter(&self.waiters), _fatal: PanicGuard::new() }
     }
 
     /// Returns the value without locking, since the mutable borrow is exclusive.
@@ -67,14 +135,20 @@ impl<T> Lock<T> {
     }
 
     #[track_caller]
-    fn wait(&self) -> MutexGuard<'_, T> {
-        #[cfg(feature = "simulation")]
-        assert!(
-            crate::simulation::current_process().is_none(),
-            "lock of rank {} is held across an await or acquired twice: the simulation would deadlock",
-            self.rank
-        );
-        self.value.lock().expect("the lock is not poisoned")
+    fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
+        match self.value.try_lock() {
+            Ok(value) => Some(value),
+            Err(TryLockError::Poisoned(_)) => panic!("lock of rank {} is poisoned: its holder panicked", self.rank),
+            Err(TryLockError::WouldBlock) => {
+                #[cfg(feature = "simulation")]
+                assert!(
+                    crate::simulation::current_process().is_none(),
+                    "lock of rank {} is held across an await or acquired twice: the simulation would deadlock",
+                    self.rank
+                );
+                None
+            }
+        }
     }
 }
 

@@ -5,7 +5,8 @@ use protocol::ids::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The faults that make disk operations fail.
-const DISK_ERRORS: [&str; 5] = ["disk-error", "disk-full", "disk-offline", "directory-offline", "sync-fails"];
+const DISK_ERRORS: [&str; 7] =
+    ["disk-hang", "directory-hang", "disk-error", "disk-full", "disk-offline", "directory-offline", "sync-fails"];
 
 /// Tracks since when no fault has been active, and which brokers have failing disks.
 #[derive(Default)]

@@ -7,7 +7,7 @@
 use super::{KeyedRng, draw_strength, with_strength};
 use crate::{
     scenario::{Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind},
-    world::faults::{self, rolling_restart},
+    world::faults::{self, disk_hang, rolling_restart},
 };
 
 mod outages;
@@ -25,12 +25,13 @@ pub fn draws(kind: &str) -> bool {
     quorum::draws(kind)
         || MAINTENANCE_FAULTS.contains(&kind)
         || DIRECTORY_FAULTS.contains(&kind)
-        || kind == rolling_restart::KIND.name
+        || [rolling_restart::KIND.name, disk_hang::DIRECTORY.name, disk_hang::DISKS.name].contains(&kind)
 }
 
 /// Adds the operational changes that the seed selects.
 pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     directories(draws, scenario);
+    hangs(draws, scenario);
     if draws.chance("maintenance", 0, 15) {
         steps(draws, scenario, "maintenance", &MAINTENANCE_FAULTS);
     }
@@ -134,6 +135,18 @@ fn directories(draws: &KeyedRng, scenario: &mut Scenario) {
     if !reassigns && draws.chance("directories", 0, 15) {
         scenario.cluster.log_directories = 2;
         steps(draws, scenario, "directories", &DIRECTORY_FAULTS);
+    }
+}
+
+/// Makes disks hang. Half of the hangs are long enough to time out.
+fn hangs(draws: &KeyedRng, scenario: &mut Scenario) {
+    let (kind, percent) =
+        if scenario.cluster.log_directories > 1 { (&disk_hang::DIRECTORY, 50) } else { (&disk_hang::DISKS, 4) };
+    if draws.chance("hang", 0, percent) {
+        let node = draws.between("hang-node", 0, 1, scenario.cluster.brokers as u64) as i32;
+        let at = draws.between("hang-at", 0, 2_000, outages::START_MS_MAX);
+        let lasts = draws.log_between("hang-lasts", 0, 500, kind.max_duration_ms);
+        scenario.timeline.push(fault(kind.name, node, at, lasts));
     }
 }
 

@@ -23,6 +23,7 @@ const STALLED: DiskFaults = DiskFaults {
     slow_append: 0,
     no_space: false,
     offline: false,
+    hung: false,
 };
 
 struct DiskStall {

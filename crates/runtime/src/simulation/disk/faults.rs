@@ -24,6 +24,9 @@ pub struct DiskFaults {
     pub no_space: bool,
     /// All operations fail with EIO, as if the disk had been unplugged.
     pub offline: bool,
+    /// The disk is stalled, and no asynchronous operation completes until it times out
+    /// ([`crate::disk::Disk::monitor`]).
+    pub hung: bool,
 }
 
 /// Silent corruption of data at rest, as caused by media decay or faulty hardware. No error is reported.

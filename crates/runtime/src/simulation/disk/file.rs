@@ -85,7 +85,7 @@ impl SimFile {
     pub(crate) async fn load(&self) -> io::Result<()> {
         check_alive()?;
         crate::time::sleep(self.device_latency()).await;
-        Ok(())
+        self.disk.wait_while_hung().await
     }
 
     fn device_latency(&self) -> Duration {
@@ -141,7 +141,7 @@ impl SimFile {
         let guard = SyncGuard { file: self, token: Some(token?) };
         let process = check_alive()?;
         let file = lock(&self.contents).key;
-        self.disk.wait_for_sync(process, file).await;
+        self.disk.wait_for_sync(process, file).await?;
         check_alive()?;
         let failed = guard.end();
         assert!(

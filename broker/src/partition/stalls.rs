@@ -1,0 +1,115 @@
+//! A replica on a stalled or hung disk, where a blocked call may hold the replica's lock.
+//!
+//! A task that works for this replica alone waits for the lock. A task that also works for other log directories uses
+//! [`Partition::unless_stalled`]. Once the disk has timed out, a lock that is still held is replaced by that of an
+//! empty offline replica. `broker/src/replica_manager/monitoring.rs` describes the whole mechanism.
+
+use super::context::monotonic_now;
+use super::state::PartitionState;
+use super::{Partition, Replica};
+use protocol::ids::{BrokerId, Offset, Sequence, TopicPartition};
+use protocol::record_batch::BatchHeader;
+use protocol::transaction::ProducerIdAndEpoch;
+use runtime::disk::Disk;
+use runtime::sync::Lock;
+use runtime::time;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use storage::Log;
+
+/// The age of a stall up to which appends wait for its end. Later requests on their connections wait too.
+pub const STALL_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The interval at which work that skipped a stalled replica tries again.
+pub const STALL_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The age of a stall from which requests that cannot wait without blocking get an error. It is longer than the pauses
+/// with which Linux throttles writers.
+const STALL_ERROR_AFTER: Duration = Duration::from_millis(500);
+/// The lock-order rank of [`StalledBatches`]. No lock is taken under it.
+const RANK: u8 = 11;
+/// The maximum number of producers in [`StalledBatches`].
+const PRODUCERS_MAX: usize = 256;
+
+/// The lowest sequence number of each producer that failed during a stall, until the replica's lock is free again.
+pub(super) struct StalledBatches(Lock<BTreeMap<ProducerIdAndEpoch, Sequence>>);
+
+impl Default for StalledBatches {
+    fn default() -> Self {
+        Self(Lock::new(RANK, BTreeMap::new()))
+    }
+}
+
+impl Replica {
+    /// Returns the stand-in for a replica whose lock a hung disk never releases.
+    pub(super) fn unavailable(tp: TopicPartition, topic: &str, local: BrokerId) -> Self {
+        let mut state = PartitionState::new(local, Duration::ZERO, (Offset::ZERO, Offset::ZERO), Offset::ZERO);
+        state.go_offline();
+        Self::new(tp, state, Log::unavailable(&Log::directory_name(topic, tp.partition), tp))
+    }
+}
+
+impl Partition {
+    /// Returns the disk that currently holds the log.
+    pub fn disk(&self) -> Disk {
+        self.replica.disk()
+    }
+
+    /// Runs `work`, which calls this replica. Returns `None` instead of waiting if the disk is stalled; the calls from
+    /// then on have had no effect.
+    pub fn unless_stalled<R>(&self, work: impl FnOnce() -> R) -> Option<R> {
+        self.replica.unless_stalled(work)
+    }
+
+    /// Returns whether the disk has been stalled for so long that a request should fail rather than block.
+    pub fn is_stalled(&self) -> bool {
+        self.disk().stalled_for().is_some_and(|age| age >= STALL_ERROR_AFTER)
+    }
+
+    /// Like [`Self::expect_retry`], for any batch that fails while the replica's lock may be held.
+    pub fn expect_retry_after_stall(&self, header: &BatchHeader) {
+        if header.producer_id.0 < 0 {
+            return;
+        }
+        let mut batches = self.stalled_batches.0.lock();
+        let lowest = batches.entry(ProducerIdAndEpoch::of_batch(header)).or_insert(header.base_sequence);
+        *lowest = header.base_sequence.min(*lowest);
+        if batches.len() > PRODUCERS_MAX {
+            // The lowest producer id is the oldest.
+            batches.pop_first();
+        }
+    }
+
+    /// Passes the batches of [`Self::expect_retry_after_stall`] to the leader, before it checks the next one.
+    pub(super) fn record_stalled_batches(&self, replica: &mut Replica) {
+        // This also keeps them from a stand-in.
+        if !replica.state.is_leader() {
+            return;
+        }
+        let batches = std::mem::take(&mut *self.stalled_batches.0.lock());
+        for (producer, sequence) in batches {
+            if replica.log.producers().get(producer.id).is_none() {
+                replica.transactions.expect_retry(producer, sequence, monotonic_now());
+            }
+        }
+    }
+
+    /// Waits for the end of a stall, and returns `false` if it lasts for longer than [`STALL_WAIT_MAX`].
+    pub async fn wait_for_disk(&self) -> bool {
+        while let Some(age) = self.disk().stalled_for() {
+            if age >= STALL_WAIT_MAX {
+                runtime::reachable!("produce is rejected because the disk is stalled");
+                return false;
+            }
+            time::sleep(STALL_POLL_INTERVAL).await;
+        }
+        true
+    }
+
+    /// Awaits work on the disk's threads, and returns `None` if the disk stalls first.
+    pub async fn until_stalled<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        runtime::select! {
+            output = work => Some(output),
+            () = async { self.disk().unresponsive(Duration::ZERO).await } => None,
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Hung log directories: a disk whose calls never return affects only its own partitions.
+//!
+//! The runtime blocks only the task that made the call, and reports the disk as *stalled*
+//! (`crates/runtime/src/disk/health.rs`). That task may hold the lock of a replica or a coordinator's shard.
+//!
+//! - During a stall no new work starts on the disk. Produce waits briefly, Fetch and the replica fetchers skip its
+//!   partitions, other requests get a retriable error, and metadata updates are deferred ([`super::updates`]).
+//! - A task that serves several directories is never the one that stays blocked: it gives the work to another task or
+//!   thread, or it is replaced, like a replica fetcher. The exception is a connection whose Fetch or coordinator
+//!   request makes the call that hangs. Its client times out and reconnects.
+//! - After `gregor.log.dir.io.timeout.ms` the directory fails as after an I/O error, so the next heartbeat makes the
+//!   controller move the leaderships (KIP-858). A call that returns later reports an error and is not acknowledged.
+
+use super::{FetcherCommand, ReplicaManager};
+use crate::partition::STALL_WAIT_MAX;
+use futures_util::future::{join_all, select_all};
+use runtime::sync::{Shutdown, oneshot};
+use runtime::{mutated, reachable, task};
+use std::sync::Arc;
+use std::time::Duration;
+
+impl ReplicaManager {
+    /// Watches every log directory until shutdown is requested, and fails those that hang.
+    pub async fn monitor_directories(self: Arc<Self>, shutdown: Shutdown) {
+        runtime::select! {
+            () = shutdown.requested() => {}
+            _ = join_all((0..self.directories.len()).map(|dir_index| self.monitor(dir_index))) => {}
+        }
+    }
+
+    async fn monitor(self: &Arc<Self>, dir_index: usize) {
+        let disk = &self.directories[dir_index].disk;
+        let timeout = Duration::from_millis(self.properties.unsigned("gregor.log.dir.io.timeout.ms"));
+        let on_stall = || {
+            tracing::warn!(directory = %disk.root(), "log directory is stalled: a read or write does not return");
+            self.send_to_fetchers(FetcherCommand::Restart);
+        };
+        disk.monitor(mutated!("hung-directory-never-fails", timeout, Duration::MAX), on_stall).await;
+        reachable!("a hung log directory timed out");
+        tracing::error!(directory = %disk.root(), ?timeout, "log directory timed out: an operation does not return");
+        self.send_to_fetchers(FetcherCommand::Restart);
+        self.replicas.lock().updating.remove(&dir_index);
+        self.fail_directory(dir_index);
+    }
+
+    /// Waits until any log directory has been stalled for seconds, or has timed out. Tasks may then never end.
+    pub async fn any_directory_hangs(&self) {
+        select_all(self.directories.iter().map(|directory| Box::pin(directory.disk.unresponsive(STALL_WAIT_MAX))))
+            .await;
+    }
+
+    /// Returns whether the broker can go on if a log directory hangs.
+    pub fn has_several_directories(&self) -> bool {
+        self.directories.len() > 1
+    }
+
+    /// Runs `work`, which may write to any log directory. If there are several, returns `None` once it blocks, and it
+    /// finishes later on another thread.
+    pub fn unless_blocked<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        if !self.has_several_directories() {
+            return Some(work());
+        }
+        let (sender, mut output) = oneshot::channel();
+        task::run_in_order(vec![Box::new(move || drop(sender.send(work())))]);
+        output.try_recv().ok()
+    }
+}

@@ -1,0 +1,200 @@
+//! Metadata updates: which replicas an image affects, and how it reaches them without waiting for a disk.
+//!
+//! An update takes the replica's lock, and may rename its directory or write a marker file. Updates therefore run on
+//! another thread, which is left behind if it blocks. A replica is *deferred* if its disk is stalled, or an earlier
+//! update in its log directory was left behind. It gets no updates until a background task has brought it up to the
+//! latest image and configuration in one step, as if the metadata had arrived late.
+
+use super::removal::observe_quarantine;
+use super::{ConfigChanges, HostedPartition, ReplicaManager, ReplicaMap};
+use crate::partition::{Partition, STALL_POLL_INTERVAL};
+use metadata::delta::MetadataChanges;
+use metadata::image::{Image, PartitionImage};
+use protocol::ids::TopicPartition;
+use runtime::task::{self, BlockingJob};
+use runtime::{reachable, sometimes, time};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl ReplicaManager {
+    /// Applies the next image and its changes without waiting. Log creations and leader epoch syncs continue in
+    /// background tasks, and newer metadata may supersede them.
+    pub fn apply(self: &Arc<Self>, image: &Image, changes: &MetadataChanges) {
+        let _guard = self.apply_lock.lock();
+        self.context.image.set(Arc::new(image.clone()));
+        let is_active = {
+            let replicas = self.replicas.lock();
+            if replicas.stopped {
+                return;
+            }
+            replicas.is_active
+        };
+        if !is_active {
+            let registered = image.broker(self.context.local).map(|broker| broker.incarnation_id);
+            if registered == Some(self.incarnation_id) {
+                self.activate(image);
+            }
+            return;
+        }
+        let removed = changes.topics_removed.values().flat_map(|topic| {
+            topic.partitions().map(|(partition, _)| TopicPartition { topic_id: topic.id, partition })
+        });
+        self.update_each(removed, Self::remove);
+        let reconfigured = Arc::new(ConfigChanges::new(&changes.configs, self.context.local));
+        if reconfigured.all_topics {
+            self.configure_throttles(image);
+        }
+        self.reconcile_each(changes.partitions.iter().copied(), reconfigured.clone());
+        if !reconfigured.is_empty() {
+            // Replicas whose partition also changed received both changes atomically above.
+            self.reconfigure(&reconfigured, &changes.partitions);
+        }
+        if !changes.brokers.is_empty() {
+            self.update_each(self.all().iter().map(|partition| partition.id()), |this, _, tp| {
+                this.on_brokers_changed(tp)
+            });
+            self.reconcile_leaderless(image);
+        }
+    }
+
+    /// Activates the replica manager once the metadata contains this incarnation's registration.
+    fn activate(self: &Arc<Self>, image: &Image) {
+        self.replicas.lock().is_active = true;
+        self.check_min_insync_replicas(image);
+        self.configure_throttles(image);
+        let assigned = image.partitions().filter(|(_, state)| state.replicas.contains(&self.context.local));
+        self.reconcile_each(assigned.map(|(tp, _)| tp), Arc::default());
+        self.resume_moves(image);
+        let stray: Vec<_> = self.replicas.lock().unclaimed.keys().copied().collect();
+        sometimes!(!stray.is_empty(), "broker found a log that is not assigned to it");
+        self.update_each(stray, Self::quarantine_if_stray);
+    }
+
+    /// Quarantines a log from before the start that the metadata does not assign to this broker. It is never used again
+    /// (KAFKA-14616).
+    fn quarantine_if_stray(self: &Arc<Self>, image: &Image, tp: TopicPartition) {
+        let is_assigned = image.partition(tp).is_some_and(|state| state.replicas.contains(&self.context.local));
+        let Some(partition) = self.replicas.lock().unclaimed.get(&tp).filter(|_| !is_assigned).cloned() else { return };
+        tracing::warn!(partition = %tp, topic = %partition.topic(), "quarantining stray log: replica is not assigned to this broker");
+        partition.stop();
+        self.quarantine(partition.directory(), &partition.directory_name());
+        observe_quarantine(tp);
+        // Another log may reuse the directory name only after this point.
+        self.replicas.lock().unclaimed.remove(&tp);
+    }
+
+    /// Reconciles the leaderless replicas whose log creation was put off because another broker might have their
+    /// records.
+    fn reconcile_leaderless(self: &Arc<Self>, image: &Image) {
+        let local = self.context.local;
+        let is_unavailable = |state: &PartitionImage| {
+            state.leader.is_none() && state.replicas.contains(&local) && !image.is_online(state, local)
+        };
+        let unavailable = image.partitions().filter(|(_, state)| is_unavailable(state));
+        self.reconcile_each(unavailable.map(|(tp, _)| tp), Arc::default());
+    }
+
+    /// Applies changed configurations to the affected replicas, skipping those in `except`.
+    fn reconfigure(self: &Arc<Self>, reconfigured: &ConfigChanges, except: &BTreeSet<TopicPartition>) {
+        let affected = self.all().into_iter().filter(|partition| reconfigured.affects(partition));
+        self.update_each(
+            affected.map(|partition| partition.id()).filter(|tp| !except.contains(tp)),
+            |this, image, tp| {
+                if let Some(partition) = this.get(tp) {
+                    reachable!("replica configuration changed");
+                    partition.set_config(this.replica_config(image, &partition));
+                }
+            },
+        );
+    }
+
+    fn on_brokers_changed(&self, tp: TopicPartition) {
+        if let Some(partition) = self.get(tp) {
+            partition.on_brokers_changed();
+        }
+    }
+
+    pub(super) fn reconcile_each(
+        self: &Arc<Self>,
+        partitions: impl IntoIterator<Item = TopicPartition>,
+        reconfigured: Arc<ConfigChanges>,
+    ) {
+        self.update_each(partitions, move |this, image, tp| this.reconcile(image, tp, &reconfigured));
+    }
+
+    /// Runs [`Self::update_or_defer`] for each partition in order. The caller holds `apply_lock`.
+    fn update_each(
+        self: &Arc<Self>,
+        partitions: impl IntoIterator<Item = TopicPartition>,
+        update: impl Fn(&Arc<Self>, &Image, TopicPartition) + Send + Sync + 'static,
+    ) {
+        let update = Arc::new(update);
+        let job = |tp| -> BlockingJob {
+            let (this, update) = (self.clone(), update.clone());
+            Box::new(move || this.update_or_defer(tp, |image| update(&this, image, tp)))
+        };
+        task::run_in_order(partitions.into_iter().map(job).collect());
+    }
+
+    /// Calls `update` with the latest image, unless the partition's replica is or must be deferred.
+    pub(super) fn update_or_defer(self: &Arc<Self>, tp: TopicPartition, update: impl FnOnce(&Image)) {
+        let mut replicas = self.replicas.lock();
+        if replicas.deferred.contains(&tp) {
+            return;
+        }
+        let open = replicas.open_log_of(tp).map(|partition| (partition.directory(), partition));
+        if let Some((dir_index, partition)) = open.clone() {
+            let disk = &self.directories[dir_index].disk;
+            if disk.is_stalled() || replicas.updating.contains_key(&dir_index) && !disk.has_timed_out() {
+                reachable!("metadata update is deferred because the disk is stalled");
+                replicas.deferred.insert(tp);
+                if !std::mem::replace(&mut replicas.is_catching_up, true) {
+                    task::spawn_critical("deferred-updates", self.clone().catch_up_deferred());
+                }
+                return;
+            }
+            replicas.updating.insert(dir_index, partition);
+        }
+        drop(replicas);
+        update(&self.context.image.get());
+        // `open` outlives the lock, because dropping the last reference to a replica closes its files.
+        if let Some((dir_index, _)) = open {
+            self.replicas.lock().updating.remove(&dir_index);
+        }
+    }
+
+    async fn catch_up_deferred(self: Arc<Self>) {
+        loop {
+            time::sleep(STALL_POLL_INTERVAL).await;
+            let _guard = self.apply_lock.lock();
+            let deferred = {
+                let mut replicas = self.replicas.lock();
+                if replicas.stopped || replicas.deferred.is_empty() {
+                    replicas.is_catching_up = false;
+                    return;
+                }
+                std::mem::take(&mut replicas.deferred)
+            };
+            self.update_each(deferred, |this, image, tp| {
+                this.quarantine_if_stray(image, tp);
+                this.reconcile(image, tp, &ConfigChanges::all());
+                this.on_brokers_changed(tp);
+            });
+        }
+    }
+}
+
+impl ReplicaMap {
+    fn open_log_of(&self, tp: TopicPartition) -> Option<Arc<Partition>> {
+        match self.hosted.get(&tp) {
+            Some(HostedPartition::Online(partition)) => Some(partition.clone()),
+            Some(HostedPartition::Creating(_)) | None => self.unclaimed.get(&tp).cloned(),
+        }
+    }
+
+    /// Reserves a directory name for a new log, unless it is reserved, or a blocked update may be about to rename it.
+    pub(super) fn reserve_name(&mut self, name: &str) -> bool {
+        self.updating.values().all(|partition| partition.directory_name() != name)
+            && self.creating.insert(name.to_owned())
+    }
+}
