@@ -2,6 +2,7 @@
 
 use crate::{environment, output::CliError};
 use client::cluster::ClusterOptions;
+use metadata::config::{keys::ConfigScope, values::lookup_key};
 use security::{ClientSecurity, JAAS_FILE, SecuritySettings};
 use std::time::Duration;
 
@@ -20,6 +21,10 @@ pub fn cluster_options(servers: Vec<String>, properties: &[(String, String)]) ->
         match key.as_str() {
             "client.id" => value.trim().clone_into(&mut options.connection.client_id),
             "request.timeout.ms" => options.connection.request_timeout = milliseconds(key, value)?,
+            // A custom TLS engine or trust manager may accept fewer servers than gregor would.
+            "security.providers" | "ssl.engine.factory.class" | "ssl.provider" | "ssl.trustmanager.algorithm" => {
+                lookup_key(ConfigScope::Broker, key)?.check(value.trim())?;
+            }
             _ => {}
         }
     }

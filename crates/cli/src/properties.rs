@@ -1,16 +1,25 @@
 //! Reads Java properties files from disk.
 
 use crate::output::CliError;
-pub use metadata::config::file::{format, parse, split_list};
+use metadata::config::file::parse_lines;
+pub use metadata::config::file::{format, split_list};
 use runtime::disk::Disk;
 use std::path::Path;
 
-/// Reads a properties file and returns its pairs in order, as [`parse`] does.
+/// Reads a properties file and returns its pairs in order. A repeated key is returned each time.
 ///
 /// # Errors
 /// The file does not exist, cannot be read, or contains an invalid escape.
 pub fn read(path: &Path) -> Result<Vec<(String, String)>, CliError> {
-    parse(&read_text(path)?).map_err(|reason| CliError::new(format!("{}: {reason}", path.display())))
+    Ok(read_lines(path)?.into_iter().map(|(_, key, value)| (key, value)).collect())
+}
+
+/// Like [`read`], with the line number of each pair.
+///
+/// # Errors
+/// The same as [`read`].
+pub fn read_lines(path: &Path) -> Result<Vec<(usize, String, String)>, CliError> {
+    parse_lines(&read_text(path)?).map_err(|reason| CliError::new(format!("{}: {reason}", path.display())))
 }
 
 /// Reads a user-specified file as text, replacing invalid UTF-8.

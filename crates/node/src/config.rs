@@ -1,5 +1,6 @@
 //! Pure. A node's roles, listeners, voters and directories, as parsed from its properties (`KafkaConfig`).
 
+mod security;
 mod validation;
 
 use crate::NodeError;
@@ -92,6 +93,7 @@ impl NodeConfig {
             voters: &voters,
         }
         .validate()?;
+        security::check(&properties)?;
         let log_directories = log_directories(get("log.dirs").or_else(|| get("log.dir")).as_deref())?;
         let metadata_directory = get("metadata.log.dir").map_or_else(|| log_directories[0].clone(), PathBuf::from);
         let rack = get("broker.rack");

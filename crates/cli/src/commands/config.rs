@@ -266,14 +266,8 @@ fn rows(properties: &Properties, dynamic_configs: &BTreeMap<String, String>, eff
 
 fn row(properties: &Properties, dynamic_configs: &BTreeMap<String, String>, name: &str) -> Vec<String> {
     let key = keys::find(ConfigScope::Broker, name).or_else(|| keys::find_for_listener(name));
-    // An unknown key may hold a secret too.
-    let show = |value: &str| match key {
-        Some(key) if key.is_sensitive() => HIDDEN.to_owned(),
-        None if ["password", "jaas", "secret", "keystore.key"].iter().any(|part| name.contains(part)) => {
-            HIDDEN.to_owned()
-        }
-        Some(_) | None => value.to_owned(),
-    };
+    // As in Kafka, an unknown key counts as sensitive: it may be a misspelt password, or belong to a plug-in.
+    let show = |value: &str| if key.is_none_or(ConfigKey::is_sensitive) { HIDDEN } else { value }.to_owned();
     let (value, origin) = match (dynamic_configs.get(name), properties.get(name)) {
         (Some(value), _) => (show(value), "dynamic".to_owned()),
         (None, Some(property)) => (show(&property.value), origin(property.origin).to_owned()),

@@ -246,10 +246,8 @@ pub fn unused_variables() -> Vec<String> {
 pub fn load(path: &Path) -> Result<Properties, CliError> {
     let file = path.display();
     let mut properties = Properties::new();
-    for (key, value) in properties::read(path)? {
-        properties
-            .set(&key, &value, PropertyOrigin::File)
-            .map_err(|error| CliError::new(format!("{file}: {error}")))?;
+    for (line, key, value) in properties::read_lines(path)? {
+        properties.set_from_line(&key, &value, line).map_err(|error| CliError::new(format!("{file}: {error}")))?;
     }
     apply_environment(&mut properties)?;
     Ok(properties)
@@ -274,7 +272,7 @@ fn apply_environment(properties: &mut Properties) -> Result<(), CliError> {
         let value = if key.ends_with(".location") {
             path.clone()
         } else {
-            std::fs::read_to_string(&path).map_err(unreadable)?
+            String::from_utf8_lossy(&security::read_file(&path).map_err(unreadable)?).into_owned()
         };
         properties.set_from_variable(key, &value, variable)?;
     }

@@ -8,7 +8,7 @@
 /// effect.
 ///
 /// # Errors
-/// A Unicode escape is invalid. The message has the line number.
+/// A Unicode escape is invalid. The message has the line number, but not its text, which may be a password.
 pub fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
     Ok(parse_lines(text)?.into_iter().map(|(_, key, value)| (key, value)).collect())
 }
@@ -90,7 +90,7 @@ fn unescape(text: &str) -> Result<String, String> {
             Some('u') => {
                 let digits: String = symbols.by_ref().take(4).collect();
                 let code = u32::from_str_radix(&digits, 16).ok().filter(|_| digits.len() == 4).and_then(char::from_u32);
-                plain.push(code.ok_or_else(|| format!("invalid Unicode escape '\\u{digits}'"))?);
+                plain.push(code.ok_or("invalid Unicode escape: write a backslash as \\\\")?);
             }
             Some(other) => plain.push(other),
             None => {}
@@ -144,6 +144,7 @@ mod tests {
     #[test]
     fn parser_decodes_valid_escapes_and_rejects_invalid_ones() {
         assert_eq!(pairs("a\\=b=\\u0041\\t"), pair("a=b", "A\t"));
-        assert!(parse("\na=\\u00zz").expect_err("the escape is invalid").contains("line 2"));
+        let error = parse("\na=\\u00zz").expect_err("the escape is invalid");
+        assert!(error.contains("line 2") && !error.contains("zz"), "{error}");
     }
 }

@@ -115,6 +115,9 @@ pub enum ConfigValidator {
     OneOfAnyCase(&'static [&'static str]),
     /// A list in which every element is one of these strings.
     EachOf(&'static [&'static str]),
+    /// The name of a Java plug-in: empty, or one of these, whose behaviour gregor has built in. Without any other, a
+    /// node would admit clients or requests by other rules than its operator intends.
+    BuiltIn(&'static [&'static str]),
     /// `*`, or a list of `partition:broker` (`ThrottledReplicaListValidator`).
     Throttled,
 }

@@ -46,7 +46,7 @@ pub struct Property {
 /// An unknown configuration key. It is accepted because it may belong to a plugin, but should be reported in a warning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownKey {
-    /// The key as the user wrote it.
+    /// The key as the user wrote it, or `line N` if that may be a secret ([`Properties::set_from_line`]).
     pub name: String,
     /// The closest known key, if the name looks like a typo.
     pub suggestion: Option<&'static str>,
@@ -63,6 +63,8 @@ const REMOVED: &[(&str, &str)] = &[
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Properties {
     values: BTreeMap<String, Property>,
+    /// The numbers of the lines that [`Self::set_from_line`] has dropped.
+    stray_lines: Vec<usize>,
 }
 
 impl Properties {
@@ -88,6 +90,22 @@ impl Properties {
     pub fn set_from_variable(&mut self, name: &str, value: &str, variable: &str) -> Result<(), ConfigError> {
         let variable = Some(variable.to_owned());
         self.insert(name, Property { value: value.trim().to_owned(), origin: PropertyOrigin::Environment, variable })
+    }
+
+    /// Like [`Properties::set`] with a line of a file as the origin. After a missing backslash, the "key" is a line of
+    /// a private key or a part of a password. Of a line that does not look like a setting, only the number is kept.
+    ///
+    /// # Errors
+    /// The same as [`Properties::set`].
+    pub fn set_from_line(&mut self, name: &str, value: &str, line: usize) -> Result<(), ConfigError> {
+        let is_name = name.chars().all(|symbol| symbol.is_ascii_alphanumeric() || "._-".contains(symbol));
+        let is_setting = is_name && name.contains('.') && !name.starts_with("user_") && !value.is_empty();
+        let is_setting = is_setting || (is_name && name.starts_with("KAFKA_"));
+        if is_setting || is_known(name) || keys::did_you_mean(ConfigScope::Broker, name).is_some() {
+            return self.set(name, value, PropertyOrigin::File);
+        }
+        self.stray_lines.push(line);
+        Ok(())
     }
 
     fn insert(&mut self, name: &str, property: Property) -> Result<(), ConfigError> {
@@ -161,14 +179,12 @@ impl Properties {
 
     /// Returns the keys that are set but unknown.
     pub fn unknown(&self) -> Vec<UnknownKey> {
-        // As in Kafka, a listener's prefix counts only in lower case.
-        let for_listener = |name: &str| keys::find_for_listener(name).filter(|_| name == name.to_lowercase());
-        let unknown = |name: &&String| keys::find(ConfigScope::Broker, name).or(for_listener(name)).is_none();
         let describe = |name: &String| UnknownKey {
             name: name.clone(),
             suggestion: keys::did_you_mean(ConfigScope::Broker, name),
         };
-        self.values.keys().filter(unknown).map(describe).collect()
+        let lines = self.stray_lines.iter().map(|line| UnknownKey { name: format!("line {line}"), suggestion: None });
+        self.values.keys().filter(|name| !is_known(name)).map(describe).chain(lines).collect()
     }
 
     /// Returns the Kafka keys that are set but that gregor ignores or interprets differently.
@@ -241,6 +257,12 @@ impl Properties {
     fn key(&self, name: &str) -> &'static ConfigKey {
         keys::find(ConfigScope::Broker, name).unwrap_or_else(|| panic!("{name} is not a broker key"))
     }
+}
+
+/// Returns whether `name` is a broker key. As in Kafka, a listener's prefix counts only in lower case.
+fn is_known(name: &str) -> bool {
+    let for_listener = keys::find_for_listener(name).filter(|_| name == name.to_lowercase());
+    keys::find(ConfigScope::Broker, name).or(for_listener).is_some()
 }
 
 #[cfg(test)]

@@ -102,6 +102,7 @@ impl ConfigKey {
             (ConfigValidator::OneOf(allowed), _) => one_of(value, allowed),
             (ConfigValidator::OneOfAnyCase(allowed), _) => one_of_any_case(value, allowed),
             (ConfigValidator::EachOf(allowed), _) => parse_list(value).try_for_each(|item| one_of(item, allowed)),
+            (ConfigValidator::BuiltIn(names), _) => built_in(value, names),
             (ConfigValidator::Throttled, _) => throttled(value),
             (ConfigValidator::AtLeast(_) | ConfigValidator::Between(..), None) => {
                 unreachable!("{} has a numeric range but is not an integer key", self.name)
@@ -136,6 +137,14 @@ fn one_of_any_case(value: &str, allowed: &[&str]) -> Result<(), String> {
         return Ok(());
     }
     Err(format!("String must be one of (case insensitive): {}", allowed.join(", ").to_uppercase()))
+}
+
+fn built_in(value: &str, names: &[&str]) -> Result<(), String> {
+    if value.is_empty() || names.iter().any(|name| name.eq_ignore_ascii_case(value)) {
+        return Ok(());
+    }
+    let alternatives = if names.is_empty() { String::new() } else { format!(", or write {}", names.join(" or ")) };
+    Err(format!("gregor cannot load Java plug-ins: remove the key{alternatives}"))
 }
 
 fn throttled(value: &str) -> Result<(), String> {

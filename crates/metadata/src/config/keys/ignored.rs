@@ -1,12 +1,35 @@
 //! Pure. Kafka 4.1.0 broker keys that have no effect in gregor. They are accepted so that existing configuration files
-//! keep working.
+//! keep working. A key that names a security plug-in accepts only what gregor has built in.
 
 use super::{ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, keys};
 
+const CLIENT_CALLBACK_HANDLERS: &[&str] = &[
+    "org.apache.kafka.common.security.authenticator.SaslClientCallbackHandler",
+    "org.apache.kafka.common.security.oauthbearer.internals.OAuthBearerSaslClientCallbackHandler",
+];
+const LOGIN_CALLBACK_HANDLERS: &[&str] = &[
+    "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler",
+    "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerLoginCallbackHandler",
+];
+const LOGINS: &[&str] = &[
+    "org.apache.kafka.common.security.authenticator.DefaultLogin",
+    "org.apache.kafka.common.security.oauthbearer.internals.OAuthBearerRefreshingLogin",
+];
+const JWT_RETRIEVERS: &[&str] = &[
+    "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever",
+    "org.apache.kafka.common.security.oauthbearer.ClientCredentialsJwtRetriever",
+    "org.apache.kafka.common.security.oauthbearer.FileJwtRetriever",
+];
+const JWT_VALIDATORS: &[&str] = &[
+    "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
+    "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
+];
+const SSL_ENGINES: &[&str] = &["org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"];
+
 keys! { KEYS
-    public ignored "alter.config.policy.class.name", Class, None, Any, "";
+    public ignored "alter.config.policy.class.name", Class, None, BuiltIn(&[]), "";
     public ignored "background.threads", Int, Some("10"), Any, "";
-    public ignored "client.quota.callback.class", Class, None, Any, "";
+    public ignored "client.quota.callback.class", Class, None, BuiltIn(&[]), "";
     internal ignored "controller.performance.always.log.threshold.ms", Long, Some("2000"), Any, "";
     internal ignored "controller.performance.sample.period.ms", Long, Some("60000"), Any, "";
     public ignored "controller.quorum.append.linger.ms", Int, Some("25"), Any, "";
@@ -14,7 +37,7 @@ keys! { KEYS
     public ignored "controller.quorum.request.timeout.ms", Int, Some("2000"), Any, "";
     public ignored "controller.quorum.retry.backoff.ms", Int, Some("20"), Any, "";
     public ignored "controller.socket.timeout.ms", Int, Some("30000"), Any, "";
-    public ignored "create.topic.policy.class.name", Class, None, Any, "";
+    public ignored "create.topic.policy.class.name", Class, None, BuiltIn(&[]), "";
     public ignored "delegation.token.expiry.check.interval.ms", Long, Some("3600000"), Any, "";
     public ignored "delegation.token.expiry.time.ms", Long, Some("86400000"), Any, "";
     public ignored "delegation.token.max.lifetime.ms", Long, Some("604800000"), Any, "";
@@ -104,15 +127,15 @@ keys! { KEYS
     public ignored "remote.log.storage.manager.impl.prefix", Text, Some("rsm.config."), Any, "";
     public ignored "replica.socket.receive.buffer.bytes", Int, Some("65536"), Any, "";
     public ignored "request.timeout.ms", Int, Some("30000"), Any, "";
-    public ignored "sasl.client.callback.handler.class", Class, None, Any, "";
+    public ignored "sasl.client.callback.handler.class", Class, None, BuiltIn(CLIENT_CALLBACK_HANDLERS), "";
     public ignored "sasl.kerberos.kinit.cmd", Text, Some("/usr/bin/kinit"), Any, "";
     public ignored "sasl.kerberos.min.time.before.relogin", Long, Some("60000"), Any, "";
     public ignored "sasl.kerberos.principal.to.local.rules", List, Some("DEFAULT"), Any, "";
     public ignored "sasl.kerberos.service.name", Text, None, Any, "";
     public ignored "sasl.kerberos.ticket.renew.jitter", Double, Some("0.05"), Any, "";
     public ignored "sasl.kerberos.ticket.renew.window.factor", Double, Some("0.8"), Any, "";
-    public ignored "sasl.login.callback.handler.class", Class, None, Any, "";
-    public ignored "sasl.login.class", Class, None, Any, "";
+    public ignored "sasl.login.callback.handler.class", Class, None, BuiltIn(LOGIN_CALLBACK_HANDLERS), "";
+    public ignored "sasl.login.class", Class, None, BuiltIn(LOGINS), "";
     public ignored "sasl.login.connect.timeout.ms", Int, None, Any, "";
     public ignored "sasl.login.read.timeout.ms", Int, None, Any, "";
     public ignored "sasl.login.refresh.buffer.seconds", Short, Some("300"), Any, "";
@@ -134,12 +157,12 @@ keys! { KEYS
     public ignored "sasl.oauthbearer.assertion.template.file", Text, None, Any, "";
     public ignored "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", Long, Some("10000"), Any, "";
     public ignored "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", Long, Some("100"), Any, "";
-    public ignored "sasl.oauthbearer.jwt.retriever.class", Class, Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever"), Any,
+    public ignored "sasl.oauthbearer.jwt.retriever.class", Class, Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever"), BuiltIn(JWT_RETRIEVERS),
         "";
-    public ignored "sasl.oauthbearer.jwt.validator.class", Class, Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator"), Any,
+    public ignored "sasl.oauthbearer.jwt.validator.class", Class, Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator"), BuiltIn(JWT_VALIDATORS),
         "";
     public ignored "sasl.oauthbearer.scope.claim.name", Text, Some("scope"), Any, "";
-    public ignored "security.providers", Text, None, Any, "";
+    public ignored "security.providers", Text, None, BuiltIn(&[]), "";
     internal ignored "server.max.startup.time.ms", Long, Some("9223372036854775807"), Any, "";
     public ignored "share.coordinator.append.linger.ms", Int, Some("5"), Any, "";
     internal ignored "share.coordinator.cold.partition.snapshot.interval.ms", Int, Some("300000"), Any, "";
@@ -156,12 +179,12 @@ keys! { KEYS
     public ignored "share.fetch.purgatory.purge.interval.requests", Int, Some("1000"), Any, "";
     public ignored "socket.connection.setup.timeout.max.ms", Long, Some("30000"), Any, "";
     public ignored "socket.connection.setup.timeout.ms", Long, Some("10000"), Any, "";
-    public ignored "ssl.engine.factory.class", Class, None, Any, "";
-    public ignored "ssl.keymanager.algorithm", Text, Some("SunX509"), Any, "";
+    public ignored "ssl.engine.factory.class", Class, None, BuiltIn(SSL_ENGINES), "";
+    public ignored "ssl.keymanager.algorithm", Text, Some("SunX509"), BuiltIn(&["SunX509", "NewSunX509", "PKIX"]), "";
     public ignored "ssl.protocol", Text, Some("TLSv1.3"), Any, "";
-    public ignored "ssl.provider", Text, None, Any, "";
+    public ignored "ssl.provider", Text, None, BuiltIn(&["SunJSSE"]), "";
     public ignored "ssl.secure.random.implementation", Text, None, Any, "";
-    public ignored "ssl.trustmanager.algorithm", Text, Some("PKIX"), Any, "";
+    public ignored "ssl.trustmanager.algorithm", Text, Some("PKIX"), BuiltIn(&["PKIX", "SunX509", "X509"]), "";
     public ignored "transaction.two.phase.commit.enable", Boolean, Some("false"), Any, "";
     internal ignored "unclean.leader.election.interval.ms", Long, Some("300000"), Any, "";
     internal ignored "unstable.api.versions.enable", Boolean, Some("false"), Any, "";

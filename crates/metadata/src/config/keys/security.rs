@@ -3,7 +3,6 @@
 use super::{ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, keys};
 
 const PRINCIPAL_BUILDER: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
-/// With any other class, a node would admit clients by other rules than its operator intends.
 const CALLBACK_HANDLERS: &[&str] = &[
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
     "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
@@ -27,7 +26,7 @@ keys! { KEYS
         "The maximum number of connections that the broker accepts per second.";
     public honoured "max.connections.per.ip.overrides", Text, Some(""), Any,
         "Exceptions to max.connections.per.ip, as a comma-separated list of address:count. Host names have no effect.";
-    public honoured "principal.builder.class", Class, Some(PRINCIPAL_BUILDER), OneOf(&[PRINCIPAL_BUILDER]),
+    public honoured "principal.builder.class", Class, Some(PRINCIPAL_BUILDER), BuiltIn(&[PRINCIPAL_BUILDER]),
         "The class that derives principals. Only the default is supported.";
     public honoured "quota.window.num", Int, Some("11"), AtLeast(1),
         "One more than the number of windows whose quota a client may use at once.";
@@ -61,7 +60,7 @@ keys! { KEYS
         "The claim of an OAuth token that holds the user name.";
     public honoured "sasl.oauthbearer.token.endpoint.url", Text, None, Any,
         "The URL from which this node requests its OAuth token, or a file: URL of the token.";
-    public honoured "sasl.server.callback.handler.class", Class, None, OneOf(CALLBACK_HANDLERS),
+    public honoured "sasl.server.callback.handler.class", Class, None, BuiltIn(CALLBACK_HANDLERS),
         "The class that verifies credentials. Only those of Kafka that gregor has built in are supported.";
     public honoured "sasl.server.max.receive.size", Int, Some("65536"), AtLeast(1024),
         "The maximum size of a request before authentication. Kafka's default is 524288.";

@@ -15,6 +15,14 @@ fn defaults_pass_validation() {
 }
 
 #[test]
+fn no_key_accepts_class_that_gregor_does_not_have() {
+    let others = ["authorizer.class.name", "security.providers", "ssl.provider", "ssl.trustmanager.algorithm"];
+    for key in all(ConfigScope::Broker).filter(|key| key.kind == ConfigType::Class || others.contains(&key.name)) {
+        assert!(key.check("com.example.Strict").is_err(), "{}", key.name);
+    }
+}
+
+#[test]
 fn key_names_are_unique_within_scope() {
     for scope in [ConfigScope::Broker, ConfigScope::Topic, ConfigScope::Group] {
         let names: BTreeSet<&str> = all(scope).map(|key| key.name).collect();
@@ -43,11 +51,11 @@ fn honoured_keys_have_documentation() {
 #[test]
 fn key_counts_match_kafka() {
     let count = |scope| all(scope).count();
-    // Broker keys: 336 from Kafka's ConfigDef, three that are dynamic only, three that Kafka reads elsewhere, and eight
+    // Broker keys: 336 from Kafka's ConfigDef, three that are dynamic only, three that Kafka reads elsewhere, and nine
     // specific to gregor. The broker and topic tables each add one key from KIP-966 that Kafka does not have yet.
     assert_eq!(
         (count(ConfigScope::Broker), count(ConfigScope::Topic), count(ConfigScope::Group)),
-        (336 + 3 + 3 + 8 + 1, 34 + 1, 17)
+        (336 + 3 + 3 + 9 + 1, 34 + 1, 17)
     );
 }
 

@@ -65,6 +65,18 @@ fn unknown_key_is_accepted_and_reported() {
 }
 
 #[test]
+fn line_that_may_be_secret_is_reported_only_by_number() {
+    let text = "listeners=A://:1\nMIGH+yq/GSM49\nabc==\nuser_a.b=\"secret\";\nmy.secret\nlistener=B\njmx.port=1";
+    let mut properties = Properties::new();
+    for (line, name, value) in crate::config::file::parse_lines(text).expect("there is no escape") {
+        properties.set_from_line(&name, &value, line).expect("unknown keys are accepted");
+    }
+    let unknown: Vec<_> = properties.unknown().into_iter().map(|key| key.name).collect();
+    assert_eq!(unknown, ["jmx.port", "listener", "line 2", "line 3", "line 4", "line 5"]);
+    assert_eq!(properties.iter().map(|(name, _)| name).collect::<Vec<_>>(), ["jmx.port", "listener", "listeners"]);
+}
+
+#[test]
 fn node_id_falls_back_to_broker_id() {
     let old = Properties::new().with("broker.id", "4").expect("a valid value");
     assert_eq!(old.node_id(), Some(BrokerId(4)));
