@@ -3,14 +3,16 @@
 //!
 //! This module reads no partition. The Fetch handler calls it; the follower side is `replication::session`.
 //!
-//! Unlike in Kafka, all sessions together hold at most 500,000 partitions. At that limit idle sessions are evicted, and
-//! a follower's session also evicts those of consumers.
+//! Unlike in Kafka, a session belongs to its follower or principal, and all sessions together hold at most 128 MiB.
+//! In a full cache, a new or growing session evicts idle ones. A follower's also evicts those of consumers, and a
+//! consumer's those of a principal that holds more than its own.
 
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, MonotonicMillis, Offset, PartitionIndex, TopicId},
 };
-use std::{collections::BTreeMap, sync::Arc};
+use requests::authorizer::Principal;
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 /// The session epoch of a request that creates a session (`FetchMetadata.INITIAL_EPOCH`).
 const INITIAL_EPOCH: i32 = 0;
@@ -19,10 +21,12 @@ const FINAL_EPOCH: i32 = -1;
 /// The idle time or age after which a session may be evicted
 /// (`FetchSession.MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`).
 const EVICTION_MS: u64 = 120_000;
-/// The maximum number of partitions in all sessions together. Kafka has no such limit; without it, a client that keeps
-/// adding partitions exhausts memory.
-const PARTITIONS_MAX: usize = 500_000;
-/// Abandoned sessions up to this size stay until the slot limit evicts them. Larger ones would reach [`PARTITIONS_MAX`]
+/// The memory of all sessions together. Kafka has no such limit; without it, a client that keeps adding partitions
+/// exhausts memory.
+const BYTES_MAX: usize = 128 << 20;
+/// The memory of a cached partition without its topic's name: its entries in two maps, whose nodes may be half empty.
+const PARTITION_BYTES: usize = 2 * (size_of::<(u64, CachedPartition)>() + size_of::<(SessionPartition, u64)>());
+/// Abandoned sessions up to this size stay until the slot limit evicts them. Larger ones would reach [`BYTES_MAX`]
 /// long before that.
 const SMALL_SESSION_PARTITIONS_MAX: usize = 200;
 
@@ -37,6 +41,30 @@ pub enum SessionTopic {
 
 /// The key of a partition in a session.
 pub type SessionPartition = (SessionTopic, PartitionIndex);
+
+/// The only fetcher that can use or close a session.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SessionOwner {
+    /// A broker that has proven its identity, and fetches as this replica.
+    Follower(BrokerId),
+    /// The consumers of one principal.
+    Consumer(Principal),
+}
+
+/// The session fields of a fetch request, and its sender.
+#[derive(Clone, Copy, Debug)]
+pub struct SessionRequest<'a> {
+    /// The fetcher that sent the request.
+    pub sender: &'a SessionOwner,
+    /// The session id, or zero if the fetcher has none.
+    pub session_id: i32,
+    /// The request's sequence number in the session. Zero requests a new session, and -1 none.
+    pub epoch: i32,
+    /// Whether the request identifies topics by id.
+    pub by_id: bool,
+    /// Whether a session may hold the requested partitions. If not, an incremental request is the session's last.
+    pub is_cacheable: bool,
+}
 
 /// The fetch parameters of one partition, as sent in the request (`FetchRequest.PartitionData`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,8 +122,9 @@ struct CachedPartition {
 
 #[derive(Debug)]
 struct Session {
-    /// The follower that owns the session. A consumer's session never evicts an active follower's.
-    follower: Option<BrokerId>,
+    owner: SessionOwner,
+    /// The sum of [`partition_bytes`].
+    bytes: usize,
     by_id: bool,
     epoch: i32,
     created: MonotonicMillis,
@@ -111,20 +140,42 @@ struct Session {
 #[derive(Debug)]
 pub struct FetchSessionCache {
     slots: usize,
-    partitions_max: usize,
+    bytes_max: usize,
     sessions: BTreeMap<i32, Session>,
-    partitions: usize,
+    /// The share of each owner that has a session.
+    shares: BTreeMap<SessionOwner, CacheShare>,
+    bytes: usize,
     evictions: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct CacheShare {
+    sessions: usize,
+    bytes: usize,
+}
+
+fn partition_bytes((topic, _): &SessionPartition) -> usize {
+    match topic {
+        SessionTopic::Id(_) => PARTITION_BYTES,
+        SessionTopic::Name(name) => PARTITION_BYTES + name.len(),
+    }
 }
 
 impl Session {
     fn is_privileged(&self) -> bool {
-        self.follower.is_some()
+        matches!(self.owner, SessionOwner::Follower(_))
+    }
+
+    fn is_idle(&self, now: MonotonicMillis) -> bool {
+        now.since(self.last_used) > EVICTION_MS
     }
 
     fn put(&mut self, tp: SessionPartition, params: PartitionFetchParams, last_sent: Option<(Offset, Offset)>) {
         let position = *self.positions.entry(tp.clone()).or_insert(self.next_position);
-        self.next_position = self.next_position.max(position + 1);
+        if position == self.next_position {
+            self.next_position += 1;
+            self.bytes += partition_bytes(&tp);
+        }
         let cached = self.partitions.entry(position).or_insert(CachedPartition { tp, params, last_sent });
         cached.params = params;
         if last_sent.is_some() {
@@ -135,6 +186,7 @@ impl Session {
     fn forget(&mut self, tp: &SessionPartition) {
         if let Some(position) = self.positions.remove(tp) {
             self.partitions.remove(&position);
+            self.bytes -= partition_bytes(tp);
         }
     }
 
@@ -173,7 +225,7 @@ impl Session {
 impl FetchSessionCache {
     /// Creates an empty cache for up to `slots` sessions (`max.incremental.fetch.session.cache.slots`).
     pub fn new(slots: usize) -> Self {
-        Self { slots, partitions_max: PARTITIONS_MAX, sessions: BTreeMap::new(), partitions: 0, evictions: 0 }
+        Self { slots, bytes_max: BYTES_MAX, sessions: BTreeMap::new(), shares: BTreeMap::new(), bytes: 0, evictions: 0 }
     }
 
     /// Returns the number of sessions.
@@ -188,7 +240,7 @@ impl FetchSessionCache {
 
     /// Returns the total number of partitions in all sessions.
     pub fn partitions(&self) -> usize {
-        self.partitions
+        self.sessions.values().map(|session| session.positions.len()).sum()
     }
 
     /// Returns the number of sessions evicted so far.
@@ -200,47 +252,47 @@ impl FetchSessionCache {
     /// Each session epoch is accepted once, so a duplicate request has no effect.
     ///
     /// # Errors
-    /// `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH`, or `FETCH_SESSION_TOPIC_ID_ERROR` if a session
-    /// switches between topic names and topic ids.
+    /// `FETCH_SESSION_ID_NOT_FOUND`, also for the session of another owner; `INVALID_FETCH_SESSION_EPOCH`; or
+    /// `FETCH_SESSION_TOPIC_ID_ERROR` if a session switches between topic names and topic ids.
     pub fn new_context(
         &mut self,
-        (session_id, epoch): (i32, i32),
-        by_id: bool,
+        SessionRequest { sender, session_id, epoch, by_id, is_cacheable }: SessionRequest<'_>,
         requested: &mut Vec<(SessionPartition, PartitionFetchParams)>,
         forgotten: &[SessionPartition],
         now: MonotonicMillis,
     ) -> Result<FetchContext, ErrorCode> {
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
-            self.remove(session_id);
-            return Ok(if epoch == INITIAL_EPOCH { FetchContext::Full } else { FetchContext::Sessionless });
+            self.close(sender, session_id);
+            let is_full = epoch == INITIAL_EPOCH && is_cacheable;
+            return Ok(if is_full { FetchContext::Full } else { FetchContext::Sessionless });
         }
-        let session = self.sessions.get_mut(&session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        let session = self.sessions.get(&session_id).filter(|session| session.owner == *sender);
+        let session = session.ok_or(ErrorCode::FetchSessionIdNotFound)?;
         if session.epoch != epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
         if session.by_id != by_id {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
-        let before = session.positions.len();
+        let mut session = self.remove(session_id);
         for (tp, params) in runtime::mutated!("session-forgets-positions", &requested[..], &requested[..0]) {
             session.put(tp.clone(), *params, None);
         }
         forgotten.iter().for_each(|tp| session.forget(tp));
-        session.last_used = now;
-        session.epoch = epoch.checked_add(1).unwrap_or(1);
-        let (epoch, after, privileged) = (session.epoch, session.positions.len(), session.is_privileged());
-        self.partitions = self.partitions - before + after;
-        if after == 0 {
-            self.remove(session_id);
+        let epoch = epoch.checked_add(1).unwrap_or(1);
+        (session.epoch, session.last_used) = (epoch, now);
+        if session.positions.is_empty() {
             return Ok(FetchContext::Sessionless);
         }
-        if !self.make_room_for_partitions(privileged, 0, now) {
-            self.remove(session_id);
+        if is_cacheable && !self.make_room_for_bytes(&session, now) {
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
         requested.clear();
-        requested
-            .extend(self.sessions[&session_id].partitions.values().map(|cached| (cached.tp.clone(), cached.params)));
+        requested.extend(session.partitions.values().map(|cached| (cached.tp.clone(), cached.params)));
+        if !is_cacheable {
+            return Ok(FetchContext::Sessionless);
+        }
+        self.insert(session_id, session);
         Ok(FetchContext::Incremental { session_id, epoch })
     }
 
@@ -248,14 +300,15 @@ impl FetchSessionCache {
     /// id, or 0 if the cache has no room (`FetchSessionCache.maybeCreateSession`).
     pub fn open(
         &mut self,
-        follower: Option<BrokerId>,
+        owner: SessionOwner,
         by_id: bool,
         params: impl IntoIterator<Item = (SessionPartition, PartitionFetchParams, Result<LastSent, ErrorCode>)>,
         now: MonotonicMillis,
         mut ids: impl FnMut() -> i32,
     ) -> i32 {
         let mut session = Session {
-            follower,
+            owner,
+            bytes: 0,
             by_id,
             epoch: INITIAL_EPOCH + 1,
             created: now,
@@ -268,22 +321,18 @@ impl FetchSessionCache {
             let last_sent = last_sent.ok().map(|last_sent| (last_sent.high_watermark, last_sent.log_start_offset));
             session.put(tp, params, last_sent);
         }
-        let (size, privileged) = (session.positions.len(), session.is_privileged());
-        if let Some(follower) = follower.filter(|_| size > SMALL_SESSION_PARTITIONS_MAX) {
-            self.remove_abandoned(follower);
+        let size = session.positions.len();
+        if session.is_privileged() && size > SMALL_SESSION_PARTITIONS_MAX {
+            self.remove_abandoned(&session.owner);
         }
-        if size == 0
-            || !self.make_room_for_partitions(privileged, size, now)
-            || !self.make_room_for_session(privileged, size, now)
-        {
+        if size == 0 || !self.make_room_for_bytes(&session, now) || !self.make_room_for_session(&session, now) {
             return 0;
         }
         let mut id = ids();
         while id <= 0 || self.sessions.contains_key(&id) {
             id = ids();
         }
-        self.partitions += size;
-        self.sessions.insert(id, session);
+        self.insert(id, session);
         id
     }
 
@@ -299,72 +348,111 @@ impl FetchSessionCache {
         Some(result.into_iter().map(|(tp, result)| session.update_response(&tp, result)).collect())
     }
 
-    /// Removes a session. Its fetcher sees the same error as after an eviction.
-    pub fn remove(&mut self, session_id: i32) {
-        if let Some(session) = self.sessions.remove(&session_id) {
-            self.partitions -= session.positions.len();
+    /// Closes a session if `owner` has it. Its fetcher sees the same error as after an eviction.
+    pub fn close(&mut self, owner: &SessionOwner, session_id: i32) {
+        if self.sessions.get(&session_id).is_some_and(|session| session.owner == *owner) {
+            self.remove(session_id);
         }
+    }
+
+    fn insert(&mut self, session_id: i32, session: Session) {
+        let share = self.shares.entry(session.owner.clone()).or_default();
+        (share.sessions, share.bytes) = (share.sessions + 1, share.bytes + session.bytes);
+        self.bytes += session.bytes;
+        self.sessions.insert(session_id, session);
+    }
+
+    fn remove(&mut self, session_id: i32) -> Session {
+        let session = self.sessions.remove(&session_id).expect("the caller has found the session");
+        let share = self.shares.get_mut(&session.owner).expect("the owner of a session has a share");
+        (share.sessions, share.bytes) = (share.sessions - 1, share.bytes - session.bytes);
+        if share.sessions == 0 {
+            self.shares.remove(&session.owner);
+        }
+        self.bytes -= session.bytes;
+        session
+    }
+
+    fn evict(&mut self, session_id: i32) {
+        self.remove(session_id);
+        self.evictions += 1;
+    }
+
+    fn share(&self, owner: &SessionOwner) -> CacheShare {
+        self.shares.get(owner).copied().unwrap_or_default()
     }
 
     /// Removes a follower's sessions except the most recently used: a follower has one fetcher per leader, and abandons
     /// a session with each connection. The most recent one may be live, because an abandoned request also creates a
     /// session when its wait ends.
-    fn remove_abandoned(&mut self, follower: BrokerId) {
-        let owned = self.sessions.iter().filter(|(_, session)| session.follower == Some(follower));
+    fn remove_abandoned(&mut self, follower: &SessionOwner) {
+        let owned = self.sessions.iter().filter(|(_, session)| session.owner == *follower);
         let mut owned: Vec<_> = owned.map(|(id, session)| (session.last_used, *id)).collect();
         owned.sort_unstable();
         owned.pop();
-        owned.into_iter().for_each(|(_, id)| self.remove(id));
+        owned.into_iter().for_each(|(_, id)| drop(self.remove(id)));
     }
 
-    /// Returns whether `size` more partitions fit after evicting idle sessions and, for a follower, consumer sessions.
-    /// Evicts the least recently used first, and evicts nothing if that would not free enough.
-    fn make_room_for_partitions(&mut self, privileged: bool, size: usize, now: MonotonicMillis) -> bool {
-        let excess = (self.partitions + size).saturating_sub(self.partitions_max);
+    /// Returns whether `new`, which is not in the cache, fits after evictions: first of idle sessions, and then of the
+    /// consumers that hold the most. For a consumer, those must hold more than its own principal would. Evicts the
+    /// least recently used first, and nothing if that would not free enough.
+    fn make_room_for_bytes(&mut self, new: &Session, now: MonotonicMillis) -> bool {
+        let mut excess = (self.bytes + new.bytes).saturating_sub(self.bytes_max);
         if excess == 0 {
             return true;
         }
-        let evictable = self.sessions.iter().filter(|(_, session)| {
-            now.since(session.last_used) > EVICTION_MS || (privileged && !session.is_privileged())
-        });
-        let mut evictable: Vec<_> =
-            evictable.map(|(id, session)| (session.last_used, *id, session.positions.len())).collect();
-        if evictable.iter().map(|(.., partitions)| partitions).sum::<usize>() < excess {
-            return false;
-        }
-        evictable.sort_unstable();
-        for (_, id, _) in evictable {
-            if self.partitions + size <= self.partitions_max {
-                break;
+        let claim = if new.is_privileged() { 0 } else { self.share(&new.owner).bytes + new.bytes };
+        let mut held: BTreeMap<_, _> = self.shares.iter().map(|(owner, share)| (owner, share.bytes)).collect();
+        let mut candidates: Vec<_> = self.sessions.iter().collect();
+        candidates.sort_by_cached_key(|(_, it)| (!it.is_idle(now), Reverse(held[&it.owner]), it.last_used));
+        let mut evicted = Vec::new();
+        for (id, session) in candidates {
+            let held = held.get_mut(&session.owner).expect("the owner of a session has a share");
+            if excess > 0 && (session.is_idle(now) || (!session.is_privileged() && *held > claim)) {
+                (*held, excess) = (*held - session.bytes, excess.saturating_sub(session.bytes));
+                evicted.push(*id);
             }
-            self.remove(id);
-            self.evictions += 1;
         }
-        true
+        if excess == 0 {
+            evicted.into_iter().for_each(|id| self.evict(id));
+        }
+        excess == 0
     }
 
-    /// Returns whether a slot is free or can be freed. Evicts a stale session, or else the lowest-priority session if
-    /// the new one outranks it. Followers outrank consumers, then larger sessions outrank smaller ones. A recently
-    /// created session is evicted only if it is a consumer's and the new one is a follower's
-    /// (`FetchSessionCache.tryEvict`).
-    fn make_room_for_session(&mut self, privileged: bool, size: usize, now: MonotonicMillis) -> bool {
+    /// Returns whether a slot is free or can be freed for `new`.
+    fn make_room_for_session(&mut self, new: &Session, now: MonotonicMillis) -> bool {
         if self.sessions.len() < self.slots {
             return true;
         }
-        let older = |since: MonotonicMillis| now.since(since) > EVICTION_MS;
         let stalest = self.sessions.iter().min_by_key(|(id, session)| (session.last_used, **id));
-        let stale = stalest.filter(|(_, session)| older(session.last_used)).map(|(id, _)| *id);
-        let evictable = |session: &Session| older(session.created) || (privileged && !session.is_privileged());
-        let priority = |(id, session): (&i32, &Session)| (session.is_privileged(), session.positions.len(), *id);
-        let least = || self.sessions.iter().filter(|(_, session)| evictable(session)).map(priority).min();
-        let lesser = || {
-            least().filter(|(other_privileged, other_size, _)| (*other_privileged, *other_size) < (privileged, size))
+        let idle = stalest.filter(|(_, session)| session.is_idle(now)).map(|(id, _)| *id);
+        let evicted = idle.or_else(|| self.outranked_by(new, now)).or_else(|| self.above_fair_share(&new.owner));
+        evicted.map(|id| self.evict(id)).is_some()
+    }
+
+    /// Returns the lowest-priority session if `new` outranks it. Followers outrank consumers, then larger sessions
+    /// outrank smaller ones. A recently created session is evicted only if it is a consumer's and the new one is a
+    /// follower's (`FetchSessionCache.tryEvict`). A consumer competes in this way only with its own principal.
+    fn outranked_by(&self, new: &Session, now: MonotonicMillis) -> Option<i32> {
+        let is_old = |session: &Session| now.since(session.created) > EVICTION_MS;
+        let is_evictable = |session: &Session| match new.is_privileged() {
+            true => is_old(session) || !session.is_privileged(),
+            false => is_old(session) && session.owner == new.owner,
         };
-        let evicted = stale.or_else(|| lesser().map(|(.., id)| id));
-        let Some(evicted) = evicted else { return false };
-        self.remove(evicted);
-        self.evictions += 1;
-        true
+        let priority = |session: &Session| (session.is_privileged(), session.positions.len());
+        let evictable = self.sessions.iter().filter(|(_, session)| is_evictable(session));
+        let (least, id) = evictable.map(|(id, session)| (priority(session), *id)).min()?;
+        (least < priority(new)).then_some(id)
+    }
+
+    /// Returns the least recently used session of the principal that has the most, if it would still have as many as
+    /// `owner` after giving it up.
+    fn above_fair_share(&self, owner: &SessionOwner) -> Option<i32> {
+        let consumers = self.shares.iter().filter(|(owner, _)| matches!(owner, SessionOwner::Consumer(_)));
+        let largest = consumers.max_by_key(|(_, share)| share.sessions);
+        let (largest, _) = largest.filter(|(_, share)| share.sessions > self.share(owner).sessions + 1)?;
+        let owned = self.sessions.iter().filter(|(_, session)| session.owner == *largest);
+        owned.min_by_key(|(_, session)| session.last_used).map(|(id, _)| *id)
     }
 }
 

@@ -5,6 +5,7 @@ use super::*;
 const LATER: MonotonicMillis = MonotonicMillis(EVICTION_MS + 1);
 const NOW: MonotonicMillis = MonotonicMillis(0);
 const BY_NAME: bool = false;
+const FOLLOWER: SessionOwner = SessionOwner::Follower(BrokerId(2));
 
 fn tp(index: i32) -> SessionPartition {
     (SessionTopic::Name("events".into()), PartitionIndex(index))
@@ -29,22 +30,32 @@ fn records(high_watermark: i64) -> Result<LastSent, ErrorCode> {
     no_records(high_watermark).map(|result| LastSent { has_more: true, ..result })
 }
 
+fn consumer(user: &str) -> SessionOwner {
+    SessionOwner::Consumer(Principal::user(user))
+}
+
+fn with_room_for(partitions: usize) -> FetchSessionCache {
+    FetchSessionCache { bytes_max: partitions * partition_bytes(&tp(0)), ..FetchSessionCache::new(10) }
+}
+
 fn open_session(sessions: &mut FetchSessionCache, privileged: bool, partitions: i32, now: MonotonicMillis) -> i32 {
+    open_as(sessions, if privileged { FOLLOWER } else { consumer("alice") }, partitions, now)
+}
+
+fn open_as(sessions: &mut FetchSessionCache, owner: SessionOwner, partitions: i32, now: MonotonicMillis) -> i32 {
     let mut next = 100;
     let ids = || {
         next += 1;
         next
     };
-    sessions.open(
-        privileged.then_some(BrokerId(2)),
-        BY_NAME,
-        (0..partitions).map(|index| (tp(index), fetch_from(0), no_records(0))),
-        now,
-        ids,
-    )
+    sessions.open(owner, BY_NAME, (0..partitions).map(|index| (tp(index), fetch_from(0), no_records(0))), now, ids)
 }
 
-/// Sends an incremental request, and returns the resulting partitions with their fetch offsets.
+fn request(sender: &SessionOwner, (session_id, epoch): (i32, i32)) -> SessionRequest<'_> {
+    SessionRequest { sender, session_id, epoch, by_id: BY_NAME, is_cacheable: true }
+}
+
+/// Sends an incremental request as the session's owner, and returns the resulting partitions with their fetch offsets.
 fn incremental(
     sessions: &mut FetchSessionCache,
     id_and_epoch: (i32, i32),
@@ -53,8 +64,14 @@ fn incremental(
 ) -> Result<Vec<(i32, i64)>, ErrorCode> {
     let mut requested: Vec<_> = requested.iter().map(|(index, offset)| (tp(*index), fetch_from(*offset))).collect();
     let forgotten: Vec<_> = forgotten.iter().map(|index| tp(*index)).collect();
-    sessions.new_context(id_and_epoch, BY_NAME, &mut requested, &forgotten, NOW)?;
+    let owner = sessions.sessions.get(&id_and_epoch.0).map_or(FOLLOWER, |session| session.owner.clone());
+    sessions.new_context(request(&owner, id_and_epoch), &mut requested, &forgotten, NOW)?;
     Ok(requested.into_iter().map(|((_, index), params)| (index.0, params.fetch_offset)).collect())
+}
+
+/// Keeps a session from being idle at [`LATER`].
+fn use_later(sessions: &mut FetchSessionCache, id: i32) {
+    sessions.sessions.get_mut(&id).expect("the session exists").last_used = LATER;
 }
 
 #[test]
@@ -108,12 +125,12 @@ fn response_includes_partition_on_each_error_and_once_after_it_clears() {
 fn response_includes_partition_when_follower_high_watermark_lags() {
     let mut sessions = FetchSessionCache::new(10);
     let known = |high_watermark| PartitionFetchParams { high_watermark, ..fetch_from(9) };
-    let id = sessions.open(Some(BrokerId(2)), BY_NAME, [(tp(0), known(9), no_records(9))], NOW, || 7);
+    let id = sessions.open(FOLLOWER, BY_NAME, [(tp(0), known(9), no_records(9))], NOW, || 7);
     let mut requested = vec![(tp(0), known(5))];
-    sessions.new_context((id, 1), BY_NAME, &mut requested, &[], NOW).expect("the session epoch matches");
+    sessions.new_context(request(&FOLLOWER, (id, 1)), &mut requested, &[], NOW).expect("the session epoch matches");
     assert_eq!(sessions.filter_response(id, 2, [(tp(0), no_records(9))]), Some(vec![true]));
     let mut requested = vec![(tp(0), known(9))];
-    sessions.new_context((id, 2), BY_NAME, &mut requested, &[], NOW).expect("the session epoch matches");
+    sessions.new_context(request(&FOLLOWER, (id, 2)), &mut requested, &[], NOW).expect("the session epoch matches");
     assert_eq!(sessions.filter_response(id, 3, [(tp(0), no_records(9))]), Some(vec![false]));
 }
 
@@ -143,7 +160,9 @@ fn session_epoch_wraps_to_one() {
 fn session_rejects_switch_from_topic_names_to_ids() {
     let mut sessions = FetchSessionCache::new(10);
     let id = open_session(&mut sessions, false, 1, NOW);
-    let result = sessions.new_context((id, 1), true, &mut Vec::new(), &[], NOW);
+    let alice = consumer("alice");
+    let result =
+        sessions.new_context(SessionRequest { by_id: true, ..request(&alice, (id, 1)) }, &mut Vec::new(), &[], NOW);
     assert_eq!(result, Err(ErrorCode::FetchSessionTopicIdError));
 }
 
@@ -152,7 +171,10 @@ fn full_request_closes_existing_session() {
     for (epoch, context) in [(INITIAL_EPOCH, FetchContext::Full), (FINAL_EPOCH, FetchContext::Sessionless)] {
         let mut sessions = FetchSessionCache::new(10);
         let id = open_session(&mut sessions, false, 4, NOW);
-        assert_eq!(sessions.new_context((id, epoch), BY_NAME, &mut Vec::new(), &[], NOW), Ok(context));
+        assert_eq!(
+            sessions.new_context(request(&consumer("alice"), (id, epoch)), &mut Vec::new(), &[], NOW),
+            Ok(context)
+        );
         assert_eq!((sessions.len(), sessions.partitions()), (0, 0));
     }
 }
@@ -185,19 +207,19 @@ fn full_cache_evicts_only_stale_or_lower_priority_sessions() {
     for (partitions, finds_room) in [(3, false), (4, true)] {
         let mut sessions = FetchSessionCache::new(1);
         let id = open_session(&mut sessions, false, 3, NOW);
-        sessions.new_context((id, 1), BY_NAME, &mut Vec::new(), &[], LATER).expect("the session epoch matches");
+        use_later(&mut sessions, id);
         assert_eq!(open_session(&mut sessions, false, partitions, LATER) != 0, finds_room, "{partitions} partitions");
     }
     // An active follower session is never evicted for a consumer session.
     let mut sessions = FetchSessionCache::new(1);
     let id = open_session(&mut sessions, true, 1, NOW);
-    sessions.new_context((id, 1), BY_NAME, &mut Vec::new(), &[], LATER).expect("the session epoch matches");
+    use_later(&mut sessions, id);
     assert_eq!(open_session(&mut sessions, false, 50, LATER), 0);
 }
 
 #[test]
-fn session_closes_when_it_exceeds_partition_limit() {
-    let mut sessions = FetchSessionCache { partitions_max: 4, ..FetchSessionCache::new(10) };
+fn session_closes_when_it_exceeds_memory_limit() {
+    let mut sessions = with_room_for(4);
     assert_eq!(open_session(&mut sessions, false, 5, NOW), 0);
     let id = open_session(&mut sessions, false, 3, NOW);
     assert_eq!(incremental(&mut sessions, (id, 1), &[(3, 0)], &[]).map(|partitions| partitions.len()), Ok(4));
@@ -210,21 +232,23 @@ fn session_ids_are_positive_and_unique() {
     let mut sessions = FetchSessionCache::new(10);
     let mut ids = [0, -4, 8, 8, 9].into_iter();
     let mut open = |sessions: &mut FetchSessionCache| {
-        sessions.open(None, BY_NAME, [(tp(0), fetch_from(0), no_records(0))], NOW, || ids.next().expect("enough ids"))
+        sessions.open(consumer("alice"), BY_NAME, [(tp(0), fetch_from(0), no_records(0))], NOW, || {
+            ids.next().expect("enough ids")
+        })
     };
     assert_eq!((open(&mut sessions), open(&mut sessions)), (8, 9));
 }
 
 #[test]
-fn cache_evicts_idle_sessions_or_consumers_for_follower_at_partition_limit() {
+fn cache_evicts_idle_sessions_or_consumers_for_follower_at_memory_limit() {
     for (privileged, now, evictions) in [(false, NOW, 0), (false, LATER, 1), (true, NOW, 1)] {
-        let mut sessions = FetchSessionCache { partitions_max: 4, ..FetchSessionCache::new(10) };
+        let mut sessions = with_room_for(4);
         open_session(&mut sessions, false, 2, NOW);
         open_session(&mut sessions, false, 2, NOW);
         assert_eq!(
             (open_session(&mut sessions, privileged, 5, now), sessions.len()),
             (0, 2),
-            "the session exceeds the partition limit"
+            "the session exceeds the memory limit"
         );
         assert_eq!(open_session(&mut sessions, privileged, 2, now) != 0, evictions > 0);
         assert_eq!((sessions.evictions(), sessions.partitions()), (evictions, 4));
@@ -232,8 +256,8 @@ fn cache_evicts_idle_sessions_or_consumers_for_follower_at_partition_limit() {
 }
 
 #[test]
-fn follower_session_evicts_consumer_when_it_grows_past_partition_limit() {
-    let mut sessions = FetchSessionCache { partitions_max: 4, ..FetchSessionCache::new(10) };
+fn follower_session_evicts_consumer_when_it_grows_past_memory_limit() {
+    let mut sessions = with_room_for(4);
     open_session(&mut sessions, false, 2, NOW);
     let id = open_session(&mut sessions, true, 2, NOW);
     assert_eq!(incremental(&mut sessions, (id, 1), &[(2, 0)], &[]).map(|partitions| partitions.len()), Ok(3));
@@ -247,4 +271,48 @@ fn cache_keeps_two_large_sessions_per_follower_after_repeated_reconnects() {
     let ids: Vec<i32> = (0..10).map(|millis| open_session(&mut sessions, true, 300, MonotonicMillis(millis))).collect();
     assert_eq!((sessions.len(), sessions.partitions()), (3, 900));
     assert!(incremental(&mut sessions, (ids[8], 1), &[], &[]).is_ok());
+}
+
+#[test]
+fn session_is_neither_used_nor_closed_by_other_owner() {
+    let mut sessions = FetchSessionCache::new(10);
+    let eve = consumer("eve");
+    for privileged in [false, true] {
+        let id = open_session(&mut sessions, privileged, 1, NOW);
+        let mut send = |epoch| sessions.new_context(request(&eve, (id, epoch)), &mut Vec::new(), &[], NOW);
+        assert_eq!([send(1), send(7)], [const { Err(ErrorCode::FetchSessionIdNotFound) }; 2]);
+        assert!(send(FINAL_EPOCH).is_ok() && send(INITIAL_EPOCH).is_ok());
+        assert_eq!(incremental(&mut sessions, (id, 1), &[], &[]), Ok(vec![(0, 0)]));
+    }
+}
+
+#[test]
+fn uncacheable_request_reads_all_partitions_and_ends_its_session_without_evicting() {
+    let mut sessions = with_room_for(4);
+    open_session(&mut sessions, false, 3, NOW);
+    let eve = consumer("eve");
+    let id = open_as(&mut sessions, eve.clone(), 1, NOW);
+    let mut requested = vec![(tp(1), fetch_from(0))];
+    let denied = SessionRequest { is_cacheable: false, ..request(&eve, (id, 1)) };
+    assert_eq!(sessions.new_context(denied, &mut requested, &[], NOW), Ok(FetchContext::Sessionless));
+    assert_eq!((requested.len(), sessions.partitions(), sessions.evictions()), (2, 3, 0));
+    assert_eq!((sessions.bytes, sessions.shares.len()), (3 * partition_bytes(&tp(0)), 1));
+}
+
+#[test]
+fn principals_get_equal_shares_of_slots_and_memory_and_never_evict_follower() {
+    for mut sessions in [FetchSessionCache::new(8), with_room_for(8)] {
+        let follower = open_session(&mut sessions, true, 1, NOW);
+        let mut open_all = |user| (0..20).take_while(|_| open_as(&mut sessions, consumer(user), 1, NOW) != 0).count();
+        assert_eq!(["eve", "bob", "eve", "carol"].map(&mut open_all), [7, 3, 0, 2]);
+        assert!(sessions.sessions.contains_key(&follower));
+    }
+}
+
+#[test]
+fn larger_session_does_not_evict_active_one_of_other_principal() {
+    let mut sessions = FetchSessionCache::new(1);
+    let id = open_session(&mut sessions, false, 1, NOW);
+    use_later(&mut sessions, id);
+    assert_eq!(open_as(&mut sessions, consumer("eve"), 50, LATER), 0);
 }

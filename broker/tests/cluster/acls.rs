@@ -20,13 +20,13 @@ use protocol::{
 
 const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 
-fn acl(operation: AclOperation, resource_type: ResourceType, name: &str) -> AclCreation {
+pub fn acl(operation: AclOperation, resource_type: ResourceType, name: &str) -> AclCreation {
     let acl = AclCreation::default().with_resource_type(resource_type.code()).with_resource_pattern_type(3);
     let acl = acl.with_resource_name(text(name)).with_principal(text("User:alice")).with_host(text("*"));
     acl.with_operation(operation.code()).with_permission_type(3)
 }
 
-async fn create(admin: &Connection, acls: Vec<AclCreation>) -> Vec<ErrorCode> {
+pub async fn create(admin: &Connection, acls: Vec<AclCreation>) -> Vec<ErrorCode> {
     error_codes(&admin.call(&CreateAclsRequest::default().with_creations(acls)).await.unwrap())
 }
 
@@ -65,7 +65,9 @@ fn removed_acl_applies_to_next_request_also_within_fetch_session() {
             .unwrap();
         assert_eq!(deleted.filter_results.iter().map(|result| result.matching_acls.len()).collect::<Vec<_>>(), [1, 2]);
         let next = FetchRequest::default().with_session_id(first.session_id).with_session_epoch(1);
-        assert_eq!(error_codes(&alice.call(&next).await.unwrap()), [DENIED]);
+        assert_eq!(error_codes(&bob.call(&next).await.unwrap()), [ErrorCode::FetchSessionIdNotFound]);
+        let last = alice.call(&next).await.unwrap();
+        assert_eq!((error_codes(&last), last.session_id), (vec![DENIED], 0));
         assert_eq!((write(&alice).await, list_offset(&admin, "orders", -1, 5).await), (DENIED, (0, 1)));
     });
 }
@@ -183,6 +185,17 @@ fn client_gets_no_fetch_session_for_denied_or_overlong_names_and_metadata_only_o
         {
             let response = user.call_at(12, &fetch_request(name, id, 0, 0, 0).with_session_epoch(0)).await.unwrap();
             assert_eq!(response.session_id != 0, has_session, "{name}");
+        }
+        create(&admin, vec![acl(Read, ResourceType::Topic, "orders")]).await;
+        eventually("the leader", async || list_offset(&admin, "orders", -1, 5).await.0 == 0).await;
+        for (name, partition, error) in [("hidden", 0, DENIED), ("orders", 1, ErrorCode::UnknownTopicOrPartition)] {
+            let first = alice.call_at(12, &fetch_request("orders", id, 0, 0, 0).with_session_epoch(0)).await.unwrap();
+            let mut more = fetch_request(name, id, 0, 0, 0).with_session_id(first.session_id).with_session_epoch(1);
+            more.topics[0].partitions[0].partition = partition;
+            let last = alice.call_at(12, &more).await.unwrap();
+            assert_eq!((error_codes(&last), last.session_id), (vec![error], 0), "{name}");
+            let closed = alice.call_at(12, &more.with_session_epoch(2)).await.unwrap();
+            assert_eq!(error_codes(&closed), [ErrorCode::FetchSessionIdNotFound], "{name}");
         }
         assert_eq!(crate::support::metadata(&admin, &["orders"; 3]).await.topics.len(), 1);
     });

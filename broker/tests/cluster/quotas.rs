@@ -88,6 +88,20 @@ fn most_specific_quota_applies_and_default_is_not_shared() {
 }
 
 #[test]
+fn denied_produce_uses_quota_of_its_user_but_not_that_of_its_client_id() {
+    run(10, || async {
+        let (_cluster, admin) = start(1, &[SHORT_BURST]).await;
+        let request = produce_request("orders", 0, batch(&[&"x".repeat(9_900)]), -1);
+        for (entity, is_throttled) in [(("client-id", None), false), (("user", None), true)] {
+            set(&admin, &[entity], "producer_byte_rate", Some(1_000.0)).await;
+            let response = connect_as("bob", 1).await.call_at(9, &request).await.unwrap();
+            assert_eq!(error_codes(&response), [ErrorCode::TopicAuthorizationFailed]);
+            assert_eq!(response.throttle_time_ms > 0, is_throttled, "{entity:?}");
+        }
+    });
+}
+
+#[test]
 fn throttled_consumer_gets_no_records_from_new_connection() {
     run(3, || async {
         let (_cluster, admin, id) = start_with_topic().await;

@@ -16,6 +16,8 @@ const TABLE_RANK: u8 = 94;
 const BUCKET_RANK: u8 = 95;
 /// Unused buckets are removed when the table has doubled, and has at least this size.
 const SWEEP_SIZE_MIN: usize = 64;
+/// Ids that agree in this many characters share a bucket. A client chooses its id, which is also a metric's label.
+const CLIENT_ID_CHARS_MAX: usize = 256;
 /// The longest throttle time that a response can express.
 const THROTTLE_MAX: Duration = Duration::from_millis(i32::MAX as u64);
 
@@ -102,6 +104,8 @@ impl Quota {
 pub struct ClientQuotas {
     /// In bytes of Produce requests.
     pub produce: Option<Quota>,
+    /// Whether `produce` belongs to the client id alone, so that any principal can claim it.
+    pub is_produce_shared: bool,
     /// In bytes of fetched records.
     pub fetch: Option<Quota>,
     /// In hundredths of a second in request handlers.
@@ -148,8 +152,10 @@ impl QuotaManager {
             choices(client_id).map(|client_id| QuotaEntity { user: user.clone(), client_id, ip: None })
         });
         let entities: Vec<_> = entities.collect();
+        let client_id = client_id.char_indices().nth(CLIENT_ID_CHARS_MAX).map_or(client_id, |(at, _)| &client_id[..at]);
+        let configured = |kind| entities.iter().find_map(|entity| Some((entity, image.quota(entity, kind)?)));
         let find = |kind| {
-            let (entity, rate) = entities.iter().find_map(|entity| Some((entity, image.quota(entity, kind)?)))?;
+            let (entity, rate) = configured(kind)?;
             let own = |part: &Option<EntityName>, name: &str| part.as_ref().map(|_| Some(name.to_owned()));
             let entity =
                 QuotaEntity { user: own(&entity.user, user), client_id: own(&entity.client_id, client_id), ip: None };
@@ -157,6 +163,7 @@ impl QuotaManager {
         };
         Some(Arc::new(ClientQuotas {
             produce: find(QuotaKind::ProducerByteRate),
+            is_produce_shared: configured(QuotaKind::ProducerByteRate).is_some_and(|(entity, _)| entity.user.is_none()),
             fetch: find(QuotaKind::ConsumerByteRate),
             request: find(QuotaKind::RequestPercentage),
             mutation: find(QuotaKind::ControllerMutationRate),
