@@ -5,6 +5,7 @@
 //! (`crates/runtime/src/fatal.rs`).
 
 use protocol::{error_code::ErrorCode, ids::BrokerId, internal::MetadataPosition};
+use security::SecurityConfigError;
 
 /// The file in each log directory that records the broker's position in the metadata log.
 pub const METADATA_CHECKPOINT: &str = "metadata-checkpoint";
@@ -26,6 +27,9 @@ pub enum BrokerFailure {
     /// metadata indefinitely.
     #[error("this broker cannot apply the metadata log: {0}")]
     UnknownMetadata(String),
+    /// With its dynamic configs, the broker has a trust store that it cannot load, or would reject its own login.
+    #[error(transparent)]
+    Security(#[from] SecurityConfigError),
     /// The metadata task or the heartbeat task panicked.
     #[error("a critical broker task panicked: see the log")]
     Panicked,

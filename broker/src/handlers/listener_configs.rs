@@ -7,7 +7,7 @@ use requests::authorizer::{AclOperation, Resource};
 use runtime::task;
 use std::collections::BTreeMap;
 
-/// Returns why this broker could not load its stores after `changes` to its own configs, in which `None` deletes a key.
+/// Returns why this broker could not use its stores after `changes` to its own configs, in which `None` deletes a key.
 /// Unless `is_incremental`, the changes replace all dynamic configs.
 pub(super) async fn rejection(
     forwarder: &Forwarder,
@@ -18,6 +18,10 @@ pub(super) async fn rejection(
     // The result would reveal which files exist. The controller denies the request.
     if changes.is_empty() || !forwarder.context.is_authorized(AclOperation::AlterConfigs, Resource::Cluster) {
         return None;
+    }
+    let mut stores = changes.iter().filter(|(name, value)| value.is_some() && is_listener_store(name));
+    if let Err(error) = stores.try_for_each(|(name, _)| services.security.check_store_key(name)) {
+        return Some(error.to_string());
     }
     let (image, own) = (services.metadata.image(), ConfigResource::Broker(Some(services.config.node_id)));
     let before = image.configs.for_resource(&own).filter(|(name, _)| is_listener_store(name)).collect();

@@ -1,16 +1,20 @@
 //! Tests of SASL on the listeners of brokers and controllers. The simulated network has no TLS.
 
 use crate::{
+    acls::{acl, create},
     authorization::{AUTHORIZER, error_codes, generated, text},
     support::{
-        Cluster, RawConnection, batch, create_topic, default_deadline, eventually, leader, metadata, produce, run,
+        CLUSTER, Cluster, RawConnection, batch, create_topic, default_deadline, eventually, leader, metadata, produce,
+        run,
     },
 };
 use client::{ClientError, Connection, ConnectionOptions};
 use protocol::{
+    acl::{AclOperation, ResourceType},
     api::{self, API_TABLE},
     error_code::ErrorCode,
     frame::decode_response,
+    internal::BrokerProbeRequest,
     messages::{alter_user_scram_credentials_request::*, *},
     security::ScramMechanism,
 };
@@ -52,7 +56,7 @@ fn security(mechanism: &str, user: &str, password: &str) -> Option<std::sync::Ar
     ClientSecurity::for_client(&SecuritySettings::new(pairs)).unwrap()
 }
 
-async fn login(address: &str, mechanism: &str, user: &str, password: &str) -> Result<Connection, ClientError> {
+pub async fn login(address: &str, mechanism: &str, user: &str, password: &str) -> Result<Connection, ClientError> {
     let security = security(mechanism, user, password);
     Connection::connect(address, ConnectionOptions { security, ..Default::default() }).await
 }
@@ -149,6 +153,49 @@ fn scram_session_survives_new_password_but_not_deletion() {
             (user, 4_096)
         );
         assert!(is_served(&login(&address, SCRAM, user, "three").await.unwrap()).await);
+    });
+}
+
+#[test]
+fn restarted_controller_admits_no_user_or_acl_that_was_revoked_while_it_was_down() {
+    run(10, || async {
+        let configs = [("super.users", "User:admin;User:carol"), ("allow.everyone.if.no.acl.found", "true")];
+        let (mut cluster, admin) = start(3, &configs).await;
+        let address = Cluster::controller_address(3);
+        let describes = async |mechanism, user| {
+            let Ok(connection) = login(&address, mechanism, user, user).await else { return false };
+            let response = connection.call(&DescribeClusterRequest::default().with_endpoint_type(2)).await;
+            response.is_ok_and(|response| response.error_code == 0)
+        };
+        alter(&admin, vec![upsertion("carol", "carol")], &[]).await;
+        eventually("both users", async || describes(SCRAM, "carol").await && describes("PLAIN", "bob").await).await;
+        cluster.stop(3).await;
+        assert_eq!(alter(&admin, Vec::new(), &["carol"]).await, []);
+        // The first ACL of the cluster closes it to all other users.
+        assert_eq!(create(&admin, vec![acl(AclOperation::Alter, ResourceType::Cluster, "kafka-cluster")]).await, []);
+        cluster.power_off(1);
+        cluster.power_off(2);
+        cluster.boot(3);
+        eventually("a super user", async || describes("PLAIN", "admin").await).await;
+        assert!(!describes(SCRAM, "carol").await && !describes("PLAIN", "bob").await);
+        cluster.boot(1);
+        eventually("the new ACL", async || describes("PLAIN", "alice").await).await;
+        assert!(!describes(SCRAM, "carol").await && !describes("PLAIN", "bob").await);
+    });
+}
+
+#[test]
+fn client_id_of_node_does_not_let_user_probe_broker() {
+    run(11, || async {
+        let _cluster = start(1, &[]).await;
+        for (user, is_answered) in [("admin", true), ("bob", false)] {
+            let (client_id, security) = ("controller-1-probe".to_owned(), security("PLAIN", user, user));
+            let options = ConnectionOptions { client_id, security, ..Default::default() };
+            let connection = Connection::connect(&Cluster::address(1), options).await.unwrap();
+            let (principal, cluster_id) = (String::new(), CLUSTER.to_owned());
+            let probe = BrokerProbeRequest { principal, cluster_id, controller_id: protocol::ids::BrokerId(1) };
+            assert_eq!(connection.call(&probe).await.is_ok(), is_answered, "{user}");
+        }
     });
 }
 

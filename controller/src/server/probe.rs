@@ -65,8 +65,8 @@ pub struct BrokerProber {
 
 impl BrokerProber {
     /// Creates a prober with no recorded results.
-    pub fn new(config: &ControllerConfig, security: &mut NodeSecurity) -> Self {
-        let login = security.add_broker_login(&config.inter_broker_listener);
+    pub async fn new(config: &ControllerConfig, security: &mut NodeSecurity) -> Self {
+        let login = security.add_broker_login(&config.inter_broker_listener).await;
         if let Err(error) = &login {
             tracing::info!(%error, "controller cannot probe brokers: it fences them when their sessions expire");
         }
@@ -83,7 +83,7 @@ impl BrokerProber {
         }
     }
 
-    /// Probes each new registration once. Standby controllers do so too, so that they can trust a refused connection as
+    /// Probes each new registration. Standby controllers do so too, so that they can trust a refused connection as
     /// soon as they become active.
     pub async fn probe_new_brokers(&self, applied: &AppliedMetadata) {
         let mut end = applied.watch_end();
@@ -92,10 +92,15 @@ impl BrokerProber {
             self.reachability
                 .lock()
                 .retain(|(id, epoch, _), _| image.broker(*id).is_some_and(|broker| broker.epoch == *epoch));
-            let new: Vec<_> = image
-                .brokers()
-                .filter(|(id, broker)| !self.reachability.lock().contains_key(&key(&image, *id, broker)))
-                .collect();
+            let is_due =
+                |(id, broker): &(BrokerId, &BrokerImage)| match self.reachability.lock().get(&key(&image, *id, broker))
+                {
+                    None => true,
+                    // A listener that authenticates may not accept connections until its broker has current metadata.
+                    Some(Reachability::Unknown) => matches!(self.login, Ok(Some(_))) && image.is_active(*id),
+                    Some(Reachability::RefusingSince(_) | Reachability::Reached) => false,
+                };
+            let new: Vec<_> = image.brokers().filter(is_due).collect();
             let probes: Vec<_> = new.into_iter().map(|(id, broker)| self.probe(&image, id, broker)).collect();
             join_all(probes).await;
             if end.changed().await.is_err() {

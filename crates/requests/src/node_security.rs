@@ -1,4 +1,8 @@
 //! The TLS and SASL configuration of one broker or controller: its listeners, and its logins to other nodes.
+//!
+//! A broker starts with the stores of its properties file, which its dynamic configs may have replaced. It must not
+//! rely on their trust before [`NodeSecurity::restore`]. Controller listeners have no dynamic stores, because a node
+//! needs them to obtain the metadata.
 
 use metadata::{config::Properties, image::Image, record::ConfigResource};
 use protocol::security::SecurityProtocol;
@@ -12,6 +16,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// Loads listeners and logins, and keeps their certificates and keys current.
 pub struct NodeSecurity {
     properties: Arc<Properties>,
+    /// The owner of this node's dynamic configs.
+    resource: Option<ConfigResource>,
     listeners: Vec<Arc<ListenerSecurity>>,
     /// Each login, with the name of the listener that it connects to.
     logins: Vec<(String, Arc<ClientSecurity>)>,
@@ -20,15 +26,18 @@ pub struct NodeSecurity {
 impl NodeSecurity {
     /// Creates a configuration without listeners or logins.
     pub fn new(properties: Arc<Properties>) -> Self {
-        Self { properties, listeners: Vec::new(), logins: Vec::new() }
+        let resource = properties.node_id().map(|id| ConfigResource::Broker(Some(id)));
+        Self { properties, resource, listeners: Vec::new(), logins: Vec::new() }
     }
 
     /// Loads one of this node's listeners.
     ///
     /// # Errors
     /// A value is missing or invalid, or a file cannot be read.
-    pub fn add_listener(&mut self, name: &str) -> Result<Arc<ListenerSecurity>, SecurityConfigError> {
-        let listener = Arc::new(ListenerSecurity::load(&self.settings([]), name, self.protocol(name))?);
+    pub async fn add_listener(&mut self, name: &str) -> Result<Arc<ListenerSecurity>, SecurityConfigError> {
+        let (settings, name, protocol) = (self.settings([]), name.to_owned(), self.protocol(name));
+        let blocks = reads_documents(&settings, protocol);
+        let listener = Arc::new(offload(blocks, move || ListenerSecurity::load(&settings, &name, protocol)).await?);
         self.listeners.push(listener.clone());
         Ok(listener)
     }
@@ -37,15 +46,15 @@ impl NodeSecurity {
     ///
     /// # Errors
     /// The same as [`Self::add_listener`].
-    pub fn add_broker_login(&mut self, name: &str) -> Result<Option<Arc<ClientSecurity>>, SecurityConfigError> {
-        self.add_login(name, "sasl.mechanism.inter.broker.protocol")
+    pub async fn add_broker_login(&mut self, name: &str) -> Result<Option<Arc<ClientSecurity>>, SecurityConfigError> {
+        self.add_login(name, "sasl.mechanism.inter.broker.protocol").await
     }
 
     /// Loads the login to the first listener of `controller.listener.names`. Returns `None` for `PLAINTEXT`.
     ///
     /// # Errors
     /// The same as [`Self::add_listener`]; also if the mechanism is SCRAM.
-    pub fn add_controller_login(&mut self) -> Result<Option<Arc<ClientSecurity>>, SecurityConfigError> {
+    pub async fn add_controller_login(&mut self) -> Result<Option<Arc<ClientSecurity>>, SecurityConfigError> {
         const KEY: &str = "sasl.mechanism.controller.protocol";
         let name =
             self.properties.list("controller.listener.names").first().map_or("CONTROLLER", |name| name).to_owned();
@@ -53,15 +62,17 @@ impl NodeSecurity {
             let reason = "cannot be SCRAM, whose users exist only once the quorum works: use PLAIN, OAUTHBEARER or SSL";
             return Err(SecurityConfigError { key: KEY.to_owned(), reason: reason.to_owned() });
         }
-        self.add_login(&name, KEY)
+        self.add_login(&name, KEY).await
     }
 
-    fn add_login(
+    async fn add_login(
         &mut self,
         name: &str,
-        mechanism_key: &str,
+        mechanism_key: &'static str,
     ) -> Result<Option<Arc<ClientSecurity>>, SecurityConfigError> {
-        let login = ClientSecurity::load(&self.settings([]).for_listener(name), self.protocol(name), mechanism_key)?;
+        let (settings, protocol) = (self.settings([]).for_listener(name), self.protocol(name));
+        let blocks = reads_documents(&settings, protocol);
+        let login = offload(blocks, move || ClientSecurity::load(&settings, protocol, mechanism_key)).await?;
         self.logins.extend(login.clone().map(|login| (name.to_owned(), login)));
         Ok(login)
     }
@@ -80,10 +91,37 @@ impl NodeSecurity {
         dynamic: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<(), SecurityConfigError> {
         let settings = self.settings(dynamic);
-        self.listeners.iter().try_for_each(|listener| {
-            let login = self.logins.iter().find(|(name, _)| *name == *listener.name);
-            listener.validate(&settings, login.map(|(_, login)| &**login))
-        })
+        self.listeners.iter().try_for_each(|listener| listener.validate(&settings, self.login_to(listener)))
+    }
+
+    /// Checks that the dynamic config `key` would have an effect: it belongs to a loaded listener with TLS.
+    ///
+    /// # Errors
+    /// It belongs to a controller listener, to a listener without TLS, or to none.
+    pub fn check_store_key(&self, key: &str) -> Result<(), SecurityConfigError> {
+        let is_for = |listener: &str| key.starts_with(&format!("listener.name.{}.", listener.to_lowercase()));
+        let reason = if self.listeners.iter().any(|listener| listener.protocol.uses_tls() && is_for(&listener.name)) {
+            return Ok(());
+        } else if self.properties.list("controller.listener.names").into_iter().any(is_for) {
+            "is for a controller listener, which a node needs before it has dynamic configs: replace the file instead"
+        } else {
+            "names no TLS listener of this broker"
+        };
+        Err(SecurityConfigError { key: key.to_owned(), reason: reason.to_owned() })
+    }
+
+    /// Checks that each listener would admit this node's own login to it.
+    ///
+    /// # Errors
+    /// See [`ListenerSecurity::check_login`].
+    pub fn check_logins(&self) -> Result<(), SecurityConfigError> {
+        let settings = self.settings([]);
+        let mut pairs = self.listeners.iter().filter_map(|listener| Some((listener, self.login_to(listener)?)));
+        pairs.try_for_each(|(listener, login)| listener.check_login(&settings, login))
+    }
+
+    fn login_to(&self, listener: &ListenerSecurity) -> Option<&ClientSecurity> {
+        self.logins.iter().find(|(name, _)| *name == *listener.name).map(|(_, login)| &**login)
     }
 
     /// Returns whether [`Self::run`] has anything to do. It has not in a simulation.
@@ -92,16 +130,45 @@ impl NodeSecurity {
             || self.logins.iter().any(|(_, it)| it.uses_tls())
     }
 
+    /// Switches a starting broker to its dynamic stores in `image`, which must be current. If a dynamic key store
+    /// cannot be used, that of the properties file stays, so that the operator can connect and correct it. A trust
+    /// store has no such fallback.
+    ///
+    /// # Errors
+    /// A dynamic trust store cannot be loaded, or [`Self::check_logins`] fails.
+    pub async fn restore(self: &Arc<Self>, image: &Image) -> Result<(), SecurityConfigError> {
+        let (this, all) = (self.clone(), self.settings(self.dynamic_configs(image)));
+        let trust = self.settings(self.dynamic_configs(image).filter(|(key, _)| key.contains(".ssl.truststore.")));
+        let restore = move || {
+            let load = |refresh: &dyn Fn(&SecuritySettings) -> Option<SecurityConfigError>| {
+                refresh(&all).and_then(|_| refresh(&trust)).map_or(Ok(()), Err)
+            };
+            for listener in &this.listeners {
+                load(&|settings| {
+                    listener.refresh(settings);
+                    listener.reload_failure()
+                })?;
+            }
+            for (name, login) in &this.logins {
+                load(&|settings| {
+                    login.refresh(&settings.for_listener(name));
+                    login.reload_failure()
+                })?;
+            }
+            this.check_logins()
+        };
+        offload(self.needs_refresh(), restore).await
+    }
+
     /// Applies changed files, and this node's dynamic configs in `image`.
     pub async fn refresh(self: &Arc<Self>, image: &Image) {
-        let own = self.properties.node_id().map(|id| ConfigResource::Broker(Some(id)));
-        let (this, settings) =
-            (self.clone(), self.settings(own.iter().flat_map(|own| image.configs.for_resource(own))));
+        let (this, settings) = (self.clone(), self.settings(self.dynamic_configs(image)));
         let refresh = move || {
             this.logins.iter().for_each(|(name, login)| login.refresh(&settings.for_listener(name)));
             this.listeners.iter().for_each(|listener| listener.refresh(&settings));
+            Ok(())
         };
-        if let Err(error) = task::blocking(refresh).await {
+        if let Err(error) = offload(self.needs_refresh(), refresh).await {
             tracing::warn!(%error, "certificate refresh failed");
         }
     }
@@ -126,9 +193,30 @@ impl NodeSecurity {
         entry.and_then(|(_, protocol)| SecurityProtocol::from_name(protocol.trim())).unwrap_or_default()
     }
 
+    fn dynamic_configs<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.resource.iter().flat_map(|own| image.configs.for_resource(own))
+    }
+
     fn settings<'a>(&'a self, dynamic: impl IntoIterator<Item = (&'a str, &'a str)>) -> SecuritySettings {
         SecuritySettings::new(
             self.properties.iter().map(|(name, property)| (name, property.value.as_str())).chain(dynamic),
         )
     }
+}
+
+fn reads_documents(settings: &SecuritySettings, protocol: SecurityProtocol) -> bool {
+    protocol.uses_tls() || (protocol.uses_sasl() && settings.names_documents())
+}
+
+/// Runs `work` on a blocking thread if it reads files or URLs, and otherwise at once.
+async fn offload<T: Send + 'static>(
+    blocks: bool,
+    work: impl FnOnce() -> Result<T, SecurityConfigError> + Send + 'static,
+) -> Result<T, SecurityConfigError> {
+    if !blocks {
+        return work();
+    }
+    task::blocking(work).await.unwrap_or_else(|error| {
+        Err(SecurityConfigError { key: "the security configuration".to_owned(), reason: format!("failed: {error}") })
+    })
 }

@@ -71,15 +71,17 @@ impl<'a> CertificateInfo<'a> {
     /// Returns a host name or an address for which the certificate is valid.
     pub(crate) fn host(&self) -> Option<String> {
         let extension = self.0.subject_alternative_name().ok().flatten();
-        let alternative =
-            extension.into_iter().flat_map(|extension| &extension.value.general_names).find_map(|name| match name {
-                GeneralName::DNSName(name) => Some(name.replace('*', "any")),
-                GeneralName::IPAddress(bytes) => {
-                    let ipv4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
-                    ipv4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok().map(|ip| ip.to_string())
-                }
-                _ => None,
-            });
+        let mut names: Vec<_> = extension.into_iter().flat_map(|extension| &extension.value.general_names).collect();
+        // A wildcard as short as `*.local` matches no host.
+        names.sort_by_key(|name| matches!(name, GeneralName::DNSName(name) if name.contains('*')));
+        let alternative = names.into_iter().find_map(|name| match name {
+            GeneralName::DNSName(name) => Some(name.replace('*', "any")),
+            GeneralName::IPAddress(bytes) => {
+                let ipv4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+                ipv4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok().map(|ip| ip.to_string())
+            }
+            _ => None,
+        });
         let common_name = || self.0.subject().iter_common_name().last()?.as_str().ok().map(str::to_owned);
         alternative.or_else(common_name).filter(|host| ServerName::try_from(host.as_str()).is_ok())
     }

@@ -85,6 +85,11 @@ impl ClientSecurity {
         }
     }
 
+    /// Returns why the last [`Self::refresh`] kept the previous stores, if it failed.
+    pub fn reload_failure(&self) -> Option<SecurityConfigError> {
+        self.tls.as_ref()?.failure()
+    }
+
     /// Logs that this client could not authenticate, unless it has done so recently.
     pub fn report_failure(&self, address: &str, cause: &str) {
         let mut warned_at = self.warned_at.lock();

@@ -6,6 +6,7 @@
 mod certificate;
 mod client;
 pub mod cluster_secret;
+mod files;
 mod jaas;
 mod listener;
 mod principal_mapping;
@@ -17,6 +18,7 @@ pub mod test_authority;
 mod tls;
 
 pub use client::ClientSecurity;
+pub use files::read_file;
 pub use listener::ListenerSecurity;
 pub use settings::{JAAS_FILE, SecurityConfigError, SecuritySettings};
 

@@ -4,7 +4,7 @@ use crate::{
     ClientSecurity, RANK,
     certificate::CertificateInfo,
     principal_mapping::PrincipalMapping,
-    sasl::ServerMechanism,
+    sasl::{MECHANISMS, SaslLogin, ServerMechanism},
     settings::{SecurityConfigError, SecuritySettings},
     stores::KEYSTORE,
     tls::{self, ClientAuth, Reloadable, ServerTls},
@@ -141,21 +141,42 @@ impl ListenerSecurity {
             }
         }
         if let Some(old_client) = login.and_then(ClientSecurity::tls_config) {
-            let distrusted =
-                |error| settings.error(KEYSTORE, format!("and the trust store do not let nodes connect: {error}"));
-            let new_client = tls::client_config(settings)?;
-            let connect = |server: &ServerTls, client: &Arc<rustls::ClientConfig>| {
-                // The handshake tests only trust: the names have been compared above.
-                let host = CertificateInfo::parse(&server.certificate).and_then(|info| info.host());
-                tls::try_handshake(server.config.clone(), client.clone(), host.as_deref().unwrap_or("localhost"))
-            };
-            connect(&new, &new_client).map_err(distrusted)?;
+            let (new_client, distrusted) = (tls::client_config(settings)?, |error| distrusted(settings, error));
+            new.accept(&new_client).map_err(distrusted)?;
             // If no node can connect now, as with an expired certificate in the chain, the replacement breaks nothing.
-            if connect(&old, &old_client).is_ok() {
-                connect(&new, &old_client).and_then(|_| connect(&old, &new_client)).map_err(distrusted)?;
+            if old.accept(&old_client).is_ok() {
+                new.accept(&old_client).and_then(|()| old.accept(&new_client)).map_err(distrusted)?;
             }
         }
         Ok(())
+    }
+
+    /// Checks that this listener has the mechanism of the node's own `login`, and that both trust each other's
+    /// certificates (`SslFactory.SslEngineValidator`). Otherwise no node with the same settings could connect.
+    ///
+    /// # Errors
+    /// One of the checks fails.
+    pub fn check_login(&self, settings: &SecuritySettings, login: &ClientSecurity) -> Result<(), SecurityConfigError> {
+        let settings = &settings.for_listener(&self.name);
+        let mechanism = login.login().map(SaslLogin::mechanism);
+        if let Some(name) = mechanism.filter(|name| self.mechanisms.iter().all(|enabled| enabled.name != *name)) {
+            let reason = format!("lacks {name}, with which nodes log in to the listener {}: add it", self.name);
+            return Err(settings.error(MECHANISMS, reason));
+        }
+        let Some((tls, client)) = self.tls.as_ref().zip(login.tls_config()) else { return Ok(()) };
+        tls.current.get().accept(&client).map_err(|error| distrusted(settings, error))
+    }
+
+    /// Returns whether the cluster's metadata can revoke a client's access: by a dynamic trust store, or by deleting a
+    /// SCRAM user.
+    pub fn has_revocable_trust(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.client_auth != ClientAuth::None)
+            || self.mechanisms.iter().any(|mechanism| mechanism.scram().is_some())
+    }
+
+    /// Returns why the last [`Self::refresh`] kept the previous stores, if it failed.
+    pub fn reload_failure(&self) -> Option<SecurityConfigError> {
+        self.tls.as_ref()?.current.failure()
     }
 
     fn refresh_certificates(&self, settings: &SecuritySettings) {
@@ -182,6 +203,10 @@ impl ListenerSecurity {
         self.refresh_certificates(settings);
         self.mechanisms.iter().for_each(ServerMechanism::refresh);
     }
+}
+
+fn distrusted(settings: &SecuritySettings, error: String) -> SecurityConfigError {
+    settings.error(KEYSTORE, format!("and the trust store do not let nodes connect: {error}"))
 }
 
 impl ListenerTls {

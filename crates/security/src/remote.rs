@@ -1,6 +1,7 @@
 //! Reads documents of an OAuth provider from `file:`, `http:` and `https:` URLs. Every function blocks.
 
 use crate::{
+    read_file,
     settings::{SecurityConfigError, SecuritySettings},
     stores,
 };
@@ -43,7 +44,10 @@ impl DocumentSource {
     /// Returns the document.
     pub(crate) fn get(&self) -> Result<String, String> {
         match self {
-            Self::File(path) => std::fs::read_to_string(path).map_err(|error| format!("{path}: {error}")),
+            Self::File(path) => match read_file(path) {
+                Ok(contents) => Ok(String::from_utf8_lossy(&contents).into_owned()),
+                Err(error) => Err(format!("{path}: {error}")),
+            },
             Self::Http(agent, url) => body(agent.get(url).call()),
         }
     }
@@ -62,5 +66,10 @@ impl DocumentSource {
 fn body(response: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> Result<String, String> {
     let text =
         response.and_then(|mut response| response.body_mut().with_config().limit(DOCUMENT_BYTES_MAX).read_to_string());
-    text.map_err(|error| error.to_string())
+    text.map_err(|error| match error {
+        // These errors quote the URL, which may hold a password.
+        ureq::Error::BadUri(_) => "the URL is malformed".to_owned(),
+        ureq::Error::RequireHttpsOnly(_) => "the server redirects to a URL without TLS".to_owned(),
+        error => error.to_string(),
+    })
 }

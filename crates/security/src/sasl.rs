@@ -16,7 +16,7 @@ use protocol::security::{ScramCredential, ScramMechanism};
 use scram::ScramChallenge;
 use std::time::Duration;
 
-const MECHANISMS: &str = "sasl.enabled.mechanisms";
+pub(crate) const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const PLAIN: &str = "PLAIN";
 const OAUTHBEARER: &str = "OAUTHBEARER";
 const SUPPORTED: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";

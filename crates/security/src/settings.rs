@@ -1,5 +1,6 @@
 //! The `ssl.*` and `sasl.*` configuration of a client, or of one listener with its `listener.name.<name>.` overrides.
 
+use crate::read_file;
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 /// The key that names a JAAS file. Kafka takes it from the Java system property of the same name.
@@ -32,6 +33,11 @@ impl SecuritySettings {
     /// Returns these settings as the listener `name` sees them.
     pub fn for_listener(&self, name: &str) -> Self {
         Self { values: self.values.clone(), listener: Some(name.to_lowercase()) }
+    }
+
+    /// Returns whether loading a SASL mechanism with these settings may read a file or a URL.
+    pub fn names_documents(&self) -> bool {
+        self.values.keys().any(|key| key == JAAS_FILE || key.ends_with(".endpoint.url"))
     }
 
     pub(crate) fn listener(&self) -> Option<&str> {
@@ -74,10 +80,9 @@ impl SecuritySettings {
     }
 
     /// Returns the contents of the file that `key` names, or `None` if the key is not set.
-    #[allow(clippy::disallowed_methods, reason = "a simulated node has no configuration files")]
     pub(crate) fn file(&self, key: &str) -> Result<Option<Vec<u8>>, SecurityConfigError> {
         let unreadable = |path, error| self.error(key, format!("is {path}, which cannot be read: {error}"));
-        self.get(key).map(|path| std::fs::read(path).map_err(|error| unreadable(path, error))).transpose()
+        self.get(key).map(|path| read_file(path).map_err(|error| unreadable(path, error))).transpose()
     }
 
     pub(crate) fn error(&self, key: &str, reason: impl Into<String>) -> SecurityConfigError {

@@ -75,6 +75,11 @@ impl<T: Clone> Reloadable<T> {
         self.state.lock().0.fingerprint == fingerprint
     }
 
+    /// Returns why the last [`Self::reload`] kept the previous value, if it failed.
+    pub(crate) fn failure(&self) -> Option<SecurityConfigError> {
+        self.state.lock().1.clone()
+    }
+
     /// Applies [`Validity::check_replacement`] to the key store of `settings`.
     pub(crate) fn check_replacement(&self, settings: &SecuritySettings) -> Result<(), SecurityConfigError> {
         let new = Validity::of(settings)?;
@@ -111,6 +116,14 @@ pub(crate) struct ServerTls {
     pub(crate) expires_at: i64,
 }
 
+impl ServerTls {
+    /// Checks that a client and this listener trust each other. The client uses a name that the certificate has.
+    pub(crate) fn accept(&self, client: &Arc<ClientConfig>) -> Result<(), String> {
+        let host = CertificateInfo::parse(&self.certificate).and_then(|info| info.host());
+        try_handshake(self.config.clone(), client.clone(), host.as_deref().unwrap_or("localhost")).map(drop)
+    }
+}
+
 /// When the certificates of a key store are valid, in seconds since the Unix epoch.
 struct Validity {
     own: RangeInclusive<i64>,
@@ -142,11 +155,7 @@ impl Validity {
 }
 
 /// Runs a handshake in memory, and returns the server's side.
-pub(crate) fn try_handshake(
-    server: Arc<ServerConfig>,
-    client: Arc<ClientConfig>,
-    host: &str,
-) -> Result<Connection, String> {
+fn try_handshake(server: Arc<ServerConfig>, client: Arc<ClientConfig>, host: &str) -> Result<Connection, String> {
     let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
     let run = || -> Result<Connection, Box<dyn std::error::Error>> {
         let mut sides: [Connection; 2] =

@@ -148,6 +148,58 @@ fn open_connection_stays_when_certificate_file_is_replaced() {
 }
 
 #[test]
+fn trust_that_dynamic_config_has_revoked_does_not_return_with_restart() {
+    let folder = tempfile::tempdir().expect("the directory is created");
+    let (nodes, port) = (TestCluster::at(folder.path().to_owned(), free_ports(1)), free_ports(1));
+    let (current, revoked) = (TestAuthority::new("current"), TestAuthority::new("revoked"));
+    let write = |name: &str, contents: String| fs::write(nodes.folder.join(name), contents).unwrap();
+    let stores = |name| format!("ssl.keystore.location={name}.pem\nssl.truststore.location=both.pem\n");
+    for (name, issuer) in [("node", &current), ("thief", &revoked)] {
+        write(&format!("{name}.pem"), issuer.issue(name, &["localhost"]).expect("the host is valid").key_store());
+        write(name, format!("security.protocol=SSL\n{}", stores(name)));
+    }
+    write("both.pem", current.certificate() + &revoked.certificate());
+    write("current.pem", current.certificate());
+    let roles = "process.roles=broker,controller\nnode.id=1\nlog.dirs=data\ngregor.http.listener=\n";
+    let listeners = format!("listeners=SSL://localhost:{},CONTROLLER://localhost:{port}\n", nodes.base_port);
+    let names = "inter.broker.listener.name=SSL\ncontroller.listener.names=CONTROLLER\n\
+                 listener.security.protocol.map=SSL:SSL,CONTROLLER:SSL\nssl.client.auth=required\n";
+    write("server", [roles, &listeners, names, &stores("node")].concat());
+    ok(&nodes, "gregor storage format -t AAAAAAAAAAAAAAAAAAAAAQ -c server");
+
+    // After a crash, the next registration waits for the old session to expire.
+    let server = "exec gregor server -c server -o broker.session.timeout.ms=1000";
+    let start = |log: Stdio| Process(shell(&nodes, server).stderr(log).spawn().expect("the server starts"));
+    let list = |user: &str| format!("gregor topic list -b $SERVER --command-config {user}");
+    let set = |key: &str| format!("gregor config set -b $SERVER --command-config node --broker 1 listener.name.{key}");
+    let running = start(Stdio::null());
+    wait_for(&nodes, &list("thief"), "");
+    for (key, error) in [
+        ("controller.ssl.truststore.location=current.pem", "is for a controller listener"),
+        ("tls.ssl.truststore.location=current.pem", "names no TLS listener"),
+        ("ssl.ssl.truststore.location=/dev/zero", "not a regular file"),
+    ] {
+        assert_fails_with(&nodes, &set(key), error);
+    }
+    ok(&nodes, &set("ssl.ssl.truststore.location=current.pem"));
+    drop(running);
+
+    let running = start(Stdio::null());
+    wait_for(&nodes, &format!("{} && touch admitted; true", list("thief")), "TLS");
+    assert!(!nodes.folder.join("admitted").exists());
+    wait_for(&nodes, &list("node"), "");
+    drop(running);
+    for (script, error) in
+        [("cp thief.pem current.pem", "do not let nodes connect"), ("rm current.pem", "cannot be read")]
+    {
+        ok(&nodes, script);
+        let mut refusing = start(Stdio::piped());
+        let last = lines_of(refusing.0.stderr.take().expect("stderr is piped")).last().unwrap_or_default();
+        assert!(last.contains(error) && !refusing.0.wait().expect("the server exits").success(), "{last}");
+    }
+}
+
+#[test]
 fn kafka_tools_manage_acls_and_quotas_and_stop_at_wrong_password() {
     let nodes = TestCluster::start_with("secured-tools", 1, &["--sasl", "plain"]);
     ok(&nodes, "gregor install-tools bin");

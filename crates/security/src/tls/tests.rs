@@ -187,6 +187,22 @@ fn dynamic_change_is_rejected_when_it_would_lock_peers_out() {
     }
 }
 
+#[test]
+fn listener_admits_own_login_only_when_it_trusts_own_certificate() {
+    let (authority, other) = (TestAuthority::new("CA"), TestAuthority::new("other"));
+    for (issuer, is_admitted) in [(&authority, true), (&other, false)] {
+        let own = issuer.issue("node", &["*.local", "kafka"]).unwrap();
+        let stores = settings(&[
+            ("ssl.keystore.key", &own.key),
+            ("ssl.keystore.certificate.chain", &own.certificate),
+            ("ssl.truststore.certificates", &authority.certificate()),
+        ]);
+        let listener = ListenerSecurity::load(&stores, "A", SecurityProtocol::Ssl).unwrap();
+        let login = ClientSecurity::load(&stores, SecurityProtocol::Ssl, "").unwrap().unwrap();
+        assert_eq!(listener.check_login(&stores, &login).is_ok(), is_admitted);
+    }
+}
+
 /// Returns a key and a chain, as PEM, whose own, intermediate and root certificates expire in these years.
 fn key_store(last_years: [i32; 3]) -> (String, String) {
     let [own, intermediate, root] = [0, 1, 2].map(|index| {
