@@ -25,14 +25,23 @@ use protocol::{
 };
 use runtime::{
     buggify, observe, rand,
-    sync::{Notify, Shutdown, watch},
-    time,
+    sync::{Lock, Notify, Shutdown, watch},
+    time::{self, Instant},
 };
 use state::{LifecyclePhase, LifecycleState, LifecycleStep};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 /// The timeout of one registration or heartbeat request, including discovery of the active controller.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(2_000);
+/// No other lock is taken while the time of the last response is locked.
+const RESPONSE_RANK: u8 = 102;
 
 /// The contents of this broker's BrokerRegistration request.
 #[derive(Clone, Debug)]
@@ -63,13 +72,17 @@ pub struct BrokerLifecycle {
     state: watch::Sender<LifecycleState>,
     /// Notified to send the next request without waiting for the heartbeat interval.
     wakeup: Notify,
+    /// When the active controller last accepted a registration or a heartbeat.
+    accepted_at: Lock<Option<Instant>>,
+    has_caught_up: AtomicBool,
 }
 
 impl BrokerLifecycle {
     /// Creates the lifecycle of a starting broker. `previous_broker_epoch` comes from the clean shutdown file, if any.
     pub fn new(incarnation_id: IncarnationId, previous_broker_epoch: Option<BrokerEpoch>) -> Self {
         let state = LifecycleState::new(previous_broker_epoch.unwrap_or(BrokerEpoch::UNKNOWN));
-        Self { incarnation_id, state: watch::channel(state).0, wakeup: Notify::new() }
+        let (accepted_at, has_caught_up) = (Lock::new(RESPONSE_RANK, None), AtomicBool::new(false));
+        Self { incarnation_id, state: watch::channel(state).0, wakeup: Notify::new(), accepted_at, has_caught_up }
     }
 
     /// Returns the id of this process incarnation.
@@ -80,6 +93,21 @@ impl BrokerLifecycle {
     /// Returns the current broker epoch, or `None` until the first registration is accepted.
     pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
         self.state.borrow().broker_epoch()
+    }
+
+    /// Returns whether the active controller has accepted a registration or a heartbeat within `age`. A controller
+    /// without a quorum accepts neither.
+    pub fn has_controller_within(&self, age: Duration) -> bool {
+        self.accepted_at.lock().is_some_and(|accepted_at| accepted_at.elapsed() <= age)
+    }
+
+    /// Returns whether the broker has caught up since it started: whether `is_in_sync` is true now, or was at an
+    /// earlier call.
+    pub fn has_caught_up(&self, is_in_sync: impl FnOnce() -> bool) -> bool {
+        if !self.has_caught_up.load(Ordering::Relaxed) && is_in_sync() {
+            self.has_caught_up.store(true, Ordering::Relaxed);
+        }
+        self.has_caught_up.load(Ordering::Relaxed)
     }
 
     /// Waits for the first registration to be accepted and returns the broker epoch.
@@ -210,6 +238,7 @@ impl BrokerLifecycle {
                     let broker_epoch = BrokerEpoch(response.broker_epoch);
                     tracing::info!(broker_epoch = broker_epoch.0, "broker registered");
                     observe::emit(|| ReplicaEvent::Registered { broker_epoch });
+                    *self.accepted_at.lock() = Some(time::now());
                     self.update(|state| state.on_registered(broker_epoch))
                 }
                 code => {
@@ -231,6 +260,7 @@ impl BrokerLifecycle {
         match link.call(request, time::now() + REQUEST_TIMEOUT).await {
             Ok(response) => match ErrorCode::from_wire(response.error_code) {
                 ErrorCode::None => {
+                    *self.accepted_at.lock() = Some(time::now());
                     self.update(|state| state.on_heartbeat(response.is_fenced, response.should_shut_down, interval))
                 }
                 code => {

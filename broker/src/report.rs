@@ -12,7 +12,7 @@ use protocol::ids::BrokerId;
 use requests::exposition::{MetricWriter, NO_LABELS};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 /// Above this many partitions in the cluster, per-partition series are omitted by default.
 const PARTITION_SERIES_MAX: usize = 5_000;
@@ -22,7 +22,7 @@ const PARTITION_SERIES_MAX: usize = 5_000;
 pub(crate) fn write(out: &mut MetricWriter<'_>, services: &Services, all_partitions: bool) -> fmt::Result {
     let (node_id, image, replicas) = (services.config.node_id, services.metadata.image(), services.partitions.all());
     let counts = PartitionCounts::of(node_id, &image);
-    security(out, services)?;
+    quotas(out, services)?;
     topics(out, &replicas)?;
     replica_manager(out, &counts, &image, &replicas)?;
     transactions(out, services, &replicas)?;
@@ -34,18 +34,7 @@ pub(crate) fn write(out: &mut MetricWriter<'_>, services: &Services, all_partiti
     Ok(())
 }
 
-fn security(out: &mut MetricWriter<'_>, services: &Services) -> fmt::Result {
-    let listeners = || services.security.listeners().iter().map(|it| ([("listener", it.name.to_string())], it));
-    out.counters(
-        "kafka_server_socket_server_metrics_failed_authentication_total",
-        "Failed TLS handshakes and SASL logins",
-        listeners().map(|(labels, listener)| (labels, listener.failures.load(Ordering::Relaxed))),
-    )?;
-    out.gauges(
-        "gregor_tls_certificate_expiry_timestamp_seconds",
-        "When the listener's certificate chain expires, in seconds since the Unix epoch",
-        listeners().filter_map(|(labels, listener)| Some((labels, listener.certificate_expiry()?))),
-    )?;
+fn quotas(out: &mut MetricWriter<'_>, services: &Services) -> fmt::Result {
     let throttled = services.quotas.throttled().into_iter().map(|(kind, entity, total)| {
         let names = [("user", entity.user), ("client_id", entity.client_id), ("ip", entity.ip)];
         let names = names.map(|(label, name)| (label, name.flatten().unwrap_or_default()));

@@ -40,6 +40,27 @@ struct QuorumCluster {
     configs: Vec<(&'static str, &'static str)>,
     controllers: Arc<Mutex<BTreeMap<i32, Weak<Controller>>>>,
     failures: Arc<Mutex<BTreeMap<i32, String>>>,
+    /// If set, the processes that start next keep the results of their readiness checks here.
+    readiness: Option<Readiness>,
+}
+
+/// Why each node is not ready, if it is not.
+type Readiness = Arc<Mutex<BTreeMap<i32, Option<&'static str>>>>;
+
+/// Checks the readiness of a dedicated node periodically, on its own clock.
+fn check_readiness(id: i32, running: &node::RunningNode, readiness: Option<Readiness>) {
+    let Some(readiness) = readiness else { return };
+    let (controller, broker) = (running.controller(), running.broker());
+    runtime::task::spawn("readiness-check", async move {
+        loop {
+            let reason = match &controller {
+                Some(controller) => controller.upgrade().unwrap().not_ready_reason().await,
+                None => broker.as_ref().and_then(Weak::upgrade).unwrap().not_ready_reason(),
+            };
+            readiness.lock().unwrap().insert(id, reason);
+            time::sleep(Duration::from_millis(200)).await;
+        }
+    });
 }
 
 impl QuorumCluster {
@@ -68,6 +89,7 @@ impl QuorumCluster {
             }
             self.controllers.lock().unwrap().remove(id);
             self.failures.lock().unwrap().remove(id);
+            self.readiness.iter().for_each(|readiness| _ = readiness.lock().unwrap().remove(id));
         }
     }
 
@@ -100,11 +122,12 @@ impl QuorumCluster {
         let properties = with_configs(with_configs(Properties::new(), &own), &self.configs);
         let node = simulated_node(properties, self.voters.iter(), &[&disk]);
         let controllers = self.controllers.clone();
-        let failures = self.failures.clone();
+        let (failures, readiness) = (self.failures.clone(), self.readiness.clone());
         let process = async move {
             node.format(CLUSTER, true, &[]).await?;
             let running = node.start().await?;
             controllers.lock().unwrap().extend(running.controller().map(|controller| (id, controller)));
+            check_readiness(id, &running, readiness);
             running.run_until(std::future::pending(), |_| ()).await
         };
         simulation::start(host, async move {
@@ -132,6 +155,15 @@ impl QuorumCluster {
         })
         .await;
         image(&ids[0]).unwrap()
+    }
+
+    /// Waits until the nodes are not ready for a reason that contains `reason`, or with `None` until they are ready.
+    async fn await_readiness(&self, ids: &[i32], reason: Option<&str>) {
+        let matches = |id| match (self.readiness.as_ref().unwrap().lock().unwrap().get(id), reason) {
+            (Some(Some(actual)), Some(reason)) => actual.contains(reason),
+            (actual, reason) => actual == Some(&None) && reason.is_none(),
+        };
+        eventually(&format!("{reason:?} on {ids:?}"), async || ids.iter().all(matches)).await;
     }
 
     fn limit_link(&mut self, from: i32, to: i32, bytes_per_s: u64) {
@@ -366,5 +398,57 @@ fn coordinator_removes_offsets_when_one_metadata_update_recreates_their_topic() 
             groups::fetch(&connection, "g", 0).await == Ok((-1, String::new()))
         })
         .await;
+    });
+}
+
+#[test]
+fn no_node_is_ready_without_quorum() {
+    // A minority of one has lost its leader or its followers. A minority of two has a leader and a follower.
+    for (voters, keeps_leader) in [(3, false), (3, true), (5, true)] {
+        run(1, move || async move {
+            let voters: Vec<i32> = (101..).take(voters).collect();
+            let mut cluster =
+                QuorumCluster { voters: voters.clone(), readiness: Some(Arc::default()), ..QuorumCluster::default() };
+            let all = [&voters[..], &[1]].concat();
+            cluster.restart(&all);
+            cluster.await_readiness(&all, None).await;
+            let leader = cluster.controllers.lock().unwrap()[&101].upgrade().unwrap().leader().unwrap().0;
+            let mut ordered = voters.clone();
+            ordered.sort_by_key(|id| (*id == leader) != keeps_leader);
+            let (minority, majority) = ordered.split_at(voters.len() / 2);
+            cluster.kill(majority);
+            cluster.await_readiness(minority, Some("has no leader")).await;
+            cluster.await_readiness(&[1], Some("no active controller")).await;
+            cluster.restart(&majority[..1]);
+            cluster.await_readiness(&[minority, &[majority[0], 1]].concat(), None).await;
+        });
+    }
+}
+
+#[test]
+fn restarted_broker_is_ready_only_after_it_rejoins_isr() {
+    run(1, || async {
+        let configs = vec![("replica.lag.time.max.ms", "2000")];
+        let readiness = Some(Arc::default());
+        let mut cluster = QuorumCluster { voters: vec![101], configs, readiness, ..QuorumCluster::default() };
+        cluster.restart(&[101, 1, 2]);
+        cluster.await_readiness(&[1, 2], None).await;
+        create_topic(&Cluster::connect(1).await, "orders", 1, 2, &[]).await;
+        cluster.kill(&[2]);
+        let (leader, follower) = (cluster.node(1).0, cluster.node(2).0);
+        net::block(follower, leader);
+        time::sleep(Duration::from_secs(5)).await;
+        cluster.restart(&[2]);
+        cluster.await_readiness(&[2], Some("ISR")).await;
+        net::heal(follower, leader);
+        cluster.await_readiness(&[1, 2], None).await;
+
+        // Later lag must not take a broker out of its clients' load balancer.
+        net::block(follower, leader);
+        produce(&Cluster::connect(1).await, "orders", 0, batch(&["a"]), 1).await;
+        time::sleep(Duration::from_secs(5)).await;
+        let image = cluster.controllers.lock().unwrap()[&101].upgrade().unwrap().image();
+        assert!(image.partitions().all(|(_, state)| state.isr == [BrokerId(1)]));
+        cluster.await_readiness(&[2], None).await;
     });
 }

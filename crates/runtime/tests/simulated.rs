@@ -5,6 +5,7 @@ mod simulated {
     mod coverage;
     mod determinism;
     mod faults;
+    mod http;
     mod processes;
     mod select;
     mod time;

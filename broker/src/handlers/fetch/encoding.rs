@@ -45,6 +45,10 @@ pub(super) fn empty(
 }
 
 pub(super) fn encode(context: &RequestContext, response: FetchResponseData<FileSlice>) -> ResponseAction {
+    context.count_error(response.error_code);
+    for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
+        context.count_error(partition.error_code);
+    }
     let length = |slice: &FileSlice| usize::try_from(slice.length).unwrap_or(usize::MAX);
     let chunks = FetchResponseEncoder::encode(context.correlation_id, context.api_version, response, length);
     let mut chunks = chunks.into_iter();

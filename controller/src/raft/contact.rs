@@ -1,0 +1,57 @@
+//! Whether this controller is part of a working quorum. Raft's own state does not say: a leader without a majority
+//! stays leader, and with pre-votes a follower keeps its last leader until another one is elected.
+
+use super::{Raft, types::RaftTypes};
+use openraft::{
+    errors::RaftError,
+    raft::{AppendEntriesRequest, AppendEntriesResponse},
+};
+use runtime::{
+    sync::Lock,
+    time::{self, Instant},
+};
+use std::time::Duration;
+
+/// No other lock is taken while this one is held.
+const CONTACT_RANK: u8 = 46;
+
+/// When this controller last accepted a leader's message. `None` until its log first has all committed entries.
+pub(super) struct LeaderContact(Lock<Option<Instant>>);
+
+impl Default for LeaderContact {
+    fn default() -> Self {
+        Self(Lock::new(CONTACT_RANK, None))
+    }
+}
+
+impl Raft {
+    /// Passes a leader's entries or heartbeat to Raft, and notes the contact.
+    pub(super) async fn append_entries(
+        &self,
+        request: AppendEntriesRequest<RaftTypes>,
+    ) -> Result<AppendEntriesResponse<RaftTypes>, RaftError<RaftTypes>> {
+        let committed = request.leader_commit;
+        let response = self.raft.append_entries(request).await?;
+        if matches!(response, AppendEntriesResponse::Success) {
+            let is_caught_up = committed.is_some() && self.log.progress().last >= committed;
+            let mut contact = self.contact.0.lock();
+            if is_caught_up || contact.is_some() {
+                *contact = Some(time::now());
+            }
+        }
+        Ok(response)
+    }
+
+    /// Returns whether, within `age`, a majority has acknowledged this leader, or this follower has heard from a
+    /// leader. A follower must also have caught up since it started, and reach a majority.
+    pub async fn has_quorum(&self, age: Duration) -> bool {
+        let age = age.max(self.options.election_timeout_max);
+        if self.leadership().current().is_leader {
+            return self.quorum_acked_within(age);
+        }
+        let has_leader = self.contact.0.lock().is_some_and(|contact| contact.elapsed() <= age);
+        // A leader keeps sending heartbeats to a minority, so its follower must count the voters unless two suffice.
+        let majority = self.quorum.voter_set().majority();
+        has_leader && (majority <= 2 || self.peers.statuses().await.len() + 1 >= majority)
+    }
+}

@@ -1,0 +1,72 @@
+//! What a controller reports to operators: its readiness and its metrics.
+
+use crate::Controller;
+use requests::{exposition::MetricWriter, metrics::ServerMetrics};
+use runtime::disk::Disk;
+use security::ListenerSecurity;
+use std::{fmt, sync::Arc};
+
+impl Controller {
+    /// Returns why this controller does not count towards a working quorum, or `None` if it does. A rolling restart
+    /// must not stop the next controller until then. In a quorum of more than three, a follower connects to the others.
+    pub async fn not_ready_reason(&self) -> Option<&'static str> {
+        if !self.raft.is_voting() {
+            Some("the controller has not caught up with the quorum yet")
+        } else if !self.raft.has_quorum(self.quorum_timeout).await {
+            Some("the controller quorum has no leader, or this controller has not caught up with it")
+        } else {
+            None
+        }
+    }
+
+    /// Returns the metrics of this controller's listeners.
+    pub fn server_metrics(&self) -> &ServerMetrics {
+        &self.metrics
+    }
+
+    /// Returns the TLS and SASL state of this controller's listeners.
+    pub fn listeners(&self) -> &[Arc<ListenerSecurity>] {
+        &self.listeners
+    }
+
+    /// Returns the disk of the metadata log.
+    pub fn disk(&self) -> &Disk {
+        &self.disk
+    }
+
+    /// Writes the metrics that only a controller has, under the names of Kafka's KRaft metrics.
+    ///
+    /// # Errors
+    /// Fails only if the encoder does.
+    pub fn write_metrics(&self, out: &mut MetricWriter<'_>) -> fmt::Result {
+        let leadership = self.leadership();
+        out.gauge(
+            "kafka_controller_kafkacontroller_activecontrollercount",
+            "1 if this node is the active controller, otherwise 0",
+            i64::from(leadership.is_leader && self.raft.quorum_acked_within(self.quorum_timeout)),
+        )?;
+        out.counter(
+            "kafka_controller_controllerstats_uncleanleaderelections_total",
+            "Leaders that this controller elected although they may be missing committed records",
+            self.decisions.unclean_elections(),
+        )?;
+        let leader = leadership.leader.map_or(-1, |leader| leader.0);
+        out.gauge(
+            "kafka_server_raftmetrics_current_leader",
+            "ID of the current quorum leader, or -1 if unknown",
+            leader,
+        )?;
+        out.gauge(
+            "kafka_server_raftmetrics_current_epoch",
+            "Current epoch (Raft term) of the quorum",
+            leadership.term,
+        )?;
+        out.gauges(
+            "kafka_server_raftmetrics_current_state",
+            "Role of this node in the quorum, in the state label",
+            [([("state", if leadership.is_leader { "leader" } else { "follower" })], 1)],
+        )?;
+        let end = self.raft.applied().end().0;
+        out.gauge("kafka_server_raftmetrics_high_watermark", "High watermark of the metadata log", end)
+    }
+}
