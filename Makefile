@@ -15,8 +15,8 @@ STATIC = $(shell uname -m)-unknown-linux-gnu
 
 .DEFAULT_GOAL := help
 .PHONY: help build server simulator release install dist static image cluster test check check-format check-lints \
-	check-production check-docs deny scenarios sweep selftest auto-mutants interop upgrade-test deb sim-bench fmt fix \
-	bless verify clean
+	check-production check-docs check-alerts deny scenarios sweep selftest auto-mutants interop upgrade-test deb \
+	sim-bench fmt fix bless verify clean
 
 help: ## List these targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
@@ -77,6 +77,10 @@ check-lints:
 
 check-docs:
 	RUSTDOCFLAGS="-D warnings --cfg madsim" $(CARGO) doc --workspace --features auto-mutants --no-deps --quiet
+
+check-alerts: ## Check the Prometheus alerting rules and run their tests; needs promtool
+	promtool check rules packaging/prometheus/alerts.yml
+	promtool test rules packaging/prometheus/alerts.test.yml
 
 deny: ## Check the dependencies' licences, sources and advisories; needs cargo-deny
 	$(CARGO) deny check

@@ -36,6 +36,14 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - run: make check
 
+  alerts:
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v4
+      - run: sudo apt-get update && sudo apt-get install --yes prometheus
+      - run: make check-alerts
+
   deny:
     runs-on: ubuntu-latest
     timeout-minutes: 10

@@ -1,0 +1,129 @@
+# Unit tests of alerts.yml, for `promtool test rules`. Job or instance `a` has the problem, and `b` does not.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+
+tests:
+  - name: the only node of a cluster is down, or a node does not become ready
+    interval: 1m
+    input_series:
+      - { series: 'up{job="j",instance="a"}', values: 1 0x30 }
+      - { series: 'gregor_build_info{job="j",instance="a"}', values: 1 stale }
+      - { series: 'up{job="other",instance="b"}', values: 1 0x30 }
+      - { series: 'gregor_ready{instance="a"}', values: 0x30 }
+      - { series: 'gregor_ready{instance="b"}', values: 1x19 0x10 }
+    promql_expr_test:
+      - &firing
+        expr: count by (alertname, job, instance) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{alertname="GregorNodeDown",job="j",instance="a"}', value: 1 }
+          - { labels: '{alertname="GregorNoActiveController",job="j"}', value: 1 }
+          - { labels: '{alertname="GregorNodeNotReady",instance="a"}', value: 1 }
+
+  - name: no controller is active, or all are down, but a failover is no alert
+    interval: 1m
+    input_series:
+      - { series: 'kafka_controller_kafkacontroller_activecontrollercount{job="a",instance="1"}', values: 1 0x30 }
+      - { series: 'kafka_controller_kafkacontroller_activecontrollercount{job="b",instance="1"}', values: 1x23 0x7 }
+      - { series: 'kafka_controller_kafkacontroller_activecontrollercount{job="b",instance="2"}', values: 0x24 1x6 }
+      - { series: 'gregor_build_info{job="b",instance="1"}', values: 1x30 }
+      - { series: 'gregor_build_info{job="only-brokers",instance="1"}', values: 1x30 }
+    promql_expr_test:
+      - <<: *firing
+        exp_samples:
+          - { labels: '{alertname="GregorNoActiveController",job="a"}', value: 1 }
+          - { labels: '{alertname="GregorNoActiveController",job="only-brokers"}', value: 1 }
+
+  - name: partitions stay unhealthy for longer than a restart takes
+    interval: 1m
+    input_series:
+      - { series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="a",instance="1"}', values: 0 3x30 }
+      - { series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="a",instance="2"}', values: 0 3x30 }
+      - { series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="b",instance="1"}', values: 0x24 3 }
+      - { series: 'kafka_server_replicamanager_underreplicatedpartitions{job="a"}', values: 0 5x30 }
+      - { series: 'kafka_server_replicamanager_underreplicatedpartitions{job="b"}', values: 0x19 5x10 }
+      - { series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="a"}', values: 0x19 1x10 }
+      - { series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="b"}', values: 0 1x30 }
+      - { series: 'kafka_server_replicamanager_partitionswithlatetransactionscount{job="a"}', values: 0 1x30 }
+      - { series: 'kafka_server_replicamanager_partitionswithlatetransactionscount{job="b"}', values: 0x30 }
+    promql_expr_test:
+      - <<: *firing
+        exp_samples:
+          - { labels: '{alertname="GregorOfflinePartitions",job="a"}', value: 1 }
+          - { labels: '{alertname="GregorUnderReplicatedPartitions",job="a"}', value: 1 }
+          - { labels: '{alertname="GregorUncleanLeaderElection",job="a"}', value: 1 }
+          - { labels: '{alertname="GregorLateTransactions",job="a"}', value: 1 }
+    alert_rule_test:
+      - alertname: GregorOfflinePartitions
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { job: a, severity: critical }
+            exp_annotations: { summary: "3 partitions have no leader. `gregor doctor` shows why." }
+
+  - name: errors and closed connections count only if they are the server's and continue
+    interval: 1m
+    input_series:
+      - series: 'kafka_network_requestmetrics_errors_total{instance="a",request="Produce",error="NOT_ENOUGH_REPLICAS"}'
+        values: 0+9x30
+      - series: 'kafka_network_requestmetrics_errors_total{instance="b",request="Fetch",error="OFFSET_OUT_OF_RANGE"}'
+        values: 0+9x30
+      - series: 'kafka_network_requestmetrics_errors_total{instance="b",request="Produce",error="REQUEST_TIMED_OUT"}'
+        values: 0x22 900x7
+      - series: 'kafka_server_socket_server_metrics_connection_close_total{instance="a",reason="memory_budget"}'
+        values: 0+1x30
+      - series: 'kafka_server_socket_server_metrics_connection_close_total{instance="b",reason="idle"}'
+        values: 0+1x30
+    promql_expr_test:
+      - <<: *firing
+        exp_samples:
+          - { labels: '{alertname="GregorRequestErrors",instance="a"}', value: 1 }
+          - { labels: '{alertname="GregorConnectionsClosedByLimit",instance="a"}', value: 1 }
+
+  - name: the 99th percentile is slow, except for requests that wait by design
+    interval: 1m
+    input_series:
+      - { series: 'gregor_request_duration_seconds_bucket{instance="a",request="Produce",le="1"}', values: 0+98x30 }
+      - { series: 'gregor_request_duration_seconds_bucket{instance="a",request="Produce",le="5"}', values: 0+100x30 }
+      - { series: 'gregor_request_duration_seconds_bucket{instance="a",request="Produce",le="+Inf"}', values: 0+100x30 }
+      - { series: 'gregor_request_duration_seconds_bucket{instance="b",request="Produce",le="1"}', values: 0+199x30 }
+      - { series: 'gregor_request_duration_seconds_bucket{instance="b",request="Produce",le="5"}', values: 0+200x30 }
+      - { series: 'gregor_request_duration_seconds_bucket{instance="b",request="Produce",le="+Inf"}', values: 0+200x30 }
+      - { series: 'gregor_request_duration_seconds_bucket{instance="b",request="Fetch",le="5"}', values: 0+100x30 }
+      - { series: 'gregor_request_duration_seconds_bucket{instance="b",request="Fetch",le="+Inf"}', values: 0+100x30 }
+      - { series: 'gregor_disk_fsync_duration_seconds_bucket{instance="a",le="5"}', values: 0+100x30 }
+      - { series: 'gregor_disk_fsync_duration_seconds_bucket{instance="a",le="+Inf"}', values: 0+100x30 }
+      - { series: 'gregor_disk_fsync_duration_seconds_bucket{instance="b",le="0.5"}', values: 0+100x30 }
+      - { series: 'gregor_disk_fsync_duration_seconds_bucket{instance="b",le="+Inf"}', values: 0+100x30 }
+    promql_expr_test:
+      - <<: *firing
+        exp_samples:
+          - { labels: '{alertname="GregorSlowRequests",instance="a"}', value: 1 }
+          - { labels: '{alertname="GregorSlowFsync",instance="a"}', value: 1 }
+
+  - name: a resource of the node runs out or fails
+    interval: 1m
+    input_series:
+      - { series: 'gregor_request_memory_used_bytes{instance="a",budget="clients"}', values: 90x30 }
+      - { series: 'gregor_request_memory_limit_bytes{instance="a",budget="clients"}', values: 100x30 }
+      - { series: 'gregor_request_memory_used_bytes{instance="b",budget="clients"}', values: 10x23 100x6 }
+      - { series: 'gregor_request_memory_limit_bytes{instance="b",budget="clients"}', values: 100x30 }
+      - { series: 'kafka_log_logmanager_offlinelogdirectorycount{instance="a"}', values: 0 1x30 }
+      - { series: 'kafka_log_logmanager_offlinelogdirectorycount{instance="b"}', values: 0x30 }
+      - { series: 'kafka_log_logcleanermanager_uncleanable_partitions_count{instance="a"}', values: 1x30 }
+      - { series: 'kafka_log_logcleanermanager_uncleanable_partitions_count{instance="b"}', values: 0x30 }
+      - { series: 'gregor_tls_certificate_expiry_timestamp_seconds{instance="a"}', values: 1000000x30 }
+      - { series: 'gregor_tls_certificate_expiry_timestamp_seconds{instance="b"}', values: 2000000x30 }
+      - { series: 'gregor_build_info{instance="a"}', values: 1x30 }
+      - { series: 'kafka_controller_kafkacontroller_activecontrollercount{instance="a"}', values: 1x30 }
+      - { series: 'process_open_fds{instance="a"}', values: 900x30 }
+      - { series: 'process_max_fds{instance="a"}', values: 1024x30 }
+      - { series: 'process_open_fds{instance="another-program"}', values: 900x30 }
+      - { series: 'process_max_fds{instance="another-program"}', values: 1024x30 }
+    promql_expr_test:
+      - <<: *firing
+        exp_samples:
+          - { labels: '{alertname="GregorRequestMemoryExhausted",instance="a"}', value: 1 }
+          - { labels: '{alertname="GregorLogDirectoryOffline",instance="a"}', value: 1 }
+          - { labels: '{alertname="GregorUncleanablePartitions",instance="a"}', value: 1 }
+          - { labels: '{alertname="GregorCertificateExpiring",instance="a"}', value: 1 }
+          - { labels: '{alertname="GregorFileDescriptorsLow",instance="a"}', value: 1 }

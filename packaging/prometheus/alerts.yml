@@ -1,0 +1,122 @@
+# Prometheus alerting rules for gregor. They assume one scrape job for each cluster. docs/monitoring.md describes the
+# metrics, and `make check-alerts` runs the tests in alerts.test.yml.
+groups:
+  - name: gregor-availability
+    rules:
+      - alert: GregorNodeDown
+        expr: up == 0 and on (job, instance) last_over_time(gregor_build_info[1d])
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not respond to scrapes. Check the process and its log."
+      - alert: GregorNodeNotReady
+        expr: gregor_ready == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} runs, but has not joined the cluster or caught up. Its /readyz says why."
+      - alert: GregorNoActiveController
+        # The second term covers a cluster whose controllers are all down.
+        expr: |
+          sum by (job) (kafka_controller_kafkacontroller_activecontrollercount) == 0
+          or count by (job) (last_over_time(gregor_build_info[1d]))
+            unless on (job) kafka_controller_kafkacontroller_activecontrollercount
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The cluster has no active controller, so leaders cannot fail over. Start a majority of the voters."
+      - alert: GregorOfflinePartitions
+        expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} partitions have no leader. `gregor doctor` shows why."
+      - alert: GregorUnderReplicatedPartitions
+        expr: sum by (job) (kafka_server_replicamanager_underreplicatedpartitions) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} partitions have a replica outside the ISR. Do not restart another broker."
+      - alert: GregorUncleanLeaderElection
+        expr: sum by (job) (increase(kafka_controller_controllerstats_uncleanleaderelections_total[10m])) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "An unclean election may have lost records. The controller's log names the partition."
+      - alert: GregorLateTransactions
+        expr: sum by (job) (kafka_server_replicamanager_partitionswithlatetransactionscount) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A transaction blocks read_committed consumers. Run `gregor transaction find-hanging`."
+
+  - name: gregor-requests
+    rules:
+      - alert: GregorRequestErrors
+        # Only the errors that a client can neither cause nor resolve with new metadata.
+        expr: |
+          sum by (job, instance, request, error) (rate(kafka_network_requestmetrics_errors_total{
+            error=~"UNKNOWN_SERVER_ERROR|KAFKA_STORAGE_ERROR|NOT_ENOUGH_REPLICAS.*|REQUEST_TIMED_OUT"
+          }[5m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} keeps failing {{ $labels.request }} with {{ $labels.error }}."
+      - alert: GregorSlowRequests
+        # Fetch, JoinGroup and some other requests wait by design.
+        expr: |
+          histogram_quantile(0.99, sum by (job, instance, request, le) (rate(gregor_request_duration_seconds_bucket{
+            request=~"Produce|Metadata|OffsetCommit|BrokerHeartbeat"
+          }[5m]))) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Over 1 % of {{ $labels.request }} requests take over a second on {{ $labels.instance }}."
+      - alert: GregorRequestMemoryExhausted
+        expr: avg_over_time(gregor_request_memory_used_bytes[5m]) / gregor_request_memory_limit_bytes > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The memory budget for {{ $labels.budget }} on {{ $labels.instance }} is nearly used up."
+      - alert: GregorConnectionsClosedByLimit
+        expr: |
+          sum by (job, instance, reason) (rate(kafka_server_socket_server_metrics_connection_close_total{
+            reason=~"connection_limit|memory_budget"
+          }[5m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} keeps closing connections with the reason {{ $labels.reason }}."
+
+  - name: gregor-resources
+    rules:
+      - alert: GregorLogDirectoryOffline
+        expr: kafka_log_logmanager_offlinelogdirectorycount > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "A log directory of {{ $labels.instance }} has failed. Check the disk, and restart the node."
+      - alert: GregorSlowFsync
+        expr: |
+          histogram_quantile(0.99,
+            sum by (job, instance, logDirectory, le) (rate(gregor_disk_fsync_duration_seconds_bucket[5m]))
+          ) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Over 1 % of fsyncs take over a second in {{ $labels.logDirectory }} on {{ $labels.instance }}."
+      - alert: GregorUncleanablePartitions
+        expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Log compaction has failed in {{ $labels.logDirectory }} on {{ $labels.instance }}."
+      - alert: GregorFileDescriptorsLow
+        expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) gregor_build_info
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses over 80 % of its file descriptors. Raise `ulimit -Hn`."
+      - alert: GregorCertificateExpiring
+        expr: gregor_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires within 14 days."
