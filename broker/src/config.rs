@@ -6,9 +6,6 @@ use metadata::{config::Properties, image::supported_metadata_versions, record::F
 use protocol::ids::BrokerId;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// The total bytes of unhandled requests that all connections may buffer, if `queued.max.request.bytes` sets no limit.
-const QUEUED_BYTES_MAX: usize = 256 << 20;
-
 /// The bind address and the advertised address of one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenerConfig {
@@ -44,16 +41,6 @@ pub struct BrokerConfig {
 /// The parsed configuration values that the server and the handlers read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerConfig {
-    /// `max.connections`, applied to the clients of all listeners.
-    pub connections_max: usize,
-    /// `connections.max.idle.ms`; `None` if it is negative: idle connections are never closed.
-    pub connections_idle_max: Option<Duration>,
-    /// `socket.request.max.bytes`
-    pub request_bytes_max: usize,
-    /// `queued.max.requests`: in gregor, the maximum number of in-flight requests per connection.
-    pub queued_requests_max: usize,
-    /// `queued.max.request.bytes`
-    pub queued_bytes_max: usize,
     /// `auto.create.topics.enable`
     pub auto_create_topics: bool,
     /// `num.partitions`: the partition count of a topic that is created without one.
@@ -88,13 +75,7 @@ impl ServerConfig {
     /// Reads the values from the static broker configuration.
     pub fn new(properties: &Properties) -> Self {
         let size = |name| usize::try_from(properties.long(name)).unwrap_or(usize::MAX);
-        let idle_ms = u64::try_from(properties.long("connections.max.idle.ms"));
         Self {
-            connections_max: size("max.connections"),
-            connections_idle_max: idle_ms.ok().map(Duration::from_millis),
-            request_bytes_max: size("socket.request.max.bytes"),
-            queued_requests_max: size("queued.max.requests"),
-            queued_bytes_max: usize::try_from(properties.long("queued.max.request.bytes")).unwrap_or(QUEUED_BYTES_MAX),
             auto_create_topics: properties.boolean("auto.create.topics.enable"),
             num_partitions: properties.int("num.partitions"),
             default_replication_factor: i16::try_from(properties.int("default.replication.factor")).unwrap_or(i16::MAX),
@@ -121,11 +102,6 @@ mod tests {
     #[test]
     fn server_config_uses_defaults_when_keys_are_unset() {
         let config = ServerConfig::new(&Properties::new());
-        assert_eq!(config.connections_idle_max, Some(Duration::from_secs(600)));
-        assert_eq!(config.request_bytes_max, 104_857_600);
         assert_eq!(config.heartbeat_interval, Duration::from_millis(500));
-        assert_eq!(config.queued_bytes_max, QUEUED_BYTES_MAX);
-        let properties = Properties::new().with("connections.max.idle.ms", "-1").expect("the value is in bounds");
-        assert_eq!(ServerConfig::new(&properties).connections_idle_max, None);
     }
 }

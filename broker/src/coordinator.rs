@@ -20,6 +20,7 @@ use metadata::{
 };
 use protocol::{
     coordinator::{CoordinatorTime, Effects, wire::RecordError},
+    error_code::ErrorCode,
     ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionIndex, TopicPartition},
     record_batch::BatchHeader,
 };
@@ -73,6 +74,17 @@ pub trait CoordinatorShard: Send + Sized + 'static {
 
     /// Returns the key and the value of a record. A tombstone has no value.
     fn encode(record: &Self::Record) -> (Bytes, Option<Bytes>);
+
+    /// Returns the approximate size of a record's key, in bytes.
+    fn key_bytes(record: &Self::Record) -> usize {
+        Self::encode(record).0.len()
+    }
+
+    /// Returns the error of a request whose records, which start with `_first`, are too large to append. Kafka has no
+    /// better one for most APIs (`CoordinatorOperationExceptionHelper`).
+    fn too_large_error(_first: &Self::Record) -> ErrorCode {
+        ErrorCode::UnknownServerError
+    }
 
     /// Returns whether `next` must stay in the batch of `previous`, although that batch then has `batch_bytes` and is
     /// larger than usual. Only the records of one batch are atomic.

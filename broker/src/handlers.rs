@@ -83,7 +83,6 @@ use crate::{
     inter_broker::InterBrokerClient,
     lifecycle::BrokerLifecycle,
     metadata_cache::MetadataCache,
-    metrics::BrokerMetrics,
     replica_manager::ReplicaManager,
     transaction_coordinator::{
         TransactionCoordinator,
@@ -91,7 +90,6 @@ use crate::{
         verification::TransactionVerifier,
     },
 };
-use ::metadata::config::effective::{ConfigLayers, broker_long, broker_value};
 use ::metadata::image::Image;
 use auto_creation::AutoTopicCreation;
 use producer_ids::ProducerIdManager;
@@ -99,10 +97,11 @@ use protocol::frame::{FrameError, RequestHead, decode_body};
 use requests::{
     authorizer::Authorizer,
     context::{self, HandlerResult, RequestContext},
+    metrics::ServerMetrics,
     node_security::NodeSecurity,
     quotas::QuotaManager,
 };
-use runtime::sync::{Lock, Semaphore};
+use runtime::sync::Lock;
 use std::{collections::BTreeSet, sync::Arc};
 use topic_configs::TopicConfigCache;
 use tracing::Instrument;
@@ -149,7 +148,7 @@ pub struct Services {
     /// The broker's registration and heartbeat state.
     pub lifecycle: BrokerLifecycle,
     /// The broker's request and connection counters.
-    pub metrics: BrokerMetrics,
+    pub metrics: Arc<ServerMetrics>,
     /// The certificates and SASL mechanisms of the listeners.
     pub security: Arc<NodeSecurity>,
     /// The authorization settings.
@@ -160,7 +159,7 @@ pub struct Services {
     pub fetch_sessions: Lock<FetchSessionCache>,
     producer_ids: ProducerIdManager,
     topic_configs: TopicConfigCache,
-    validation_slots: Arc<Semaphore>,
+    validation_slots: produce::ValidationSlots,
     auto_creation: AutoTopicCreation,
 }
 
@@ -199,12 +198,12 @@ impl Services {
             controllers,
             forwarding,
             lifecycle,
-            metrics: BrokerMetrics::default(),
+            metrics: Arc::default(),
             security: Arc::new(security),
             authorizer: Arc::new(Authorizer::new(properties)),
             quotas: QuotaManager::new(properties),
             producer_ids: ProducerIdManager::new(config.node_id),
-            validation_slots: Arc::new(Semaphore::new(produce::VALIDATION_THREADS)),
+            validation_slots: produce::ValidationSlots::default(),
             topic_configs: TopicConfigCache::new(config.properties.clone()),
             auto_creation: AutoTopicCreation::new(),
             config,
@@ -214,19 +213,6 @@ impl Services {
     /// Returns `image` as the clients of the request's listener see it.
     fn view<'a>(&self, image: &'a Image, context: &'a RequestContext) -> ClusterView<'a> {
         ClusterView { image, listener: &context.connection.listener, node_id: self.config.node_id }
-    }
-
-    /// Returns the current value of a dynamic integer key.
-    pub(crate) fn dynamic_long(&self, name: &'static str) -> i64 {
-        let (image, config) = (self.metadata.image(), &self.config);
-        broker_long(&ConfigLayers::for_broker(&image, &config.properties, Some(config.node_id)), name)
-    }
-
-    /// Returns the current value of a dynamic key, or an empty string if it has none.
-    pub(crate) fn dynamic_text(&self, name: &'static str) -> String {
-        let (image, config) = (self.metadata.image(), &self.config);
-        let layers = ConfigLayers::for_broker(&image, &config.properties, Some(config.node_id));
-        broker_value(&layers, name).map(|candidate| candidate.value).unwrap_or_default()
     }
 }
 
@@ -268,7 +254,6 @@ pub(crate) fn handle(
     head: RequestHead,
 ) -> Result<HandlerResult, FrameError> {
     let handler = handler(head.api_key.0).ok_or(FrameError::UnknownApi(head.api_key))?;
-    services.metrics.request(context.api);
     let span = tracing::debug_span!("request", api = context.api.name, correlation_id = context.correlation_id);
     let outcome = span.in_scope(|| context.metered(|| handler(services, &context, head)))?;
     if span.is_disabled() {
@@ -277,6 +262,7 @@ pub(crate) fn handle(
     Ok(match outcome {
         HandlerResult::Done(response) => HandlerResult::Done(response),
         HandlerResult::Delayed(response) => HandlerResult::Delayed(Box::pin(response.instrument(span))),
+        HandlerResult::Concurrent(response) => HandlerResult::Concurrent(Box::pin(response.instrument(span))),
         HandlerResult::Running(work) => HandlerResult::Running(Box::pin(work.instrument(span))),
         HandlerResult::Waiting(response) => HandlerResult::Waiting(Box::pin(response.instrument(span))),
     })

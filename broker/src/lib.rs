@@ -17,7 +17,6 @@ pub mod metrics;
 pub mod partition;
 pub mod replica_manager;
 pub mod replication;
-pub mod report;
 pub mod throttle;
 pub mod transaction_coordinator;
 
@@ -25,6 +24,7 @@ mod failure;
 mod handlers;
 mod lifecycle;
 mod metadata_cache;
+mod report;
 mod server;
 
 pub use config::{BrokerConfig, ListenerConfig, ServerConfig};
@@ -45,7 +45,12 @@ use replica_manager::{LoadedReplicas, ReplicaManager, ReplicaManagerConfig};
 use replication::{
     assignments, fetcher::FetcherConfig, fetchers::FetcherManager, isr_updates::AlterPartitionManager, log_info,
 };
-use requests::node_security::NodeSecurity;
+use requests::{
+    exposition::MetricWriter,
+    metrics::ServerMetrics,
+    node_security::NodeSecurity,
+    server::{ListenerRole, SocketServer},
+};
 use runtime::{
     disk::Disk,
     rand,
@@ -54,14 +59,17 @@ use runtime::{
     time,
 };
 use security::{ClientSecurity, ListenerSecurity, SecurityConfigError};
-use server::{BoundListener, ListenerRole, SocketServer};
-use std::{io, sync::Arc, time::Duration};
+use server::BoundListener;
+use std::{fmt, io, sync::Arc, time::Duration};
 
 /// How long a controlled shutdown waits for the controller to move leaderships before the broker stops anyway.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a controlled shutdown waits without any controller response. When a whole cluster stops, no controller may
 /// be left.
 const CONTROLLER_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a shutdown waits for connections and tasks once a log directory hangs.
+const BLOCKED_TASKS_WAIT: Duration = Duration::from_secs(1);
 
 /// The reason why a broker failed to start.
 #[derive(Debug, thiserror::Error)]
@@ -102,6 +110,15 @@ struct BrokerNetwork {
     controller_login: Option<Arc<ClientSecurity>>,
 }
 
+/// The listeners that do not accept connections yet.
+struct PendingListeners {
+    server: Arc<SocketServer>,
+    /// Waits for current metadata, if that can revoke its trust.
+    inter_broker: Vec<BoundListener>,
+    /// Wait until the broker is unfenced.
+    clients: Vec<BoundListener>,
+}
+
 /// The channel on which a task reports a fatal error.
 type FailureSlot = Arc<watch::Sender<Option<BrokerFailure>>>;
 
@@ -115,6 +132,8 @@ pub struct Broker {
     unused_proof: Option<BrokerEpoch>,
     stop_heartbeats: ShutdownTrigger,
     stop_tasks: ShutdownTrigger,
+    /// Stops watching for hung log directories when it is dropped, after the logs are closed.
+    _stop_monitor: ShutdownTrigger,
     heartbeats: JoinHandle<()>,
     tasks: Vec<JoinHandle<()>>,
 }
@@ -179,15 +198,19 @@ impl Broker {
             heartbeats(services.clone(), registration, heartbeat_link, heartbeat_shutdown),
         );
         let (serve_clients, serving) = watch::channel(false);
-        let server = Arc::new(SocketServer::new(services.clone(), serving.clone()));
+        let server = Arc::new(server::create(&services, serving.clone()));
         let listeners: Vec<String> = [&inter_broker].into_iter().chain(&others).map(ToString::to_string).collect();
-        [inter_broker].into_iter().chain(interim).for_each(|listener| server.serve(listener));
-        let (stop_tasks, stop) = shutdown();
+        let (held, early): (Vec<_>, Vec<_>) =
+            [inter_broker].into_iter().chain(interim).partition(BoundListener::has_revocable_trust);
+        early.into_iter().for_each(|listener| listener.serve(&server, &services));
+        let pending = PendingListeners { server: server.clone(), inter_broker: held, clients: others };
+        let ((stop_tasks, stop), (_stop_monitor, monitoring)) = (shutdown(), shutdown());
+        task::spawn_critical("log-directory-monitor", partitions.clone().monitor_directories(monitoring));
         let fetchers = FetcherManager::new(partitions.context().clone(), fetching, channels.fetching);
         let isr_updates = AlterPartitionManager::new(partitions.clone(), controllers.clone(), channels.proposals);
         let tasks = vec![
             spawn_vital("metadata-follower", &failure, follow_metadata(services.clone(), source, stop.clone())),
-            task::spawn_critical("replica-fetcher-manager", fetchers.run(stop.clone())),
+            task::spawn_critical("replica-fetcher-manager", replicate(&services, fetchers, &serving, stop.clone())),
             task::spawn_critical("isr-updates", isr_updates.run(stop.clone())),
             task::spawn_critical(
                 "directory-assignments",
@@ -201,11 +224,22 @@ impl Broker {
             task::spawn_critical("log-cleaner", partitions.run_cleaner(stop.clone())),
             task::spawn_critical(
                 "client-listeners",
-                serve_when_unfenced(services.clone(), server.clone(), others, serve_clients, stop),
+                serve_when_unfenced(services.clone(), pending, serve_clients, failure.clone(), stop),
             ),
         ];
         tracing::info!(node_id = %services.config.node_id, listeners = listeners.join(","), "broker started");
-        Self { services, server, serving, failure, unused_proof, stop_heartbeats, stop_tasks, heartbeats, tasks }
+        Self {
+            services,
+            server,
+            serving,
+            failure,
+            unused_proof,
+            stop_heartbeats,
+            stop_tasks,
+            _stop_monitor,
+            heartbeats,
+            tasks,
+        }
     }
 
     /// Returns the id under which the broker registers with the controller (`node.id`).
@@ -223,14 +257,53 @@ impl Broker {
         &self.services.partitions
     }
 
-    /// Returns whether the broker serves clients: it is registered, has recovered its partitions, and is not fenced.
-    pub fn is_ready(&self) -> bool {
-        *self.serving.borrow() && self.image().is_active(self.node_id())
+    /// Returns why a rolling restart must not proceed past this broker, or `None` if it may: the broker serves clients,
+    /// the active controller responds to it, and it has rejoined its ISRs since it started. Until the last is true, a
+    /// call visits every partition.
+    pub fn not_ready_reason(&self) -> Option<&'static str> {
+        let Services { lifecycle, server_config, .. } = &*self.services;
+        let image = self.image();
+        if !*self.serving.borrow() || !image.is_active(self.node_id()) {
+            return Some("the broker is not registered and unfenced yet");
+        }
+        if !lifecycle.has_controller_within(server_config.session_timeout) {
+            return Some("no active controller responds to the broker");
+        }
+        if !lifecycle.has_caught_up(|| !self.is_catching_up(&image)) {
+            return Some("the broker has not rejoined the ISR of all its partitions yet");
+        }
+        None
     }
 
-    /// Returns the broker's metrics for a scrape: see [`report::samples`].
-    pub fn samples(&self, all_partitions: bool) -> Vec<report::Sample> {
-        report::samples(&self.services, all_partitions)
+    /// Returns whether a replica on this broker is outside the ISR, other than one that a reassignment adds, or one
+    /// that cannot catch up because it has no leader or no log.
+    fn is_catching_up(&self, image: &Image) -> bool {
+        let (node_id, without_log) = (self.node_id(), self.services.partitions.without_log());
+        image.partitions().any(|(tp, state)| {
+            let is_missing = state.replicas.contains(&node_id) && !state.isr.contains(&node_id);
+            let can_follow =
+                || state.leader.is_some() && image.is_online(state, node_id) && !without_log.contains_key(&tp);
+            is_missing && !state.adding_replicas.contains(&node_id) && can_follow()
+        })
+    }
+
+    /// Returns the metrics of this broker's listeners.
+    pub fn server_metrics(&self) -> &ServerMetrics {
+        &self.services.metrics
+    }
+
+    /// Returns the TLS and SASL state of this broker's listeners.
+    pub fn listeners(&self) -> &[Arc<ListenerSecurity>] {
+        self.services.security.listeners()
+    }
+
+    /// Writes the metrics that only a broker has. It visits every partition, so it must not run on an async thread.
+    /// `all_partitions` includes the per-partition series regardless of the partition count.
+    ///
+    /// # Errors
+    /// Fails only if the encoder does.
+    pub fn write_metrics(&self, out: &mut MetricWriter<'_>, all_partitions: bool) -> fmt::Result {
+        report::write(out, &self.services, all_partitions)
     }
 
     /// Waits until the broker serves clients.
@@ -263,10 +336,16 @@ impl Broker {
             tracing::warn!("controlled shutdown timed out: stopping without the controller's approval");
         }
         self.stop_tasks.request();
-        server.stop().await;
-        for task in self.tasks {
-            // A panic has already been logged, and leaves nothing to stop.
-            let _ = task.await;
+        let stopped = async {
+            server.stop().await;
+            for task in self.tasks {
+                // A panic has already been logged, and leaves nothing to stop.
+                let _ = task.await;
+            }
+        };
+        runtime::select! {
+            () = stopped => {}
+            () = async { partitions.any_directory_hangs().await; time::sleep(BLOCKED_TASKS_WAIT).await } => {}
         }
         services.transactions.stop();
         services.coordinator.stop();
@@ -282,7 +361,7 @@ impl BrokerNetwork {
         let (name, mut security) = (config.inter_broker_listener.clone(), NodeSecurity::new(config.properties.clone()));
         let (mut inter_broker, mut interim, mut others) = (None, None, Vec::new());
         for listener in &config.listeners {
-            let secured = security.add_listener(&listener.name)?;
+            let secured = security.add_listener(&listener.name).await?;
             if listener.name != name {
                 others.push(bind(listener, ListenerRole::Clients, secured).await?);
                 continue;
@@ -295,9 +374,9 @@ impl BrokerNetwork {
             }
         }
         let inter_broker = inter_broker.ok_or_else(|| BrokerError::NoInterBrokerListener(name.clone()))?;
-        let login = security.add_broker_login(&name)?;
+        let login = security.add_broker_login(&name).await?;
         let brokers = InterBrokerClient { local: config.node_id, security: login, listener: name };
-        let controller_login = security.add_controller_login()?;
+        let controller_login = security.add_controller_login().await?;
         Ok(Self { inter_broker, interim, others, security, brokers, controller_login })
     }
 
@@ -364,13 +443,31 @@ async fn follow_metadata(services: Arc<Services>, source: MetadataSource, stop: 
     followed
 }
 
-/// Requests unfencing once the metadata has this broker's registration, and starts serving clients once the broker is
-/// unfenced. From then on, keeps the certificates current.
+/// Runs the replica fetchers. With TLS they start once the broker serves, and so never trust a leader by a store that a
+/// dynamic config has replaced.
+fn replicate(
+    services: &Services,
+    fetchers: FetcherManager,
+    serving: &watch::Receiver<bool>,
+    stop: Shutdown,
+) -> impl Future<Output = ()> + Send + use<> {
+    let (has_stores, mut serving) = (services.security.needs_refresh(), serving.clone());
+    async move {
+        // An error means that the broker is stopping.
+        if !has_stores || serving.wait_for(|is_serving| *is_serving).await.is_ok() {
+            fetchers.run(stop).await;
+        }
+    }
+}
+
+/// Waits until the metadata has this broker's registration, and therefore every earlier change. Then switches to the
+/// dynamic stores and requests unfencing, and starts serving clients once the broker is unfenced. From then on, keeps
+/// the certificates current.
 async fn serve_when_unfenced(
     services: Arc<Services>,
-    server: Arc<SocketServer>,
-    listeners: Vec<BoundListener>,
+    PendingListeners { server, inter_broker, clients }: PendingListeners,
     serving: watch::Sender<bool>,
+    failure: FailureSlot,
     stop: Shutdown,
 ) {
     let (metadata, lifecycle, node_id) = (&services.metadata, &services.lifecycle, services.config.node_id);
@@ -379,18 +476,21 @@ async fn serve_when_unfenced(
         let far_future = time::now() + Duration::from_secs(u64::from(u32::MAX));
         let broker_epoch = lifecycle.registered().await;
         metadata.wait_until(far_future, |image| image.offset() > MetadataOffset(broker_epoch.0)).await;
+        security.restore(&metadata.image()).await?;
+        inter_broker.into_iter().for_each(|listener| listener.serve(&server, &services));
         lifecycle.set_ready();
         metadata.wait_until(far_future, |image| image.is_active(node_id)).await;
-        if security.needs_refresh() {
-            // No client may see a certificate that a dynamic config has replaced by a valid one.
-            security.refresh(&metadata.image()).await;
-        }
+        Ok::<_, BrokerFailure>(())
     };
-    runtime::select! {
+    let unfenced = runtime::select! {
         () = stop.requested() => return,
-        () = unfenced => {}
+        unfenced = unfenced => unfenced,
+    };
+    if let Err(error) = unfenced {
+        failure.send_replace(Some(error));
+        return;
     }
-    listeners.into_iter().for_each(|listener| server.serve(listener));
+    clients.into_iter().for_each(|listener| listener.serve(&server, &services));
     serving.send_replace(true);
     tracing::info!(%node_id, "broker unfenced: serving clients");
     if security.needs_refresh() {

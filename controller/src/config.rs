@@ -5,13 +5,6 @@ use metadata::{config::Properties, record::Record};
 use protocol::ids::BrokerId;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// The bytes that a frame may have beyond `socket.request.max.bytes`. They cover the Envelope around a forwarded
-/// request, and internal requests when that limit is small.
-const FRAME_HEADROOM_BYTES: usize = 2 << 20;
-
-/// The idle timeout when `connections.max.idle.ms` is negative (disabled): one year.
-const IDLE_UNLIMITED: Duration = Duration::from_secs(365 * 24 * 3600);
-
 /// The configuration of one controller node. [`ControllerConfig::new`] reads it from the node's properties.
 #[derive(Clone, Debug)]
 pub struct ControllerConfig {
@@ -41,10 +34,6 @@ pub struct ControllerConfig {
     pub balance_interval: Option<Duration>,
     /// The timeout for requests that do not specify one.
     pub request_timeout: Duration,
-    /// The maximum size of a request, in bytes.
-    pub frame_bytes_max: usize,
-    /// How long a connection may be idle before it is closed.
-    pub idle_max: Duration,
     /// The Raft timeouts and the retention of the metadata log.
     pub quorum: QuorumOptions,
 }
@@ -52,8 +41,8 @@ pub struct ControllerConfig {
 impl ControllerConfig {
     /// Creates the configuration and reads these Kafka keys from `properties`: `broker.session.timeout.ms`,
     /// `inter.broker.listener.name`, `controller.listener.names`, `controller.quorum.election.timeout.ms` if it is set,
-    /// `controller.quorum.fetch.timeout.ms`, `socket.request.max.bytes`, `connections.max.idle.ms`,
-    /// `auto.leader.rebalance.enable`, `leader.imbalance.check.interval.seconds`.
+    /// `controller.quorum.fetch.timeout.ms`, `auto.leader.rebalance.enable`,
+    /// `leader.imbalance.check.interval.seconds`.
     ///
     /// Without `gregor.fast.failover.enable`, the fetch timeout determines when a follower starts an election, as in
     /// Kafka's `FollowerState`.
@@ -93,9 +82,6 @@ impl ControllerConfig {
             quorum_timeout: millis("controller.quorum.fetch.timeout.ms"),
             balance_interval,
             request_timeout: Duration::from_secs(10),
-            frame_bytes_max: bytes("socket.request.max.bytes").saturating_add(FRAME_HEADROOM_BYTES),
-            idle_max: u64::try_from(properties.long("connections.max.idle.ms"))
-                .map_or(IDLE_UNLIMITED, Duration::from_millis),
             quorum,
             properties,
         }
@@ -143,11 +129,5 @@ mod tests {
             .and_then(|all| all.with("controller.quorum.fetch.timeout.ms", "6000"))
             .unwrap();
         assert_eq!(config(properties).quorum.election_timeout_max * 2, Duration::from_secs(6));
-    }
-
-    #[test]
-    fn controller_keeps_idle_connections_when_the_timeout_is_negative() {
-        let properties = Properties::new().with("connections.max.idle.ms", "-1").unwrap();
-        assert_eq!(config(properties).idle_max, IDLE_UNLIMITED);
     }
 }

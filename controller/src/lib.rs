@@ -5,15 +5,16 @@
 //! depend on the broker; brokers reach it over the controller plane.
 //!
 //! ```text
-//! server/connection -> server/handlers -> server/decisions -> control          generates records; no state change yet
-//!                                                          -> raft             commits and applies the records
-//!                                                          <- responses
+//! server -> server/handlers -> server/decisions -> control          generates records; no state change yet
+//!                                               -> raft             commits and applies the records
+//!                                               <- responses
 //! ```
 
 mod config;
 pub mod control;
 pub mod event;
 mod raft;
+mod report;
 mod server;
 
 pub use config::ControllerConfig;
@@ -22,9 +23,17 @@ pub use raft::{Leadership, LogOpenError, QuorumOptions, RaftStartError};
 use control::{ControllerState, ControllerStateConfig};
 use futures_util::future::BoxFuture;
 use metadata::image::{Image, supported_metadata_versions};
-use protocol::{ids::BrokerId, security::ClusterSecret};
+use protocol::{
+    ids::BrokerId,
+    security::{ClusterSecret, SecurityProtocol},
+};
 use raft::{QuorumConfig, Raft};
-use requests::{authorizer::Authorizer, node_security::NodeSecurity, quotas::QuotaManager};
+use requests::{
+    authorizer::{Authorizer, Principal},
+    metrics::ServerMetrics,
+    node_security::NodeSecurity,
+    quotas::QuotaManager,
+};
 use runtime::{
     disk::{DirectoryLock, Disk},
     net::Listener,
@@ -32,8 +41,8 @@ use runtime::{
     task::{self, JoinHandle},
 };
 use security::{ListenerSecurity, SecurityConfigError};
-use server::{ActiveController, BrokerProber, ConnectionLimits, ControllerApis, ControllerHandle};
-use std::{io, net::SocketAddr, sync::Arc};
+use server::{ActiveController, BrokerProber, ControllerApis, ControllerHandle};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use thiserror::Error;
 
 /// An error that prevents the controller from starting.
@@ -73,7 +82,13 @@ pub struct Controller {
     node_id: BrokerId,
     address: SocketAddr,
     raft: Raft,
+    /// The value of `gregor.log.dir.io.timeout.ms`.
+    io_timeout: Duration,
     decisions: ControllerHandle,
+    quorum_timeout: Duration,
+    metrics: Arc<ServerMetrics>,
+    listeners: Vec<Arc<ListenerSecurity>>,
+    disk: Disk,
     stop_event_loop: ShutdownTrigger,
     stop_serving: Arc<ShutdownTrigger>,
     event_loop: JoinHandle<()>,
@@ -117,14 +132,18 @@ impl Controller {
             cluster_id: config.cluster_id.clone(),
             voters: config.voters.clone(),
             metadata_versions: supported_metadata_versions(&config.properties),
-            security: security.add_controller_login()?,
+            security: security.add_controller_login().await?,
         };
+        if config.properties.list("process.roles").contains(&"broker") {
+            // The node's own broker connects to this controller.
+            security.check_logins()?;
+        }
         let raft = Raft::start(&disk, quorum.clone(), config.quorum.clone()).await?;
         let (stop_event_loop, event_loop) = shutdown();
         let (stop_serving, serving) = shutdown();
         let stop_serving = Arc::new(stop_serving);
         let (decisions, commands) = ControllerHandle::channel();
-        let prober = Arc::new(BrokerProber::new(&config, &mut security));
+        let prober = Arc::new(BrokerProber::new(&config, &mut security).await);
         let active_controller = ActiveController {
             raft: raft.clone(),
             control: new_state(&config),
@@ -135,28 +154,18 @@ impl Controller {
             balance_interval: config.balance_interval,
             shutdown: event_loop,
         };
-        let handlers = Arc::new(ControllerApis {
-            listener: config.listener.as_str().into(),
-            quorum,
-            raft: raft.clone(),
-            controller: decisions.clone(),
-            authorizer: Arc::new(Authorizer::new(&config.properties)),
-            quotas: QuotaManager::new(&config.properties),
-            request_timeout: config.request_timeout,
-            properties: config.properties.clone(),
-        });
-        let limits = ConnectionLimits { frame_bytes_max: config.frame_bytes_max, idle_max: config.idle_max };
+        let handlers = Arc::new(new_apis(&config, quorum, &raft, &decisions));
+        let (metrics, secured) = (handlers.metrics.clone(), security.listeners().to_vec());
         tracing::info!(%node_id, %address, "controller started");
-        let serve = |listener| server::serve(listener, handlers.clone(), decisions.clone(), limits, serving.clone());
-        let mut tasks: Vec<_> = listeners
-            .into_iter()
-            .map(|listener| task::spawn_critical("controller-acceptor", serve(listener)))
-            .collect();
+        let mut tasks =
+            vec![task::spawn_critical("controller-server", server::serve(listeners, handlers, serving.clone()))];
         if security.needs_refresh() {
-            let applied = raft.applied().clone();
+            let (security, applied) = (Arc::new(security), raft.applied().clone());
+            // The probes must not log in to a broker by a trust store that a dynamic config has replaced.
+            security.refresh(&applied.image()).await;
             tasks.push(task::spawn_critical(
                 "controller-security",
-                Arc::new(security).run(move || applied.image(), serving.clone()),
+                security.run(move || applied.image(), serving.clone()),
             ));
         }
         tasks.push(spawn_vital("controller-background", &raft, run_background_tasks(raft.clone(), prober, serving)));
@@ -166,7 +175,12 @@ impl Controller {
             node_id,
             address,
             raft,
+            io_timeout: Duration::from_millis(config.properties.unsigned("gregor.log.dir.io.timeout.ms")),
             decisions,
+            quorum_timeout: config.quorum_timeout,
+            metrics,
+            listeners: secured,
+            disk,
             stop_event_loop,
             stop_serving,
             event_loop,
@@ -200,28 +214,35 @@ impl Controller {
         self.raft.leadership().current()
     }
 
-    /// Returns the number of unclean leader elections that this controller has decided since it started.
-    pub fn unclean_elections(&self) -> u64 {
-        self.decisions.unclean_elections()
-    }
-
     /// Returns whether this controller votes. It does not while it catches up after starting with an empty disk or a
     /// changed voter set.
     pub fn is_voting(&self) -> bool {
         self.raft.is_voting()
     }
 
-    /// Waits until this controller fails, for example on a disk error, and returns the reason. A failed controller
-    /// serves no requests; the caller can only stop it and start a new one.
+    /// Waits until this controller fails, for example on a disk error or a hung disk, and returns the reason. A failed
+    /// controller serves no requests; the caller can only stop it and start a new one.
     pub async fn failed(&self) -> String {
         let mut leadership = self.raft.leadership();
-        while leadership.changed().await {}
+        runtime::select! {
+            () = async { while leadership.changed().await {} } => {}
+            reason = self.raft.directory_hangs(self.io_timeout) => return reason,
+        }
         self.raft.failure().unwrap_or_else(|| "the controller was stopped".to_owned())
     }
 
     /// Shuts down gracefully: stops processing requests, transfers leadership to another controller and flushes the
-    /// log.
+    /// log. It gives up if the metadata log directory hangs.
     pub async fn stop(self) {
+        let (raft, io_timeout) = (self.raft.clone(), self.io_timeout);
+        runtime::select! {
+            // In another task, because it takes the lock of the log.
+            _ = task::spawn("controller-shutdown", self.stop_gracefully()) => {}
+            reason = raft.directory_hangs(io_timeout) => tracing::error!(reason, "controller shutdown failed"),
+        }
+    }
+
+    async fn stop_gracefully(self) {
         self.stop_event_loop.request();
         // If the task panicked, the panic was already reported and nothing is left to stop.
         let _ = self.event_loop.await;
@@ -245,11 +266,37 @@ async fn secure_listeners(
     config: &ControllerConfig,
     security: &mut NodeSecurity,
 ) -> Result<Vec<(Listener, Arc<ListenerSecurity>)>, ControllerError> {
-    let mut listeners = vec![(first, security.add_listener(&config.listener)?)];
+    let mut listeners = vec![(first, security.add_listener(&config.listener).await?)];
+    let is_anonymous = listeners[0].1.protocol == SecurityProtocol::Plaintext;
+    // A quorum could never form, because a controller admits only super users until it has caught up.
+    if is_anonymous && config.voters.len() > 1 && Authorizer::new(&config.properties).restricts(&Principal::anonymous())
+    {
+        let reason = "lacks User:ANONYMOUS, which nodes are on a PLAINTEXT controller listener: add it";
+        return Err(SecurityConfigError { key: "super.users".to_owned(), reason: reason.to_owned() }.into());
+    }
     for (name, address) in &config.other_listeners {
-        listeners.push((bind(address).await?, security.add_listener(name)?));
+        listeners.push((bind(address).await?, security.add_listener(name).await?));
     }
     Ok(listeners)
+}
+
+fn new_apis(
+    config: &ControllerConfig,
+    quorum: QuorumConfig,
+    raft: &Raft,
+    decisions: &ControllerHandle,
+) -> ControllerApis {
+    ControllerApis {
+        listener: config.listener.as_str().into(),
+        quorum,
+        raft: raft.clone(),
+        controller: decisions.clone(),
+        authorizer: Arc::new(Authorizer::new(&config.properties)),
+        quotas: QuotaManager::new(&config.properties),
+        metrics: Arc::default(),
+        request_timeout: config.request_timeout,
+        properties: config.properties.clone(),
+    }
 }
 
 fn new_state(config: &ControllerConfig) -> ControllerState {

@@ -1,78 +1,148 @@
-//! The controller's listener: accepts and serves connections from brokers and other controllers.
+//! The controller's side of the socket server in `crates/requests/src/server.rs`.
 //!
 //! `server/handlers.rs` dispatches requests. `server/decisions.rs` processes metadata changes and responds after they
 //! commit.
+//!
+//! A connection's requests start in arrival order and run concurrently. A request that waits (for a commit, or in a long
+//! poll) delays later responses but not their processing: a Raft heartbeat must take effect while the entries before it
+//! are still being synced.
+//!
+//! A controller starts with the users and ACLs that it had when it stopped, which may have been revoked since. Until it
+//! has caught up, it knows no SCRAM user and admits only super users, as Kafka's `StandardAuthorizer` does.
 
 mod batch;
-mod connection;
 mod decisions;
 mod handlers;
 mod probe;
 
-pub(crate) use connection::ConnectionLimits;
 pub(crate) use decisions::{ActiveController, ControllerHandle};
 pub(crate) use handlers::ControllerApis;
 pub(crate) use probe::BrokerProber;
 
-use requests::pending::PendingConnections;
-use runtime::{
-    net::Listener,
-    sync::Shutdown,
-    task,
-    time::{self, Instant},
+use futures_util::future::BoxFuture;
+use metadata::image::{Image, SecurityImage};
+use protocol::{
+    api::{ApiKey, Plane},
+    frame::{FrameError, RequestHead},
+    messages::{ApiVersionsRequest, ApiVersionsResponse},
 };
+use requests::{
+    context::{ConnectionInfo, HandlerResult, RequestContext},
+    quotas::QuotaManager,
+    server::{ListenerRole, RequestHandler, ServerLimits, ServerListener, ServerOptions, SocketServer},
+};
+use runtime::{net::Listener, sync::Shutdown, time};
 use security::ListenerSecurity;
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc, Once,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
-/// The backoff after a failed accept, for example when file descriptors are exhausted.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+/// The bytes that a frame may have beyond `socket.request.max.bytes`. They cover the Envelope around a forwarded
+/// request, and internal requests when that limit is small.
+const FRAME_HEADROOM_BYTES: usize = 2 << 20;
+/// The number of in-flight requests per connection. Raft pipelines that many, whatever `queued.max.requests` is.
+const IN_FLIGHT_MAX: usize = 64;
+/// The interval at which a waiting connection checks whether the controller has caught up.
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The number of checks after which the wait is logged.
+const CATCH_UP_POLLS_SILENT: u32 = 100;
 
-/// Accepts and serves connections until shutdown.
+struct ControllerHandler {
+    apis: Arc<ControllerApis>,
+    has_caught_up: AtomicBool,
+    /// Limits the warning about a waiting connection to one line.
+    wait_warning: Once,
+}
+
+/// Serves the listeners until shutdown, and then closes their connections.
 pub(crate) async fn serve(
-    (listener, security): (Listener, Arc<ListenerSecurity>),
-    handlers: Arc<ControllerApis>,
-    decisions: ControllerHandle,
-    limits: ConnectionLimits,
+    listeners: Vec<(Listener, Arc<ListenerSecurity>)>,
+    apis: Arc<ControllerApis>,
     shutdown: Shutdown,
 ) {
-    let pending =
-        (security.protocol.uses_tls() || security.protocol.uses_sasl()).then(PendingConnections::for_handshakes);
-    let accept = async || {
-        let (stream, peer) = listener.accept().await?;
-        let ticket = match &pending {
-            Some(pending) => Some(pending.admit(peer.ip()).await),
-            None => None,
-        };
-        std::io::Result::Ok((stream, peer, ticket))
-    };
-    loop {
-        let accepted = runtime::select! {
-            () = shutdown.requested() => return,
-            accepted = accept() => accepted,
-        };
-        match accepted {
-            Ok((stream, peer, ticket)) => {
-                let security = security.clone();
-                let (handlers, decisions, shutdown) = (handlers.clone(), decisions.clone(), shutdown.clone());
-                task::spawn("controller-connection", async move {
-                    let admitted = runtime::select! {
-                        admitted = Box::pin(connection::admit(stream, peer, security, &handlers)) => admitted,
-                        () = requests::pending::evicted(ticket.as_ref()) => None,
-                        () = shutdown.requested() => None,
-                    };
-                    drop(ticket);
-                    let Some((handshake, info)) = admitted else { return };
-                    let heartbeat_senders = connection::serve(handshake, info, handlers, limits, shutdown).await;
-                    for broker_id in heartbeat_senders {
-                        decisions.report_disconnect(broker_id).await;
-                    }
-                });
-            }
-            Err(error) => {
-                tracing::warn!(%error, "failed to accept connection");
-                let until: Instant = time::now() + ACCEPT_BACKOFF;
-                let _ = time::timeout_at(until, shutdown.requested()).await;
-            }
+    let limits = ServerLimits::new(&apis.properties);
+    let request_bytes_max = limits.request_bytes_max.saturating_add(FRAME_HEADROOM_BYTES);
+    let server = SocketServer::new(ServerOptions {
+        node_id: apis.quorum.node_id,
+        properties: apis.properties.clone(),
+        limits: ServerLimits { request_bytes_max, queued_requests_max: IN_FLIGHT_MAX, ..limits },
+        authorizer: apis.authorizer.clone(),
+        metrics: apis.metrics.clone(),
+        handler: Arc::new(ControllerHandler { apis, has_caught_up: AtomicBool::new(false), wait_warning: Once::new() }),
+    });
+    for (socket, security) in listeners {
+        server.serve(ServerListener { socket, security, role: ListenerRole::Controller });
+    }
+    shutdown.requested().await;
+    server.stop().await;
+}
+
+impl ControllerHandler {
+    /// Returns whether the controller has been up to date at any time since it started.
+    fn has_caught_up(&self) -> bool {
+        if !self.has_caught_up.load(Ordering::Acquire) && self.apis.raft.has_caught_up() {
+            self.has_caught_up.store(true, Ordering::Release);
         }
+        self.has_caught_up.load(Ordering::Acquire)
+    }
+}
+
+impl RequestHandler for ControllerHandler {
+    fn image(&self) -> Arc<Image> {
+        Arc::new(self.apis.raft.applied().image())
+    }
+
+    fn security(&self) -> Arc<SecurityImage> {
+        if self.has_caught_up() { self.apis.raft.applied().security() } else { Arc::default() }
+    }
+
+    fn quotas(&self) -> &QuotaManager {
+        &self.apis.quotas
+    }
+
+    fn api_versions(&self, _: Plane, version: i16, request: &ApiVersionsRequest) -> ApiVersionsResponse {
+        handlers::api_versions(&self.apis, version, request)
+    }
+
+    fn handle(&self, context: RequestContext, head: RequestHead) -> Result<HandlerResult, FrameError> {
+        self.apis.clone().handle(context, &head).map(HandlerResult::Concurrent)
+    }
+
+    fn timeout(&self, _: ApiKey) -> Duration {
+        self.apis.request_timeout
+    }
+
+    fn is_pipelined(&self, _: ApiKey) -> bool {
+        true
+    }
+
+    fn until_serving(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async {
+            let mut polls = 0;
+            while !self.has_caught_up() {
+                polls += 1;
+                if polls == CATCH_UP_POLLS_SILENT {
+                    self.wait_warning.call_once(|| {
+                        tracing::warn!("controller has not caught up, and admits only super.users: list all nodes");
+                    });
+                }
+                time::sleep(CATCH_UP_POLL_INTERVAL).await;
+            }
+            true
+        })
+    }
+
+    /// A disconnect is the first sign that a broker has failed.
+    fn on_close<'a>(&'a self, info: &'a ConnectionInfo) -> BoxFuture<'a, ()> {
+        let senders = std::mem::take(&mut *info.heartbeat_senders.lock());
+        Box::pin(async move {
+            for broker_id in senders {
+                self.apis.controller.report_disconnect(broker_id).await;
+            }
+        })
     }
 }

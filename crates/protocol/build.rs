@@ -99,6 +99,9 @@ fn field(message: &Value, definition: &Value) -> String {
         assert_eq!(tagged, present, "{place} is tagged in only some of its versions");
         code += &format!(".tagged({})", definition["tag"]);
     }
+    if definition["type"] == "records" {
+        code += ".records()";
+    }
     code
 }
 

@@ -12,6 +12,7 @@ use groups::{
 use metadata::record::ConfigResource;
 use protocol::{
     coordinator::{CoordinatorTime, wire::RecordError},
+    error_code::ErrorCode,
     ids::{MonotonicMillis, Offset},
     record_batch::{BatchHeader, EndTransactionMarker},
 };
@@ -93,6 +94,17 @@ impl CoordinatorShard for GroupShard {
 
     fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
         record.encode()
+    }
+
+    fn key_bytes(record: &Record) -> usize {
+        record.key_name_bytes()
+    }
+
+    fn too_large_error(first: &Record) -> ErrorCode {
+        match first {
+            Record::Offset { value: Some(_), .. } => ErrorCode::InvalidCommitOffsetSize,
+            _ => ErrorCode::UnknownServerError,
+        }
     }
 
     /// The changes of one group's members, as in a migration, stay together if they fit.

@@ -1,4 +1,4 @@
-//! BrokerAuthenticate (20005): another broker proves that it knows the cluster secret. `server/admission.rs` runs the
+//! BrokerAuthenticate (20005): another broker proves that it knows the cluster secret. `server/proof.rs` runs the
 //! exchange before it admits the connection.
 
 use super::{

@@ -4,13 +4,13 @@
 use super::{
     Services,
     context::{HandlerResult, RequestContext},
-    view::text,
 };
 use metadata::{
     config::describe::{self, DescribedConfig},
     image::Image,
 };
 use protocol::{
+    cost::RESULT_BYTES_MAX,
     error_code::ErrorCode,
     error_message,
     ids::BrokerId,
@@ -22,7 +22,7 @@ use protocol::{
     topic_name,
 };
 use requests::authorizer::{AclOperation, Resource};
-use std::{collections::BTreeSet, sync::Arc};
+use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
 
 /// `ConfigResource.Type`
 pub(super) const TOPIC: i8 = 2;
@@ -31,13 +31,13 @@ pub(super) const BROKER_LOGGER: i8 = 8;
 pub(super) const CLIENT_METRICS: i8 = 16;
 pub(super) const GROUP: i8 = 32;
 
-/// The memory limit for the config entries of one request, excluding the first description of each topic: enough for
-/// about 20,000 groups. Any name is a valid group or subscription, so the metadata does not bound their number.
-const DESCRIBED_BYTES_MAX: usize = 96 << 20;
-/// The approximate size of a config entry in a response, excluding its values.
-const ENTRY_OVERHEAD_BYTES: usize = 256;
+/// The approximate memory of a config entry with a synonym and documentation, before and after encoding, excluding its
+/// values.
+const ENTRY_OVERHEAD_BYTES: usize = 512;
 
-/// Counts the config entries of one request against [`DESCRIBED_BYTES_MAX`].
+/// Counts the config entries of one request against [`RESULT_BYTES_MAX`], excluding the first description of each
+/// topic: enough for about 10,000 groups. Any name is a valid group or subscription, so the metadata does not bound
+/// their number.
 #[derive(Default)]
 struct Budget {
     used_bytes: usize,
@@ -54,13 +54,13 @@ impl Budget {
         if resource.resource_type == TOPIC && self.topics.insert(resource.resource_name.clone()) {
             return describe();
         }
-        if self.used_bytes >= DESCRIBED_BYTES_MAX {
+        if self.used_bytes >= RESULT_BYTES_MAX {
             return Err((ErrorCode::PolicyViolation, "Excessively large number of resources per request.".to_owned()));
         }
         let entries = describe()?;
         for entry in &entries {
             let values = entry.synonyms.iter().map(|synonym| &synonym.value).chain([&entry.value]);
-            self.used_bytes += ENTRY_OVERHEAD_BYTES + values.flatten().map(String::len).sum::<usize>();
+            self.used_bytes += ENTRY_OVERHEAD_BYTES + 2 * values.flatten().map(String::len).sum::<usize>();
         }
         Ok(entries)
     }
@@ -90,7 +90,9 @@ pub(super) fn handle(
         }
     };
     let resources = super::distinct(request.resources.iter().collect(), |resource| {
-        (resource.resource_type, resource.resource_name.clone(), resource.configuration_keys.clone())
+        // `1` and `01` are the same broker.
+        let broker_id = resource.resource_name.parse::<i32>().ok().filter(|_| resource.resource_type == BROKER);
+        (resource.resource_type, broker_id.ok_or(resource.resource_name.clone()), resource.configuration_keys.clone())
     });
     let response = DescribeConfigsResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())
@@ -157,21 +159,30 @@ fn select_entries(
         let synonyms = if request.include_synonyms { entry.synonyms } else { Vec::new() };
         let synonyms = synonyms.into_iter().map(|synonym| {
             DescribeConfigsSynonym::default()
-                .with_name(text(&synonym.name))
+                .with_name(key_name(synonym.name))
                 .with_value(synonym.value.map(StrBytes::from_string))
                 .with_source(synonym.source.code())
         });
         DescribeConfigsResourceResult::default()
-            .with_name(text(&entry.name))
+            .with_name(key_name(entry.name))
             .with_value(entry.value.map(StrBytes::from_string))
             .with_read_only(entry.read_only)
             .with_config_source(entry.source.code())
             .with_is_sensitive(entry.sensitive)
             .with_config_type(entry.kind.code())
-            .with_documentation(entry.documentation.filter(|_| request.include_documentation).map(text))
+            .with_documentation(
+                entry.documentation.filter(|_| request.include_documentation).map(StrBytes::from_static_str),
+            )
             .with_synonyms(synonyms.collect())
     };
     entries.into_iter().filter(is_requested).map(describe).collect()
+}
+
+fn key_name(name: Cow<'static, str>) -> StrBytes {
+    match name {
+        Cow::Borrowed(name) => StrBytes::from_static_str(name),
+        Cow::Owned(name) => StrBytes::from_string(name),
+    }
 }
 
 #[cfg(test)]
@@ -188,7 +199,7 @@ mod tests {
             budget.spend(&resource, || Ok(entries.clone())).is_ok()
         };
         let groups = (0..30_000).take_while(|_| admits(GROUP)).count();
-        assert!((12_000..30_000).contains(&groups), "{groups}");
+        assert!((6_000..15_000).contains(&groups), "{groups}");
         assert_eq!([admits(BROKER), admits(TOPIC), admits(TOPIC)], [false, true, false]);
     }
 }

@@ -41,6 +41,7 @@ pub(super) fn context(key: ApiKey, api_version: i16) -> RequestContext {
             peer,
             Principal::anonymous(),
             authorizer,
+            Arc::default(),
         )),
         api: api::find(key).expect("the API is supported"),
         api_version,

@@ -77,11 +77,7 @@ pub(super) fn when_ready<R: LeaderRequest>(
         if request.timeout_ms() > 0 && (!was_found || time::now() >= deadline) {
             context.connection.no_wait_before_ms.store((time::now() + BACKOFF).as_millis(), Ordering::Relaxed);
         }
-        match handle(&services, &context, request) {
-            // Only this task holds the request's share of the memory budget.
-            HandlerResult::Running(work) => work.await,
-            outcome => outcome,
-        }
+        handle(&services, &context, request)
     }))
 }
 

@@ -7,7 +7,7 @@ use super::{
     view::text,
 };
 use crate::{partition::transactions::TransactionMarker, transaction_coordinator::markers::COMMIT_WAIT_MAX};
-use futures_util::future::join_all;
+use futures_util::future::{Either, join_all, ready};
 use protocol::{
     error_code::ErrorCode,
     ids::{CoordinatorEpoch, PartitionIndex, ProducerEpoch},
@@ -48,7 +48,11 @@ pub(super) fn handle(
                     let (partition, addressed) = (PartitionIndex(*index), marker_leader_epoch(topic, position));
                     services.marker_writer.write(&topic.name, partition, addressed, marker, time::now() + wait)
                 });
-                commits.push(async move { commit?.await });
+                // The wait is large, so it is allocated once, and not at all for a rejected marker.
+                commits.push(match commit {
+                    Ok(commit) => Either::Left(Box::pin(commit)),
+                    Err(error) => Either::Right(ready(Err(error))),
+                });
                 partitions.push(WritableTxnMarkerPartitionResult::default().with_partition_index(*index));
             }
             let name = TopicName(text(&topic.name));

@@ -39,9 +39,9 @@ const DENIALS: [ErrorCode; 5] =
 pub const AUTHORIZER: (&str, &str) =
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
 /// Denies every connection, because all are anonymous.
-const ONLY_ADMIN: &[(&str, &str)] = &[AUTHORIZER, ("super.users", "User:admin")];
+pub const ONLY_ADMIN: &[(&str, &str)] = &[AUTHORIZER, ("super.users", "User:admin")];
 /// The least that a controller must allow for a cluster of one node to work.
-const ONLY_NODES: &[(&str, &str)] = &[AUTHORIZER, ("super.users", "User:ANONYMOUS")];
+pub const ONLY_NODES: &[(&str, &str)] = &[AUTHORIZER, ("super.users", "User:ANONYMOUS")];
 
 /// The type and name of a config resource for each kind of permission, and the errors for them.
 const CONFIG_RESOURCES: [(i8, &str); 3] = [(2, "orders"), (4, "1"), (32, "readers")];
@@ -350,7 +350,7 @@ async fn cluster_state() -> String {
     format!("{topics:?} {offsets:?} {configs:?} {listed:?} {committed:?}")
 }
 
-async fn restart(cluster: &mut Cluster, id: i32, broker: &[(&str, &str)], controller: &[(&str, &str)]) {
+pub async fn restart(cluster: &mut Cluster, id: i32, broker: &[(&str, &str)], controller: &[(&str, &str)]) {
     cluster.stop(id).await;
     cluster.boot_with(id, broker, controller);
 }
@@ -455,7 +455,7 @@ fn controller_denies_update_features_without_waiting_for_unreachable_peer() {
 }
 
 /// Collects the level and the fields of each log line at `INFO` or above.
-struct LogLines(Arc<Lock<Vec<String>>>);
+pub struct LogLines(pub Arc<Lock<Vec<String>>>);
 
 impl tracing::Subscriber for LogLines {
     fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {

@@ -94,6 +94,24 @@ fn batch_may_decompress_to_64_times_max_message_bytes() {
 }
 
 #[test]
+fn broker_rejects_last_batches_when_request_decompresses_to_more_than_128_mib() {
+    run(25, || async {
+        let (_cluster, connection) = single_node(&[]).await;
+        let batch_of = |bytes| {
+            let stored = compress(Compression::Zstd, &batch(&["a", &"x".repeat(bytes)])[HEADER_BYTES..]);
+            batch_with(Compression::Zstd, &stored)
+        };
+        // The first batch needs the slot for large ones, and is charged for both attempts: 17 MiB.
+        let mut request = produce_request("orders", 0, batch_of(9 << 20), 1);
+        let partitions = &mut request.topic_data[0].partition_data;
+        partitions.resize(30, partitions[0].clone().with_records(Some(batch_of(4 << 20))));
+        let response = connection.call_at(9, &request).await.unwrap();
+        let codes: Vec<_> = response.responses[0].partition_responses.iter().map(|result| result.error_code).collect();
+        assert_eq!(codes, [&[0; 28][..], &[ErrorCode::MessageTooLarge.code(); 2]].concat());
+    });
+}
+
+#[test]
 fn admin_client_id_cannot_write_to_offsets_topic() {
     run(3, || async {
         let _cluster = cluster(1).await;
@@ -458,7 +476,7 @@ fn inter_broker_listener_reads_large_request_when_client_budget_is_exhausted() {
         for _ in 0..10 {
             clients.push(RawConnection::connect(&Cluster::address(1)).await);
         }
-        // Each client holds the overdraft permit for one second.
+        // Each client holds the overdraft until it has stalled.
         for client in &mut clients {
             client.send(&[&10_000_000i32.to_be_bytes()[..], &vec![0; 70_000]].concat()).await;
         }

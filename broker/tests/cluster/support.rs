@@ -219,6 +219,11 @@ impl Cluster {
         self.hosts[&id].disk.files()
     }
 
+    /// Returns the total size of the files on a node's first disk, in bytes.
+    pub fn used_bytes(&self, id: i32) -> usize {
+        self.hosts[&id].disk.used_bytes()
+    }
+
     /// Returns the address of a node's client listener.
     pub fn address(id: i32) -> String {
         format!("10.0.0.{id}:{CLIENT_PORT}")

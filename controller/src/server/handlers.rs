@@ -18,7 +18,6 @@ use metadata::config::Properties;
 use protocol::{
     error_code::ErrorCode,
     frame::{FrameError, RequestHead, decode_body},
-    ids::BrokerId,
     internal::{MetadataFetchRequest, RaftRequest, RaftResponse},
     messages::{
         ApiVersionsRequest, DescribeClusterRequest, Encodable, EnvelopeRequest, HeaderVersion, SaslAuthenticateRequest,
@@ -28,6 +27,7 @@ use protocol::{
 use requests::{
     authorizer::{AclOperation, Authorizer, Resource},
     context::{RequestContext, ResponseAction, ResponseFuture},
+    metrics::ServerMetrics,
     quotas::QuotaManager,
     sasl_session,
 };
@@ -52,18 +52,12 @@ pub struct ControllerApis {
     pub authorizer: Arc<Authorizer>,
     /// The usage of `controller_mutation_rate`.
     pub quotas: QuotaManager,
+    /// The counts of connections and requests.
+    pub metrics: Arc<ServerMetrics>,
     /// The timeout for requests that do not specify one.
     pub request_timeout: Duration,
     /// This node's static configuration.
     pub properties: Arc<Properties>,
-}
-
-/// A decoded request whose response is pending.
-pub struct InFlightRequest {
-    /// The future of the encoded response.
-    pub response: ResponseFuture,
-    /// The sending broker, if the request is a BrokerHeartbeat.
-    pub heartbeat_of: Option<BrokerId>,
 }
 
 /// Declares the dispatch of the controller plane's APIs in the table of `protocol::api`. An operation goes to the event
@@ -79,13 +73,11 @@ macro_rules! dispatch {
                 self: Arc<Self>,
                 context: RequestContext,
                 head: &RequestHead,
-            ) -> Result<InFlightRequest, FrameError> {
+            ) -> Result<ResponseFuture, FrameError> {
                 use protocol::{internal::*, messages::*};
                 Ok(match head.api_key.0 {
                     $(<$operation as Request>::KEY => self.submit::<$operation>(context, decode_body(head)?),)*
-                    $(<$request as Request>::KEY => {
-                        InFlightRequest { response: self.$method(context, decode_body(head)?), heartbeat_of: None }
-                    })*
+                    $(<$request as Request>::KEY => self.$method(context, decode_body(head)?),)*
                     _ => return Err(FrameError::UnknownApi(head.api_key)),
                 })
             }
@@ -129,16 +121,23 @@ impl ControllerApis {
     }
 
     /// Authorizes and starts a broker's request.
-    fn submit<O>(self: Arc<Self>, context: RequestContext, operation: O) -> InFlightRequest
+    fn submit<O>(self: Arc<Self>, context: RequestContext, operation: O) -> ResponseFuture
     where
         O: Operation<Response: Encodable + HeaderVersion>,
     {
-        let heartbeat_of = operation.as_heartbeat().map(|heartbeat| heartbeat.broker_id.into());
         let mut authorized = authorize_node(&context);
         if let Some(cluster_id) = operation.cluster_id_to_check() {
             authorized = authorized.and_then(|()| self.check_cluster_id(cluster_id));
         }
-        InFlightRequest { response: Box::pin(self.decide(context, operation, authorized)), heartbeat_of }
+        if let Some(heartbeat) = operation.as_heartbeat().filter(|_| authorized.is_ok()) {
+            let (broker_id, senders) = (heartbeat.broker_id.into(), &context.connection.heartbeat_senders);
+            let is_new = !senders.lock().contains(&broker_id);
+            // A sender must not grow the set with brokers that do not exist.
+            if is_new && self.raft.applied().image().broker(broker_id).is_some() {
+                senders.lock().insert(broker_id);
+            }
+        }
+        Box::pin(self.decide(context, operation, authorized))
     }
 
     /// Runs a broker's request on the event loop, and encodes its response or error response.
@@ -165,7 +164,7 @@ impl ControllerApis {
             return Ok(());
         }
         tracing::warn!(
-            peer_cluster_id = cluster_id,
+            peer_cluster_id = format!("{cluster_id:.100}"),
             cluster_id = self.quorum.cluster_id,
             "request rejected: inconsistent cluster id"
         );

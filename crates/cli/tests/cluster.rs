@@ -29,6 +29,8 @@ mod flood;
 mod foreign_logs;
 #[path = "cluster/groups.rs"]
 mod groups;
+#[path = "cluster/hung_disk.rs"]
+mod hung_disk;
 #[allow(dead_code, reason = "shared with the parser tests")]
 #[path = "../../protocol/tests/fuzz/mutation.rs"]
 mod mutation;
@@ -255,14 +257,11 @@ fn write_lines(nodes: &TestCluster, lines: &str) -> String {
     String::from_utf8_lossy(&child.wait_with_output().expect("the process exits").stderr).into_owned()
 }
 
-/// Returns the metric names that a dashboard's queries use.
-fn metrics_of(dashboard: &serde_json::Value) -> BTreeSet<String> {
-    let panels = dashboard["panels"].as_array().expect("panels");
-    let targets = panels.iter().flat_map(|panel| panel["targets"].as_array().expect("targets"));
-    let words = targets.flat_map(|target| {
-        let expression = target["expr"].as_str().expect("the target has an expression");
-        expression.split(|symbol: char| !symbol.is_ascii_alphanumeric() && symbol != '_').map(String::from)
-    });
+/// Returns the metric names in a file of the folder `packaging`.
+fn metrics_in(file: &str) -> BTreeSet<String> {
+    let path = format!("{}/../../packaging/{file}", env!("CARGO_MANIFEST_DIR"));
+    let text = std::fs::read_to_string(path).expect("the file is readable");
+    let words = text.split(|symbol: char| !symbol.is_ascii_alphanumeric() && symbol != '_').map(String::from);
     words.filter(|word| ["kafka_", "gregor_", "process_"].iter().any(|prefix| word.starts_with(prefix))).collect()
 }
 
@@ -275,7 +274,7 @@ fn http_get(port: u16, path: &str) -> String {
 }
 
 #[test]
-fn node_serves_health_checks_and_all_dashboard_metrics() {
+fn node_serves_health_checks_and_all_metrics_of_dashboard_and_alerts() {
     let nodes = TestCluster::start("health", 1);
     let created = nodes.gregor(&["topic", "create", "orders"]).output().expect("the binary runs");
     assert!(created.status.success(), "{}", String::from_utf8_lossy(&created.stderr));
@@ -285,14 +284,28 @@ fn node_serves_health_checks_and_all_dashboard_metrics() {
     let port = nodes.base_port + 552;
     assert!(http_get(port, "/livez").starts_with("HTTP/1.1 200 OK"));
     assert!(http_get(port, "/readyz").starts_with("HTTP/1.1 200 OK"));
-    let scrape = http_get(port, "/metrics");
-    let dashboard = concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/grafana/gregor.json");
-    let dashboard = std::fs::read_to_string(dashboard).expect("the dashboard is readable");
-    let shown = metrics_of(&serde_json::from_str(&dashboard).expect("JSON"));
-    assert!(shown.len() > 10, "{shown:?}");
-    for metric in shown {
-        assert!(scrape.lines().any(|line| line.starts_with(&metric)), "{metric} is not in the scrape");
+    assert!(http_get(port, "/nothing").starts_with("HTTP/1.1 404"));
+    assert!(!nodes.gregor(&["topic", "create", "orders"]).output().expect("the binary runs").status.success());
+    let scrape = http_get(port, "/metrics?name[]=ignored");
+    let has_series = |prefix: &str| scrape.lines().any(|line| line.starts_with(prefix));
+    for file in ["grafana/gregor.json", "prometheus/alerts.yml"] {
+        let metrics = metrics_in(file);
+        assert!(metrics.len() > 10, "{metrics:?}");
+        for metric in metrics {
+            // Only a TLS listener has a certificate.
+            let is_declared = metric.starts_with("gregor_tls_") && has_series(&format!("# TYPE {metric} "));
+            let exists = is_declared || has_series(&format!("{metric} ")) || has_series(&format!("{metric}{{"));
+            assert!(exists, "{metric} of {file} is not in the scrape");
+        }
     }
+    for series in [
+        r#"_errors_total{server="broker",request="CreateTopics",error="TOPIC_ALREADY_EXISTS"} 1"#,
+        r#"gregor_request_duration_seconds_count{server="controller",request="BrokerHeartbeat"} "#,
+    ] {
+        assert!(scrape.contains(series), "{series} is not in {scrape}");
+    }
+    let syncs: Vec<&str> = scrape.lines().filter(|line| line.contains("fsync_duration_seconds_count")).collect();
+    assert!(matches!(syncs[..], [only] if !only.ends_with(" 0")), "{syncs:?}");
     assert!(scrape.contains("kafka_server_brokertopicmetrics_messagesin_total{topic=\"orders\"} 1"));
 }
 

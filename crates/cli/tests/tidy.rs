@@ -69,6 +69,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
 const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     ("tokio", &["runtime"]),
     ("madsim", &["runtime"]),
+    ("hyper", &["runtime"]),
     ("openraft", &["controller"]),
     ("openraft-rt", &["runtime"]),
     ("openraft-rt-tokio", &["runtime"]),

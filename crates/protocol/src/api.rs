@@ -57,6 +57,8 @@ pub struct Api {
     pub response: &'static Schema,
     /// The limits on the number of array elements and tagged fields in a request.
     pub limits: MessageLimits,
+    /// What each element of a request adds to its [cost](crate::cost) if any name has a large result, in bytes.
+    pub result_bytes: usize,
 }
 
 impl Api {
@@ -90,6 +92,8 @@ const fn api_name(request: &'static str) -> &'static str {
 /// Declares a constant for each API key, [`API_TABLE`] and the macro `with_apis!`. The rows must be sorted by key. The
 /// name of the constant also selects the API's [`schema::ApiSchemas`].
 ///
+/// `(results BYTES)` sets [`Api::result_bytes`].
+///
 /// A row ends with the code that serves the API:
 /// - `broker NAME`: the function `handle` of `broker/src/handlers/NAME.rs`.
 /// - `forwarded NAME`: that file implements `ForwardedRequest`, and `controller/src/control/operations/NAME.rs` has the
@@ -99,7 +103,8 @@ const fn api_name(request: &'static str) -> &'static str {
 /// - `controller NAME`: the method `NAME` of `ControllerApis`, for a request that is not an operation.
 macro_rules! api_table {
     ($($constant:ident = $key:literal $request:ident $min:literal..=$max:literal $((advertised $advertised:literal))?
-        $planes:ident $(, broker $broker:ident)? $(, forwarded $forwarded:ident)? $(, quorum $quorum:ident)?
+        $planes:ident $((results $results:literal))?
+        $(, broker $broker:ident)? $(, forwarded $forwarded:ident)? $(, quorum $quorum:ident)?
         $(, operation $operation:ident)? $(, controller $controller:ident)?;)*) => {
         $(
             #[doc = concat!("The API key of `", stringify!($request), "`.")]
@@ -117,6 +122,7 @@ macro_rules! api_table {
             request: schema::$constant.request,
             response: schema::$constant.response,
             limits: MessageLimits::REQUEST,
+            result_bytes: api_table!(@first $($results)? 0),
         }),*];
 
         /// Calls the macro `$callback` with rows of the API table. The caller imports the request types from
@@ -142,8 +148,8 @@ macro_rules! api_table {
             };
         }
     };
-    (@first $advertised:literal $min:literal) => { $advertised };
-    (@first $min:literal) => { $min };
+    (@first $stated:literal $default:literal) => { $stated };
+    (@first $default:literal) => { $default };
 }
 
 const CLIENT: &[Plane] = &[Plane::Client];
@@ -169,7 +175,7 @@ api_table! {
     LIST_GROUPS = 16 ListGroupsRequest 0..=5 CLIENT, broker list_groups;
     SASL_HANDSHAKE = 17 SaslHandshakeRequest 0..=1 EVERYWHERE, broker sasl_handshake, controller sasl_handshake;
     API_VERSIONS = 18 ApiVersionsRequest 0..=4 EVERYWHERE, broker api_versions, controller api_versions;
-    CREATE_TOPICS = 19 CreateTopicsRequest 2..=7 CLIENT, forwarded create_topics;
+    CREATE_TOPICS = 19 CreateTopicsRequest 2..=7 CLIENT (results 32_768), forwarded create_topics;
     DELETE_TOPICS = 20 DeleteTopicsRequest 1..=6 CLIENT, forwarded delete_topics;
     DELETE_RECORDS = 21 DeleteRecordsRequest 0..=2 CLIENT, broker delete_records;
     INIT_PRODUCER_ID = 22 InitProducerIdRequest 0..=5 CLIENT, broker init_producer_id;
@@ -182,7 +188,7 @@ api_table! {
     DESCRIBE_ACLS = 29 DescribeAclsRequest 1..=3 CLIENT, broker describe_acls;
     CREATE_ACLS = 30 CreateAclsRequest 1..=3 CLIENT, forwarded create_acls;
     DELETE_ACLS = 31 DeleteAclsRequest 1..=3 CLIENT, forwarded delete_acls;
-    DESCRIBE_CONFIGS = 32 DescribeConfigsRequest 1..=4 CLIENT, broker describe_configs;
+    DESCRIBE_CONFIGS = 32 DescribeConfigsRequest 1..=4 CLIENT (results 32_768), broker describe_configs;
     ALTER_CONFIGS = 33 AlterConfigsRequest 0..=2 CLIENT, forwarded alter_configs;
     ALTER_REPLICA_LOG_DIRS = 34 AlterReplicaLogDirsRequest 1..=2 CLIENT, broker alter_replica_log_dirs;
     DESCRIBE_LOG_DIRS = 35 DescribeLogDirsRequest 1..=4 CLIENT, broker describe_log_dirs;

@@ -5,8 +5,10 @@
 //! length: buffers grow only as bytes arrive.
 
 use crate::api::{self, Api, ApiKey, Plane};
+use crate::cost::{self, RequestCost};
 use crate::error_code::ErrorCode;
-use crate::guard::{self, GuardError, MessageLimits};
+use crate::guard::{self, GuardError, MessageLimits, MessageUsage};
+use crate::internal::open_envelope;
 use crate::messages::{ApiVersionsRequest, Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -137,6 +139,18 @@ pub struct RequestHead {
     pub client_id: Option<StrBytes>,
     /// The encoded request body.
     pub body: Bytes,
+    /// The size of the header, in bytes.
+    header_bytes: usize,
+    /// The result of the guard, once [`RequestHead::cost`] has run it.
+    checked: Option<CheckedBody>,
+}
+
+/// A request body that has passed the guard, and whose cost is within the limit.
+#[derive(Clone, Copy, Debug)]
+struct CheckedBody {
+    size_bytes: usize,
+    is_utf8: bool,
+    working_bytes: usize,
 }
 
 impl RequestHead {
@@ -144,6 +158,51 @@ impl RequestHead {
     /// [`encode_unsupported_api_versions`] and does not parse the body.
     pub fn is_unsupported_api_versions(&self) -> bool {
         self.api_key == api::API_VERSIONS && !self.api.serves(self.api_version)
+    }
+
+    /// Validates the body with the guard, and returns the memory that the request needs. [`decode_body`] then does not
+    /// run the guard again. The cost of an Envelope includes that of its embedded request.
+    ///
+    /// # Errors
+    /// `Rejected` if the guard rejects the body, or the cost exceeds [`cost::WORKING_BYTES_MAX`].
+    pub fn cost(&mut self) -> Result<RequestCost, FrameError> {
+        let checked = self.check()?;
+        self.checked = Some(checked);
+        Ok(RequestCost { frame_bytes: self.header_bytes + self.body.len(), working_bytes: checked.working_bytes })
+    }
+
+    fn check(&self) -> Result<CheckedBody, FrameError> {
+        if let Some(checked) = self.checked {
+            return Ok(checked);
+        }
+        let (api, version) = (self.api, self.api_version);
+        let mut usage = match self.is_unsupported_api_versions() {
+            true => MessageUsage::default(),
+            false => guard::measure(api.request, version, &self.body, &api.limits).map_err(self.rejected())?,
+        };
+        if let Some(field) = usage.invalid_utf8.filter(|_| self.body.len() > REWRITTEN_BYTES_MAX) {
+            return Err(self.rejected()(GuardError::NotUtf8 { field }));
+        }
+        if usage.invalid_utf8.is_some() {
+            // The rewritten request is a copy, with its records.
+            usage.copied_bytes = usage.copied_bytes.max(usage.size_bytes);
+        }
+        let mut embedded_bytes = 0;
+        if self.api_key == api::ENVELOPE {
+            let (request, _) = open_envelope(decode_exact(api.name, version, self.body.slice(..usage.size_bytes))?);
+            usage.copied_bytes -= request.len();
+            // The handler responds to an invalid request with an error, and the broker's connection stays open.
+            let embedded = parse_request_head(request, Plane::Client).and_then(|head| head.check());
+            embedded_bytes = embedded.map_or(0, |embedded| embedded.working_bytes);
+        }
+        let client_id_bytes = self.client_id.as_ref().map_or(0, |client_id| client_id.len());
+        let working_bytes =
+            cost::working_bytes(api, client_id_bytes, &usage).map_err(self.rejected())? + embedded_bytes;
+        Ok(CheckedBody { size_bytes: usage.size_bytes, is_utf8: usage.invalid_utf8.is_none(), working_bytes })
+    }
+
+    fn rejected(&self) -> impl Fn(GuardError) -> FrameError {
+        |cause| FrameError::Rejected { name: self.api.name, version: self.api_version, cause }
     }
 }
 
@@ -153,6 +212,7 @@ impl RequestHead {
 /// `BadHeader`, `UnknownApi` or `UnsupportedVersion`. The last two close the connection, as in Kafka. Only ApiVersions
 /// gets a response for any version.
 pub fn parse_request_head(frame: Bytes, plane: Plane) -> Result<RequestHead, FrameError> {
+    let frame_bytes = frame.len();
     let mut body = frame;
     let api_key = ApiKey(body.try_get_i16().map_err(|_| FrameError::BadHeader)?);
     let api_version = body.try_get_i16().map_err(|_| FrameError::BadHeader)?;
@@ -170,7 +230,8 @@ pub fn parse_request_head(frame: Bytes, plane: Plane) -> Result<RequestHead, Fra
         let tagged = body.len() - rest.len();
         body.advance(tagged);
     }
-    Ok(RequestHead { api, api_key, api_version, correlation_id, client_id, body })
+    let header_bytes = frame_bytes - body.len();
+    Ok(RequestHead { api, api_key, api_version, correlation_id, client_id, body, header_bytes, checked: None })
 }
 
 /// Reads the client id, which has a two-byte length even in flexible header versions (KIP-482).
@@ -197,7 +258,7 @@ fn take_client_id(body: &mut Bytes) -> Result<Option<StrBytes>, FrameError> {
 /// librdkafka 2.16.0 sends three extra bytes when it requests all topics with Metadata version 9 or later.
 ///
 /// # Errors
-/// `Rejected` if the guard rejects the body, `Undecodable` if the codec does.
+/// `Rejected` as in [`RequestHead::cost`], `Undecodable` if the codec rejects the body.
 ///
 /// # Panics
 /// If `T` is not the request type of the header's API key.
@@ -207,14 +268,12 @@ pub fn decode_body<T: Request>(head: &RequestHead) -> Result<T, FrameError> {
     if !head.api.serves(version) {
         return Err(FrameError::UnsupportedVersion { name: head.api.name, version });
     }
-    let rejected = |cause| FrameError::Rejected { name: head.api.name, version, cause };
-    let body = match guard::check(head.api.request, version, &head.body, &head.api.limits) {
-        Err(GuardError::NotUtf8 { .. }) if head.body.len() <= REWRITTEN_BYTES_MAX => {
-            guard::replace_invalid_utf8(head.api.request, version, &head.body, &head.api.limits)
-                .map_err(rejected)?
-                .into()
-        }
-        length => head.body.slice(..length.map_err(rejected)?),
+    let checked = head.check()?;
+    let body = match checked.is_utf8 {
+        true => head.body.slice(..checked.size_bytes),
+        false => guard::replace_invalid_utf8(head.api.request, version, &head.body, &head.api.limits)
+            .map_err(head.rejected())?
+            .into(),
     };
     decode_exact(head.api.name, version, body)
 }
@@ -242,7 +301,7 @@ pub fn encode_request<T: Request>(
     version: i16,
     request: &T,
 ) -> Result<BytesMut, FrameError> {
-    encode_frame(version, request, |frame| {
+    encode_frame(version, request, usize::MAX, |frame| {
         frame.put_i16(T::KEY);
         frame.put_i16(version);
         frame.put_i32(correlation_id);
@@ -268,7 +327,20 @@ pub fn encode_response<T: Encodable + HeaderVersion>(
     version: i16,
     response: &T,
 ) -> Result<BytesMut, FrameError> {
-    encode_frame(version, response, |frame| {
+    encode_response_within(correlation_id, version, response, usize::MAX)
+}
+
+/// Like [`encode_response`], but allocates nothing for a response of more than `bytes_max`.
+///
+/// # Errors
+/// Also `Unencodable` for such a response.
+pub fn encode_response_within<T: Encodable + HeaderVersion>(
+    correlation_id: i32,
+    version: i16,
+    response: &T,
+    bytes_max: usize,
+) -> Result<BytesMut, FrameError> {
+    encode_frame(version, response, bytes_max, |frame| {
         frame.put_i32(correlation_id);
         if T::header_version(version) >= 1 {
             frame.put_u8(0);
@@ -286,10 +358,14 @@ pub fn encode_unsupported_api_versions(correlation_id: i32) -> BytesMut {
 fn encode_frame<T: Encodable>(
     version: i16,
     message: &T,
+    bytes_max: usize,
     header: impl Fn(&mut BytesMut),
 ) -> Result<BytesMut, FrameError> {
     let unencodable = |cause: String| FrameError::Unencodable { version, cause };
     let size = message.compute_size(version).map_err(|error| unencodable(error.to_string()))?;
+    if size > bytes_max {
+        return Err(unencodable(format!("its {size} bytes exceed the limit of {bytes_max}")));
+    }
     let mut frame = BytesMut::with_capacity(LENGTH_BYTES + 32 + size);
     frame.put_i32(0);
     header(&mut frame);

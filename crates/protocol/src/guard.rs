@@ -3,7 +3,7 @@
 //! `kafka-protocol` preallocates memory according to the counts that a message declares. The guard first verifies that
 //! every declared element is present, that strings are UTF-8, that tagged fields match their declared lengths, and that
 //! arrays are within the limits. Decoding then allocates memory only in proportion to the bytes received. The check
-//! itself does not allocate.
+//! itself does not allocate. It also counts what [`crate::cost`] needs.
 
 pub mod schema;
 
@@ -30,6 +30,27 @@ impl MessageLimits {
     pub const REQUEST: Self = Self { total_elements_max: 100_000, tagged_fields_max: 1_000 };
     /// The limits for responses. Only the size of the frame bounds the number of array elements.
     pub const RESPONSE: Self = Self { total_elements_max: usize::MAX, tagged_fields_max: 1_000 };
+}
+
+/// What a valid message contains.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct MessageUsage {
+    /// The size of the message, in bytes.
+    pub size_bytes: usize,
+    /// The number of array elements and tagged fields.
+    pub elements: usize,
+    /// The bytes of all strings, unknown tagged fields, and byte arrays other than records.
+    pub copied_bytes: usize,
+    /// The sum, over all elements, of the bytes of the strings in the structs that enclose the element.
+    pub repeated_bytes: usize,
+    /// The first string field that is not valid UTF-8.
+    pub invalid_utf8: Option<&'static str>,
+}
+
+impl MessageUsage {
+    fn require_utf8(self) -> Result<Self, GuardError> {
+        self.invalid_utf8.map_or(Ok(self), |field| Err(GuardError::NotUtf8 { field }))
+    }
 }
 
 /// The reason that the guard rejects a message.
@@ -67,6 +88,12 @@ pub enum GuardError {
         /// The declared number of elements.
         count: usize,
     },
+    /// The request would need more memory than [`crate::cost::WORKING_BYTES_MAX`].
+    #[error("handling the request would take up to {bytes} bytes of memory: split it, or use shorter names")]
+    TooCostly {
+        /// The estimate, in bytes.
+        bytes: usize,
+    },
     /// A struct has more tagged fields than the limit allows.
     #[error("too many tagged fields: {count}")]
     TooManyTags {
@@ -90,11 +117,37 @@ pub enum GuardError {
 /// Validates the message at the start of `bytes` and returns its size in bytes.
 ///
 /// # Errors
-/// The first violation of the schema or the limits.
+/// A violation of the schema or the limits.
 pub fn check(schema: &Schema, version: i16, bytes: &[u8], limits: &MessageLimits) -> Result<usize, GuardError> {
+    Ok(measure(schema, version, bytes, limits)?.require_utf8()?.size_bytes)
+}
+
+/// Like [`check`], but returns what the message contains. Invalid UTF-8 is no error, and counts with the size that
+/// [`replace_invalid_utf8`] can give it.
+pub(crate) fn measure(
+    schema: &Schema,
+    version: i16,
+    bytes: &[u8],
+    limits: &MessageLimits,
+) -> Result<MessageUsage, GuardError> {
     let mut validator = Validator::new(bytes, version, version >= schema.flexible_since, limits);
     validator.fields(schema.fields)?;
-    Ok(bytes.len() - validator.rest.len())
+    Ok(MessageUsage { size_bytes: bytes.len() - validator.rest.len(), ..validator.usage })
+}
+
+/// Calls `visit` with each error code in a response, at any level of nesting, including `NONE`.
+///
+/// # Errors
+/// A violation of the schema.
+pub fn visit_error_codes(
+    schema: &Schema,
+    version: i16,
+    bytes: &[u8],
+    visit: &mut dyn FnMut(i16),
+) -> Result<(), GuardError> {
+    let mut validator = Validator::new(bytes, version, version >= schema.flexible_since, &MessageLimits::RESPONSE);
+    validator.visit_error_code = Some(visit);
+    validator.fields(schema.fields)
 }
 
 /// Returns a copy of a message in which U+FFFD replaces invalid UTF-8 in strings, as Java does when it decodes them.
@@ -111,6 +164,7 @@ pub fn replace_invalid_utf8(
     let mut validator = Validator::new(bytes, version, version >= schema.flexible_since, limits);
     validator.rewrite = Some(Rewrite { copied: Vec::new(), uncopied: bytes });
     validator.fields(schema.fields)?;
+    validator.usage.require_utf8()?;
     let mut rewrite = validator.rewrite.expect("the rewrite state was set above");
     rewrite.copy_until(validator.rest);
     Ok(rewrite.copied)
@@ -131,10 +185,13 @@ struct Validator<'a> {
     rest: &'a [u8],
     version: i16,
     flexible: bool,
-    elements_left: usize,
+    usage: MessageUsage,
+    /// The bytes of the strings so far in the current struct, without those in its arrays.
+    struct_string_bytes: usize,
     limits: MessageLimits,
-    /// The state of UTF-8 replacement. If `None`, invalid UTF-8 is an error.
+    /// The state of UTF-8 replacement. If `None`, invalid UTF-8 is only noted in `usage`.
     rewrite: Option<Rewrite<'a>>,
+    visit_error_code: Option<&'a mut dyn FnMut(i16)>,
 }
 
 struct Rewrite<'a> {
@@ -154,9 +211,11 @@ impl<'a> Validator<'a> {
             rest: bytes,
             version,
             flexible,
-            elements_left: limits.total_elements_max,
+            usage: MessageUsage::default(),
+            struct_string_bytes: 0,
             limits: *limits,
             rewrite: None,
+            visit_error_code: None,
         }
     }
 
@@ -167,10 +226,17 @@ impl<'a> Validator<'a> {
             return Err(GuardError::BadLength { field });
         }
         let text = self.take(length, field)?;
-        if std::str::from_utf8(text).is_ok() {
+        let is_utf8 = std::str::from_utf8(text).is_ok();
+        let decoded_bytes = if is_utf8 { length } else { length * char::REPLACEMENT_CHARACTER.len_utf8() };
+        self.usage.copied_bytes += decoded_bytes;
+        self.struct_string_bytes += decoded_bytes;
+        if is_utf8 {
             return Ok(());
         }
-        let rewrite = self.rewrite.as_mut().ok_or(GuardError::NotUtf8 { field })?;
+        let Some(rewrite) = &mut self.rewrite else {
+            self.usage.invalid_utf8.get_or_insert(field);
+            return Ok(());
+        };
         let text = String::from_utf8_lossy(text);
         let length = i16::try_from(text.len()).map_err(|_| GuardError::BadLength { field })?;
         rewrite.copy_until(start);
@@ -191,12 +257,28 @@ impl<'a> Validator<'a> {
     }
 
     fn fields(&mut self, fields: &[Field]) -> Result<(), GuardError> {
+        let (enclosing, elements_before) = (std::mem::take(&mut self.struct_string_bytes), self.usage.elements);
         for field in fields {
             if field.tag.is_none() && field.is_in(self.version) {
-                self.value(&field.kind, field.name, self.version >= field.nullable_since)?;
+                self.field(field)?;
             }
         }
-        if self.flexible { self.tagged_fields(fields) } else { Ok(()) }
+        if self.flexible {
+            self.tagged_fields(fields)?;
+        }
+        let own = std::mem::replace(&mut self.struct_string_bytes, enclosing);
+        let repeated = own.saturating_mul(self.usage.elements - elements_before);
+        self.usage.repeated_bytes = self.usage.repeated_bytes.saturating_add(repeated);
+        Ok(())
+    }
+
+    fn field(&mut self, field: &Field) -> Result<(), GuardError> {
+        let copied_before = self.usage.copied_bytes;
+        self.value(&field.kind, field.name, self.version >= field.nullable_since)?;
+        if field.holds_records {
+            self.usage.copied_bytes = copied_before;
+        }
+        Ok(())
     }
 
     fn tagged_fields(&mut self, fields: &[Field]) -> Result<(), GuardError> {
@@ -211,8 +293,9 @@ impl<'a> Validator<'a> {
             let bytes = self.take(length, "a tagged field")?;
             let known =
                 |field: &&Field| field.is_in(self.version) && field.tag.is_some_and(|known| known as usize == tag);
-            if let Some(field) = fields.iter().find(known) {
-                self.tagged(field, bytes)?;
+            match fields.iter().find(known) {
+                Some(field) => self.tagged(field, bytes)?,
+                None => self.usage.copied_bytes += length,
             }
         }
         Ok(())
@@ -222,7 +305,7 @@ impl<'a> Validator<'a> {
     fn tagged(&mut self, field: &Field, bytes: &'a [u8]) -> Result<(), GuardError> {
         let after = std::mem::replace(&mut self.rest, bytes);
         let rewrite = self.rewrite.take();
-        let result = self.value(&field.kind, field.name, self.version >= field.nullable_since);
+        let result = self.field(field);
         self.rewrite = rewrite;
         let left = std::mem::replace(&mut self.rest, after);
         if result.is_ok() && !left.is_empty() {
@@ -234,18 +317,28 @@ impl<'a> Validator<'a> {
     fn value(&mut self, kind: &FieldType, field: &'static str, nullable: bool) -> Result<(), GuardError> {
         match kind {
             FieldType::Bool | FieldType::Int8 => self.take(1, field).map(|_| ()),
-            FieldType::Int16 | FieldType::Uint16 => self.take(2, field).map(|_| ()),
+            FieldType::Int16 | FieldType::Uint16 => {
+                let bytes = self.take(2, field)?;
+                if let (Some(visit), "error_code" | "partition_error_code") = (&mut self.visit_error_code, field) {
+                    visit(i16::from_be_bytes([bytes[0], bytes[1]]));
+                }
+                Ok(())
+            }
             FieldType::Int32 => self.take(4, field).map(|_| ()),
             FieldType::Int64 | FieldType::Float64 => self.take(8, field).map(|_| ()),
             FieldType::Uuid => self.take(16, field).map(|_| ()),
             FieldType::String => self.string(field, nullable),
             FieldType::Bytes => {
                 let Some(length) = self.length(4, field, nullable)? else { return Ok(()) };
+                self.usage.copied_bytes += length;
                 self.take(length, field).map(|_| ())
             }
             FieldType::Array(element) => {
                 let Some(count) = self.count(field, nullable)? else { return Ok(()) };
-                (0..count).try_for_each(|_| self.value(element, field, false))
+                let own = self.struct_string_bytes;
+                (0..count).try_for_each(|_| self.value(element, field, false))?;
+                self.struct_string_bytes = own;
+                Ok(())
             }
             FieldType::Structs(fields) => {
                 let Some(count) = self.count(field, nullable)? else { return Ok(()) };
@@ -300,8 +393,10 @@ impl<'a> Validator<'a> {
     }
 
     fn charge_elements(&mut self, count: usize, field: &'static str) -> Result<(), GuardError> {
-        self.elements_left =
-            self.elements_left.checked_sub(count).ok_or(GuardError::TooManyElements { field, count })?;
+        self.usage.elements += count;
+        if self.usage.elements > self.limits.total_elements_max {
+            return Err(GuardError::TooManyElements { field, count });
+        }
         Ok(())
     }
 

@@ -6,6 +6,7 @@ pub mod acl;
 pub mod api;
 pub mod compression;
 pub mod coordinator;
+pub mod cost;
 pub mod error_code;
 pub mod error_message;
 pub mod fetch_response;

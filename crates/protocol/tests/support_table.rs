@@ -56,6 +56,7 @@ fn page() -> String {
     for (what, most) in [
         ("elements in all arrays combined (topic-partitions)", limits.total_elements_max),
         ("tagged fields per struct", limits.tagged_fields_max),
+        ("estimated memory in MiB (`crates/protocol/src/cost.rs`)", protocol::cost::WORKING_BYTES_MAX >> 20),
     ] {
         writeln!(out, "| {what} | {most} |").expect("in-memory write");
     }

@@ -4,19 +4,24 @@
 
 use crate::{
     authorizer::{AclOperation, Authorizer, OPERATIONS_UNKNOWN, Principal, Requester, Resource, Verdict, remedy},
+    metrics::ServerMetrics,
     quotas::{ClientQuotas, Quota},
 };
 use bytes::Bytes;
 use futures_util::FutureExt;
 use metadata::image::SecurityImage;
 use protocol::{
-    api::{Api, PRODUCE, Plane},
+    api::{Api, Plane},
+    cost::RESPONSE_BYTES_MAX,
     error_code::ErrorCode,
-    frame::{RequestHead, encode_response},
+    frame::{LENGTH_BYTES, RequestHead, encode_response_within},
+    guard,
+    ids::BrokerId,
     messages::{Encodable, HeaderVersion},
 };
-use runtime::{net::BodySlice, time::Instant};
+use runtime::{net::BodySlice, sync::Lock, time::Instant};
 use std::{
+    collections::BTreeSet,
     future::Future,
     net::SocketAddr,
     pin::Pin,
@@ -30,8 +35,10 @@ use std::{
 /// The number of characters after which a name that the client chose is truncated in the log.
 const LOGGED_MAX: usize = 300;
 
+/// The rank of a connection's lock. No other lock is taken under it.
+const RANK: u8 = 95;
+
 /// The state that all requests of one connection share.
-#[derive(Debug)]
 pub struct ConnectionInfo {
     /// The name of the listener that accepted the connection.
     pub listener: Arc<str>,
@@ -43,6 +50,10 @@ pub struct ConnectionInfo {
     pub peer: SocketAddr,
     /// The authorizer of this node.
     pub authorizer: Arc<Authorizer>,
+    /// The counters of the server that accepted the connection.
+    pub metrics: Arc<ServerMetrics>,
+    /// On a controller, the brokers whose heartbeats the connection has carried.
+    pub heartbeat_senders: Lock<BTreeSet<BrokerId>>,
     /// The monotonic time, in milliseconds, before which the connection's requests do not wait for new partitions.
     pub no_wait_before_ms: AtomicU64,
     /// The monotonic time, in nanoseconds, before which no further request is handled; zero if it was never throttled.
@@ -97,8 +108,11 @@ pub type ResponseFuture = Pin<Box<dyn Future<Output = ResponseAction> + Send>>;
 pub enum HandlerResult {
     /// The response is ready.
     Done(ResponseAction),
-    /// The response is pending, and later requests on the connection may start.
+    /// The request has taken effect and has dropped its frame. The response is pending, and later requests on the
+    /// connection may start.
     Delayed(ResponseFuture),
+    /// The future runs beside those of the connection's other requests, and keeps to its own deadline.
+    Concurrent(ResponseFuture),
     /// The response is pending, and later requests on the connection wait for it.
     Waiting(ResponseFuture),
     /// The request has not taken effect yet. The future starts immediately, and later requests wait until it returns
@@ -116,6 +130,7 @@ impl HandlerResult {
         match self {
             Self::Done(response) => Self::Done(response),
             Self::Delayed(response) => Self::Delayed(Box::pin(timed(response, quota))),
+            Self::Concurrent(response) => Self::Concurrent(Box::pin(timed(response, quota))),
             Self::Waiting(response) => Self::Waiting(Box::pin(timed(response, quota))),
             Self::Running(work) => {
                 Self::Running(Box::pin(timed(work, quota.clone()).map(move |next| next.timed(&quota))))
@@ -152,8 +167,27 @@ impl ConnectionInfo {
         peer: SocketAddr,
         principal: Principal,
         authorizer: Arc<Authorizer>,
+        metrics: Arc<ServerMetrics>,
     ) -> Self {
-        Self { listener, plane, principal, peer, authorizer, no_wait_before_ms: 0.into(), muted_until_ns: 0.into() }
+        let (heartbeat_senders, no_wait_before_ms, muted_until_ns) =
+            (Lock::new(RANK, BTreeSet::new()), 0.into(), 0.into());
+        Self {
+            listener,
+            plane,
+            principal,
+            peer,
+            authorizer,
+            metrics,
+            heartbeat_senders,
+            no_wait_before_ms,
+            muted_until_ns,
+        }
+    }
+
+    /// Returns whether the principal may act as a node.
+    pub fn has_cluster_action(&self, security: &SecurityImage) -> bool {
+        let requester = Requester { principal: &self.principal, host: Some(self.peer.ip()) };
+        self.authorizer.decide(&security.acls, requester, AclOperation::ClusterAction, Resource::Cluster).is_allowed()
     }
 
     /// Returns the end of the connection's throttle time, unless it has passed. Until then the server handles none of
@@ -264,17 +298,24 @@ impl RequestContext {
         allowed.fold(0, |bits, operation| bits | (1 << operation.code()))
     }
 
-    /// Runs the request's handler. Charges the request's size and the handler's time to the client's quotas.
+    /// Runs the request's handler. Charges the handler's time to the client's quota.
     #[inline]
     pub fn metered<E>(&self, handler: impl FnOnce() -> Result<HandlerResult, E>) -> Result<HandlerResult, E> {
-        let Some(quotas) = &self.quotas else { return handler() };
-        if let Some(quota) = quotas.produce.as_ref().filter(|_| self.api.key == PRODUCE) {
-            self.mute(quota.charge(self.request_bytes as f64));
-        }
-        let Some(quota) = &quotas.request else { return handler() };
+        let Some(quota) = self.quotas.as_ref().and_then(|quotas| quotas.request.as_ref()) else { return handler() };
         // The handler encodes the response, so its own time can only count towards the next throttle time.
         self.mute(quota.charge(0.0));
         quota.time(handler).map(|outcome| outcome.timed(quota))
+    }
+
+    /// Charges the size of a Produce request to the client's quota. A request that `is_denied` counts towards the
+    /// principal's own quota, but not towards one that it shares with others.
+    #[inline]
+    pub fn charge_produce(&self, is_denied: impl FnOnce() -> bool) {
+        if let Some(ClientQuotas { produce: Some(quota), is_produce_shared, .. }) = self.quotas.as_deref()
+            && !(*is_produce_shared && is_denied())
+        {
+            self.mute(quota.charge(self.request_bytes as f64));
+        }
     }
 
     /// Returns the most bytes of records that a fetch may return, or `None` without a quota. While the quota is
@@ -341,14 +382,37 @@ impl RequestContext {
         (runtime::time::now() + timeout).min(self.deadline)
     }
 
-    /// Encodes a response. A response that is invalid for its version is a bug, and closes the connection.
+    /// Encodes a response. A response that is invalid for its version is a bug, and closes the connection. So does
+    /// one to a client that exceeds [`RESPONSE_BYTES_MAX`].
     pub fn respond<T: Encodable + HeaderVersion>(&self, response: &T) -> ResponseAction {
-        match encode_response(self.correlation_id, self.api_version, response) {
-            Ok(bytes) => ResponseAction::Send { head: bytes.freeze(), body: Vec::new() },
+        let bytes_max = if self.connection.plane == Plane::Client { RESPONSE_BYTES_MAX } else { usize::MAX };
+        match encode_response_within(self.correlation_id, self.api_version, response, bytes_max) {
+            Ok(bytes) => {
+                self.count_errors(&bytes);
+                ResponseAction::Send { head: bytes.freeze(), body: Vec::new() }
+            }
             Err(error) => {
                 tracing::error!(api = self.api.name, version = self.api_version, %error, "response encoding failed");
                 ResponseAction::Close("response encoding failed")
             }
+        }
+    }
+
+    /// Counts the error codes that the API's schema finds in the frame of a response.
+    fn count_errors(&self, frame: &[u8]) {
+        let (api, version) = (self.api, self.api_version);
+        // The header has the correlation id, and from its version 1 an empty section of tagged fields.
+        let body = &frame[LENGTH_BYTES + size_of::<i32>() + usize::from(api.response_header_version(version) >= 1)..];
+        let mut count = |code| self.count_error(ErrorCode::from_wire(code));
+        // The guard is stricter than the encoder. A response that it rejects is sent, and counted up to that field.
+        let _ = guard::visit_error_codes(api.response, version, body, &mut count);
+    }
+
+    /// Counts one error code in the metrics, for a response that [`Self::respond`] does not encode.
+    #[inline]
+    pub fn count_error(&self, error: ErrorCode) {
+        if !error.is_none() {
+            self.connection.metrics.error(self.api, error);
         }
     }
 

@@ -17,6 +17,7 @@
 //! bans the types and methods concerned, and `crates/cli/tests/tidy.rs` the macro. A handle to a simulated socket, file or
 //! timer is an id; the simulation holds its state.
 
+pub mod allocation;
 pub mod canaries;
 mod clock;
 mod context;

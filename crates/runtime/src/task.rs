@@ -1,18 +1,22 @@
 //! Async tasks and blocking work, run by tokio in production and by the deterministic executor in a simulation.
 //!
-//! Three functions keep expensive work from delaying cheap requests. None has an effect in a simulation.
+//! These functions keep expensive work from delaying cheap requests. None has an effect in a simulation.
 //!
 //! - [`paced`] starts jobs one per processor at a time. The broker creates new logs through it, in one queue for all
 //!   log directories.
 //! - [`yield_to_cheap_work`] makes expensive steps on the async threads take turns: pipelined requests, a consumer's
-//!   CRC checks beyond 128 KiB, and reads of large requests while a listener holds 4 MiB of unfinished ones.
-//! - [`before_long_step`] wakes another thread to poll the sockets. The broker calls it before it handles a request of
+//!   CRC checks beyond 128 KiB, and reads of large requests while a server holds 8 MiB of requests.
+//! - [`taking_turns`] calls it for a client's connection whenever that has proved costly.
+//! - [`in_long_steps`] keeps one processor free of requests that list thousands of groups or partitions.
+//! - [`before_long_step`] wakes another thread to poll the sockets. The server calls it before it checks a request of
 //!   more than 64 KiB, other than Produce.
 //!
 //! In addition, a task that has run for a millisecond yields at its next socket operation. A loop that handles buffered
 //! requests without such an operation checks [`is_time_slice_expired`].
 
+mod hand_off;
 mod time_slice;
+mod turns;
 
 use crate::sync::Semaphore;
 use std::{
@@ -25,8 +29,11 @@ use std::{
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+pub(crate) use hand_off::may_block;
+pub use hand_off::{BlockingJob, run_in_order};
 pub(crate) use time_slice::yield_if_time_slice_expired;
 pub use time_slice::{is_time_slice_expired, unconstrained};
+pub use turns::taking_turns;
 
 /// The size limit of the blocking thread pool. Each disk limits its own threads, so this is reached only if about 16
 /// disks hang at once.
@@ -114,7 +121,7 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
         }
         return Ok(work());
     }
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)
+    tokio::task::spawn_blocking(|| hand_off::as_blocking_thread(work)).await.map_err(io::Error::other)
 }
 
 /// Starts a thread for work that may block for ever, such as reading standard input. Unlike [`blocking`], it does not
@@ -176,6 +183,30 @@ pub fn before_long_step() {
     }
 }
 
+/// Runs a future whose polls take milliseconds. Such polls take turns in FIFO order on all processors but one, so that
+/// cheap work always finds a thread. The future must be a task of its own, because its turn waits until it is polled. A
+/// simulation has no turns, because it does not model CPU time.
+pub async fn in_long_steps<F: Future + Unpin>(mut work: F) -> F::Output {
+    static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new((parallelism() - 1).max(1)));
+    #[cfg(feature = "simulation")]
+    if crate::simulation::current_process().is_some() {
+        return work.await;
+    }
+    loop {
+        let mut turn = Some(TURNS.acquire().await.expect("the semaphore is never closed"));
+        // With one processor, this is the only chance of the other tasks.
+        tokio::task::yield_now().await;
+        before_long_step();
+        let stepped = poll_fn(|context| match turn.take() {
+            Some(turn) => hand_off::with_turn(turn, || Pin::new(&mut work).poll(context).map(Some)),
+            None => Poll::Ready(None),
+        });
+        if let Some(output) = stepped.await {
+            return output;
+        }
+    }
+}
+
 /// The maximum time for which a [`paced`] job holds its permit. A slower job is waiting for a device and needs no
 /// processor.
 const PACED_HOLD_MAX: std::time::Duration = std::time::Duration::from_millis(3);
@@ -209,9 +240,9 @@ pub fn block_on_real<F: Future>(future: F) -> F::Output {
 }
 
 fn block_on_boxed<T>(future: Pin<Box<dyn Future<Output = T> + '_>>) -> T {
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().max_blocking_threads(BLOCKING_THREADS_MAX).enable_all().build();
-    let runtime = runtime.expect("the tokio runtime starts");
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    let runtime = runtime.max_blocking_threads(BLOCKING_THREADS_MAX).on_thread_start(hand_off::mark_worker);
+    let runtime = runtime.enable_all().build().expect("the tokio runtime starts");
     let output = runtime.block_on(time_slice::time_sliced(future));
     // Abandoned I/O on a hung disk must not prevent the process from exiting.
     runtime.shutdown_timeout(std::time::Duration::from_secs(2));

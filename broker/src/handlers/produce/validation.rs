@@ -2,7 +2,8 @@
 //! thread. Validation parses every record.
 //!
 //! A batch of a few KiB can decompress to 64 MiB. Inline work is bounded by the bytes that the client sent, so that
-//! such a batch delays only its own connection.
+//! such a batch delays only its own connection. A request may decompress 128 MiB more than that; its further batches of
+//! this kind get `MESSAGE_TOO_LARGE`. [`ValidationSlots`] bounds the memory of all requests.
 
 use super::Rejection;
 use bytes::{Bytes, BytesMut};
@@ -16,28 +17,47 @@ use protocol::{
         validate_produced_within,
     },
 };
+use requests::context::RequestContext;
 use runtime::{sync::Semaphore, task, time};
 use std::sync::Arc;
 
-/// The maximum number of batches that a broker validates on blocking threads at once. This bounds the memory for
-/// decompression.
-pub(crate) const VALIDATION_THREADS: usize = 4;
+/// The maximum number of ordinary batches that a broker validates on blocking threads at once.
+const VALIDATION_THREADS: usize = 4;
+/// The decompressed size above which a broker validates only one batch at a time, in bytes.
+const ORDINARY_BYTES_MAX: usize = 8 << 20;
+/// The bytes that a request of any size may decompress on blocking threads: enough for the largest valid batch.
+const REQUEST_ALLOWANCE_BYTES: usize = 128 << 20;
 /// The bytes that a task may compress or decompress on an async thread before it yields.
 const INLINE_BYTES_MAX: usize = 128 << 10;
 /// The highest compression ratio of a batch that is validated inline.
 const INLINE_RATIO_MAX: usize = 32;
 
+/// The permits for validating a batch on a blocking thread. They bound the memory for decompression.
+pub(crate) struct ValidationSlots {
+    ordinary: Arc<Semaphore>,
+    large: Arc<Semaphore>,
+}
+
+impl Default for ValidationSlots {
+    fn default() -> Self {
+        Self { ordinary: Arc::new(Semaphore::new(VALIDATION_THREADS)), large: Arc::new(Semaphore::new(1)) }
+    }
+}
+
 /// Validates the batches of one request.
 pub(super) struct BatchValidator<'a> {
-    slots: &'a Arc<Semaphore>,
+    slots: &'a ValidationSlots,
+    /// The bytes that the request may still decompress on blocking threads.
+    allowance_bytes: usize,
     api_version: i16,
     /// The bytes processed inline since the task last yielded.
     inline_bytes: usize,
 }
 
 impl<'a> BatchValidator<'a> {
-    pub fn new(slots: &'a Arc<Semaphore>, api_version: i16) -> Self {
-        Self { slots, api_version, inline_bytes: 0 }
+    pub fn new(slots: &'a ValidationSlots, context: &RequestContext) -> Self {
+        let allowance_bytes = REQUEST_ALLOWANCE_BYTES + context.request_bytes * INLINE_RATIO_MAX;
+        Self { slots, allowance_bytes, api_version: context.api_version, inline_bytes: 0 }
     }
 
     /// Validates a batch, and returns it in the topic's codec with its header.
@@ -57,21 +77,37 @@ impl<'a> BatchValidator<'a> {
                 self.inline_bytes = cost;
                 task::yield_now().await;
             }
-            match validate(&mut records, &config, version, cost * INLINE_RATIO_MAX) {
+            match validate(&mut records, &config, version, &mut (cost * INLINE_RATIO_MAX)) {
                 Err(BatchError::OverBudget { .. }) => {}
                 result => return result.map(|header| (records, header)).map_err(Rejection::Batch),
             }
         }
-        let slot = self.slots.clone().acquire_owned().await.expect("the semaphore is never closed");
-        let validation = task::blocking(move || {
-            let _slot = slot;
-            validate(&mut records, &config, version, usize::MAX).map(|header| (records, header))
-        });
-        validation.await.map_err(|_| Rejection::Code(ErrorCode::UnknownServerError))?.map_err(Rejection::Batch)
+        let (mut slots, mut bytes_max) = (&self.slots.ordinary, ORDINARY_BYTES_MAX);
+        loop {
+            let slot = slots.clone().acquire_owned().await.expect("the semaphore is never closed");
+            let (config, budget) = (config.clone(), bytes_max.min(self.allowance_bytes));
+            let validation = task::blocking(move || {
+                let (_slot, mut unused) = (slot, budget);
+                let result = validate(&mut records, &config, version, &mut unused);
+                (records, result, budget - unused)
+            });
+            let (result, used);
+            (records, result, used) = validation.await.map_err(|_| Rejection::Code(ErrorCode::UnknownServerError))?;
+            self.allowance_bytes -= used;
+            if bytes_max == usize::MAX || result != Err(BatchError::OverBudget { budget: ORDINARY_BYTES_MAX }) {
+                return result.map(|header| (records, header)).map_err(Rejection::Batch);
+            }
+            (slots, bytes_max) = (&self.slots.large, usize::MAX);
+        }
     }
 }
 
-fn validate(records: &mut Bytes, config: &TopicConfig, version: i16, budget: usize) -> Result<BatchHeader, BatchError> {
+fn validate(
+    records: &mut Bytes,
+    config: &TopicConfig,
+    version: i16,
+    budget: &mut usize,
+) -> Result<BatchHeader, BatchError> {
     let mut header = validate_produced_within(records, &limits(config, version), budget)?;
     if BatchHeader::parse(records)?.max_timestamp != header.max_timestamp {
         let mut patched = BytesMut::from(std::mem::take(records));

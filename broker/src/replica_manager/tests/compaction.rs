@@ -3,7 +3,7 @@
 use super::*;
 use crate::partition::replicating::LeaderData;
 use crate::partition::transactions::TransactionMarker;
-use crate::report::{self, Sample};
+use crate::report;
 use metadata::record::ConfigResource;
 use protocol::ids::CoordinatorEpoch;
 use protocol::record_batch::{HEADER_BYTES, batches, crc32c};
@@ -457,8 +457,10 @@ fn cleaner_skips_records_above_high_watermark() {
 
 /// Returns the value of the cleaner metric whose name ends with `name`.
 fn metric(fixture: &Fixture, name: &str) -> Option<f64> {
-    let samples = report::cleaner(fixture.partitions());
-    let mut found = samples.iter().filter(|sample: &&Sample| sample.name.ends_with(name)).map(|sample| sample.value);
+    let partitions = fixture.partitions().clone();
+    let text = requests::exposition::encode(move |out| report::cleaner(out, &partitions, &partitions.all()));
+    let series = text.lines().filter(|line| line.split(['{', ' ']).next().is_some_and(|metric| metric.ends_with(name)));
+    let mut found = series.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap());
     found.next().inspect(|_| assert!(found.next().is_none(), "only one log directory reports the metric"))
 }
 

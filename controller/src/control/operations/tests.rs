@@ -23,6 +23,7 @@ fn context(super_users: &str) -> RequestContext {
         ([0; 4], 0).into(),
         Principal::anonymous(),
         authorizer,
+        Arc::default(),
     );
     RequestContext {
         connection: Arc::new(connection),

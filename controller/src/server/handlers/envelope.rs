@@ -120,7 +120,7 @@ impl<'a> ForwardedRequest<'a> {
         if authorizer.restricts(&client) && !is_active {
             return Err(ErrorCode::NotController);
         }
-        let client = ConnectionInfo::new(listener.clone(), *plane, peer, client, authorizer);
+        let client = ConnectionInfo::new(listener.clone(), *plane, peer, client, authorizer, handlers.metrics.clone());
         let context = RequestContext::new(client.into(), &head, client_id.map(Arc::from), sender.deadline, security);
         Ok(Self { handlers, context: RequestContext { quotas, ..context }, head })
     }

@@ -184,3 +184,11 @@ proptest! {
         prop_assert!(buffer.is_empty());
     }
 }
+
+#[test]
+fn response_is_not_encoded_when_it_exceeds_limit() {
+    let response = api::unsupported_api_versions_response();
+    let size = response.compute_size(0).unwrap();
+    assert!(encode_response_within(1, 0, &response, size).is_ok());
+    assert!(matches!(encode_response_within(1, 0, &response, size - 1), Err(FrameError::Unencodable { .. })));
+}

@@ -52,6 +52,8 @@ pub struct Field {
     pub nullable_since: i16,
     /// The tag, if this is a tagged field.
     pub tag: Option<u32>,
+    /// Whether the field's bytes are records of a log, which a node appends without keeping copies.
+    pub holds_records: bool,
 }
 
 /// The wire type of a field or an array element.
@@ -87,7 +89,7 @@ pub enum FieldType {
 
 impl Field {
     const fn new(name: &'static str, kind: FieldType) -> Self {
-        Self { name, kind, since: 0, until: NEVER, nullable_since: NEVER, tag: None }
+        Self { name, kind, since: 0, until: NEVER, nullable_since: NEVER, tag: None, holds_records: false }
     }
 
     /// Sets the first version that has the field.
@@ -116,6 +118,12 @@ impl Field {
     /// Makes the field a tagged field with this tag.
     pub const fn tagged(mut self, tag: u32) -> Self {
         self.tag = Some(tag);
+        self
+    }
+
+    /// Marks the field's bytes as records.
+    pub const fn records(mut self) -> Self {
+        self.holds_records = true;
         self
     }
 

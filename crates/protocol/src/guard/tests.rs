@@ -114,3 +114,17 @@ fn guard_rejects_compact_string_over_32767_bytes() {
     assert_eq!(validate(1, &compact(32_767)), Ok(3 + 32_767 + 5));
     assert_eq!(validate(1, &compact(32_768)), Err(GuardError::BadLength { field: "name" }));
 }
+
+#[test]
+fn guard_visits_error_codes_at_every_level_but_no_other_numbers() {
+    const RESPONSE: Schema = Schema {
+        flexible_since: schema::NEVER,
+        fields: &[
+            schema::int16("error_code"),
+            schema::structs("partitions", &[schema::int16("epoch"), schema::int16("partition_error_code")]),
+        ],
+    };
+    let (bytes, mut codes) = ([0, 0, 0, 0, 0, 2, 0, 9, 0, 3, 0, 9, 255, 255], Vec::new());
+    assert_eq!(visit_error_codes(&RESPONSE, 0, &bytes, &mut |code| codes.push(code)), Ok(()));
+    assert_eq!(codes, [0, 3, -1]);
+}

@@ -56,18 +56,19 @@ pub struct ProduceLimits {
 /// # Errors
 /// The first check that fails. [`BatchError::error_code`] gives the error code for the response.
 pub fn validate_produced(bytes: &[u8], limits: &ProduceLimits) -> Result<BatchHeader, BatchError> {
-    validate_produced_within(bytes, limits, usize::MAX)
+    let mut unlimited = usize::MAX;
+    validate_produced_within(bytes, limits, &mut unlimited)
 }
 
 /// Like [`validate_produced`], but decompresses at most `budget` bytes, for a caller that must bound its processing
-/// time.
+/// time. Subtracts the decompressed bytes from `budget`; after a failed decompression, all that it may have produced.
 ///
 /// # Errors
 /// The same as [`validate_produced`], except that `OverBudget` does not prove that the batch is invalid.
 pub fn validate_produced_within(
     bytes: &[u8],
     limits: &ProduceLimits,
-    budget: usize,
+    budget: &mut usize,
 ) -> Result<BatchHeader, BatchError> {
     let header = parse_single_batch(bytes, limits.produce_version)?;
     if header.base_offset != Offset::ZERO {
@@ -91,10 +92,14 @@ pub fn validate_produced_within(
         return Err(BatchError::BadTimestamp { timestamp: header.max_timestamp });
     }
     let check = |payload: &[u8]| check_records(&header, payload, limits.keys_required);
-    let (stored, budget) = (&bytes[HEADER_BYTES..], budget.min(decompression_budget(limits.max_message_bytes)));
+    let (stored, limit) = (&bytes[HEADER_BYTES..], (*budget).min(decompression_budget(limits.max_message_bytes)));
     let (earliest, latest) = match header.compression().unwrap_or_default() {
         Compression::None => check(stored)?,
-        codec => with_decompressed(codec, stored, budget, check).map_err(|error| batch_error(error, budget))??,
+        codec => {
+            let checked = with_decompressed(codec, stored, limit, |payload| (payload.len(), check(payload)));
+            *budget -= checked.as_ref().map_or(limit, |(size, _)| *size);
+            checked.map_err(|error| batch_error(error, limit))?.1?
+        }
     };
     check_timestamps(earliest, latest, limits.timestamps)?;
     Ok(BatchHeader { max_timestamp: latest, ..header })

@@ -68,6 +68,9 @@ keys! { KEYS
          controller.quorum.fetch.timeout.ms. Specific to gregor: Kafka's default is in effect false.";
     internal honoured "gregor.http.listener", Text, Some("127.0.0.1:9644"), Any,
         "The host:port of the HTTP listener for metrics and health checks; empty disables it. Specific to gregor.";
+    internal honoured "gregor.log.dir.io.timeout.ms", Long, Some("30000"), AtLeast(1),
+        "The time for which one operation on a log directory or the metadata log directory may hang before that \
+         directory fails. Specific to gregor: Kafka waits for ever.";
     internal honoured "gregor.log.format", Text, Some("text"), OneOf(&["text", "json"]),
         "The format of the server log: plain text, or one JSON object per line. Specific to gregor.";
     internal honoured "gregor.metadata.version.max", Int, Some("32767"), AtLeast(30),
@@ -226,7 +229,7 @@ keys! { KEYS
     public honoured "producer.id.expiration.ms", Int, Some("86400000"), AtLeast(1),
         "The time after which the state of an idle idempotent producer expires.";
     public honoured "queued.max.request.bytes", Long, Some("-1"), Any,
-        "The maximum bytes of queued requests of all clients, and again of all brokers; -1 means 256 MiB.";
+        "The memory for the requests and responses of all clients, and again of all nodes; -1 means 256 MiB.";
     public mapped "queued.max.requests", Int, Some("500"), AtLeast(1),
         "The maximum number of in-flight requests per connection before the broker stops reading from it.";
     public mapped "remote.log.storage.system.enable", Boolean, Some("false"), Any,

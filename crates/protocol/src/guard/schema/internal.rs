@@ -8,7 +8,7 @@ pub const RAFT: ApiSchemas = ApiSchemas::new(&RAFT_REQUEST, &RAFT_RESPONSE);
 /// RaftRequest, versions 0 and 1.
 pub const RAFT_REQUEST: Schema = Schema {
     flexible_since: 0,
-    fields: &[string("principal"), string("cluster_id"), int8("kind"), int32("target"), bytes("body")],
+    fields: &[string("principal"), string("cluster_id"), int8("kind"), int32("target"), bytes("body").records()],
 };
 
 /// RaftResponse, versions 0 and 1.

@@ -2,8 +2,9 @@
 //!
 //! Until then, frames are small, requests are answered one at a time, and any API other than ApiVersions and those of
 //! SASL closes the connection. The caller limits the time ([`HANDSHAKE_TIMEOUT`]) and the number of such connections
-//! ([`crate::pending`]).
+//! (`pending`). What they have received is charged to the clients' budget, but they never wait for it.
 
+use super::budget::{BudgetShare, MemoryUsage, WaitingFor};
 use crate::{
     authorizer::Principal,
     context::ResponseAction,
@@ -56,11 +57,12 @@ pub struct Handshake {
     /// The connection, encrypted if the listener has TLS.
     pub stream: Stream,
     /// The bytes that have been received and not consumed.
-    pub received: BytesMut,
+    pub(super) received: BytesMut,
+    pub(super) share: BudgetShare,
     /// The identity that TLS or SASL has established; otherwise the anonymous principal.
-    pub principal: Principal,
+    pub(super) principal: Principal,
     /// Present once [`Self::authenticate`] has succeeded on a listener with SASL.
-    pub session: Option<SaslSession>,
+    pub(super) session: Option<SaslSession>,
     listener: Arc<ListenerSecurity>,
     peer: SocketAddr,
 }
@@ -70,10 +72,11 @@ impl Handshake {
     ///
     /// # Errors
     /// The handshake fails. That is logged, unless the peer only disconnected.
-    pub async fn start(
+    pub(super) async fn start(
         stream: Stream,
         peer: SocketAddr,
         listener: Arc<ListenerSecurity>,
+        share: BudgetShare,
     ) -> Result<Self, HandshakeError> {
         let (stream, user) = listener.encrypt(stream).await.inspect_err(|error| {
             if error.kind() == io::ErrorKind::InvalidData {
@@ -82,7 +85,12 @@ impl Handshake {
             }
         })?;
         let principal = user.map_or_else(Principal::anonymous, |user| Principal::user(&user));
-        Ok(Self { stream, received: BytesMut::new(), principal, session: None, listener, peer })
+        Ok(Self { stream, received: BytesMut::new(), share, principal, session: None, listener, peer })
+    }
+
+    /// Returns the TLS and SASL configuration of the listener.
+    pub fn listener(&self) -> &ListenerSecurity {
+        &self.listener
     }
 
     /// Returns the API key and the client id of the next request, without consuming it. The id is empty if it is null,
@@ -111,7 +119,7 @@ impl Handshake {
     ///
     /// # Errors
     /// The authentication fails, or the client sends anything else.
-    pub async fn authenticate(
+    pub(super) async fn authenticate(
         &mut self,
         plane: Plane,
         image: impl Fn() -> Arc<SecurityImage>,
@@ -224,6 +232,8 @@ impl Handshake {
     }
 
     async fn receive(&mut self) -> io::Result<()> {
+        let usage = MemoryUsage { active: self.received.len(), delayed: 0 };
+        self.share.set(usage, WaitingFor::Peer).map_err(|_| io::ErrorKind::OutOfMemory)?;
         match self.stream.read(&mut self.received).await? {
             0 => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "closed by peer")),
             _ => Ok(()),

@@ -1,15 +1,23 @@
-//! The open connections of a broker, and the limits on their number (`ConnectionQuotas`).
+//! The open connections of a server, and the limits on their number (`ConnectionQuotas`).
 
-use crate::handlers::Services;
+use super::{RANK, ServerOptions};
+use crate::quotas::Quota;
+use metadata::config::effective::{ConfigLayers, broker_long, broker_value};
 use runtime::sync::{Lock, Notify};
-use std::{collections::BTreeMap, net::IpAddr, pin::pin, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    pin::pin,
+    sync::Arc,
+};
 
-/// The lock's rank. It is never held together with another lock.
-const RANK: u8 = 50;
+pub(super) const CREATION_RATE: &str = "max.connection.creation.rate";
+/// The number of addresses of nodes that are remembered.
+const NODE_ADDRESSES_MAX: usize = 4_096;
 
 /// The connections of all listeners.
 pub(super) struct ConnectionRegistry {
-    services: Arc<Services>,
+    options: Arc<ServerOptions>,
     open: Lock<OpenConnections>,
     /// Notified when a connection closes or gives up its slot.
     released: Notify,
@@ -22,6 +30,11 @@ struct OpenConnections {
     by_ip: BTreeMap<IpAddr, usize>,
     /// The slots that are taken on each listener.
     slots: BTreeMap<Arc<str>, usize>,
+    /// The addresses from which a node has authenticated.
+    node_addresses: BTreeSet<IpAddr>,
+    /// The value of `max.connection.creation.rate`, and its usage.
+    creation_rate: Option<(i64, Quota)>,
+    is_closing: bool,
 }
 
 /// A connection's entry in the registry. Dropping it removes the entry.
@@ -37,8 +50,8 @@ pub(super) struct ConnectionEntry {
 }
 
 impl ConnectionRegistry {
-    pub(super) fn new(services: Arc<Services>) -> Arc<Self> {
-        Arc::new(Self { services, open: Lock::new(RANK, OpenConnections::default()), released: Notify::new() })
+    pub(super) fn new(options: Arc<ServerOptions>) -> Arc<Self> {
+        Arc::new(Self { options, open: Lock::new(RANK, OpenConnections::default()), released: Notify::new() })
     }
 
     /// Registers a connection, which does not count towards any limit yet.
@@ -47,12 +60,37 @@ impl ConnectionRegistry {
         let (id, stop) = (open.next, Arc::new(Notify::new()));
         open.next += 1;
         open.stop_signals.insert(id, stop.clone());
-        self.services.metrics.connections.add(1);
         ConnectionEntry { registry: self.clone(), id, listener: listener.clone(), stop, ip: None, has_slot: false }
+    }
+
+    /// Returns whether a node has authenticated from `ip`.
+    pub(super) fn has_node_at(&self, ip: IpAddr) -> bool {
+        self.open.lock().node_addresses.contains(&ip.to_canonical())
+    }
+
+    /// Returns the node's `max.connection.creation.rate`, if it is set.
+    pub(super) fn creation_rate(&self) -> Option<Quota> {
+        let rate = self.with_config(|config| broker_long(config, CREATION_RATE));
+        (rate < i64::from(i32::MAX)).then(|| {
+            let current = &mut self.open.lock().creation_rate;
+            current.take_if(|(before, _)| *before != rate);
+            current.get_or_insert_with(|| (rate, self.options.handler.quotas().unshared(rate.max(1) as f64))).1.clone()
+        })
+    }
+
+    fn with_config<T>(&self, read: impl FnOnce(&ConfigLayers<'_>) -> T) -> T {
+        let ServerOptions { handler, properties, node_id, .. } = &*self.options;
+        read(&ConfigLayers::for_broker(&handler.image(), properties, Some(*node_id)))
+    }
+
+    /// Returns whether [`Self::close_all`] has been called.
+    pub(super) fn is_closing(&self) -> bool {
+        self.open.lock().is_closing
     }
 
     /// Signals every connection to close, and waits until all have.
     pub(super) async fn close_all(&self) {
+        self.open.lock().is_closing = true;
         self.open.lock().stop_signals.values().for_each(|stop| stop.notify_one());
         self.wait_until(|| self.open.lock().stop_signals.is_empty()).await;
     }
@@ -70,7 +108,7 @@ impl ConnectionRegistry {
 }
 
 impl ConnectionEntry {
-    /// Returns the signal that is notified at shutdown.
+    /// Returns the signal that closes the connection.
     pub(super) fn stop_signal(&self) -> Arc<Notify> {
         self.stop.clone()
     }
@@ -80,13 +118,16 @@ impl ConnectionEntry {
     /// # Errors
     /// The address has reached a limit, which the error names.
     pub(super) fn count_address(&mut self, ip: IpAddr) -> Result<(), &'static str> {
-        let (services, ip) = (&self.registry.services, ip.to_canonical());
-        let rate = services.quotas.for_address(&services.metadata.security(), ip);
+        let (handler, ip) = (&self.registry.options.handler, ip.to_canonical());
+        let rate = handler.quotas().for_address(&handler.security(), ip);
         if rate.is_some_and(|quota| quota.try_charge(1.0).is_err()) {
             return Err("connection_creation_rate reached");
         }
-        let own_max = limit_for(&services.dynamic_text("max.connections.per.ip.overrides"), ip);
-        let per_ip_max = own_max.unwrap_or_else(|| count(services.dynamic_long("max.connections.per.ip")));
+        let per_ip_max = self.registry.with_config(|config| {
+            let own_max =
+                broker_value(config, "max.connections.per.ip.overrides").and_then(|it| limit_for(&it.value, ip));
+            own_max.unwrap_or_else(|| count(broker_long(config, "max.connections.per.ip")))
+        });
         let mut open = self.registry.open.lock();
         if open.by_ip.get(&ip).copied().unwrap_or(0) >= per_ip_max {
             return Err("max.connections.per.ip reached");
@@ -96,14 +137,13 @@ impl ConnectionEntry {
         Ok(())
     }
 
-    /// Takes a slot under the broker's and the listener's `max.connections`. Returns whether the connection has one.
+    /// Takes a slot under the node's and the listener's `max.connections`. Returns whether the connection has one.
     pub(super) fn try_acquire_slot(&mut self) -> bool {
-        let Services { config, server_config, .. } = &*self.registry.services;
+        let ServerOptions { properties, limits, .. } = &*self.registry.options;
         if !self.has_slot {
-            let listener_max =
-                config.properties.listener_long(&self.listener, "max.connections").map_or(usize::MAX, count);
+            let listener_max = properties.listener_long(&self.listener, "max.connections").map_or(usize::MAX, count);
             let slots = &mut self.registry.open.lock().slots;
-            let is_below_total = slots.values().sum::<usize>() < server_config.connections_max;
+            let is_below_total = slots.values().sum::<usize>() < limits.connections_max;
             let taken = slots.entry(self.listener.clone()).or_default();
             self.has_slot = is_below_total && *taken < listener_max;
             *taken += usize::from(self.has_slot);
@@ -116,8 +156,17 @@ impl ConnectionEntry {
         self.registry.clone().wait_until(|| self.try_acquire_slot()).await;
     }
 
-    /// Stops counting the connection towards any limit.
-    pub(super) fn exempt(&mut self) {
+    /// Stops counting the connection of a node at `ip` towards any limit.
+    pub(super) fn exempt_node(&mut self, ip: IpAddr) {
+        self.release();
+        let addresses = &mut self.registry.open.lock().node_addresses;
+        if addresses.len() >= NODE_ADDRESSES_MAX {
+            addresses.clear();
+        }
+        addresses.insert(ip.to_canonical());
+    }
+
+    fn release(&mut self) {
         {
             let mut open = self.registry.open.lock();
             if let Some(ip) = self.ip.take() {
@@ -135,8 +184,7 @@ impl ConnectionEntry {
 impl Drop for ConnectionEntry {
     fn drop(&mut self) {
         self.registry.open.lock().stop_signals.remove(&self.id);
-        self.registry.services.metrics.connections_closed.add(1);
-        self.exempt();
+        self.release();
     }
 }
 

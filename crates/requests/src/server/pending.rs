@@ -1,23 +1,25 @@
 //! Bounds the connections that a listener has accepted but does not trust yet, and with that their memory.
 //!
 //! A fixed limit alone would let stalled handshakes lock every client out. At the limit, a new connection therefore
-//! replaces the oldest one of the address that has the most.
+//! replaces the oldest one of the address that has the most. If that is its own address, and the connection is still
+//! young, the new one is closed instead.
 
 use runtime::{
     sync::{Lock, Notify},
     time::{self, Instant},
 };
-use std::{collections::BTreeMap, net::IpAddr, pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
+/// The reason for closing a connection that gets no place, or loses it.
+pub(super) const TOO_MANY: &str = "too many connections are not authenticated";
 /// The lock's rank. No other lock is taken under it.
 const RANK: u8 = 95;
 
 /// The pending connections of one listener.
-pub struct PendingConnections {
+pub(super) struct PendingConnections {
     capacity: usize,
     grace: Duration,
     state: Lock<PendingState>,
-    freed: Notify,
 }
 
 #[derive(Default)]
@@ -29,7 +31,7 @@ struct PendingState {
 }
 
 /// One connection's place among the pending ones. Dropping it frees the place.
-pub struct PendingTicket {
+pub(super) struct PendingTicket {
     owner: Arc<PendingConnections>,
     ip: IpAddr,
     id: u64,
@@ -39,35 +41,19 @@ pub struct PendingTicket {
 impl PendingConnections {
     /// Creates a set of at most `capacity` connections. One that is younger than `grace` is not replaced by another
     /// from its own address, so that a burst of real clients behind one address gets through.
-    pub fn new(capacity: usize, grace: Duration) -> Arc<Self> {
-        Arc::new(Self { capacity, grace, state: Lock::new(RANK, PendingState::default()), freed: Notify::new() })
+    pub(super) fn new(capacity: usize, grace: Duration) -> Arc<Self> {
+        Arc::new(Self { capacity, grace, state: Lock::new(RANK, PendingState::default()) })
     }
 
-    /// Creates the set for the connections of a listener that have not finished TLS and SASL.
-    pub fn for_handshakes() -> Arc<Self> {
-        Self::new(1_024, Duration::from_secs(1))
-    }
-
-    /// Returns a place for a new connection. Waits for at most the grace period.
-    pub async fn admit(self: &Arc<Self>, ip: IpAddr) -> PendingTicket {
-        loop {
-            let mut freed = pin!(self.freed.notified());
-            freed.as_mut().enable();
-            match self.try_admit(ip) {
-                Ok(ticket) => return ticket,
-                Err(retry_at) => drop(time::timeout_at(retry_at, freed).await),
-            }
-        }
-    }
-
-    fn try_admit(self: &Arc<Self>, ip: IpAddr) -> Result<PendingTicket, Instant> {
+    /// Returns a place for a new connection, if there is one.
+    pub(super) fn admit(self: &Arc<Self>, ip: IpAddr) -> Option<PendingTicket> {
         let (mut state, now) = (self.state.lock(), time::now());
         if state.count >= self.capacity {
             let oldest = state.by_ip.iter().filter_map(|(ip, all)| Some((all.len(), *ip, all.first_key_value()?)));
             let victim = oldest.max_by_key(|(count, _, (id, _))| (*count, std::cmp::Reverse(**id)));
             if let Some((_, victim_ip, (&id, (since, evicted)))) = victim {
                 if victim_ip == ip && now < *since + self.grace {
-                    return Err(*since + self.grace);
+                    return None;
                 }
                 evicted.notify_one();
                 state.remove(victim_ip, id);
@@ -76,7 +62,7 @@ impl PendingConnections {
         let (id, evicted) = (state.next, Arc::new(Notify::new()));
         (state.next, state.count) = (id + 1, state.count + 1);
         state.by_ip.entry(ip).or_default().insert(id, (now, evicted.clone()));
-        Ok(PendingTicket { owner: self.clone(), ip, id, evicted })
+        Some(PendingTicket { owner: self.clone(), ip, id, evicted })
     }
 }
 
@@ -91,7 +77,7 @@ impl PendingState {
 }
 
 /// Completes when a newer connection has taken the ticket's place. Never completes without a ticket.
-pub async fn evicted(ticket: Option<&PendingTicket>) {
+pub(super) async fn evicted(ticket: Option<&PendingTicket>) {
     match ticket {
         Some(ticket) => ticket.evicted.notified().await,
         None => std::future::pending().await,
@@ -101,6 +87,22 @@ pub async fn evicted(ticket: Option<&PendingTicket>) {
 impl Drop for PendingTicket {
     fn drop(&mut self) {
         self.owner.state.lock().remove(self.ip, self.id);
-        self.owner.freed.notify_waiters();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+
+    #[test]
+    fn full_set_refuses_its_heaviest_address_at_once_and_makes_room_for_another() {
+        let (flood, other) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
+        let pending = PendingConnections::new(3, Duration::from_secs(3_600));
+        let tickets = [other, flood, flood].map(|ip| pending.admit(ip));
+        assert!(pending.admit(flood).is_none());
+        assert!(pending.admit(other).is_some());
+        let evicted = tickets.each_ref().map(|ticket| evicted(ticket.as_ref()).now_or_never().is_some());
+        assert_eq!(evicted, [false, true, false]);
     }
 }
