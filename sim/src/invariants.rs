@@ -20,6 +20,8 @@ mod security;
 mod storage;
 mod transactions;
 
+pub use reliance::Reliance;
+
 /// A property of the cluster that holds in every run, except for the data that its faults have destroyed.
 pub trait Invariant {
     /// Returns the invariant's file name, which identifies it in reports and mutants.
@@ -27,6 +29,22 @@ pub trait Invariant {
 
     /// Returns a one-line statement of the invariant, prefixed with its number in `docs/invariants.md`.
     fn description(&self) -> &'static str;
+
+    /// Returns the data whose loss excuses a failed check.
+    fn reliance(&self) -> Reliance {
+        Reliance::Exact
+    }
+
+    /// Returns whether the invariant holds after a restore of the controllers. A restore reuses metadata offsets and
+    /// broker epochs, and its ISRs are stale until a broker reports it.
+    fn holds_after_quorum_restore(&self) -> bool {
+        true
+    }
+
+    /// Returns whether the client history alone decides the invariant, on any cluster that removes records in this way.
+    fn holds_in_history(&self, _removal: RecordRemoval) -> bool {
+        false
+    }
 
     /// Returns the kinds of events for which [`Invariant::check`] is called.
     fn check_kinds(&self) -> EventKinds {
@@ -131,95 +149,10 @@ impl Default for InvariantChecker {
     }
 }
 
-/// The invariants that need only the client history, and so apply to any cluster.
-const HISTORY_ONLY: [&str; 20] = [
-    "acked_records_are_durable",
-    "one_value_per_offset",
-    "one_offset_per_value",
-    "send_order",
-    "real_time_order",
-    "polls_in_order",
-    "reads_were_sent",
-    "rejected_records_are_never_read",
-    "compaction_keeps_latest_value",
-    "settles",
-    "transactions_are_atomic",
-    "committed_transactions_are_durable",
-    "only_committed_transactions_are_read",
-    "committed_records_are_not_skipped",
-    "fenced_producers_do_not_commit",
-    "no_circular_information_flow",
-    "pipeline_is_exactly_once",
-    "group_offsets_advance",
-    "producer_epochs_advance",
-    "lone_producer_never_fails",
-];
-
-/// The subset of `HISTORY_ONLY` that holds only if brokers remove no records without the clients' knowledge.
-const NEEDS_FULL_LOG: [&str; 6] = [
-    "acked_records_are_durable",
-    "polls_in_order",
-    "transactions_are_atomic",
-    "committed_transactions_are_durable",
-    "committed_records_are_not_skipped",
-    "pipeline_is_exactly_once",
-];
-
-/// The invariants that hold whatever the faults have destroyed: data may be lost, but the data that is served must be
-/// correct.
-const UNCONDITIONAL: [&str; 37] = [
-    "moves_complete_unnoticed",
-    "quarantine_has_cause",
-    "access_needs_permission",
-    "denials_are_justified",
-    "only_dead_brokers_unregister",
-    "deletion_is_allowed",
-    "crashed_replica_is_ineligible",
-    "out_of_range_is_justified",
-    "groups_keep_their_partition",
-    "isr_expansion_needs_recent_fetch",
-    "node_runs_until_stopped",
-    "members_are_admitted",
-    "bad_requests_are_rejected",
-    "committed_copies_survive",
-    "truncated_data_is_quarantined",
-    "leader_has_directory",
-    "metadata_prefixes_agree",
-    "epochs_advance",
-    "one_broker_epoch",
-    "fenced_broker_is_not_leader",
-    "unclean_election_is_declared",
-    "one_leader_per_epoch",
-    "maximal_isr_is_superset",
-    "log_matches_topic_id",
-    "recovery_keeps_synced",
-    "served_metadata_is_committed",
-    "reassignment_ends_in_sync",
-    "epoch_cache_matches_log",
-    "rejected_records_are_never_read",
-    "reads_are_committed",
-    "reads_were_sent",
-    "unflushed_data_is_recovered",
-    "delayed_produces_complete",
-    "corruption_is_never_served",
-    "no_false_corruption_reports",
-    "failure_is_final",
-    "settles",
-];
-
 impl InvariantChecker {
     /// Creates a checker that uses only the client history, without the invariants that `removal` would violate.
     pub fn for_history(removal: RecordRemoval) -> Self {
-        let holds = |name| match removal {
-            RecordRemoval::None => HISTORY_ONLY.contains(&name),
-            RecordRemoval::Compaction => HISTORY_ONLY.contains(&name) && !NEEDS_FULL_LOG.contains(&name),
-            RecordRemoval::Deletion => {
-                HISTORY_ONLY.contains(&name)
-                    && !NEEDS_FULL_LOG.contains(&name)
-                    && name != "compaction_keeps_latest_value"
-            }
-        };
-        Self::of(all().into_iter().filter(|invariant| holds(invariant.name())))
+        Self::of(all().into_iter().filter(|invariant| invariant.holds_in_history(removal)))
     }
 
     fn of(invariants: impl IntoIterator<Item = Box<dyn Invariant>>) -> Self {
@@ -243,7 +176,7 @@ impl InvariantChecker {
 
     /// Disables the invariants that rely on the durability of committed records.
     pub fn permit_loss(&mut self) {
-        self.retain(|invariant| UNCONDITIONAL.contains(&invariant.name()));
+        self.retain(|invariant| invariant.reliance() == Reliance::Nothing);
     }
 
     /// Disables all invariants. Events still update the ledger.
@@ -259,7 +192,7 @@ impl InvariantChecker {
         }
         let kind = observed.event.kind().index();
         let unexcused = |invariant: &dyn Invariant, ledger: &Ledger, result: Result<(), String>| {
-            result.err().filter(|_| !reliance::is_excused(invariant.name(), ledger, Some(observed)))
+            result.err().filter(|_| !reliance::is_excused(invariant, ledger, Some(observed)))
         };
         let mut violated = self.prechecks[kind].iter().find_map(|at| {
             let result = self.invariants[*at].precheck(&self.ledger, observed);
@@ -282,7 +215,7 @@ impl InvariantChecker {
         for invariant in &mut self.invariants {
             if self.violation.is_none()
                 && let Err(message) = invariant.at_end(&mut self.ledger, end)
-                && !reliance::is_excused(invariant.name(), &self.ledger, None)
+                && !reliance::is_excused(&**invariant, &self.ledger, None)
             {
                 let when = (self.ledger.now, 0);
                 self.violation = Some(violation(&**invariant, &message, &self.ledger, when));

@@ -7,6 +7,7 @@ use crate::{
     invariants::{Invariant, RunEnd},
     ledger::Ledger,
 };
+use history::outcomes::RecordRemoval;
 use protocol::ids::Offset;
 
 /// Detects acknowledged records that the final drain did not read.
@@ -19,6 +20,10 @@ impl Invariant for AckedRecordsAreDurable {
 
     fn description(&self) -> &'static str {
         "25: a record acknowledged with acks=all is never lost"
+    }
+
+    fn holds_in_history(&self, removal: RecordRemoval) -> bool {
+        removal == RecordRemoval::None
     }
 
     fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {

@@ -8,6 +8,7 @@ use crate::{
     invariants::Invariant,
     ledger::Ledger,
 };
+use history::outcomes::RecordRemoval;
 
 /// Detects records from idempotent producers that clients see at two offsets.
 pub struct OneOffsetPerValue;
@@ -19,6 +20,10 @@ impl Invariant for OneOffsetPerValue {
 
     fn description(&self) -> &'static str {
         "27: a record from an idempotent producer is never duplicated"
+    }
+
+    fn holds_in_history(&self, _removal: RecordRemoval) -> bool {
+        true
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -9,6 +9,7 @@ use crate::{
     invariants::Invariant,
     ledger::{Ledger, sorted_map::SortedMap},
 };
+use history::outcomes::RecordRemoval;
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
 
@@ -26,6 +27,10 @@ impl Invariant for OneValuePerOffset {
 
     fn description(&self) -> &'static str {
         "26: all clients see the same record at a given offset"
+    }
+
+    fn holds_in_history(&self, _removal: RecordRemoval) -> bool {
+        true
     }
 
     fn check_kinds(&self) -> EventKinds {

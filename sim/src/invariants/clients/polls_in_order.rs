@@ -10,6 +10,7 @@ use crate::{
     invariants::Invariant,
     ledger::{Ledger, Visibility},
 };
+use history::outcomes::RecordRemoval;
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
 
@@ -28,6 +29,10 @@ impl Invariant for PollsInOrder {
 
     fn description(&self) -> &'static str {
         "29: a consumer receives every record once and in order, except for deleted records"
+    }
+
+    fn holds_in_history(&self, removal: RecordRemoval) -> bool {
+        removal == RecordRemoval::None
     }
 
     fn check_kinds(&self) -> EventKinds {

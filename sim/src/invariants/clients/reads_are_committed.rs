@@ -6,7 +6,7 @@ use crate::{
         ClientEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use protocol::ids::Offset;
@@ -21,6 +21,10 @@ impl Invariant for ReadsAreCommitted {
 
     fn description(&self) -> &'static str {
         "34: consumers read only committed records"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -6,9 +6,10 @@ use crate::{
         ClientEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
+use history::outcomes::RecordRemoval;
 
 /// Detects consumed records that no producer sent to that partition.
 pub struct ReadsWereSent;
@@ -20,6 +21,14 @@ impl Invariant for ReadsWereSent {
 
     fn description(&self) -> &'static str {
         "68: every consumed record was produced to the partition that it was read from"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn holds_in_history(&self, _removal: RecordRemoval) -> bool {
+        true
     }
 
     fn check_kinds(&self) -> EventKinds {

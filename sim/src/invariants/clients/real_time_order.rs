@@ -8,6 +8,7 @@ use crate::{
     invariants::Invariant,
     ledger::Ledger,
 };
+use history::outcomes::RecordRemoval;
 use protocol::ids::{Offset, TopicId};
 use std::collections::BTreeMap;
 
@@ -27,6 +28,10 @@ impl Invariant for RealTimeOrder {
 
     fn description(&self) -> &'static str {
         "33: a record acknowledged before another is sent has the lower offset"
+    }
+
+    fn holds_in_history(&self, _removal: RecordRemoval) -> bool {
+        true
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -6,9 +6,10 @@ use crate::{
         ClientEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
+use history::outcomes::RecordRemoval;
 
 /// Detects reads of records whose send failed definitively.
 pub struct RejectedRecordsAreNeverRead;
@@ -20,6 +21,14 @@ impl Invariant for RejectedRecordsAreNeverRead {
 
     fn description(&self) -> &'static str {
         "36: a rejected record is never read"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn holds_in_history(&self, _removal: RecordRemoval) -> bool {
+        true
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -9,6 +9,7 @@ use crate::{
     invariants::Invariant,
     ledger::Ledger,
 };
+use history::outcomes::RecordRemoval;
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
 
@@ -25,6 +26,10 @@ impl Invariant for SendOrder {
 
     fn description(&self) -> &'static str {
         "31: an idempotent producer's records appear in send order"
+    }
+
+    fn holds_in_history(&self, _removal: RecordRemoval) -> bool {
+        true
     }
 
     fn check_kinds(&self) -> EventKinds {

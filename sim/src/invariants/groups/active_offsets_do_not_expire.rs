@@ -9,7 +9,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
@@ -38,6 +38,10 @@ impl Invariant for ActiveOffsetsDoNotExpire {
 
     fn description(&self) -> &'static str {
         "58: a group's offsets are retained while a member subscribes to the topic, or a transaction has one pending"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Group
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -11,7 +11,7 @@ use crate::{
         Exchange, GroupMember, MemberAction, MemberEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::{OffsetsAction, ReplicaEvent};
@@ -43,6 +43,10 @@ impl Invariant for CommitsAreFenced {
 
     fn description(&self) -> &'static str {
         "55: an offset commit with a stale generation or member epoch is never accepted"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Group
     }
 
     fn check_kinds(&self) -> EventKinds {

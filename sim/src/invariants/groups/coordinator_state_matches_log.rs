@@ -7,7 +7,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{BatchContents, Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
@@ -30,6 +30,10 @@ impl Invariant for CoordinatorStateMatchesLog {
 
     fn description(&self) -> &'static str {
         "59: a coordinator loads the group state that was written, with or without compaction"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaState
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -7,7 +7,7 @@ use crate::{
         MemberAction, MemberEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
@@ -24,6 +24,10 @@ impl Invariant for GenerationsAdvance {
 
     fn description(&self) -> &'static str {
         "56: a group's generation or epoch never decreases, and is committed before a member receives it"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Group
     }
 
     fn check_kinds(&self) -> EventKinds {

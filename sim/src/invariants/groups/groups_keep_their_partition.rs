@@ -6,7 +6,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::{OffsetsAction, ReplicaEvent};
@@ -28,6 +28,10 @@ impl Invariant for GroupsKeepTheirPartition {
 
     fn description(&self) -> &'static str {
         "60: a group stays in one partition of __consumer_offsets, with its members and offsets"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

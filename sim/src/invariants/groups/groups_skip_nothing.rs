@@ -16,7 +16,7 @@ use crate::{
         ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName, RecordTag,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::{Invariant, RunEnd},
+    invariants::{Invariant, Reliance, RunEnd},
     ledger::{Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
@@ -50,6 +50,10 @@ impl Invariant for GroupsSkipNothing {
 
     fn description(&self) -> &'static str {
         "71: a group commits only offsets that it has read up to, and eventually reads every record"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Group
     }
 
     fn check_kinds(&self) -> EventKinds {

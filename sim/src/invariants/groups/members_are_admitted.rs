@@ -9,7 +9,7 @@ use crate::{
         MemberAction, MemberEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 
@@ -23,6 +23,10 @@ impl Invariant for MembersAreAdmitted {
 
     fn description(&self) -> &'static str {
         "91: a coordinator admits every member that follows the group protocol"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -11,7 +11,7 @@ use crate::{
         CommitValue, GroupMember, MemberAction, MemberEvent, PartitionName,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use groups::record::CommittedOffset;
@@ -34,6 +34,10 @@ impl Invariant for OffsetCommitsAreDurable {
 
     fn description(&self) -> &'static str {
         "57: an acknowledged offset commit is durable, and a later offset fetch returns it or a newer one"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Group
     }
 
     fn check_kinds(&self) -> EventKinds {

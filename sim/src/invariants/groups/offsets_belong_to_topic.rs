@@ -14,7 +14,7 @@ use crate::{
         GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use groups::record::CommittedOffset;
@@ -46,6 +46,10 @@ impl Invariant for OffsetsBelongToTopic {
 
     fn description(&self) -> &'static str {
         "58: fetched offsets belong to the topic that currently has the name"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Group
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -6,7 +6,7 @@ use crate::{
         ClusterEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::{event::ReplicaEvent, transaction_coordinator::event::TransactionEvent};
@@ -28,6 +28,10 @@ impl Invariant for OneCoordinator {
 
     fn description(&self) -> &'static str {
         "60: a coordinator writes only after it has loaded its whole partition in the current leader epoch"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaState
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -7,7 +7,7 @@ use crate::{
         ClientEvent, GroupMember, MemberAction, MemberEvent, PartitionName,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
@@ -35,6 +35,10 @@ impl Invariant for OneOwner {
 
     fn description(&self) -> &'static str {
         "54: within a generation, each partition is consumed by at most one member"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Group
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -10,7 +10,7 @@ use crate::{
         ClientEvent, MemberAction, MemberEvent, NamedPartition,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
@@ -57,6 +57,10 @@ impl Invariant for ProcessedOnce {
 
     fn description(&self) -> &'static str {
         "71: a group that commits before it processes never processes a record twice"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Group
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -7,7 +7,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::{OffsetsAction, ReplicaEvent};
@@ -24,6 +24,10 @@ impl Invariant for ServedOffsetsMatchLog {
 
     fn description(&self) -> &'static str {
         "57: a group's offset is the last one in the log that is neither aborted nor pending"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaState
     }
 
     fn check_kinds(&self) -> EventKinds {

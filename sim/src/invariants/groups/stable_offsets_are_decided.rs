@@ -6,7 +6,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::{OffsetsAction, ReplicaEvent};
@@ -23,6 +23,10 @@ impl Invariant for StableOffsetsAreDecided {
 
     fn description(&self) -> &'static str {
         "61: an offset fetch with require_stable returns no offset that an open transaction can still change"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaState
     }
 
     fn check_kinds(&self) -> EventKinds {

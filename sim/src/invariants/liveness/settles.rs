@@ -2,9 +2,10 @@
 //! every partition has a leader and a full ISR, and new records can be produced and consumed.
 
 use crate::{
-    invariants::{Invariant, RunEnd},
+    invariants::{Invariant, Reliance, RunEnd},
     ledger::Ledger,
 };
+use history::outcomes::RecordRemoval;
 
 /// Reports a cluster that did not recover before the deadline.
 pub struct Settles;
@@ -16,6 +17,14 @@ impl Invariant for Settles {
 
     fn description(&self) -> &'static str {
         "70: after all faults are healed, the cluster recovers before the deadline"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn holds_in_history(&self, _removal: RecordRemoval) -> bool {
+        true
     }
 
     fn at_end(&mut self, _ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {

@@ -4,7 +4,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Ledger, Replica},
 };
 use broker::event::ReplicaEvent;
@@ -20,6 +20,10 @@ impl Invariant for AcknowledgedIsReplicated {
 
     fn description(&self) -> &'static str {
         "20: a batch acknowledged with acks=all is below the high watermark and on min.insync.replicas replicas"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaBatches
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -10,7 +10,7 @@ use crate::{
         ClusterEvent, DiskChange,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Batch, Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
@@ -204,6 +204,10 @@ impl Invariant for CommittedCopiesSurvive {
 
     fn description(&self) -> &'static str {
         "78: no surviving copy of a committed record is destroyed"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -7,7 +7,7 @@ use crate::{
         ClusterEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
@@ -73,6 +73,14 @@ impl Invariant for CrashedReplicaIsIneligible {
 
     fn description(&self) -> &'static str {
         "21: a broker that restarts after a crash cannot be elected until it has caught up"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn holds_after_quorum_restore(&self) -> bool {
+        false
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -10,7 +10,7 @@ use crate::{
         ClusterEvent, Impairment,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
@@ -62,6 +62,10 @@ impl Invariant for DelayedProducesComplete {
 
     fn description(&self) -> &'static str {
         "73: a produce request that waits for the ISR gets a response by its timeout"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

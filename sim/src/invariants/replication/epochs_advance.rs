@@ -7,7 +7,7 @@ use crate::{
         ClusterEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
@@ -70,6 +70,10 @@ impl Invariant for EpochsAdvance {
 
     fn description(&self) -> &'static str {
         "6: the partition epoch increases by one with each change, and the leader epoch with each new leader"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

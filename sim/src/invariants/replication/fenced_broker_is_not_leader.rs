@@ -4,7 +4,7 @@
 
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use metadata::record::Record;
@@ -24,6 +24,10 @@ impl Invariant for FencedBrokerIsNotLeader {
 
     fn description(&self) -> &'static str {
         "8: a broker that is fenced or shutting down is neither a leader nor in an ISR"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -3,7 +3,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
@@ -19,6 +19,10 @@ impl Invariant for FollowerHighWatermarkIsCommitted {
 
     fn description(&self) -> &'static str {
         "23: a follower has only committed records below its high watermark"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaBatches
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -6,7 +6,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Batch, Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
@@ -34,6 +34,10 @@ impl Invariant for FollowerLogIsLeaderPrefix {
 
     fn description(&self) -> &'static str {
         "18: when a follower appends, its log is a prefix of its leader's log"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaBatches
     }
 
     fn check_kinds(&self) -> EventKinds {

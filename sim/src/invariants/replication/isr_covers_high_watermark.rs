@@ -53,6 +53,10 @@ impl Invariant for IsrCoversHighWatermark {
         "11: every replica in the ISR or ELR has all records below the high watermark"
     }
 
+    fn holds_after_quorum_restore(&self) -> bool {
+        false
+    }
+
     fn check_kinds(&self) -> EventKinds {
         EventKinds::REPLICA | EventKinds::CONTROLLER
     }

@@ -7,7 +7,7 @@ use crate::{
         ClusterEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
@@ -34,6 +34,10 @@ impl Invariant for IsrExpansionNeedsRecentFetch {
 
     fn description(&self) -> &'static str {
         "15: a follower is added to the ISR only if it has fetched recently"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

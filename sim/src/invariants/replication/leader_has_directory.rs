@@ -4,7 +4,7 @@
 
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use metadata::{image::PartitionImage, record::Record};
@@ -29,6 +29,10 @@ impl Invariant for LeaderHasDirectory {
 
     fn description(&self) -> &'static str {
         "85: a replica in a failed log directory is never the leader"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

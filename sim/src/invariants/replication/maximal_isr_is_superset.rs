@@ -3,7 +3,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
@@ -18,6 +18,14 @@ impl Invariant for MaximalIsrIsSuperset {
 
     fn description(&self) -> &'static str {
         "14: a leader's maximal ISR includes every replica that the controller could elect"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn holds_after_quorum_restore(&self) -> bool {
+        false
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -7,7 +7,7 @@ use crate::{
         ClusterEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
@@ -29,6 +29,10 @@ impl Invariant for MetadataPrefixesAgree {
 
     fn description(&self) -> &'static str {
         "5: all nodes apply the same metadata records in the same order"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

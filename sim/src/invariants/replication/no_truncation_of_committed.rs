@@ -12,7 +12,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
@@ -90,6 +90,10 @@ impl Invariant for NoTruncationOfCommitted {
 
     fn description(&self) -> &'static str {
         "17: no replica truncates a committed batch"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaBatches
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -6,7 +6,7 @@ use crate::{
         ClusterEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
@@ -29,6 +29,14 @@ impl Invariant for OneBrokerEpoch {
 
     fn description(&self) -> &'static str {
         "7: a broker epoch identifies one incarnation of one broker"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn holds_after_quorum_restore(&self) -> bool {
+        false
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -3,7 +3,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
@@ -23,6 +23,10 @@ impl Invariant for OneLeaderPerEpoch {
 
     fn description(&self) -> &'static str {
         "16: one broker appends per leader epoch, and an offset in that epoch holds the same batch on all replicas"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -2,7 +2,7 @@
 
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use metadata::record::Record;
@@ -17,6 +17,10 @@ impl Invariant for OnlyDeadBrokersUnregister {
 
     fn description(&self) -> &'static str {
         "86: only a fenced broker is unregistered"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

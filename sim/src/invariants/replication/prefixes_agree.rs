@@ -3,7 +3,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
@@ -18,6 +18,10 @@ impl Invariant for PrefixesAgree {
 
     fn description(&self) -> &'static str {
         "13: below the high watermark all replicas hold the same batches"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaBatches
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -4,7 +4,7 @@
 
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use metadata::{image::PartitionImage, record::Record};
@@ -43,6 +43,10 @@ impl Invariant for ReassignmentEndsInSync {
 
     fn description(&self) -> &'static str {
         "22: a reassignment completes only when all target replicas are in the ISR"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

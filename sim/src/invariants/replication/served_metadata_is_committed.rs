@@ -3,7 +3,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
@@ -24,6 +24,14 @@ impl Invariant for ServedMetadataIsCommitted {
 
     fn description(&self) -> &'static str {
         "4: no response or image reflects metadata that is not committed and applied"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn holds_after_quorum_restore(&self) -> bool {
+        false
     }
 
     fn check_kinds(&self) -> EventKinds {

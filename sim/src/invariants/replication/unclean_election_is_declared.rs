@@ -3,7 +3,7 @@
 
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use metadata::record::{LeaderRecoveryState, Record};
@@ -20,6 +20,10 @@ impl Invariant for UncleanElectionIsDeclared {
 
     fn description(&self) -> &'static str {
         "10: an elected leader is active, and is in the ISR or ELR unless the election is declared unclean"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

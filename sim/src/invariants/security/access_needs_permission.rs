@@ -12,7 +12,7 @@ use crate::{
         TenantEvent, TenantReply,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
@@ -54,6 +54,10 @@ impl Invariant for AccessNeedsPermission {
 
     fn description(&self) -> &'static str {
         "93: a client without a permission receives no record and changes nothing"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

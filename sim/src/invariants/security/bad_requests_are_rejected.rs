@@ -9,7 +9,7 @@ use crate::{
         ClientEvent, RawReply, RawRequest,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use protocol::error_code::ErrorCode;
@@ -24,6 +24,10 @@ impl Invariant for BadRequestsAreRejected {
 
     fn description(&self) -> &'static str {
         "80: malformed batches and client writes to internal topics are rejected, and large requests are served"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -9,7 +9,7 @@ use crate::{
         TenantEvent, TenantReply,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 
@@ -23,6 +23,10 @@ impl Invariant for DenialsAreJustified {
 
     fn description(&self) -> &'static str {
         "94: a client that has the permission is not denied"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -15,9 +15,10 @@ use crate::{
         ClientEvent, NamedPartition, PartitionName, RecordKey, RecordTag,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::{Invariant, RunEnd},
+    invariants::{Invariant, Reliance, RunEnd},
     ledger::{Exemption, Ledger, Visibility},
 };
+use history::outcomes::RecordRemoval;
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,6 +79,14 @@ impl Invariant for CompactionKeepsLatestValue {
 
     fn description(&self) -> &'static str {
         "63, 65: compaction keeps each key's latest record and unexpired tombstones, and resurrects no value"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaState
+    }
+
+    fn holds_in_history(&self, removal: RecordRemoval) -> bool {
+        removal != RecordRemoval::Deletion
     }
 
     fn check_kinds(&self) -> EventKinds {

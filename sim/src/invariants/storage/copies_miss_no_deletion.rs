@@ -13,7 +13,7 @@ use crate::{
         ClientEvent, ClusterEvent, DiskChange, PartitionName, RecordKey, RecordTag,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Exemption, Ledger},
 };
 use broker::event::{DirectoryAction, ReplicaEvent};
@@ -160,6 +160,10 @@ impl Invariant for CopiesMissNoDeletion {
 
     fn description(&self) -> &'static str {
         "132: a copy of a compacted log gets the tombstone or marker of each record that it has"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Partition
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -12,7 +12,7 @@ use crate::{
         ClientEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
@@ -48,6 +48,10 @@ impl Invariant for CorruptionIsNeverServed {
 
     fn description(&self) -> &'static str {
         "68: a broker detects on-disk corruption and never sends it to a client or follower"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

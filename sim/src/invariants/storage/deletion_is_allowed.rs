@@ -11,7 +11,7 @@ use crate::{
         ClientEvent, ClusterEvent, RecordTag,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
@@ -304,6 +304,10 @@ impl Invariant for DeletionIsAllowed {
 
     fn description(&self) -> &'static str {
         "62: only committed records are deleted, by retention or on request, and they stay deleted"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -4,7 +4,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Batch, CompactionHistory, Ledger, Replica},
 };
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -62,6 +62,10 @@ impl Invariant for EpochCacheMatchesLog {
 
     fn description(&self) -> &'static str {
         "19: a log's leader epoch cache matches its batches"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -4,7 +4,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use protocol::ids::{BrokerId, TopicPartition};
@@ -25,6 +25,10 @@ impl Invariant for FailureIsFinal {
 
     fn description(&self) -> &'static str {
         "69: after a failed write or sync, a log accepts no appends or syncs until it is reopened"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

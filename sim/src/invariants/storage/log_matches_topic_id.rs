@@ -3,7 +3,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -29,6 +29,10 @@ impl Invariant for LogMatchesTopicId {
 
     fn description(&self) -> &'static str {
         "24: a log holds only records of its topic id, never those of an earlier topic of the same name"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

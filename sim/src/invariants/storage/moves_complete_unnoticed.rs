@@ -10,7 +10,7 @@ use crate::{
         ClusterEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Exemption, Ledger},
 };
 use broker::event::{DirectoryAction, ReplicaEvent};
@@ -87,6 +87,10 @@ impl Invariant for MovesCompleteUnnoticed {
 
     fn description(&self) -> &'static str {
         "130: a move between log directories completes, and fails no Produce request"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -6,7 +6,7 @@ use crate::{
         ClusterEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 
@@ -20,6 +20,10 @@ impl Invariant for NodeRunsUntilStopped {
 
     fn description(&self) -> &'static str {
         "90: a node exits without being stopped only if its disks fail"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -3,7 +3,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
@@ -18,6 +18,10 @@ impl Invariant for OutOfRangeIsJustified {
 
     fn description(&self) -> &'static str {
         "37: OFFSET_OUT_OF_RANGE is never returned for an offset that exists"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -15,7 +15,7 @@ use crate::{
         ClusterEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Batch, Ledger},
 };
 use broker::event::{DirectoryAction, ReplicaEvent};
@@ -134,6 +134,10 @@ impl Invariant for QuarantineHasCause {
 
     fn description(&self) -> &'static str {
         "131: a broker quarantines records only with a cause, and deletes them once its replica is repaired"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

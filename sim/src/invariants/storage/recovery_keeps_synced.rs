@@ -6,7 +6,7 @@ use crate::{
         ClusterEvent, DiskChange,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Batch, Ledger, Node},
 };
 use protocol::ids::{BrokerId, Offset, TopicPartition};
@@ -50,6 +50,10 @@ impl Invariant for RecoveryKeepsSynced {
 
     fn description(&self) -> &'static str {
         "66: log recovery keeps all synced records and adds none that were not written"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -4,7 +4,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Batch, Ledger},
 };
 use broker::event::ReplicaEvent;
@@ -74,6 +74,10 @@ impl Invariant for TruncatedDataIsQuarantined {
 
     fn description(&self) -> &'static str {
         "87: a follower quarantines committed records that its leader is missing before it removes them"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

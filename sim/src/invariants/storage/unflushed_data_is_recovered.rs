@@ -7,7 +7,7 @@ use crate::{
         ClusterEvent,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Ledger, Node},
 };
 use protocol::ids::{BrokerId, Offset, TopicPartition};
@@ -28,6 +28,10 @@ impl Invariant for UnflushedDataIsRecovered {
 
     fn description(&self) -> &'static str {
         "67: after an unclean shutdown, log recovery scans every batch that may not be durable"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -7,7 +7,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Batch, CommittedLog, Ledger},
 };
 use broker::event::ReplicaEvent;
@@ -26,6 +26,10 @@ impl Invariant for AbortedTransactionsAreListed {
 
     fn description(&self) -> &'static str {
         "49: a read_committed fetch lists exactly the aborted transactions in its batches"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaState
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -10,6 +10,7 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
     name: "committed_records_are_not_skipped",
     description: "29: all consumers with read_committed receive the same records",
     forbids: &[AnomalyKind::SkippedRecord],
+    needs_full_log: true,
 };
 
 #[cfg(test)]

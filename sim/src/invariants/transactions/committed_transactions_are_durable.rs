@@ -9,6 +9,7 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
     name: "committed_transactions_are_durable",
     description: "44: all records of a transaction whose commit succeeded become visible",
     forbids: &[AnomalyKind::LostCommit],
+    needs_full_log: true,
 };
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, storage::compaction_keeps_latest_value::delete_retention_ms},
+    invariants::{Invariant, Reliance, storage::compaction_keeps_latest_value::delete_retention_ms},
     ledger::{Exemption, Ledger},
 };
 use protocol::ids::{Offset, TopicPartition};
@@ -25,6 +25,10 @@ impl Invariant for CompactionKeepsMarkers {
 
     fn description(&self) -> &'static str {
         "64: compaction stays below the last stable offset, and a marker outlives the records of its transaction"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaState
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -6,7 +6,7 @@
 
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use protocol::transaction::{ProducerIdAndEpoch, TransactionResult};
@@ -27,6 +27,10 @@ impl Invariant for DecisionsAreStable {
 
     fn description(&self) -> &'static str {
         "47: a transaction ends in every partition as its coordinator decided, and only after the decision"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::CoordinatorState
     }
 
     fn check_kinds(&self) -> EventKinds {

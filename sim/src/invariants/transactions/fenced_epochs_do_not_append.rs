@@ -7,7 +7,7 @@
 
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use protocol::ids::{ProducerEpoch, ProducerId, TopicPartition};
@@ -27,6 +27,10 @@ impl Invariant for FencedEpochsDoNotAppend {
 
     fn description(&self) -> &'static str {
         "42: a partition accepts nothing from a producer epoch after it has stored a higher one"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaState
     }
 
     fn check_kinds(&self) -> EventKinds {

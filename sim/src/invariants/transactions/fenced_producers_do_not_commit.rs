@@ -11,6 +11,7 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
     name: "fenced_producers_do_not_commit",
     description: "50: a producer commits nothing after a later one was initialized with its transactional id",
     forbids: &[AnomalyKind::FencedCommit],
+    needs_full_log: false,
 };
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
     name: "group_offsets_advance",
     description: "43, 57: a group offset that was committed in or during a transaction is never older later",
     forbids: &[AnomalyKind::StaleOffset],
+    needs_full_log: false,
 };
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
     name: "lone_producer_never_fails",
     description: "92: a producer that is alone with its transactional id gets no fatal error",
     forbids: &[AnomalyKind::FatalError],
+    needs_full_log: false,
 };
 
 #[cfg(test)]

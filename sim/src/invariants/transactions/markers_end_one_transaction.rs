@@ -9,7 +9,7 @@ use crate::{
         ClientEvent, TransactionName,
         observed::{AnyEvent, EventKinds, ObservedEvent},
     },
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Exemption, Ledger},
 };
 use protocol::ids::{Offset, TopicPartition};
@@ -29,6 +29,10 @@ impl Invariant for MarkersEndOneTransaction {
 
     fn description(&self) -> &'static str {
         "46: a marker decides the records of exactly one application transaction"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Transaction
     }
 
     fn check_kinds(&self) -> EventKinds {

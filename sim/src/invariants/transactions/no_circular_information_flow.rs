@@ -10,6 +10,7 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
     name: "no_circular_information_flow",
     description: "51: transactions do not read from each other in a cycle",
     forbids: &[AnomalyKind::CircularInformationFlow],
+    needs_full_log: false,
 };
 
 #[cfg(test)]

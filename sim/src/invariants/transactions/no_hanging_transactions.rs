@@ -7,7 +7,7 @@
 
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Ledger, is_in_progress},
 };
 use protocol::{ids::TopicPartition, transaction::ProducerIdAndEpoch};
@@ -24,6 +24,10 @@ impl Invariant for NoHangingTransactions {
 
     fn description(&self) -> &'static str {
         "53: every open transaction in a partition is in progress at its coordinator"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::CoordinatorState
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -10,6 +10,7 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
     name: "only_committed_transactions_are_read",
     description: "44, 45: read_committed never returns a record or offset of an aborted or open transaction",
     forbids: &[AnomalyKind::AbortedRead, AnomalyKind::UndecidedRead],
+    needs_full_log: false,
 };
 
 #[cfg(test)]

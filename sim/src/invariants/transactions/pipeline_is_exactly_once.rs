@@ -12,6 +12,7 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
     name: "pipeline_is_exactly_once",
     description: "52: a pipeline processes each committed input record exactly once",
     forbids: &[AnomalyKind::ProcessedTwice, AnomalyKind::NotProcessed],
+    needs_full_log: true,
 };
 
 #[cfg(test)]

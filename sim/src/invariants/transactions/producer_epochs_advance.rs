@@ -11,6 +11,7 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
     name: "producer_epochs_advance",
     description: "41: no two producers get the same id and epoch, and an epoch is never negative and never decreases",
     forbids: &[AnomalyKind::InvalidProducerEpoch],
+    needs_full_log: false,
 };
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Ledger, TransactionTransition},
 };
 use protocol::ids::{ProducerEpoch, ProducerId};
@@ -30,6 +30,10 @@ impl Invariant for ProducerIdsAreUnique {
 
     fn description(&self) -> &'static str {
         "41: no producer id is given out twice, and its epoch never falls or overflows"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Transaction
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -9,7 +9,7 @@
 
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Batch, Ledger},
 };
 use broker::group_coordinator::OFFSETS_TOPIC;
@@ -32,6 +32,10 @@ impl Invariant for ProducerSequence {
 
     fn description(&self) -> &'static str {
         "38: a producer's committed batches have contiguous sequence numbers without duplicates"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaState
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -7,7 +7,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Batch, Exemption, Ledger, PartitionTransactions},
 };
 use broker::event::ReplicaEvent;
@@ -25,6 +25,10 @@ impl Invariant for ProducerStateMatchesLog {
 
     fn description(&self) -> &'static str {
         "39: a leader's producer epochs, sequence numbers and open transactions equal a replay of its log"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaState
     }
 
     fn check_kinds(&self) -> EventKinds {

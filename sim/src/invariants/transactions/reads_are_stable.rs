@@ -6,7 +6,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
@@ -21,6 +21,10 @@ impl Invariant for ReadsAreStable {
 
     fn description(&self) -> &'static str {
         "34, 49: a read_committed fetch ends at the last stable offset, which is that of the committed log"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaState
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -5,7 +5,7 @@ use crate::{
     invariants::{Invariant, RunEnd},
     ledger::Ledger,
 };
-use history::transactions::AnomalyKind;
+use history::{outcomes::RecordRemoval, transactions::AnomalyKind};
 
 /// An invariant that holds while the client history has no anomaly of some kinds.
 pub struct TransactionProperty {
@@ -15,6 +15,8 @@ pub struct TransactionProperty {
     pub description: &'static str,
     /// The kinds of anomalies that violate it.
     pub forbids: &'static [AnomalyKind],
+    /// Whether the client history decides it only if brokers remove no records.
+    pub needs_full_log: bool,
 }
 
 impl TransactionProperty {
@@ -35,6 +37,10 @@ impl Invariant for TransactionProperty {
 
     fn description(&self) -> &'static str {
         self.description
+    }
+
+    fn holds_in_history(&self, removal: RecordRemoval) -> bool {
+        !self.needs_full_log || removal == RecordRemoval::None
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -8,7 +8,7 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
 use broker::transaction_coordinator::event::TransactionEvent;
@@ -26,6 +26,10 @@ impl Invariant for TransactionStateMatchesLog {
 
     fn description(&self) -> &'static str {
         "59: a transaction coordinator loads the state that was written, with or without compaction"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaState
     }
 
     fn check_kinds(&self) -> EventKinds {

@@ -7,7 +7,7 @@
 
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
-    invariants::Invariant,
+    invariants::{Invariant, Reliance},
     ledger::{Ledger, TransactionTransition, is_in_progress},
 };
 use protocol::ids::TopicPartition;
@@ -31,6 +31,10 @@ impl Invariant for TransactionTransitionsAreLegal {
 
     fn description(&self) -> &'static str {
         "48: a transactional id stays in one partition of __transaction_state, and changes only by legal transitions"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::CoordinatorState
     }
 
     fn check_kinds(&self) -> EventKinds {

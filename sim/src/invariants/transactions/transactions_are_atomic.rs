@@ -10,6 +10,7 @@ pub const INVARIANT: TransactionProperty = TransactionProperty {
     name: "transactions_are_atomic",
     description: "43: a consumer with read_committed sees all records and offsets of a transaction, or none",
     forbids: &[AnomalyKind::TornTransaction],
+    needs_full_log: true,
 };
 
 #[cfg(test)]
