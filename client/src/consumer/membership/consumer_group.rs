@@ -43,6 +43,13 @@ const HEARTBEAT_TIMEOUT_INTERVALS: u32 = 3;
 /// Partitions by topic id, as the coordinator identifies them. No set is empty.
 type Assignment = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
 
+/// Adds the partitions of `more` to an assignment.
+fn extend(assignment: &mut Assignment, more: &Assignment) {
+    for (topic_id, partitions) in more {
+        assignment.entry(*topic_id).or_default().extend(partitions);
+    }
+}
+
 /// The state of a consumer protocol member, after Kafka's enum of the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum MemberState {
@@ -84,6 +91,8 @@ pub struct ConsumerProtocolMembership {
     target: Option<Assignment>,
     /// The assignment that the poll loop is applying.
     applying: Assignment,
+    /// The partitions that the coordinator may count as owned: those last reported, and those of every target since.
+    claimed: Assignment,
     /// The resolved names of the topics in the current and target assignments.
     names: BTreeMap<TopicId, Arc<str>>,
     /// Whether the metadata has been checked since the last target assignment arrived.
@@ -115,6 +124,7 @@ impl ConsumerProtocolMembership {
             current: None,
             target: None,
             applying: Assignment::new(),
+            claimed: Assignment::new(),
             names: BTreeMap::new(),
             metadata_checked: false,
             sent: None,
@@ -156,7 +166,13 @@ impl ConsumerProtocolMembership {
     /// Returns whether to send a heartbeat before the interval has elapsed: to acknowledge an assignment, to update the
     /// subscription, or to resend all fields after an error.
     fn has_changes(&self) -> bool {
-        self.sent.as_ref() != Some(&self.fields())
+        self.sent.as_ref() != Some(&self.fields()) || self.has_released_any()
+    }
+
+    /// Returns whether the member has given up a partition since its last report, possibly before it ever owned it.
+    fn has_released_any(&self) -> bool {
+        let reported = self.reported();
+        !self.claimed.iter().all(|(topic_id, claimed)| reported.get(topic_id).is_some_and(|it| claimed.is_subset(it)))
     }
 
     fn fields(&self) -> SentFields {
@@ -188,24 +204,23 @@ impl ConsumerProtocolMembership {
                 }
             }
         }
-        if before.as_ref().is_none_or(|before| before.current != fields.current) {
+        if before.as_ref().is_none_or(|before| before.current != fields.current) || self.has_released_any() {
             let topic = |(topic_id, partitions): (TopicId, BTreeSet<PartitionIndex>)| {
                 let partitions = partitions.into_iter().map(|partition| partition.0).collect();
                 TopicPartitions::default().with_topic_id(topic_id.0).with_partitions(partitions)
             };
-            request.topic_partitions = Some(self.reported().into_iter().map(topic).collect());
+            self.claimed = self.reported();
+            request.topic_partitions = Some(self.claimed.clone().into_iter().map(topic).collect());
         }
         request
     }
 
-    /// Returns the owned partitions and those that the poll loop is applying. The coordinator immediately reassigns any
-    /// partition that a member omits. The Java client reports only the owned ones, so two members may briefly consume
-    /// the same partition.
+    /// Returns the owned partitions, and those that the poll loop is applying or will apply. The coordinator
+    /// immediately reassigns any partition that a member omits. The Java client reports only the owned ones, so two
+    /// members may briefly consume the same partition.
     fn reported(&self) -> Assignment {
-        let mut reported = self.current.clone().unwrap_or_default();
-        for (topic_id, partitions) in &self.applying {
-            reported.entry(*topic_id).or_default().extend(partitions);
-        }
+        let mut reported = self.applying.clone();
+        self.current.iter().chain(&self.target).for_each(|assignment| extend(&mut reported, assignment));
         reported
     }
 
@@ -237,6 +252,7 @@ impl ConsumerProtocolMembership {
         self.current = None;
         self.target = None;
         self.applying.clear();
+        self.claimed.clear();
         self.names.clear();
         self.sent = None;
         self.state = if self.owned.is_empty() { MemberState::Joining } else { MemberState::Unjoined };

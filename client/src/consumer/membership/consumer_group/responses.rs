@@ -3,7 +3,7 @@
 //! Source: Kafka's `AbstractHeartbeatRequestManager.onErrorResponse` and
 //! `ConsumerHeartbeatRequestManager.handleSpecificError`.
 
-use super::{Assignment, ConsumerProtocolMembership, MemberState};
+use super::{Assignment, ConsumerProtocolMembership, MemberState, extend};
 use crate::consumer::membership::{GroupError, MemberEpoch, MemberId};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, PartitionIndex, TopicId};
@@ -47,7 +47,7 @@ impl ConsumerProtocolMembership {
             self.heartbeat_interval = Duration::from_millis(interval_ms);
         }
         if let Some(assignment) = &response.assignment {
-            self.target = Some(parse_assignment(assignment));
+            extend(&mut self.claimed, self.target.insert(parse_assignment(assignment)));
             self.metadata_checked = false;
             self.prune_names();
         }

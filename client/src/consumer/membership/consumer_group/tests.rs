@@ -303,11 +303,7 @@ fn target_received_during_callback_becomes_next_callback() {
     fixture.heartbeat();
     fixture.respond(3, Some(&[(t(), &[2])]));
     fixture.member.on_assigned(incarnation, &assigned);
-    assert_eq!(
-        owned(&fixture.heartbeat()),
-        Some(vec![(t(), vec![1])]),
-        "the heartbeat reports owned partitions, not the target"
-    );
+    assert_eq!(owned(&fixture.heartbeat()), Some(vec![(t(), vec![1, 2])]), "partition 1 is not revoked yet");
     let assign = RebalanceCallback::Assign {
         incarnation,
         assigned: partitions(&[2]),
@@ -327,7 +323,7 @@ fn assigned_topic_is_reconciled_once_its_name_is_resolved() {
     fixture.update_metadata(&["t"], &[(t(), "t")]);
     fixture.reconcile();
     assert_eq!(*fixture.member.owned(), partitions(&[0]));
-    assert_eq!(owned(&fixture.heartbeat()), Some(vec![(t(), vec![0])]));
+    assert_eq!(owned(&fixture.heartbeat()), Some(vec![(t(), vec![0]), (u(), vec![7])]));
     fixture.respond(1, None);
     assert_eq!((fixture.member.next_callback(), fixture.member.unresolved_topics()), (None, BTreeSet::from([u()])));
     fixture.update_metadata(&["t"], &[(u(), "u")]);
@@ -657,4 +653,29 @@ fn full_heartbeat_reports_partitions_of_callback_in_progress() {
     fixture.reject_heartbeat(ErrorCode::CoordinatorLoadInProgress);
     fixture.advance(INTERVAL);
     assert_eq!(owned(&fixture.heartbeat()), Some(vec![(t(), vec![0, 1])]));
+}
+
+#[test]
+fn heartbeat_reports_target_that_no_poll_has_applied_yet() {
+    let mut fixture = Fixture::stable(None, 3, &[0]);
+    fixture.advance(INTERVAL);
+    fixture.heartbeat();
+    fixture.respond(4, Some(&[(t(), &[0, 1])]));
+    fixture.reject_heartbeat(ErrorCode::CoordinatorLoadInProgress);
+    fixture.advance(INTERVAL);
+    assert_eq!(owned(&fixture.heartbeat()), Some(vec![(t(), vec![0, 1])]));
+}
+
+#[test]
+fn member_acknowledges_revocation_of_partition_that_it_never_owned() {
+    let mut fixture = Fixture::stable(None, 3, &[0]);
+    for target in [&[0, 1][..], &[0]] {
+        fixture.advance(INTERVAL);
+        assert!(is_minimal(&fixture.heartbeat()));
+        fixture.respond(4, Some(&[(t(), target)]));
+    }
+    assert_eq!(fixture.member.next_callback(), None);
+    assert_eq!(owned(&fixture.heartbeat()), Some(vec![(t(), vec![0])]));
+    fixture.respond(5, None);
+    assert!(matches!(fixture.next(), MembershipAction::Wait(_)));
 }
