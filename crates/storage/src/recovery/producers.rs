@@ -85,11 +85,6 @@ pub(super) fn replay(
     Ok(())
 }
 
-/// Returns whether `producers` would answer a retry with the batch that ends at `offset`.
-fn has_batch_at(producers: &ProducerState, offset: Offset) -> bool {
-    producers.iter().flat_map(|(_, entry)| entry.batches.as_slice()).any(|batch| batch.last_offset == offset)
-}
-
 impl Log {
     /// Adds the producer snapshots from the recovery point on to the next flush. The crashed process may have rolled
     /// segments after its last flush, so those snapshots may not be durable.
@@ -106,28 +101,11 @@ impl Log {
     /// in a gap above the recovery point. The retry of such a batch must not count as a duplicate. The coordinator sends
     /// such a marker again, and its transaction must stay open until then, or aborted records would become visible.
     ///
-    /// A power loss takes the end of a file or whole sectors. A single offset that is missing before the end of a
-    /// segment is therefore taken for corruption. If it held a marker, only the snapshots know that the transaction has
-    /// ended, so they are kept unless they have a data batch at that offset.
-    pub(super) fn remove_snapshots_after_lost_write(
-        &mut self,
-        recovery_point: Offset,
-        now: WallMillis,
-    ) -> Result<(), LogError> {
-        let mut stale = BTreeSet::new();
-        for gap in self.missing.iter().filter(|gap| !gap.is_accepted && gap.to > recovery_point) {
-            let is_inside = |segment: &Segment| segment.base_offset < gap.to && gap.to < segment.end_offset;
-            let is_corruption = gap.to == gap.from.plus(1) && self.segments.iter().any(is_inside);
-            for &offset in self.snapshots.iter().filter(|offset| **offset > gap.from) {
-                let is_kept = is_corruption
-                    && read_snapshot((&self.disk, &self.directory), offset, &self.config, now)?
-                        .is_some_and(|snapshot| !has_batch_at(&snapshot, gap.from));
-                if !is_kept {
-                    stale.insert(offset);
-                }
-            }
-        }
-        self.remove_snapshots(|offset| stale.contains(&offset)).map(drop)
+    /// Corruption looks the same there. A transaction whose marker is corrupt then hangs, which an operator can see.
+    pub(super) fn remove_snapshots_after_lost_write(&mut self, recovery_point: Offset) -> Result<(), LogError> {
+        let lost = self.missing.iter().filter(|gap| !gap.is_accepted && gap.to > recovery_point);
+        let first_lost = lost.map(|gap| gap.from).min();
+        self.remove_snapshots(|offset| first_lost.is_some_and(|first_lost| offset > first_lost)).map(drop)
     }
 
     /// Loads the producer state of a newly opened log and deletes obsolete snapshots: those above the log end offset,

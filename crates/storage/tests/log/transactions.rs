@@ -375,11 +375,11 @@ fn truncation_of_marker_reopens_transaction_of_expired_producer() {
 }
 
 /// Returns a log that was recovered after `corrupt` changed its first segment, given the position and length of
-/// the marker at offset 1. If `is_followed`, that marker commits and another follows it. Otherwise it aborts.
+/// the ABORT marker at offset 1. If `is_followed`, another batch follows it in that segment.
 async fn lose_marker(mut fixture: Fixture, is_followed: bool, corrupt: fn(u64, u64) -> FileCorruption) -> Fixture {
     fixture.append(0, None);
     let position = fixture.log.size();
-    fixture.append(0, Some(TransactionResult::from_committed(is_followed)));
+    fixture.append(0, Some(TransactionResult::Abort));
     let length = fixture.log.size() - position;
     if is_followed {
         fixture.append(1, Some(TransactionResult::Commit));
@@ -401,24 +401,20 @@ async fn lose_marker(mut fixture: Fixture, is_followed: bool, corrupt: fn(u64, u
 }
 
 #[test]
-fn transaction_stays_ended_when_its_marker_is_corrupt_above_recovery_point() {
-    simulated(1, |disk, device| async move {
-        let flip = |position, length| FileCorruption::FlipBit { position: position + length - 1, bit: 0 };
-        let fixture = lose_marker(Fixture::new(disk, device, tiny_config()).await, true, flip).await;
-        assert_eq!(fixture.log.last_stable_offset(Offset(4)), Offset(4));
-    });
-}
-
-#[test]
 fn transaction_stays_open_until_its_torn_marker_is_written_again() {
-    simulated(1, |disk, device| async move {
-        let tear = |position, length| FileCorruption::LoseTail { length: position + length / 2 };
-        let mut fixture = lose_marker(Fixture::new(disk, device, tiny_config()).await, false, tear).await;
-        assert_eq!(fixture.log.last_stable_offset(Offset(3)), Offset(0));
-        fixture.append(0, Some(TransactionResult::Abort));
-        assert_eq!(fixture.log.last_stable_offset(Offset(4)), Offset(4));
-        assert_eq!(fixture.log.aborted_transactions(Offset(0)..Offset(4)).unwrap().len(), 1);
-    });
+    let tear: fn(u64, u64) -> _ = |position, length| FileCorruption::LoseTail { length: position + length / 2 };
+    let garble: fn(u64, u64) -> _ =
+        |position, length| FileCorruption::FlipBit { position: position + length - 1, bit: 0 };
+    for (is_followed, corrupt) in [(false, tear), (true, garble)] {
+        simulated(1, move |disk, device| async move {
+            let mut fixture = lose_marker(Fixture::new(disk, device, tiny_config()).await, is_followed, corrupt).await;
+            assert_eq!(fixture.log.last_stable_offset(fixture.log.log_end_offset()), Offset(0));
+            fixture.append(0, Some(TransactionResult::Abort));
+            let end = fixture.log.log_end_offset();
+            assert_eq!(fixture.log.last_stable_offset(end), end);
+            assert_eq!(fixture.log.aborted_transactions(Offset(0)..end).unwrap().len(), 1);
+        });
+    }
 }
 
 #[test]
