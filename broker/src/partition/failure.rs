@@ -310,7 +310,7 @@ fn is_compacted(log: &Log) -> bool {
 }
 
 /// Returns whether a cleaner has removed records from the batches fetched at `from`, or set a delete horizon in them.
-fn shows_cleaning(records: &[u8], from: Offset) -> bool {
+pub(super) fn shows_cleaning(records: &[u8], from: Offset) -> bool {
     let mut expected = from;
     batches(records).map_while(Result::ok).any(|(header, _)| {
         let follows_gap = header.base_offset > std::mem::replace(&mut expected, header.next_offset());

@@ -4,13 +4,14 @@
 //! flight. `replication::truncation` decides where to truncate a diverging log. Driven by `replication::fetcher`.
 
 use super::Partition;
+use super::failure::shows_cleaning;
 use super::fetching::epoch_end;
 use super::flushing::PendingFlush;
 use super::state::{EpochEnd, FollowerPosition, ReplicaRole, Truncation};
 use crate::event::ReplicaEvent;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{LeaderEpoch, Offset};
-use protocol::record_batch::{BatchError, batches};
+use protocol::record_batch::{BatchError, BatchHeader, batches};
 use runtime::{mutated, observe, sometimes, task};
 use std::sync::Arc;
 use storage::{AppendError, LogError};
@@ -79,7 +80,7 @@ impl FollowerAppendError {
 
 /// The view of the follower's log from which a truncation is computed.
 pub struct TruncationView<'a> {
-    /// The log end offset, or the start of the first gap.
+    /// The follower's fetch offset, which is the log end offset unless it fetches records again.
     pub log_end_offset: Offset,
     log: &'a storage::Log,
 }
@@ -97,11 +98,12 @@ impl Partition {
         let replica = self.replica.lock();
         let is_follower =
             matches!(replica.state.role(), ReplicaRole::Follower) && replica.state.leader_epoch() == leader_epoch;
-        let (fetch_offset, has_gap) = (fetch_offset(&replica), replica.log.first_gap().is_some());
+        let fetch_offset = fetch_offset(&replica);
+        let is_refetch = replica.log.first_gap().is_some() || batch_to_confirm(&replica).is_some();
         is_follower.then(|| FollowerPosition {
             leader_epoch,
             fetch_offset,
-            last_fetched_epoch: match has_gap {
+            last_fetched_epoch: match is_refetch {
                 true => replica.log.epoch_for(fetch_offset.plus(-1)),
                 false => replica.log.latest_epoch(),
             },
@@ -143,6 +145,17 @@ impl Partition {
             return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() });
         }
         let records = appendable(data, position)?;
+        if let Some(own) = batch_to_confirm(&replica) {
+            match is_same_batch(&own, records, data.high_watermark) {
+                Some(true) => replica.log.confirm_last_batch(),
+                Some(false) => {
+                    drop(replica);
+                    return Ok(self.truncate(position, |_| Truncation::To(own.base_offset))?);
+                }
+                None => {}
+            }
+            return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() });
+        }
         replica.check_not_frozen()?;
         replica.agreed_epoch = Some(position.leader_epoch);
         let before = replica.log.log_end_offset();
@@ -320,8 +333,27 @@ pub(super) fn is_current(replica: &super::Replica, position: &FollowerPosition) 
         && fetch_offset(replica) == position.fetch_offset
 }
 
-/// Returns the follower's next fetch offset: the log end offset, or the start of the first gap.
+/// Returns the last batch if the follower must fetch it again, to compare it with the leader's. A batch whose leader
+/// epoch has risen by a flipped bit could pass for the leader's batch of that epoch, and hide a divergence.
+/// [`Partition::check_last_epoch`] handles an epoch that has not begun yet.
+fn batch_to_confirm(replica: &super::Replica) -> Option<BatchHeader> {
+    let batch = replica.log.unconfirmed_batch()?;
+    (batch.leader_epoch <= replica.state.leader_epoch() && !replica.log.is_missing_records()).then_some(batch)
+}
+
+/// Returns whether the leader's `records` start with `own`, or `None` if the leader has withheld them, as it does when
+/// it is throttled. A batch that the leader has compacted or lost counts as the same.
+fn is_same_batch(own: &BatchHeader, records: &[u8], high_watermark: Offset) -> Option<bool> {
+    match batches(records).next() {
+        Some(Ok((header, batch))) => Some(header == *own || shows_cleaning(batch, own.base_offset)),
+        Some(Err(_)) => None,
+        None => (high_watermark <= own.base_offset).then_some(false),
+    }
+}
+
+/// Returns the follower's next fetch offset: the log end offset, or the start of the first gap or of an unconfirmed
+/// batch.
 fn fetch_offset(replica: &super::Replica) -> Offset {
-    let end = replica.state.log_end_offset();
+    let end = batch_to_confirm(replica).map_or(replica.state.log_end_offset(), |batch| batch.base_offset);
     replica.log.first_gap().map_or(end, |gap| gap.from.min(end))
 }

@@ -33,6 +33,7 @@ use crate::{
     segment::{Segment, stem},
 };
 use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition, WallMillis};
+use protocol::record_batch::BatchHeader;
 use runtime::disk::{Disk, OpenMode};
 use std::{
     collections::BTreeSet,
@@ -98,6 +99,8 @@ pub struct Log {
     pub(crate) gaps: bool,
     /// The ranges of lost records, as recorded by marker files in the directory.
     pub(crate) missing: Vec<Gap>,
+    /// The last batch, while [`Self::unconfirmed_batch`] applies to it.
+    pub(crate) unconfirmed_batch: Option<BatchHeader>,
     /// Whether the directory has the marker file for a partial copy of a compacted log.
     pub(crate) is_repairing: bool,
     /// The origin of that copy, if it started empty.
@@ -371,6 +374,18 @@ impl Log {
         Ok(())
     }
 
+    /// Returns the last batch of a log that was recovered after a crash, if it starts a leader epoch that the
+    /// checkpoint did not have. Either the checkpoint was not flushed yet, or the batch's epoch is corrupt. Only a
+    /// leader's log can tell. Returns `None` once the end of the log has changed, or the replica has led.
+    pub fn unconfirmed_batch(&self) -> Option<BatchHeader> {
+        self.unconfirmed_batch.filter(|batch| batch.base_offset >= self.log_start_offset)
+    }
+
+    /// Records that the leader's log does not contradict [`Self::unconfirmed_batch`].
+    pub fn confirm_last_batch(&mut self) {
+        self.unconfirmed_batch = None;
+    }
+
     /// Records that this replica leads in `leader_epoch` from offset `start`. The task checkpoints the epoch, and the
     /// partition must not serve requests until it completes.
     ///
@@ -378,6 +393,7 @@ impl Log {
     /// If `start` is not the log end offset.
     pub fn assign_epoch(&mut self, leader_epoch: LeaderEpoch, start: Offset) -> SyncTask {
         assert_eq!(start, self.log_end_offset(), "an epoch starts at the log end offset");
+        self.unconfirmed_batch = None;
         if self.epochs.assign(leader_epoch, start) {
             self.durability.set_epochs(&self.epochs);
             self.emit_epochs();

@@ -113,6 +113,7 @@ pub(crate) async fn create(
         durability,
         gaps: false,
         missing: Vec::new(),
+        unconfirmed_batch: None,
         is_repairing: false,
         origin: None,
         was_compactable: false,
@@ -357,10 +358,11 @@ impl LogLoader {
     }
 
     fn into_log(self, recovery_point: Offset, stored_epochs: Option<LeaderEpochs>) -> Result<LoadedLog, LogError> {
+        let stored = stored_epochs.unwrap_or_default();
+        let unconfirmed_batch = self.unconfirmed_batch(&stored)?;
         let Self { partition, disk, directory, config, now, segments, epochs, snapshots, .. } = self;
         let Self { unsynced, truncation, gaps, missing, .. } = self;
         let (log_start_offset, log_end_offset) = (segments[0].base_offset, segments[segments.len() - 1].end_offset);
-        let stored = stored_epochs.unwrap_or_default();
         let durability = Durability::new(&disk, &directory, partition, recovery_point, log_end_offset, &stored);
         if epochs != stored {
             durability.set_epochs(&epochs);
@@ -386,6 +388,7 @@ impl LogLoader {
             durability,
             gaps,
             missing,
+            unconfirmed_batch,
             is_repairing: self.is_repairing,
             origin: self.origin,
             was_compactable: self.was_compactable,
@@ -402,7 +405,7 @@ impl LogLoader {
             log.mark_gap_in_active_segment()?;
         }
         if !self.is_clean {
-            log.remove_snapshots_after_lost_write(recovery_point, now)?;
+            log.remove_snapshots_after_lost_write(recovery_point)?;
         }
         log.rebuild_transaction_indexes(now)?;
         // A crashed process may have created or deleted files without an fsync of the directory. A power loss could

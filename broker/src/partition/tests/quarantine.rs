@@ -181,3 +181,36 @@ fn follower_quarantines_all_later_batches_when_base_offset_is_corrupt() {
         });
     }
 }
+
+#[test]
+fn follower_keeps_last_batch_of_unconfirmed_epoch_only_if_leader_has_it() {
+    run(|| async {
+        let leader = Fixture::leading(&[1, 2]).await;
+        [b"first", b"other"].into_iter().for_each(|value| drop(append(&leader.partition, value, Acks::None).unwrap()));
+        let mut first = leader.fetch(2, 0).records.unwrap().slice.read().unwrap();
+        let older = first.split_off(first.len() / 2);
+        let in_epoch_1 = |batch: &[u8]| {
+            let mut batch = batch.to_vec();
+            protocol::record_batch::patch(&mut batch, Offset(1), LeaderEpoch(1));
+            batch
+        };
+        let (own, other) = (in_epoch_1(&older), in_epoch_1(&first));
+        // The leader's batch at offset 1, its high watermark, and the follower's next fetch offset and log end offset.
+        let cases: [(&[u8], _, _); 5] =
+            [(&own, 2, (2, 2)), (&older, 2, (1, 1)), (&other, 2, (1, 1)), (&[], 1, (1, 1)), (&[], 2, (1, 2))];
+        for (records, high_watermark, expected) in cases {
+            let mut fixture = Fixture::new(2).await;
+            fixture.partition.replica.lock().log.append_as_follower(&[&first[..], &own].concat()).unwrap();
+            let (disk, recovery_point) = (Disk::simulated(fixture.sim_disk.clone()), Offset(0));
+            let start = (RecoveryMode::Unclean { recovery_point }, Offset(0));
+            let log = Log::open_from(&disk, "orders-0", LogConfig::default(), start, WallMillis(0)).await.unwrap();
+            fixture.partition = Partition::new(tp(), "orders".into(), 0, log, None, fixture.context.clone());
+            fixture.update(1, 1, 1, &[1]);
+            let position = || fixture.partition.follower_position(LeaderEpoch(1)).unwrap();
+            assert_eq!((position().fetch_offset, position().last_fetched_epoch), (Offset(1), Some(LeaderEpoch(0))));
+            let data = LeaderData { records, high_watermark: Offset(high_watermark), log_start_offset: Offset(0) };
+            fixture.partition.append_as_follower(&position(), &data).unwrap();
+            assert_eq!((position().fetch_offset.0, fixture.partition.status().log_end_offset.0), expected);
+        }
+    });
+}

@@ -41,6 +41,7 @@ impl Log {
             return self.truncate_fully_and_start_at(offset);
         }
         self.abort_compaction(offset);
+        self.unconfirmed_batch = None;
         let mut truncated = self.segments.iter().filter(|segment| segment.end_offset > offset);
         let removes_markers = truncated.any(|segment| segment.transaction_index.has_markers());
         let truncation = self.truncate_segments(offset);
@@ -168,6 +169,7 @@ impl Log {
         }
         self.log_start_offset = offset;
         self.epochs.clear();
+        self.unconfirmed_batch = None;
         self.producers = ProducerState::new(offset);
         self.durability.set_epochs(&self.epochs);
         self.durability.truncated_fully(offset);

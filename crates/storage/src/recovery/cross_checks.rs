@@ -2,7 +2,12 @@
 //! lists all such values.
 
 use super::LogLoader;
-use crate::{error::LogError, gap_index::GAP_INDEX, leader_epochs::LeaderEpochs, segment::Segment};
+use crate::{
+    error::LogError,
+    gap_index::GAP_INDEX,
+    leader_epochs::{EpochEntry, LeaderEpochs},
+    segment::Segment,
+};
 use protocol::{ids::Offset, record_batch::BatchHeader};
 
 impl LogLoader {
@@ -39,6 +44,14 @@ impl LogLoader {
             );
         }
         Ok(contradicting.is_some())
+    }
+
+    /// Returns the last batch if it is the only evidence of its leader epoch: see [`crate::Log::unconfirmed_batch`].
+    pub(super) fn unconfirmed_batch(&self, stored: &LeaderEpochs) -> Result<Option<BatchHeader>, LogError> {
+        let is_new = |entry: &EpochEntry| entry.leader_epoch.0 > 0 && !stored.entries().contains(entry);
+        let Some(entry) = self.epochs.latest().filter(|entry| !self.is_clean && is_new(entry)) else { return Ok(None) };
+        let last = self.segments.last().map(|last| self.headers_around(last.end_offset.plus(-1))).transpose()?;
+        Ok(last.into_iter().flatten().find(|batch| batch.base_offset == entry.start_offset))
     }
 
     /// Returns the header of the batch that contains `offset`, or those on both sides of the gap that does.
