@@ -49,11 +49,6 @@ impl PartitionTransaction {
     pub fn result(&self) -> Option<TransactionResult> {
         Some(self.marker?.marker()?.result)
     }
-
-    /// Returns the base offset of the first batch that starts at or after `offset`.
-    pub fn first_offset_from(&self, offset: Offset) -> Option<Offset> {
-        self.batches.iter().map(|batch| batch.base_offset).find(|base_offset| *base_offset >= offset)
-    }
 }
 
 /// The transactions of one log.
@@ -147,12 +142,21 @@ impl Ledger {
             .map_or(Offset::ZERO, |committed| committed.transactions.last_stable_offset(committed.true_high_watermark))
     }
 
-    /// Returns the highest last stable offset that a replica may have. It exceeds the true one if the first batches of
-    /// an open transaction were deleted, because a replica need not know of them.
+    /// Returns the highest offset at which an open transaction may start on a replica, or `None` if a replica need not
+    /// know of it. Its first batches may have been deleted, or compacted away before its marker was lost.
+    pub fn first_offset_max(&self, tp: TopicPartition, open: &PartitionTransaction) -> Option<Offset> {
+        let cleaned = self.cleaned(tp).filter(|_| self.has_lost_batch_of(tp, open.producer()));
+        let is_removed = |batch| cleaned.is_some_and(|cleaned| cleaned.is_same_batch_removed(batch));
+        let first =
+            open.batches.iter().find(|batch| batch.base_offset >= self.deleted_below(tp) && !is_removed(*batch));
+        first.map(|batch| batch.base_offset)
+    }
+
+    /// Returns the highest last stable offset that a replica may have.
     pub fn last_stable_offset_max(&self, tp: TopicPartition) -> Offset {
         let Some(committed) = self.committed.get(&tp) else { return Offset::ZERO };
-        let retained = committed.transactions.open().filter_map(|open| open.first_offset_from(self.deleted_below(tp)));
-        retained.fold(committed.true_high_watermark, Offset::min)
+        let starts = committed.transactions.open().filter_map(|open| self.first_offset_max(tp, open));
+        starts.fold(committed.true_high_watermark, Offset::min)
     }
 
     /// Returns the transactions without a committed marker, in the partitions that exist.

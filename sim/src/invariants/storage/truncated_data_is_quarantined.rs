@@ -54,8 +54,10 @@ impl TruncatedDataIsQuarantined {
         let counts = |id: &BrokerId, batch: &Batch| *id == leader || !is_corrupt(*id, batch);
         let has = |batch: &Batch| others.iter().any(|id| held(id, batch).as_ref() == Some(batch) && counts(id, batch));
         let removed = replica.log.between(to.unwrap_or(Offset::ZERO).max(deleted), Offset(i64::MAX)).iter();
-        let mut lost =
-            removed.filter(|batch| committed.contains(&identity(batch)) && !has(batch) && !is_corrupt(broker, batch));
+        // The ledger's logs include the batches that compaction has removed.
+        let is_compacted = |batch: &Batch| ledger.cleaned(tp).is_some_and(|it| it.is_same_batch_removed(batch));
+        let intact = removed.filter(|batch| !is_corrupt(broker, batch) && !is_compacted(batch));
+        let mut lost = intact.filter(|batch| committed.contains(&identity(batch)) && !has(batch));
         match lost.find(|batch| !is_quarantined(batch)) {
             Some(lost) => Err(format!(
                 "{tp}: broker {broker} removes committed offset {}, which leader {leader} is missing, without \
@@ -129,7 +131,7 @@ impl Invariant for TruncatedDataIsQuarantined {
 mod tests {
     use super::*;
     use crate::invariants::fixture::{Fixture, elected, in_sync, orders};
-    use storage::event::AppendOrigin;
+    use storage::event::{AppendOrigin, CleanedBatch};
 
     /// Brokers 1 and 3 have two committed records, and broker 2, which has one of them, is elected uncleanly.
     fn unclean_election() -> Fixture<TruncatedDataIsQuarantined> {
@@ -166,5 +168,13 @@ mod tests {
         assert!(fixture.truncate(3, 2, 1).verdict.is_ok());
         let fixture = unclean_election().append(3, 2, 0, 9, AppendOrigin::Follower);
         assert!(fixture.truncate(3, 3, 2).verdict.is_ok());
+    }
+
+    #[test]
+    fn check_allows_truncation_over_batch_that_was_compacted_away() {
+        let (from, to) = (Offset(1), Offset(2));
+        let batches = vec![CleanedBatch { base_offset: from, last_offset: from, crc: None, removed: vec![from] }];
+        let compacted = unclean_election().log(3, LogEvent::Cleaned { partition: orders(), from, to, batches });
+        assert_eq!(compacted.truncate(3, 2, 1).verdict, Ok(()));
     }
 }

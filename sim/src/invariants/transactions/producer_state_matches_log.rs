@@ -8,10 +8,10 @@
 use crate::{
     event::observed::{AnyEvent, EventKinds, ObservedEvent},
     invariants::{Invariant, Reliance},
-    ledger::{Batch, Exemption, Ledger, PartitionTransactions},
+    ledger::{Batch, Exemption, Ledger, PartitionTransaction, PartitionTransactions},
 };
 use broker::event::ReplicaEvent;
-use protocol::ids::{Offset, ProducerId, TopicPartition};
+use protocol::ids::{ProducerId, TopicPartition};
 use std::collections::BTreeMap;
 use storage::{event::BatchKind, producer_state::ProducerEntry};
 
@@ -47,8 +47,7 @@ impl Invariant for ProducerStateMatchesLog {
         for (id, last) in last {
             let entry = producers.iter().find(|(known, _)| *known == id).map(|(_, entry)| entry);
             let open = transactions.open().find(|open| open.producer().id == id);
-            let retained = open.and_then(|open| open.first_offset_from(ledger.deleted_below(*partition)));
-            if let Some(difference) = difference(ledger, *partition, entry, last, retained) {
+            if let Some(difference) = difference(ledger, *partition, entry, last, open) {
                 return Err(format!("{partition}: on leader {}, producer {id} {difference}", observed.broker));
             }
         }
@@ -56,22 +55,23 @@ impl Invariant for ProducerStateMatchesLog {
     }
 }
 
-/// Describes how a producer's entry differs from its last batch, and from the first retained offset of its open
-/// transaction.
+/// Describes how a producer's entry differs from its last batch, and from its open transaction.
 fn difference(
     ledger: &Ledger,
     tp: TopicPartition,
     entry: Option<&ProducerEntry>,
     last: &Batch,
-    open_from: Option<Offset>,
+    open: Option<&PartitionTransaction>,
 ) -> Option<String> {
     let (at, deleted) = (last.base_offset, ledger.deleted_below(tp));
+    let starts_at = |first| open.is_some_and(|open| open.batches.iter().any(|batch| batch.base_offset == first));
+    let open_from = open.and_then(|open| ledger.first_offset_max(tp, open));
     match (entry.and_then(|entry| entry.transaction_first_offset), open_from) {
         (Some(first), _) if last.kind != BatchKind::Transactional => {
             return Some(format!("has a transaction open from {first}, but its last batch is the marker at {at}"));
         }
         (None, Some(from)) => return Some(format!("has no open transaction, but offset {from} has no marker")),
-        (Some(first), Some(from)) if first > from || first < from && first >= deleted => {
+        (Some(first), Some(from)) if first > from || first >= deleted && !starts_at(first) => {
             return Some(format!("has a transaction open from {first}, but it is open from {from}"));
         }
         _ => {}
@@ -98,11 +98,14 @@ mod tests {
     use crate::invariants::fixture::{Fixture, orders, producer, set};
     use protocol::{
         compression::Compression,
-        ids::{LeaderEpoch, PartitionEpoch, ProducerEpoch, Sequence, WallMillis},
+        ids::{LeaderEpoch, Offset, PartitionEpoch, ProducerEpoch, Sequence, WallMillis},
         record_batch::{BatchBuilder, BatchHeader},
         transaction::TransactionResult,
     };
-    use storage::producer_state::ProducerState;
+    use storage::{
+        event::{CleanedBatch, LogEvent},
+        producer_state::ProducerState,
+    };
 
     /// Returns the entry of a producer after a transactional record at offset 0.
     fn entry(epoch: i16) -> ProducerEntry {
@@ -145,5 +148,20 @@ mod tests {
         assert_eq!(leads(ended(), Some(ProducerEntry { transaction_first_offset: None, ..entry(3) })), Ok(()));
         assert!(leads(ended(), Some(entry(3))).is_err());
         assert!(leads(ended(), None).is_err());
+    }
+
+    #[test]
+    fn check_allows_transaction_to_start_later_only_if_it_was_compacted_before_its_marker_was_lost() {
+        let late = || Some(ProducerEntry { transaction_first_offset: Some(Offset(1)), ..entry(3) });
+        let is_start_wrong = |fixture| leads(fixture, late()).is_err_and(|what| what.contains("it is open from"));
+        let (from, to) = (Offset(0), Offset(1));
+        let batches = vec![CleanedBatch { base_offset: from, last_offset: from, crc: None, removed: vec![from] }];
+        let cleaned = LogEvent::Cleaned { partition: orders(), from, to, batches };
+        let two = || open().data(producer(1, 3));
+        let lose_marker = |fixture: Fixture<_>| fixture.truncate(1, 3, 2).elect_uncleanly(1, 1, 2);
+        let ended = || two().marker(producer(1, 3), TransactionResult::Commit);
+        assert!(is_start_wrong(two().log(1, cleaned.clone())));
+        assert!(is_start_wrong(lose_marker(ended())));
+        assert!(!is_start_wrong(lose_marker(ended().log(1, cleaned))));
     }
 }
