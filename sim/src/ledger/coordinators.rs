@@ -52,6 +52,8 @@ pub struct TransactionLogs {
     stored: BTreeMap<TransactionalId, Arc<TransactionMetadata>>,
     /// When a coordinator last appended a record of each transactional id, and its state.
     last_written: BTreeMap<TransactionalId, (u64, Option<TransactionState>)>,
+    /// Since when all those records of an id have had that state.
+    state_written_at: BTreeMap<TransactionalId, u64>,
     /// The committed states of each transactional id, each with the time of its commit.
     states: BTreeMap<TransactionalId, Vec<(u64, StoredState)>>,
     /// The transactional id that last had each producer id.
@@ -77,6 +79,16 @@ impl TransactionLogs {
     /// Returns when a coordinator last appended a record of a transactional id, in nanoseconds, and its state.
     pub fn last_written(&self, id: &str) -> Option<(u64, Option<TransactionState>)> {
         self.last_written.get(id).copied()
+    }
+
+    /// Returns whether a transactional id is still in its committed state: no other state has been appended since, even
+    /// if a later transaction has returned to this one.
+    pub fn is_in_committed_state(&self, id: &str) -> bool {
+        let Some((committed_at, Some(committed))) = self.states.get(id).and_then(|states| states.last()) else {
+            return false;
+        };
+        self.last_written(id).is_some_and(|(_, state)| state == Some(committed.state))
+            && self.state_written_at.get(id).is_some_and(|written_at| written_at <= committed_at)
     }
 
     /// Returns when a coordinator last appended any record, in nanoseconds.
@@ -156,7 +168,10 @@ impl Ledger {
         let logs = &mut self.transactions;
         logs.last_writer = Some(broker);
         for record in records.iter().filter(|record| !record.is_no_op()) {
-            logs.last_written.insert(record.id.clone(), (self.now, record.metadata.as_ref().map(|it| it.state)));
+            let state = record.metadata.as_ref().map(|it| it.state);
+            if logs.last_written.insert(record.id.clone(), (self.now, state)).is_none_or(|(_, last)| last != state) {
+                logs.state_written_at.insert(record.id.clone(), self.now);
+            }
         }
         for metadata in records.iter().filter_map(|record| record.metadata.as_ref()) {
             *logs.counts.entry(metadata.state).or_default() += 1;

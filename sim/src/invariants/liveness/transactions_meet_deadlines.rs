@@ -75,9 +75,8 @@ impl TransactionsMeetDeadlines {
                 continue;
             };
             // The next state may wait for a slow follower. Its own deadline starts when it is committed.
-            let is_current = ledger.transactions.last_written(id).is_some_and(|(_, state)| state == Some(stored.state));
             let late = match stored.state {
-                _ if !is_current => None,
+                _ if !ledger.transactions.is_in_committed_state(id) => None,
                 TransactionState::Ongoing => {
                     let timeout = u64::from(stored.timeout_ms.unsigned_abs()) * 1_000_000;
                     overdue(ledger, phase.began_at.max(ledger.committing_since(log)), timeout)
@@ -134,7 +133,7 @@ mod tests {
     use super::*;
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, fetch, orders, producer},
+        invariants::fixture::{Fixture, fetch, orders, producer, transaction},
     };
     use protocol::transaction::TRANSACTION_STATE_TOPIC;
 
@@ -149,5 +148,15 @@ mod tests {
         assert_eq!(verdict(4, 5), Ok(()));
         assert!(verdict(4, 30).is_err());
         assert_eq!(verdict(2, 30), Ok(()));
+    }
+
+    #[test]
+    fn deadline_ends_when_uncommitted_records_lead_back_to_committed_state() {
+        let fixture = Fixture::new(TransactionsMeetDeadlines::default()).coordinator(TRANSACTION_STATE_TOPIC);
+        let fixture = fixture.stored(TransactionState::Ongoing, producer(1, 0)).wait(1);
+        let state = |state| Some(transaction(state, producer(1, 0)));
+        let fixture = fixture.written(1, "payments", state(TransactionState::CompleteAbort));
+        let fixture = fixture.written(2, "payments", state(TransactionState::Ongoing));
+        assert_eq!(fixture.wait(30).exchange(1, fetch(orders().topic_id)).verdict, Ok(()));
     }
 }
