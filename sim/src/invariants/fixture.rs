@@ -31,7 +31,9 @@ mod script;
 mod tenants;
 mod transactions;
 
-pub use exchanges::{consumer_join, fetch, list_groups, list_offsets, offset_commit, topic_metadata};
+pub use exchanges::{
+    classic_join, classic_sync, consumer_join, fetch, list_groups, list_offsets, offset_commit, topic_metadata,
+};
 pub use history::transactions::script::{Script, named_partition, orders_name, tag};
 pub use script::PlayScript;
 pub use tenants::read_acl;
@@ -317,6 +319,23 @@ pub fn generation(generation: i32) -> GroupRecord {
         members: Vec::new(),
     };
     GroupRecord::ClassicGroup { group: "readers".into(), value: Some(value) }
+}
+
+/// Like [`generation`], with one member, whose rebalance timeout is five seconds.
+pub fn generation_with_member(number: i32, member: &str, instance: Option<&str>) -> GroupRecord {
+    let mut record = generation(number);
+    let GroupRecord::ClassicGroup { value: Some(group), .. } = &mut record else { unreachable!("it is a group") };
+    group.members.push(groups::record::ClassicMemberValue {
+        member: member.into(),
+        instance: instance.map(Into::into),
+        client_id: String::new(),
+        client_host: String::new(),
+        rebalance_timeout_ms: 5_000,
+        session_timeout_ms: 3_000,
+        subscription: bytes::Bytes::new(),
+        assignment: bytes::Bytes::new(),
+    });
+    record
 }
 
 /// Returns a consumer group member's current assignment record, with its assigned partitions and those pending

@@ -89,9 +89,16 @@ mod tests {
     use super::*;
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, consumer_join, in_sync, list_offsets, orders, topic_metadata},
+        invariants::fixture::{
+            Fixture, classic_join, classic_sync, consumer_join, generation_with_member, in_sync, list_offsets, orders,
+            partition_of, topic_metadata,
+        },
     };
-    use protocol::error_code::ErrorCode;
+    use metadata::record::Record;
+    use protocol::{
+        error_code::ErrorCode,
+        ids::{TopicId, TopicPartition},
+    };
 
     fn leading() -> Fixture<ResponsesMatchCluster> {
         let fixture = Fixture::new(ResponsesMatchCluster::default()).cluster().lead(1, 0, 0);
@@ -124,6 +131,19 @@ mod tests {
     #[test]
     fn check_fails_when_full_heartbeat_gets_no_assignment() {
         assert!(leading().exchange(1, consumer_join(1)).verdict.is_err_and(|what| what.contains("no assignment")));
+    }
+
+    #[test]
+    fn check_fails_when_group_leader_assigns_to_member_outside_generation() {
+        let verdict = |assignee| {
+            let topic_id = TopicId(uuid::Uuid::from_u128(99));
+            let fixture = leading().record(Record::Topic { name: "__consumer_offsets".into(), topic_id });
+            let fixture = fixture.record(partition_of(TopicPartition { topic_id, ..orders() }, &[1])).wait(1);
+            let joined = fixture.exchange(1, classic_join()).groups(0, 0, vec![generation_with_member(1, "a", None)]);
+            joined.exchange(1, classic_sync(assignee)).verdict
+        };
+        assert_eq!(verdict("a"), Ok(()));
+        assert!(verdict("b").is_err_and(|what| what.contains("the assignee b")));
     }
 
     #[test]

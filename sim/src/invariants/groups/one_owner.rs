@@ -164,7 +164,7 @@ fn check_disjoint(ledger: &Ledger, group: &str) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, assignment, generation, member, orders_name};
+    use crate::invariants::fixture::{Fixture, assignment, generation_with_member, member, orders_name};
 
     fn assigned(reader: u32, generation: i32, partitions: Vec<PartitionName>) -> MemberEvent {
         MemberEvent {
@@ -225,20 +225,7 @@ mod tests {
     #[test]
     fn check_allows_only_static_member_to_stay_after_missed_rebalance() {
         let verdict = |instance: Option<&str>, seconds| {
-            let mut record = generation(4);
-            let Record::ClassicGroup { value: Some(group), .. } = &mut record else {
-                unreachable!("in_sync returns a PartitionChange")
-            };
-            group.members.push(groups::record::ClassicMemberValue {
-                member: "".into(),
-                instance: instance.map(Into::into),
-                client_id: String::new(),
-                client_host: String::new(),
-                rebalance_timeout_ms: 5_000,
-                session_timeout_ms: 3_000,
-                subscription: bytes::Bytes::new(),
-                assignment: bytes::Bytes::new(),
-            });
+            let record = generation_with_member(4, "", instance);
             let fixture =
                 Fixture::new(OneOwner::default()).cluster().member(assigned(1, 3, vec![orders_name()])).wait(seconds);
             let taken = fixture.groups(0, 1, vec![record]).member(assigned(2, 4, vec![orders_name()]));
