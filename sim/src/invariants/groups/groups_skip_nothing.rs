@@ -10,6 +10,7 @@
 //!   or wait for its leader epoch, as Kafka's consumer does; `offsets_belong_to_topic` checks the coordinator's part.
 //! - A request from a killed producer may arrive after the last owner has stopped polling. Such a record was never
 //!   acknowledged and need not be read.
+//! - The group has stopped at a transaction that hangs because faults destroyed its marker or its state.
 
 use crate::{
     event::{
@@ -125,6 +126,7 @@ impl Invariant for GroupsSkipNothing {
                 let last = last.min(late.max(self.acknowledged_end.get(&tp.by_id()).copied().unwrap_or_default()));
                 if let Some(read) = ledger.group_read_offset(group, &tp).filter(|read| *read < last)
                     && !(ledger.group_read_same_name_topic(group, &tp) && ledger.exempt(Exemption::RecreatedTopic))
+                    && !(is_hanging_at(ledger, tp.by_id(), read) && ledger.exempt(Exemption::LostTransactionState))
                 {
                     return Err(format!("{group} never read offset {read} of {tp}, which ends at {last}"));
                 }
@@ -132,6 +134,12 @@ impl Invariant for GroupsSkipNothing {
         }
         Ok(())
     }
+}
+
+/// Returns whether an open transaction starts at `offset`, and has lost the marker or the state that would end it.
+fn is_hanging_at(ledger: &Ledger, tp: TopicPartition, offset: Offset) -> bool {
+    let mut open = ledger.open_transactions().filter(|(of, open)| *of == tp && open.first_offset() == offset);
+    open.any(|(_, open)| ledger.has_producer_lost_state(open.producer().id))
 }
 
 fn partitions_of(ledger: &Ledger, topic: &str) -> Vec<NamedPartition> {
@@ -143,9 +151,9 @@ fn partitions_of(ledger: &Ledger, topic: &str) -> Vec<NamedPartition> {
 mod tests {
     use super::*;
     use crate::invariants::fixture::{
-        Fixture, commit, member, named_partition, orders, orders_name, partition_of, tag,
+        Fixture, commit, member, named_partition, orders, orders_name, partition_of, producer, tag,
     };
-    use protocol::ids::PartitionIndex;
+    use protocol::{ids::PartitionIndex, transaction::TransactionResult};
 
     fn started() -> Fixture<GroupsSkipNothing> {
         let assigned = MemberAction::Assigned { id: "a".into(), generation: 1, partitions: vec![orders_name()] };
@@ -194,6 +202,15 @@ mod tests {
         assert!(ends(reads(started(), 0).append(1, 1, 0, 7, AppendOrigin::Leader).member(stopped())).is_err());
         let assigned = MemberAction::Assigned { id: "a".into(), generation: 2, partitions: vec![orders_name()] };
         assert!(ends(late().member(MemberEvent { member: member(1), action: assigned })).is_err());
+    }
+
+    #[test]
+    fn group_may_stop_only_at_transaction_that_has_lost_its_marker() {
+        let open = || started().data(producer(1, 0));
+        let ended = open().marker(producer(1, 0), TransactionResult::Abort);
+        let lost = ended.truncate(1, 2, 1).elect_uncleanly(1, 1, 1).ledger;
+        assert!(is_hanging_at(&lost, orders(), Offset(0)));
+        assert!(!is_hanging_at(&lost, orders(), Offset(1)) && !is_hanging_at(&open().ledger, orders(), Offset(0)));
     }
 
     #[test]
