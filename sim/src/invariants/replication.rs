@@ -48,7 +48,7 @@ pub(super) fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(follower_log_is_leader_prefix::FollowerLogIsLeaderPrefix::default()),
         Box::new(acknowledged_is_replicated::AcknowledgedIsReplicated),
         Box::new(crashed_replica_is_ineligible::CrashedReplicaIsIneligible::default()),
-        Box::new(follower_high_watermark_is_committed::FollowerHighWatermarkIsCommitted),
+        Box::new(follower_high_watermark_is_committed::FollowerHighWatermarkIsCommitted::default()),
         Box::new(served_metadata_is_committed::ServedMetadataIsCommitted::default()),
         Box::new(reassignment_ends_in_sync::ReassignmentEndsInSync),
         Box::new(truncation_converges::TruncationConverges::default()),
