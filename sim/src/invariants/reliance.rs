@@ -53,7 +53,10 @@ pub(super) fn is_excused(invariant: &dyn Invariant, ledger: &Ledger, observed: O
     let exemption = match invariant.reliance() {
         Reliance::ReplicaBatches | Reliance::ReplicaState if is_superseded => Some(Exemption::SupersededReplica),
         Reliance::Nothing | Reliance::Exact | Reliance::ReplicaBatches => None,
-        Reliance::ReplicaState => partition.is_some_and(|tp| ledger.has_gap(tp)).then_some(Exemption::GapInLog),
+        Reliance::ReplicaState => partition.and_then(|tp| match ledger.has_gap(tp) {
+            true => Some(Exemption::GapInLog),
+            false => ledger.has_compacted_before_loss(tp).then_some(Exemption::CompactedBeforeLoss),
+        }),
         Reliance::Group => {
             let groups = observed.map_or_else(Vec::new, |observed| groups_of(ledger, observed.event));
             groups.into_iter().any(|group| ledger.has_group_lost_state(group)).then_some(Exemption::LostGroupState)

@@ -23,6 +23,8 @@ pub struct CompactionHistory {
     original_crcs: BTreeMap<(Offset, u32), u32>,
     /// The offsets of the records that were removed from at least one replica.
     removed: BTreeSet<Offset>,
+    /// The highest log end offset at which a replica removed records. Any record below it may have superseded them.
+    pub(super) compared_to: Offset,
     /// Every marker that was appended, by base offset and CRC. Compaction may empty its batch, and log recovery reports
     /// only the header.
     pub(super) markers: BTreeMap<(Offset, u32), BatchKind>,
@@ -38,6 +40,9 @@ impl CompactionHistory {
             self.removed_between(from, to).filter(is_older).map(|batch| batch.base_offset).collect();
         for base_offset in older {
             self.removed_batches.remove(&base_offset);
+        }
+        if batches.iter().any(|cleaned| !cleaned.removed.is_empty()) {
+            self.compared_to = self.compared_to.max(replica.log_end_offset);
         }
         for cleaned in batches {
             self.removed.extend(&cleaned.removed);

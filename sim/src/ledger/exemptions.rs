@@ -13,6 +13,8 @@ pub enum Exemption {
     SupersededReplica,
     /// The partition has lost records in the middle of its log.
     GapInLog,
+    /// A replica was compacted while it had records that the partition then lost.
+    CompactedBeforeLoss,
     /// The faults destroyed a record of the group.
     LostGroupState,
     /// The faults destroyed a record, a marker or a coordinator's state of the transactional id.

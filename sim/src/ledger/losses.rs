@@ -29,6 +29,8 @@ pub(super) struct PartitionLoss {
     superseded: BTreeSet<BrokerId>,
     /// Whether the committed log continues after a lost batch.
     has_gap: bool,
+    /// Whether a replica may have compacted records away because a lost batch had superseded or aborted them.
+    has_compacted: bool,
     /// The offsets that a leader had lost before it committed later ones.
     uncommitted_gaps: Vec<Range<Offset>>,
 }
@@ -49,6 +51,7 @@ impl Ledger {
         let high_watermark = committed.true_high_watermark.min(end.max(first)).min(own.log_end_offset);
         let loss = self.losses.entry(tp).or_default();
         (loss.at, loss.has_gap) = (self.now, loss.has_gap || end > first);
+        loss.has_compacted |= self.cleaned.get(&tp).is_some_and(|cleaned| cleaned.compared_to > first);
         loss.batches.extend(lost.iter().map(|batch| ((batch.base_offset, batch.leader_epoch), *batch)));
         match self.unclean_requests.contains_key(&tp) {
             true => loss.unrequested.clear(),
@@ -173,6 +176,12 @@ impl Ledger {
         self.losses.get(&tp).is_some_and(|loss| loss.has_gap || !loss.uncommitted_gaps.is_empty())
     }
 
+    /// Returns whether a replica was compacted while it had a batch that was then lost. It keeps the compacted records
+    /// before the divergence, and so may lack some that are the latest of their key again.
+    pub fn has_compacted_before_loss(&self, tp: TopicPartition) -> bool {
+        self.losses.get(&tp).is_some_and(|loss| loss.has_compacted)
+    }
+
     fn lost_batches(&self) -> impl Iterator<Item = (TopicPartition, &Batch)> {
         self.losses.iter().flat_map(|(tp, loss)| loss.batches.values().map(|batch| (*tp, batch)))
     }
@@ -238,7 +247,7 @@ mod tests {
         event::{Budget, ClusterEvent},
         invariants::fixture::{Fixture, NoInvariant, in_sync, orders, tag},
     };
-    use storage::event::AppendOrigin;
+    use storage::event::{AppendOrigin, CleanedBatch, LogEvent};
 
     /// Broker 1 commits three records, of which broker 2 has the first, and then broker 2 leads.
     fn failover(is_exposed: bool) -> Fixture<NoInvariant> {
@@ -286,5 +295,22 @@ mod tests {
         let superseded = |fixture: Fixture<_>| [1, 2, 3].map(|id| fixture.ledger.is_superseded(BrokerId(id), orders()));
         assert_eq!(superseded(failover(true)), [true, false, true]);
         assert_eq!(superseded(failover(true).record(in_sync(&[2, 3]))), [true, false, false]);
+    }
+
+    #[test]
+    fn compaction_counts_only_if_replica_had_lost_batch_by_then() {
+        let has_compacted = |cleaned_at| {
+            let (partition, from, to) = (orders(), Offset(0), Offset(1));
+            let batches = vec![CleanedBatch { base_offset: from, last_offset: from, crc: None, removed: vec![from] }];
+            let fixture = (0..3).fold(Fixture::new(NoInvariant).cluster(), |fixture, at| {
+                let fixture = fixture.append(1, at, 0, 7, AppendOrigin::Leader);
+                let batches = if at == cleaned_at { batches.clone() } else { Vec::new() };
+                fixture.log(1, LogEvent::Cleaned { partition, from, to, batches })
+            });
+            let fixture = (0..2).fold(fixture, |fixture, at| fixture.append(2, at, 0, 7, AppendOrigin::Follower));
+            let fixture = fixture.high_watermark(1, 0, 3, &[1, 3], &[1, 3]).elect_uncleanly(2, 1, 2);
+            fixture.ledger.has_compacted_before_loss(partition)
+        };
+        assert_eq!([1, 2].map(has_compacted), [false, true]);
     }
 }
