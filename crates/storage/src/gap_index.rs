@@ -88,6 +88,12 @@ impl PlacedBatch {
 pub(crate) struct GapEntries(Vec<GapEntry>);
 
 impl GapEntries {
+    /// Returns whether an entry shows that this batch was written at this position with this base offset.
+    pub fn confirms(&self, header: &BatchHeader, position: u64) -> bool {
+        let found = self.0.binary_search_by_key(&position, |entry| u64::from(entry.position));
+        found.is_ok_and(|at| self.0[at].checksum == PlacedBatch::of(header, position).checksum())
+    }
+
     /// Fails if this batch was written at this position with a base offset that differs in exactly one bit. Any other
     /// difference more likely means that another program compacted the segment and an identical batch took this
     /// position. The same holds for an offset at or above the next batch's: if a bit flip caused that, the batches

@@ -202,7 +202,8 @@ impl Surveyor<'_> {
         let initial_end = run.end;
         let (mut before, mut is_exact) = ((run, *expected), false);
         while let Some(header) = self.valid_batch_at(run.end, expected)? {
-            (before, is_exact) = ((run, *expected), header.base_offset == expected.offset);
+            before = (run, *expected);
+            is_exact = header.base_offset == expected.offset || self.gap_entries.confirms(&header, run.end);
             if run.end == run.position {
                 run.base_offset = header.base_offset;
             }
@@ -218,7 +219,7 @@ impl Surveyor<'_> {
 
     /// Returns whether the data at `position` continues the second-to-last batch rather than the last one. If so, the
     /// last batch has a corrupt base offset or leader epoch, neither of which the CRC covers. Its base offset is
-    /// trusted if it equals the end offset of the batch before it (`is_exact`).
+    /// trusted if it equals the end offset of the batch before it, or the gap index has it (`is_exact`).
     fn is_last_batch_corrupt(
         &mut self,
         position: u64,

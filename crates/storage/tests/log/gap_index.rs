@@ -100,6 +100,20 @@ fn all_offsets() -> Vec<i64> {
 }
 
 #[test]
+fn recovery_keeps_batch_after_gap_when_next_batch_has_moved_onto_it() {
+    simulated(1, |disk, device| async move {
+        let mut log = create(&disk, compacted()).await;
+        [0, 2, 3, 4, 5].into_iter().for_each(|offset| append_as_follower(&mut log, offset));
+        assert!(log.roll(NOW).expect("disk is healthy"));
+        append_as_follower(&mut log, 6);
+        close(log).await;
+        flip(&device, 2);
+        let log = open(&disk, compacted(), CHECK_ALL).await.expect("log should open");
+        assert_eq!(log.first_gap().map(|gap| (gap.from, gap.to)), Some((Offset(3), Offset(4))));
+    });
+}
+
+#[test]
 fn read_reports_corruption_when_batch_moved_within_gap() {
     #[allow(clippy::needless_range_loop, reason = "the batch index is used too")]
     for batch in 0..OFFSETS.len() {
