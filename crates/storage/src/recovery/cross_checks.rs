@@ -16,7 +16,8 @@ impl LogLoader {
     /// it from validated batches.
     ///
     /// No CRC covers a batch's leader epoch either. If the checkpoint does not list it, and another batch confirms the
-    /// checkpoint's, the batch is the corrupt one, which a read reports.
+    /// checkpoint's, the batch is the corrupt one, which a read reports. That does not hold if the next batch has the
+    /// same epoch.
     pub(super) fn contradicts(&self, stored: &LeaderEpochs, log_start_offset: Offset) -> Result<bool, LogError> {
         let Some(end) = self.segments.last().map(|last| last.end_offset) else { return Ok(false) };
         let starts = stored.entries().iter().map(|entry| entry.start_offset).filter(|start| *start < end);
@@ -30,12 +31,16 @@ impl LogLoader {
         }
         let is_listed = |epoch| stored.entries().iter().any(|entry| entry.leader_epoch == epoch);
         let is_confirmed = |epoch| batches.iter().any(|batch| batch.leader_epoch == epoch);
+        let is_repeated = |batch: &BatchHeader| {
+            let around = self.headers_around(batch.next_offset()).unwrap_or_default();
+            around.iter().any(|next| next.base_offset > batch.base_offset && next.leader_epoch == batch.leader_epoch)
+        };
         let contradicting = batches.iter().find(|batch| {
             let expected = [batch.base_offset, batch.last_offset()].into_iter().filter_map(|at| stored.epoch_for(at));
             let mut differing = expected.filter(|expected| *expected != batch.leader_epoch);
             let first_kept = batch.base_offset.max(log_start_offset);
             let is_uncovered = first_kept <= batch.last_offset() && stored.epoch_for(first_kept).is_none();
-            is_uncovered || differing.any(|expected| is_listed(batch.leader_epoch) || !is_confirmed(expected))
+            is_uncovered || differing.any(|it| is_listed(batch.leader_epoch) || !is_confirmed(it) || is_repeated(batch))
         });
         if let Some(batch) = contradicting {
             tracing::warn!(

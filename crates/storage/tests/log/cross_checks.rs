@@ -145,6 +145,23 @@ fn recovery_keeps_records_and_epochs_when_leader_epoch_checkpoint_has_flipped_bi
 }
 
 #[test]
+fn recovery_rebuilds_epochs_when_first_entry_of_checkpoint_has_moved_into_older_epoch() {
+    simulated(1, |disk, device| async move {
+        let (mut log, mut model) = (create(&disk, LogConfig::default()).await, LogModel::default());
+        for at in 0..8 {
+            model.append(&plain_batch(1, at), 1 << (at / 4));
+            leader_append(&mut log, plain_batch(1, at), 1 << (at / 4)).expect("disk is healthy");
+        }
+        log.set_log_start_offset(Offset(4)).expect("disk is healthy");
+        close(log).await;
+        // The entry `2 4` becomes `2 0`, and the log start offset is not checkpointed.
+        flip(&device, "orders-3/leader-epoch-checkpoint", "0\n1\n2 ".len() * 8 + 2);
+        let log = open(&disk, LogConfig::default(), RecoveryMode::Clean).await.expect("log should open");
+        assert_eq!(log.epochs(), model.epochs().entries());
+    });
+}
+
+#[test]
 fn log_fails_to_open_when_topic_id_has_flipped_bit() {
     simulated(1, |disk, device| async move {
         create(&disk, tiny_config()).await;
