@@ -358,7 +358,7 @@ impl Explainer<'_> {
         let until_end = |is_match: &dyn Fn(&Leadership) -> bool| {
             spans
                 .iter()
-                .find(|(state, end)| is_match(state) && end + REACTION_NS >= to && end - state.at >= NOTABLE_OUTAGE_NS)
+                .find(|(state, end)| is_match(state) && end + REACTION_NS >= to && *end >= state.at + NOTABLE_OUTAGE_NS)
         };
         if let Some((state, _)) = until_end(&|state| state.leader.is_none()) {
             return Some(format!(
