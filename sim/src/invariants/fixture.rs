@@ -32,7 +32,8 @@ mod tenants;
 mod transactions;
 
 pub use exchanges::{
-    classic_join, classic_sync, consumer_join, fetch, list_groups, list_offsets, offset_commit, topic_metadata,
+    classic_join, classic_sync, consumer_join, epoch_end, fetch, list_groups, list_offsets, offset_commit,
+    topic_metadata,
 };
 pub use history::transactions::script::{Script, named_partition, orders_name, tag};
 pub use script::PlayScript;

@@ -50,6 +50,8 @@ pub(super) fn check(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> 
 struct LogBounds<'a> {
     ledger: &'a Ledger,
     tp: TopicPartition,
+    /// Whether a later leader has started. The broker's log may then continue with batches that are never committed.
+    is_replaced: bool,
     start_max: Offset,
     /// The broker's own high watermark before the request, if it has been the leader ever since.
     high_watermark_min: Offset,
@@ -64,6 +66,7 @@ impl<'a> LogBounds<'a> {
         Self {
             ledger,
             tp,
+            is_replaced: ledger.committed.get(&tp).and_then(|it| it.leader).is_some_and(|(id, _)| id != broker),
             start_max: ledger.deleted_below(tp).max(own_start),
             high_watermark_min: before.filter(|_| ledger.leading_since(broker, tp) < sent_at).unwrap_or(Offset::ZERO),
             high_watermark_max: ledger.true_high_watermark(tp),
@@ -82,7 +85,7 @@ impl<'a> LogBounds<'a> {
         };
         let (end, is_later) = (Offset(end), |batch: &&Batch| i64::from(batch.leader_epoch.0) > epoch);
         // Compaction may have removed the batches at the boundary before the leader copied the log.
-        let is_exact = |_: &&Batch| !self.ledger.health.compacts;
+        let is_exact = |_: &&Batch| !self.ledger.health.compacts && !self.is_replaced;
         let after = log.containing(end).filter(|batch| batch.end() <= self.high_watermark_min && !is_later(batch));
         let before = log.containing(Offset(end.0 - 1)).filter(|batch| end > self.start_max && is_later(batch));
         let after = after.filter(|batch| !self.ledger.is_compacted_away(self.tp, batch));
@@ -93,5 +96,27 @@ impl<'a> LogBounds<'a> {
             )),
             None => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::invariants::{
+        clients::responses_match_cluster::ResponsesMatchCluster,
+        fixture::{Fixture, epoch_end},
+    };
+    use broker::event::ReplicaEvent;
+    use storage::event::AppendOrigin;
+
+    #[test]
+    fn only_replaced_leader_may_end_its_epoch_within_later_one() {
+        let verdict = |broker| {
+            let fixture = Fixture::new(ResponsesMatchCluster::default()).cluster().lead(1, 0, 0).lead(2, 1, 0);
+            let image = ReplicaEvent::MetadataImage { next: fixture.ledger.image.offset(), digest: 0 };
+            let fixture = fixture.replica(broker, image).append(2, 0, 1, 7, AppendOrigin::Leader);
+            fixture.high_watermark(2, 1, 1, &[2, 3], &[2, 3]).wait(2).exchange(broker, epoch_end(0, 1)).verdict
+        };
+        assert_eq!(verdict(1), Ok(()));
+        assert!(verdict(2).is_err_and(|what| what.contains("has epoch 1")));
     }
 }
