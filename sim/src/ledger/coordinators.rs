@@ -66,6 +66,13 @@ impl TransactionLogs {
         self.appended.get(&(tp, batch.leader_epoch, batch.base_offset)).map(AsRef::as_ref)
     }
 
+    /// Records that a batch also exists with another leader epoch.
+    pub(super) fn copy_to_epoch(&mut self, tp: TopicPartition, batch: &Batch, leader_epoch: LeaderEpoch) {
+        if let Some(records) = self.written(tp, batch).map(Arc::from) {
+            self.appended.entry((tp, leader_epoch, batch.base_offset)).or_insert(records);
+        }
+    }
+
     /// Returns the committed state of a transactional id.
     pub fn get(&self, id: &str) -> Option<&TransactionMetadata> {
         self.stored.get(id).map(AsRef::as_ref)

@@ -130,6 +130,13 @@ impl GroupLogs {
         self.appended.get(&(tp, batch.leader_epoch, batch.base_offset))
     }
 
+    /// Records that a batch also exists with another leader epoch.
+    pub(super) fn copy_to_epoch(&mut self, tp: TopicPartition, batch: &super::Batch, leader_epoch: LeaderEpoch) {
+        if let Some(contents) = self.written(tp, batch).cloned() {
+            self.appended.entry((tp, leader_epoch, batch.base_offset)).or_insert(contents);
+        }
+    }
+
     /// Returns whether no coordinator has loaded or written the partition in a later leader epoch. The writes of a
     /// superseded coordinator do not count.
     pub fn is_latest(&self, tp: TopicPartition, leader_epoch: LeaderEpoch) -> bool {

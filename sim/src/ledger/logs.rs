@@ -31,10 +31,24 @@ impl Ledger {
                     replica.synced_up_to(*up_to);
                 }
             }
-            _ => self.log_changed(broker, tp, event),
+            _ => {
+                self.track_flipped_epoch(broker, tp, event);
+                self.log_changed(broker, tp, event);
+            }
         }
         if let LogEvent::Opened { .. } = event {
             self.log_opened(broker, tp);
+        }
+    }
+
+    /// Keeps a coordinator's records with their batch if log recovery finds it with a corrupt leader epoch. It may yet
+    /// be committed in that form.
+    fn track_flipped_epoch(&mut self, broker: BrokerId, tp: TopicPartition, event: &LogEvent) {
+        let LogEvent::Recovered { base_offset, leader_epoch, crc, .. } = *event else { return };
+        let held = self.replica(broker, tp).and_then(|replica| replica.log.at(base_offset)).copied();
+        if let Some(held) = held.filter(|held| held.crc == crc && held.leader_epoch != leader_epoch) {
+            self.groups.copy_to_epoch(tp, &held, leader_epoch);
+            self.transactions.copy_to_epoch(tp, &held, leader_epoch);
         }
     }
 
@@ -269,7 +283,7 @@ fn partition_of(event: &LogEvent) -> TopicPartition {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, NoInvariant, orders};
+    use crate::invariants::fixture::{Fixture, NoInvariant, STATE_PARTITION, orders, producer};
     use protocol::ids::{ProducerEpoch, ProducerId, Sequence};
     use storage::event::AppendOrigin;
 
@@ -298,5 +312,25 @@ mod tests {
         let ledger = open(open(fixture.log(1, recovered(1)).log(1, recovered(3)))).ledger;
         let log = &ledger.replica(BrokerId(1), partition).expect("the log is open").log;
         assert_eq!(log.all().iter().map(|batch| batch.base_offset.0).collect::<Vec<_>>(), [1, 3]);
+    }
+
+    #[test]
+    fn batch_keeps_its_records_when_its_leader_epoch_is_corrupt() {
+        let state = transactions::metadata::TransactionState::Ongoing;
+        let fixture = Fixture::new(NoInvariant).cluster().stored(state, producer(1, 0));
+        let recovered = LogEvent::Recovered {
+            partition: STATE_PARTITION,
+            base_offset: Offset(0),
+            last_offset: Offset(0),
+            leader_epoch: LeaderEpoch(64),
+            crc: 0,
+            producer_id: ProducerId::NONE,
+            producer_epoch: ProducerEpoch::NONE,
+            base_sequence: Sequence::NONE,
+            kind: BatchKind::Plain,
+        };
+        let flipped = batch_of(&recovered).unwrap();
+        assert!(fixture.ledger.transactions.written(STATE_PARTITION, &flipped).is_none());
+        assert!(fixture.log(1, recovered).ledger.transactions.written(STATE_PARTITION, &flipped).is_some());
     }
 }
