@@ -192,6 +192,19 @@ impl Ledger {
         lost.any(|other| other.id == producer.id && other.epoch >= producer.epoch)
     }
 
+    /// Returns whether the record at this offset was aborted by a marker that is now lost, and counts the exemption.
+    pub fn excuses_abort(&self, tp: TopicPartition, offset: Offset) -> bool {
+        let transaction = self.committed.get(&tp).and_then(|it| it.transactions.of(it.log.containing(offset)?));
+        let Some((transaction, loss)) = transaction.zip(self.losses.get(&tp)) else { return false };
+        let ends_it = |lost: &&Batch| {
+            lost.producer_id == transaction.producer().id
+                && lost.base_offset > offset
+                && transaction.marker.is_none_or(|later| later.leader_epoch > lost.leader_epoch)
+        };
+        let marker = loss.batches.values().filter(ends_it).find_map(Batch::marker);
+        marker.is_some_and(|marker| !marker.result.is_commit()) && self.exempt(Exemption::LostTransactionState)
+    }
+
     /// Returns whether a lost batch had a record of this group, or may have decided its pending offsets.
     pub fn has_group_lost_state(&self, group: &str) -> bool {
         let own = self.offsets_partition(group);

@@ -62,8 +62,15 @@ impl Invariant for PollsInOrder {
             Visibility::Undecided => false,
         };
         let is_lost = |at| ledger.excuses_offset(from.by_id(), at);
-        let may_skip =
-            |at| is_removed(at) || is_hidden(at) || ledger.is_in_uncommitted_gap(from.by_id(), at) || is_lost(at);
+        let was_aborted =
+            |at| ledger.client_transactions.is_read_committed(*reader) && ledger.excuses_abort(from.by_id(), at);
+        let may_skip = |at| {
+            is_removed(at)
+                || is_hidden(at)
+                || ledger.is_in_uncommitted_gap(from.by_id(), at)
+                || is_lost(at)
+                || was_aborted(at)
+        };
         if *offset >= expected && (expected.0..offset.0).map(Offset).all(may_skip) {
             return Ok(());
         }
@@ -96,6 +103,18 @@ mod tests {
         assert!(fixture().polled(2, 1, 7).polled(1, 0, 8).verdict.is_ok());
         assert!(fixture().polled(3, 2, 7).verdict.is_err());
         assert!(fixture().polled(1, 0, 7).verdict.is_err());
+    }
+
+    #[test]
+    fn check_allows_skipping_records_that_a_lost_marker_had_aborted() {
+        let verdict = |result| {
+            let action = TransactionAction::ReadsCommitted { reader: 8, group: None };
+            let fixture = Fixture::new(PollsInOrder::default()).cluster().data(producer(1, 0)).data(producer(2, 0));
+            let fixture = fixture.observe(-1, AnyEvent::Transaction(&TransactionEvent { client: 8, action }));
+            fixture.marker(producer(1, 0), result).truncate(1, 3, 2).elect_uncleanly(1, 1, 2).polled(1, 1, 8).verdict
+        };
+        assert_eq!(verdict(TransactionResult::Abort), Ok(()));
+        assert!(verdict(TransactionResult::Commit).is_err());
     }
 
     #[test]

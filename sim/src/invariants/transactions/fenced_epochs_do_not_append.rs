@@ -2,13 +2,13 @@
 //! with a lower epoch of that producer, and no marker with a lower epoch ends a transaction
 //! (`ProducerAppendInfo.checkProducerEpoch`).
 //!
-//! The expiration of producer state is no excuse, because the leader then verifies the epoch with the coordinator. A
-//! repeated marker that ends nothing may have any epoch.
+//! The expiration of producer state is no excuse, because the leader then verifies the epoch with the coordinator,
+//! unless that has lost the later epoch too. A repeated marker that ends nothing may have any epoch.
 
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
     invariants::{Invariant, Reliance},
-    ledger::Ledger,
+    ledger::{Exemption, Ledger},
 };
 use protocol::ids::{ProducerEpoch, ProducerId, TopicPartition};
 use std::collections::BTreeMap;
@@ -49,7 +49,12 @@ impl Invariant for FencedEpochsDoNotAppend {
         for (tp, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.producer_id != ProducerId::NONE) {
             let highest = self.epochs.entry((*tp, batch.producer_id)).or_insert(batch.producer_epoch);
             let has_effect = || batch.marker().is_none() || ledger.committed[tp].transactions.of(batch).is_some();
-            if batch.producer_epoch < *highest && has_effect() {
+            let is_forgotten = || {
+                ledger.server_properties.contains("producer.id.expiration.ms")
+                    && ledger.has_producer_lost_state(batch.producer_id)
+                    && ledger.exempt(Exemption::LostTransactionState)
+            };
+            if batch.producer_epoch < *highest && has_effect() && !is_forgotten() {
                 return Err(format!(
                     "{tp}: offset {} is from {}, after epoch {highest}",
                     batch.base_offset,
@@ -77,5 +82,17 @@ mod tests {
         assert_eq!(fenced().marker(producer(1, 0), Abort).data(producer(1, 1)).data(producer(2, 0)).verdict, Ok(()));
         assert!(fenced().data(producer(1, 0)).verdict.is_err());
         assert!(fenced().data(producer(1, 2)).marker(producer(1, 1), Abort).verdict.is_err());
+    }
+
+    #[test]
+    fn check_allows_fenced_epoch_only_if_producer_may_expire_and_has_lost_state() {
+        let verdict = |may_expire: bool, kept| {
+            let mut fixture = Fixture::new(FencedEpochsDoNotAppend::default()).cluster();
+            fixture.ledger.server_properties.extend(may_expire.then(|| "producer.id.expiration.ms".to_owned()));
+            let fixture = fixture.marker(producer(1, 1), Abort).data(producer(1, 1)).truncate(1, 2, kept);
+            fixture.elect_uncleanly(1, 0, kept).data(producer(1, 0)).verdict
+        };
+        assert_eq!(verdict(true, 1), Ok(()));
+        assert!(verdict(false, 1).is_err() && verdict(true, 2).is_err());
     }
 }
