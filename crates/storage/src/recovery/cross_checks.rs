@@ -2,7 +2,12 @@
 //! lists all such values.
 
 use super::LogLoader;
-use crate::{error::LogError, gap_index::GAP_INDEX, leader_epochs::LeaderEpochs, segment::Segment};
+use crate::{
+    error::LogError,
+    gap_index::GAP_INDEX,
+    leader_epochs::{EpochEntry, LeaderEpochs},
+    segment::Segment,
+};
 use protocol::{ids::Offset, record_batch::BatchHeader};
 
 impl LogLoader {
@@ -11,7 +16,8 @@ impl LogLoader {
     /// it from validated batches.
     ///
     /// No CRC covers a batch's leader epoch either. If the checkpoint does not list it, and another batch confirms the
-    /// checkpoint's, the batch is the corrupt one, which a read reports.
+    /// checkpoint's, the batch is the corrupt one, which a read reports. That does not hold if the next batch has the
+    /// same epoch.
     pub(super) fn contradicts(&self, stored: &LeaderEpochs, log_start_offset: Offset) -> Result<bool, LogError> {
         let Some(end) = self.segments.last().map(|last| last.end_offset) else { return Ok(false) };
         let starts = stored.entries().iter().map(|entry| entry.start_offset).filter(|start| *start < end);
@@ -25,12 +31,16 @@ impl LogLoader {
         }
         let is_listed = |epoch| stored.entries().iter().any(|entry| entry.leader_epoch == epoch);
         let is_confirmed = |epoch| batches.iter().any(|batch| batch.leader_epoch == epoch);
+        let is_repeated = |batch: &BatchHeader| {
+            let around = self.headers_around(batch.next_offset()).unwrap_or_default();
+            around.iter().any(|next| next.base_offset > batch.base_offset && next.leader_epoch == batch.leader_epoch)
+        };
         let contradicting = batches.iter().find(|batch| {
             let expected = [batch.base_offset, batch.last_offset()].into_iter().filter_map(|at| stored.epoch_for(at));
             let mut differing = expected.filter(|expected| *expected != batch.leader_epoch);
             let first_kept = batch.base_offset.max(log_start_offset);
             let is_uncovered = first_kept <= batch.last_offset() && stored.epoch_for(first_kept).is_none();
-            is_uncovered || differing.any(|expected| is_listed(batch.leader_epoch) || !is_confirmed(expected))
+            is_uncovered || differing.any(|it| is_listed(batch.leader_epoch) || !is_confirmed(it) || is_repeated(batch))
         });
         if let Some(batch) = contradicting {
             tracing::warn!(
@@ -39,6 +49,14 @@ impl LogLoader {
             );
         }
         Ok(contradicting.is_some())
+    }
+
+    /// Returns the last batch if it is the only evidence of its leader epoch: see [`crate::Log::unconfirmed_batch`].
+    pub(super) fn unconfirmed_batch(&self, stored: &LeaderEpochs) -> Result<Option<BatchHeader>, LogError> {
+        let is_new = |entry: &EpochEntry| entry.leader_epoch.0 > 0 && !stored.entries().contains(entry);
+        let Some(entry) = self.epochs.latest().filter(|entry| !self.is_clean && is_new(entry)) else { return Ok(None) };
+        let last = self.segments.last().map(|last| self.headers_around(last.end_offset.plus(-1))).transpose()?;
+        Ok(last.into_iter().flatten().find(|batch| batch.base_offset == entry.start_offset))
     }
 
     /// Returns the header of the batch that contains `offset`, or those on both sides of the gap that does.
