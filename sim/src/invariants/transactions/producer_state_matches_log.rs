@@ -158,7 +158,12 @@ mod tests {
         let batches = vec![CleanedBatch { base_offset: from, last_offset: from, crc: None, removed: vec![from] }];
         let cleaned = LogEvent::Cleaned { partition: orders(), from, to, batches };
         let two = || open().data(producer(1, 3));
-        let lose_marker = |fixture: Fixture<_>| fixture.truncate(1, 3, 2).elect_uncleanly(1, 1, 2);
+        let lose_marker = |fixture: Fixture<ProducerStateMatchesLog>| {
+            let mut elected = fixture.truncate(1, 3, 2).elect_uncleanly(1, 1, 2);
+            // The fixture's election reports no producers.
+            elected.verdict = Ok(());
+            elected
+        };
         let ended = || two().marker(producer(1, 3), TransactionResult::Commit);
         assert!(is_start_wrong(two().log(1, cleaned.clone())));
         assert!(is_start_wrong(lose_marker(ended())));
