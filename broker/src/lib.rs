@@ -173,21 +173,9 @@ impl Broker {
         registration.corrupt_logs = corrupt;
         let fetching = fetcher_config(&config, brokers.clone());
         let (principal, cluster_id) = (metadata_cache::principal(config.node_id), config.cluster_id.clone());
-        let client_id = |name| format!("broker-{}{name}", config.node_id);
-        let link = |name| ControllerLink::new(config.controllers.clone(), client_id(name), login.clone());
-        // Responses keep their order on a connection: a client's large request must not hold up an ISR change.
-        let (controllers, forwarding) = (Arc::new(link("")), Arc::new(link("-forwarding")));
-        let heartbeat_link = Arc::new(link("-heartbeat").notifying(controllers.clone()).notifying(forwarding.clone()));
-        let source = MetadataSource {
-            node_id: config.node_id,
-            cluster_id: config.cluster_id.clone(),
-            controllers: config.controllers.clone(),
-            security: login,
-            metadata_versions: supported_metadata_versions(&config.properties),
-            heartbeats: heartbeat_link.clone(),
-        };
+        let (links, source) = links(&config, brokers, login);
+        let (controllers, heartbeat_link) = (links.controllers.clone(), source.heartbeats.clone());
         let lifecycle = BrokerLifecycle::new(incarnation_id, previous_broker_epoch);
-        let links = NodeLinks { controllers: controllers.clone(), forwarding, brokers };
         let services = Arc::new(Services::new(config, partitions.clone(), links, security, lifecycle));
         let failure = Arc::new(watch::channel(None).0);
 
@@ -397,6 +385,28 @@ async fn bind(
 ) -> Result<BoundListener, BrokerError> {
     let bound = BoundListener::bind(listener, role, security).await;
     bound.map_err(|cause| BrokerError::Bind { address: listener.bind.clone(), cause })
+}
+
+/// Creates the broker's links to the other nodes. Responses keep their order on a connection, so each kind of request
+/// has its own: a client's large request must not hold up an ISR change or a heartbeat.
+fn links(
+    config: &BrokerConfig,
+    brokers: InterBrokerClient,
+    login: Option<Arc<ClientSecurity>>,
+) -> (NodeLinks, MetadataSource) {
+    let client_id = |name| format!("broker-{}{name}", config.node_id);
+    let link = |name| ControllerLink::new(config.controllers.clone(), client_id(name), login.clone());
+    let (controllers, forwarding) = (Arc::new(link("")), Arc::new(link("-forwarding")));
+    let heartbeats = Arc::new(link("-heartbeat").notifying(controllers.clone()).notifying(forwarding.clone()));
+    let source = MetadataSource {
+        node_id: config.node_id,
+        cluster_id: config.cluster_id.clone(),
+        controllers: config.controllers.clone(),
+        security: login,
+        metadata_versions: supported_metadata_versions(&config.properties),
+        heartbeats,
+    };
+    (NodeLinks { controllers, forwarding, brokers }, source)
 }
 
 /// Spawns a task whose error or panic is fatal for the broker.

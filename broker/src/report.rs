@@ -3,13 +3,16 @@
 //!
 //! This module is read-only and on no request path. It visits every partition, so it must not run on an async thread.
 
+use crate::config::BrokerConfig;
 use crate::handlers::Services;
 use crate::metrics::{Counter, ReplicaTraffic};
 use crate::partition::{Partition, context::monotonic_now};
 use crate::replica_manager::ReplicaManager;
+use metadata::config::ElectionConfig;
 use metadata::image::{Image, PartitionImage};
 use protocol::ids::BrokerId;
 use requests::exposition::{MetricWriter, NO_LABELS};
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -21,7 +24,7 @@ const PARTITION_SERIES_MAX: usize = 5_000;
 /// partition count.
 pub(crate) fn write(out: &mut MetricWriter<'_>, services: &Services, all_partitions: bool) -> fmt::Result {
     let (node_id, image, replicas) = (services.config.node_id, services.metadata.image(), services.partitions.all());
-    let counts = PartitionCounts::of(node_id, &image);
+    let counts = PartitionCounts::of(&services.config, &image);
     quotas(out, services)?;
     topics(out, &replicas)?;
     replica_manager(out, &counts, &image, &replicas)?;
@@ -87,20 +90,28 @@ struct PartitionCounts {
     all: usize,
     led: usize,
     led_under_replicated: usize,
+    led_under_min_isr: usize,
     without_leader: usize,
     without_candidate: usize,
 }
 
 impl PartitionCounts {
-    fn of(node_id: BrokerId, image: &Image) -> Self {
+    fn of(config: &BrokerConfig, image: &Image) -> Self {
         let mut counts = Self::default();
-        for (_, state) in image.partitions() {
-            let is_led = state.leader == Some(node_id);
-            counts.all += 1;
-            counts.led += usize::from(is_led);
-            counts.led_under_replicated += usize::from(is_led && is_under_replicated(state));
-            counts.without_leader += usize::from(state.leader.is_none());
-            counts.without_candidate += usize::from(state.elr.is_empty() && state.isr.is_empty());
+        for topic in image.topics() {
+            let election = LazyCell::new(|| ElectionConfig::resolve(image, &config.properties, &topic.name));
+            for (_, state) in topic.partitions() {
+                let is_led = state.leader == Some(config.node_id);
+                counts.all += 1;
+                counts.led += usize::from(is_led);
+                if is_led && is_under_replicated(state) {
+                    counts.led_under_replicated += 1;
+                    counts.led_under_min_isr +=
+                        usize::from(state.isr.len() < election.effective_min_isr(state.replicas.len()));
+                }
+                counts.without_leader += usize::from(state.leader.is_none());
+                counts.without_candidate += usize::from(state.elr.is_empty() && state.isr.is_empty());
+            }
         }
         counts
     }
@@ -118,6 +129,11 @@ fn replica_manager(
         "kafka_server_replicamanager_underreplicatedpartitions",
         "Partitions led by this broker with a replica outside the ISR",
         counts.led_under_replicated,
+    )?;
+    out.gauge(
+        "kafka_server_replicamanager_underminisrpartitioncount",
+        "Partitions led by this broker whose ISR is smaller than min.insync.replicas",
+        counts.led_under_min_isr,
     )?;
     out.gauge(
         "kafka_controller_kafkacontroller_offlinepartitionscount",

@@ -40,6 +40,8 @@ tests:
       - { series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="a",instance="1"}', values: 0 3x30 }
       - { series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="a",instance="2"}', values: 0 3x30 }
       - { series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="b",instance="1"}', values: 0x24 3 }
+      - { series: 'kafka_server_replicamanager_underminisrpartitioncount{job="a"}', values: 0 2x30 }
+      - { series: 'kafka_server_replicamanager_underminisrpartitioncount{job="b"}', values: 0x30 }
       - { series: 'kafka_server_replicamanager_underreplicatedpartitions{job="a"}', values: 0 5x30 }
       - { series: 'kafka_server_replicamanager_underreplicatedpartitions{job="b"}', values: 0x19 5x10 }
       - { series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="a"}', values: 0x19 1x10 }
@@ -50,6 +52,7 @@ tests:
       - <<: *firing
         exp_samples:
           - { labels: '{alertname="GregorOfflinePartitions",job="a"}', value: 1 }
+          - { labels: '{alertname="GregorUnderMinIsrPartitions",job="a"}', value: 1 }
           - { labels: '{alertname="GregorUnderReplicatedPartitions",job="a"}', value: 1 }
           - { labels: '{alertname="GregorUncleanLeaderElection",job="a"}', value: 1 }
           - { labels: '{alertname="GregorLateTransactions",job="a"}', value: 1 }

@@ -31,6 +31,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} partitions have no leader. `gregor doctor` shows why."
+      - alert: GregorUnderMinIsrPartitions
+        expr: sum by (job) (kafka_server_replicamanager_underminisrpartitioncount) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} partitions have fewer replicas in sync than min.insync.replicas, and reject acks=all."
       - alert: GregorUnderReplicatedPartitions
         expr: sum by (job) (kafka_server_replicamanager_underreplicatedpartitions) > 0
         for: 10m

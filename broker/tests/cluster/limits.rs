@@ -29,10 +29,10 @@ fn large_produce(bytes: usize) -> ProduceRequest {
     produce_request("orders", 0, batch(&[&"x".repeat(bytes)]), 1)
 }
 
-/// Opens a connection that has sent `bytes` of a request of 10 MB.
+/// Opens a connection that has sent `bytes` of a request of 1 MB.
 async fn unfinished(address: &str, bytes: usize) -> Stream {
     let mut stream = Stream::connect(address).await.unwrap();
-    stream.send(&[&10_000_000i32.to_be_bytes()[..], &vec![0; bytes]].concat(), &[]).await.unwrap();
+    stream.send(&[&1_000_000i32.to_be_bytes()[..], &vec![0; bytes]].concat(), &[]).await.unwrap();
     stream
 }
 
@@ -119,7 +119,7 @@ fn client_id_of_node_gets_no_login_attempt_beyond_limit_of_its_address() {
         let request = encode_request(1, Some("broker-7-fetcher-0"), 0, &ApiVersionsRequest::default()).unwrap();
         let (mut streams, mut closed) = (Vec::new(), Vec::new());
         for _ in 0..4 {
-            let mut stream = Stream::connect(&Cluster::inter_broker_address(1)).await.unwrap();
+            let mut stream = Stream::connect(&Cluster::address(1)).await.unwrap();
             stream.send(&request, &[]).await.unwrap();
             closed.push(is_closed(&mut stream).await);
             streams.push(stream);

@@ -140,7 +140,7 @@ fn unfinished_requests_do_not_delay_small_ones() {
     run(5, || async {
         let (_cluster, connection) = single_node(&[RELAXED_LIMITS, ("queued.max.request.bytes", "1000")]).await;
         let mut stalled = RawConnection::connect(&Cluster::address(1)).await;
-        stalled.send(&[&10_000_000i32.to_be_bytes()[..], &vec![0; 70_000]].concat()).await;
+        stalled.send(&[&1_000_000i32.to_be_bytes()[..], &vec![0; 70_000]].concat()).await;
         time::sleep(Duration::from_millis(50)).await;
         let started = time::now();
         for _ in 0..3 {
@@ -512,18 +512,15 @@ fn healthy_directory_serves_new_topics_while_fsync_hangs_on_another() {
 }
 
 #[test]
-fn client_evicts_no_fetch_session_when_it_poses_as_follower() {
+fn client_gets_and_evicts_no_fetch_session_when_it_poses_as_follower() {
     run(24, || async {
         let (_cluster, connection) = single_node(&[]).await;
-        let mut request =
-            fetch_request("orders", TopicId::ZERO, 0, 0, 0).with_replica_id(2.into()).with_session_epoch(0);
-        let first = request.topics[0].partitions[0].clone();
-        request.topics[0].partitions = (0..300).map(|index| first.clone().with_partition(index)).collect();
+        let request = fetch_request("orders", TopicId::ZERO, 0, 0, 0).with_session_epoch(0);
         let session_id = connection.call_at(12, &request).await.unwrap().session_id;
         assert_ne!(session_id, 0);
         for _ in 0..2 {
             time::sleep(Duration::from_millis(10)).await;
-            connection.call_at(12, &request).await.unwrap();
+            assert_eq!(connection.call_at(12, &request.clone().with_replica_id(2.into())).await.unwrap().session_id, 0);
         }
         let next = request.with_session_id(session_id).with_session_epoch(1);
         assert_eq!(connection.call_at(12, &next).await.unwrap().error_code, 0);

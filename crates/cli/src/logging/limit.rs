@@ -9,13 +9,7 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::{Layer, layer::Context};
 
 /// The prefixes of the log targets whose lines clients cause.
-const TARGETS: [&str; 5] = [
-    "gregor_requests",
-    "gregor_security",
-    "gregor_broker::server",
-    "gregor_broker::handlers",
-    "gregor_controller::server::connection",
-];
+const TARGETS: [&str; 3] = ["gregor_requests", "gregor_security", "gregor_broker::handlers"];
 /// The most lines from one place in one interval.
 const LINES_MAX: u64 = 200;
 const INTERVAL_MS: i64 = 10_000;

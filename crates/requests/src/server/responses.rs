@@ -129,7 +129,10 @@ impl ResponseQueue {
         match self.entries.front_mut().map(|oldest| &mut oldest.response) {
             Some(Response::Ready(_)) => Poll::Ready(()),
             Some(Response::Waiting(response, _)) => match response.as_mut().poll(context) {
-                Poll::Ready(response) => Poll::Ready(self.complete(0, response)),
+                Poll::Ready(response) => {
+                    self.complete(0, response);
+                    Poll::Ready(())
+                }
                 Poll::Pending => completed,
             },
             Some(Response::Concurrent) | None => completed,
@@ -141,7 +144,8 @@ impl ResponseQueue {
         let mut completed = Poll::Pending;
         while let Some(Poll::Ready(Some(response))) = self.concurrent.as_mut().map(|all| all.poll_next_unpin(context)) {
             let index = self.entries.iter().position(|entry| matches!(entry.response, Response::Concurrent));
-            completed = Poll::Ready(self.complete(index.expect("each concurrent future has an entry"), response));
+            self.complete(index.expect("each concurrent future has an entry"), response);
+            completed = Poll::Ready(());
         }
         completed
     }
