@@ -5,6 +5,7 @@
 //! Kafka has this bug for a replica that is absent for longer than `delete.retention.ms`.
 //!
 //! A batch that a cleaner changed before it was copied does not count as held: the events do not list its records.
+//! The tombstones of a key that a producer without idempotence has written are not checked.
 //!
 //! Exemption: the replica had the tombstone or marker, and lost it in a power loss or a restore from backup.
 
@@ -43,7 +44,7 @@ struct KeyHistory {
 pub struct CopiesMissNoDeletion {
     /// The logs by broker and partition, and by whether they are future replicas.
     logs: BTreeMap<(BrokerId, TopicPartition, bool), HeldLog>,
-    /// The key of each record whose send has no result yet.
+    /// The key of each record whose idempotent send has no result yet.
     sending: BTreeMap<RecordTag, RecordKey>,
     keys: BTreeMap<(PartitionName, u32), KeyHistory>,
     /// The key of each tombstone.
@@ -55,8 +56,9 @@ pub struct CopiesMissNoDeletion {
 impl CopiesMissNoDeletion {
     fn client_event(&mut self, event: &ClientEvent) {
         match event {
-            ClientEvent::SendInvoked { to, tag, keyed: Some(keyed), .. } => {
-                self.sending.insert(*tag, *keyed);
+            ClientEvent::SendInvoked { to, tag, keyed: Some(keyed), safe } => {
+                // Without idempotence, a late first attempt can follow the acknowledged retry and supersede it.
+                self.sending.extend(safe.then_some((*tag, *keyed)));
                 self.keys.entry((to.name(), keyed.key)).or_default().unknown += 1;
             }
             ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), safe: true } => {
@@ -199,11 +201,11 @@ mod tests {
     use storage::event::AppendOrigin;
 
     /// Broker 1 has removed a value at offset 0 and its tombstone at offset 1, and has another record at offset 2.
-    fn expired_tombstone() -> Fixture<CopiesMissNoDeletion> {
+    fn expired_tombstone(safe: bool) -> Fixture<CopiesMissNoDeletion> {
         let mut fixture = Fixture::new(CopiesMissNoDeletion::default()).cluster().lead(1, 0, 0);
         for (offset, key, is_tombstone) in [(0, 5, false), (1, 5, true), (2, 6, false)] {
             let (tag, keyed) = (tag(offset as u64), Some(RecordKey { key, is_tombstone }));
-            fixture = fixture.client(ClientEvent::SendInvoked { to: named_partition(), tag, safe: true, keyed });
+            fixture = fixture.client(ClientEvent::SendInvoked { to: named_partition(), tag, safe, keyed });
             fixture = fixture.append(1, offset, 0, 7, AppendOrigin::Leader).acknowledged(offset as u64, offset);
         }
         let removed = |at| CleanedBatch { base_offset: at, last_offset: at, crc: None, removed: vec![at] };
@@ -212,13 +214,19 @@ mod tests {
         fixture.high_watermark(1, 0, 3, &[1], &[1]).log(1, cleaned)
     }
 
+    fn copies(is_idempotent: bool, offsets: &[i64]) -> Result<(), String> {
+        let append = |fixture: Fixture<_>, offset: &i64| fixture.append(2, *offset, 0, 7, AppendOrigin::Follower);
+        offsets.iter().fold(expired_tombstone(is_idempotent), append).verdict
+    }
+
     #[test]
     fn check_fails_when_follower_with_value_skips_its_tombstone() {
-        let copies = |offsets: &[i64]| {
-            let append = |fixture: Fixture<_>, offset: &i64| fixture.append(2, *offset, 0, 7, AppendOrigin::Follower);
-            offsets.iter().fold(expired_tombstone(), append).verdict
-        };
-        assert!(copies(&[0, 2]).is_err());
-        assert!(copies(&[2]).is_ok() && copies(&[0, 1, 2]).is_ok());
+        assert!(copies(true, &[0, 2]).is_err());
+        assert!(copies(true, &[2]).is_ok() && copies(true, &[0, 1, 2]).is_ok());
+    }
+
+    #[test]
+    fn check_allows_skipping_tombstone_that_a_duplicate_may_have_superseded() {
+        assert!(copies(false, &[0, 2]).is_ok());
     }
 }
