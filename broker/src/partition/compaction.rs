@@ -12,7 +12,7 @@
 //! - Tombstones and markers do not expire while a replica is outside the ISR. Kafka has no such rule.
 //! - A follower whose log may lack one that had expired before replicates the whole log again, as soon as the leader
 //!   sends anything that a cleaner has changed (`super::failure`). Until it is in the ISR, this applies to a follower
-//!   that has lost records, to an adding replica that may still have a log from an earlier assignment, and to one that
+//!   that has lost records, to a newly assigned one that may still have a log from an earlier assignment, and to one that
 //!   started empty if another broker has led since or it has missed changes to the partition ([`storage::CopyOrigin`]).
 //!
 //! **Limitation.** A replica can still miss one if a power loss or a restore from backup takes the end of its log back

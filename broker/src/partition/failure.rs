@@ -35,6 +35,7 @@ use super::replicating::LeaderData;
 use super::state::{PartitionUpdate, ReplicaRole};
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
+use metadata::image::PartitionImage;
 use protocol::ids::{DirectoryId, Offset, PartitionEpoch};
 use protocol::record_batch::{BatchHeader, batches};
 use runtime::sync::LockGuard;
@@ -134,7 +135,7 @@ impl Partition {
                 None => CopyOrigin { leader: None, ..origin },
             }
         });
-        let is_repairing = replica.log.is_repairing() && !is_in_sync;
+        let is_repairing = !is_in_sync && (replica.log.is_repairing() || self.may_be_left_over(replica));
         let mut updated = replica.log.set_origin(origin).and_then(|()| replica.log.set_repairing(is_repairing));
         if update.leader.is_some() {
             updated = updated.and_then(|()| replica.log.set_placeholder(false));
@@ -142,6 +143,19 @@ impl Partition {
         if let Err(error) = updated {
             self.fail(replica, &error);
         }
+    }
+
+    /// Returns whether a compacted log may be from an earlier assignment to this broker. A second reassignment ends the
+    /// state of an adding replica, but its directory stays unassigned until this broker reports it.
+    fn may_be_left_over(&self, replica: &Replica) -> bool {
+        let (log, local) = (&replica.log, self.context.local);
+        let is_new = |state: &PartitionImage| {
+            state.adding_replicas.contains(&local) || state.directory_of(local) == DirectoryId::ZERO
+        };
+        replica.assigned_through.is_none()
+            && log.log_start_offset() < log.log_end_offset()
+            && is_compacted(log)
+            && self.context.image.get().partition(self.id).is_some_and(is_new)
     }
 
     /// Accepts the gaps in the log on becoming leader, because no other electable replica has the missing records.
@@ -203,8 +217,7 @@ impl Partition {
         // A cleaner stops at the high watermark, which a member of the ISR or the ELR has reached. Such a replica may
         // be elected, so it must never empty its log, whatever a batch claims.
         let is_electable = state.isr.contains(&local) || state.elr.contains(&local);
-        let may_be_left_over = state.adding_replicas.contains(&local) && replica.assigned_through.is_none();
-        let is_partial = replica.log.is_repairing() || start == end || may_be_left_over;
+        let is_partial = replica.log.is_repairing() || start == end || self.may_be_left_over(replica);
         if is_electable || !is_partial {
             return false;
         }

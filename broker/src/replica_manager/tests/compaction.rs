@@ -365,6 +365,21 @@ fn adding_replica_that_was_in_sync_keeps_compacted_log_unless_it_missed_changes(
 }
 
 #[test]
+fn replica_that_missed_changes_keeps_compacted_log_only_if_its_directory_is_assigned() {
+    for (is_assigned, end) in [(true, 10), (false, 0)] {
+        run(move || async move {
+            let (mut fixture, partition) = copying(1).await;
+            fixture.publish(&[clean_election(2, &[1, 2])]);
+            let directory = if is_assigned { fixture.partitions().directories[0].id } else { DirectoryId::ZERO };
+            let TopicPartition { topic_id, partition: index } = partition.id();
+            let assignment = Record::ReplicaDirectory { topic_id, partition: index, broker_id: LOCAL, directory };
+            fixture.publish(&[clean_election(2, &[2]), clean_election(2, &[2]), assignment]);
+            assert_eq!(receive(&partition, 9).await, end);
+        });
+    }
+}
+
+#[test]
 fn partial_copy_starts_again_without_quarantine_after_missed_changes() {
     run(|| async {
         let (mut fixture, partition) = copying(1).await;

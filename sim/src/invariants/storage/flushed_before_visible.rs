@@ -21,6 +21,8 @@ pub struct FlushedBeforeVisible {
     flushing_topics: BTreeSet<TopicId>,
     /// The broker that most recently became leader of each partition. Restored metadata may name a much older leader.
     last_leaders: BTreeMap<TopicPartition, BrokerId>,
+    /// How far that leader had synced when its high watermark last moved. It may lose its disk while a response travels.
+    synced_when_served: BTreeMap<TopicPartition, Offset>,
 }
 
 impl FlushedBeforeVisible {
@@ -56,8 +58,16 @@ impl Invariant for FlushedBeforeVisible {
 
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         self.config_changed(ledger);
-        if let AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, .. }) = observed.event {
-            self.last_leaders.insert(*partition, observed.broker);
+        let synced_on = |broker, tp| ledger.replica(broker, tp).map_or(Offset::ZERO, |replica| replica.synced);
+        match observed.event {
+            AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, .. }) => {
+                self.last_leaders.insert(*partition, observed.broker);
+                self.synced_when_served.remove(partition);
+            }
+            AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leading: true, .. }) => {
+                self.synced_when_served.insert(*partition, synced_on(observed.broker, *partition));
+            }
+            _ => {}
         }
         let AnyEvent::Client(ClientEvent::Polled { from, offset, .. }) = observed.event else { return Ok(()) };
         let tp = from.by_id();
@@ -69,7 +79,7 @@ impl Invariant for FlushedBeforeVisible {
             false => ledger.image.partition(tp).and_then(|state| state.leader),
         };
         let Some(leader) = leader else { return Ok(()) };
-        let synced = ledger.replica(leader, tp).map_or(Offset::ZERO, |replica| replica.synced);
+        let synced = synced_on(leader, tp).max(self.synced_when_served.get(&tp).copied().unwrap_or(Offset::ZERO));
         if *offset < synced || ledger.excuses_offset(tp, *offset) {
             return Ok(());
         }
@@ -98,5 +108,20 @@ mod tests {
         assert!(reads("1", 1).is_ok());
         assert!(reads("1", 0).is_err());
         assert!(reads("5", 0).is_ok());
+    }
+
+    #[test]
+    fn check_allows_read_that_was_served_before_leader_lost_its_log() {
+        let reads = |flushed| {
+            let resource = ConfigResource::Topic("orders".into());
+            let flush = Record::Config { resource, name: "flush.messages".into(), value: Some("1".into()) };
+            let fixture = Fixture::new(FlushedBeforeVisible::default()).cluster().record(flush).lead(1, 0, 0);
+            let fixture = fixture.append(1, 0, 0, 7, AppendOrigin::Leader);
+            let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(flushed) });
+            let mut fixture = fixture.high_watermark(1, 0, 1, &[1], &[1]);
+            fixture.ledger.nodes.values_mut().for_each(|node| node.replicas.clear());
+            fixture.polled(1, 0, 7).verdict
+        };
+        assert!(reads(1).is_ok() && reads(0).is_err());
     }
 }
