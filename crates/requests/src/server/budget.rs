@@ -94,6 +94,8 @@ struct Holding {
     usage: MemoryUsage,
     waiting_for: WaitingFor,
     stalls_at: Instant,
+    /// If the connection has an overdraft, whether it is that of the large requests.
+    overdraft: Option<bool>,
 }
 
 /// The memory of one connection, in bytes.
@@ -162,7 +164,8 @@ impl RequestBudget {
     /// Returns an empty share for a connection, whose `stop` is notified if it is evicted.
     pub(super) fn share(self: &Arc<Self>, stop: Arc<Notify>) -> BudgetShare {
         let now = time::now();
-        let holding = Holding { usage: MemoryUsage::default(), waiting_for: WaitingFor::Peer, stalls_at: now };
+        let holding =
+            Holding { usage: MemoryUsage::default(), waiting_for: WaitingFor::Peer, stalls_at: now, overdraft: None };
         let holder = Arc::new(Holder { holding: Lock::new(RANK + 1, Some(holding)), stop });
         let mut holders = self.holders.lock();
         let id = holders.next;
@@ -236,11 +239,16 @@ impl RequestBudget {
     fn evict_stalled(&self, demand: Demand, waiter: u64) {
         let (limit, now) = (self.class(demand.is_large()).limit, time::now());
         let target = limit.saturating_sub(demand.extra_bytes.min(self.working_bytes_max()));
-        let rank = |id, Holding { usage, waiting_for, stalls_at }| {
+        let rank = |id, Holding { usage, waiting_for, stalls_at, .. }| {
             let may_go = waiting_for == WaitingFor::Peer || !demand.is_large() || usage.active > MEDIUM_BYTES;
             (may_go && usage.active > 0 && stalls_at < now && id != waiter).then_some((stalls_at, 0))
         };
         self.evict(rank, || self.active() >= target - target / 8);
+        // A request that exceeds its limit alone needs the overdraft, however little its holder has.
+        if !self.fits(demand) {
+            let blocks = |it: Holding| it.overdraft == Some(demand.is_large()) && it.stalls_at < now;
+            self.evict(|id, holding| (blocks(holding) && id != waiter).then_some((now, 0)), || true);
+        }
     }
 
     /// Takes from the kind of usage that there is more of. Stalled connections go first, and then the largest.
@@ -320,7 +328,8 @@ impl BudgetShare {
             WaitingFor::Node if usage.active > MEDIUM_BYTES => NODE_STALL_LARGE,
             WaitingFor::Node => NODE_STALL,
         };
-        let holding = Holding { usage, waiting_for, stalls_at: self.progress.0 + patience };
+        let overdraft = self.overdraft.as_ref().map(|overdraft| overdraft.is_large);
+        let holding = Holding { usage, waiting_for, stalls_at: self.progress.0 + patience, overdraft };
         *self.holder.holding.lock().as_mut().ok_or(Evicted)? = holding;
         self.budget.change(std::mem::replace(&mut self.charged, usage), usage);
         if self.budget.used() >= self.budget.ceiling {
@@ -362,7 +371,7 @@ impl BudgetShare {
     /// Waits for the turn of a request that has no room. Cancel safe.
     pub(super) async fn wait_for_room(&mut self, demand: Demand) {
         // The request has outgrown its size class.
-        self.overdraft.take_if(|overdraft| !overdraft.has_started);
+        self.end_overdraft_if(|overdraft, _| !overdraft.has_started);
         let (budget, is_large) = (&*self.budget, demand.is_large());
         let _first = budget.class(is_large).queue.acquire().await;
         runtime::select! {
@@ -383,13 +392,23 @@ impl BudgetShare {
         }
     }
 
-    /// Passes the overdraft on if its request has finished or is delayed, or can be read without it.
+    /// Passes the overdraft on if its request can be read without it, or has started and now holds few `running_bytes`,
+    /// which include its unsent response.
     #[inline]
     pub(super) fn settle(&mut self, running_bytes: usize) {
-        self.overdraft.take_if(|overdraft| match overdraft.has_started {
+        self.end_overdraft_if(|overdraft, budget| match overdraft.has_started {
             true => running_bytes <= SMALL_BYTES,
-            false => self.budget.active() < self.budget.class(overdraft.is_large).limit,
+            false => budget.active() < budget.class(overdraft.is_large).limit,
         });
+    }
+
+    #[inline]
+    fn end_overdraft_if(&mut self, is_over: impl FnOnce(&Overdraft, &RequestBudget) -> bool) {
+        if self.overdraft.take_if(|overdraft| is_over(overdraft, &self.budget)).is_some()
+            && let Some(holding) = self.holder.holding.lock().as_mut()
+        {
+            holding.overdraft = None;
+        }
     }
 }
 

@@ -121,3 +121,20 @@ fn delayed_requests_take_no_room_and_are_evicted_at_the_ceiling_before_larger_ac
     assert_eq!(delayed.each_ref().map(is_evicted), [false, false, false, true, true]);
     assert!(!is_evicted(&large));
 }
+
+#[test]
+fn request_that_never_fits_evicts_stalled_holder_of_overdraft_although_usage_is_low() {
+    runtime::task::block_on_real(async {
+        let budget = budget();
+        let (mut unread, mut next) = (budget.share(Arc::default()), budget.share(Arc::default()));
+        unread.wait_for_room(demand(200 * MIB)).await;
+        unread.start_request();
+        unread.set(active(MIB), WaitingFor::Peer).unwrap();
+        let closing = async move {
+            unread.holder.stop.notified().await;
+            drop(unread);
+        };
+        let both = futures_util::future::join(closing, next.wait_for_room(demand(200 * MIB)));
+        time::timeout(Duration::from_secs(60), both).await.expect("the overdraft is passed on");
+    });
+}

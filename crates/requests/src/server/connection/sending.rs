@@ -80,6 +80,7 @@ impl ServerConnection {
         mut stopped: Pin<&mut impl Future<Output = ()>>,
     ) -> Result<(), CloseReason> {
         let other_bytes = self.unstarted_bytes() + self.running_bytes() + self.sending.len() + memory_bytes;
+        self.share.settle(self.running_bytes() + self.sending.len() + memory_bytes);
         let Self { writer, sending, responses, share, timer, shared, running, .. } = self;
         let mut writing = pin!(writer.send(sending, part));
         let mut deadline = None;
