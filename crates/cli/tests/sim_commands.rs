@@ -144,6 +144,6 @@ fn mistakes_exit_with_code_2_and_one_line() {
 fn single_run_ends_when_its_parent_closes_its_standard_input() {
     let project = Project::new();
     project.write("ci/orders.toml", &ISOLATED_LEADER.replace("\"8s\"", "\"60s\""));
-    project.sim("one ci/orders.toml --seed 1 --report report.json --watch-stdin", 1);
+    project.sim("one ci/orders.toml#1 --seed 1 --report report.json --watch-stdin", 1);
     assert!(!project.0.path().join("report.json").exists());
 }
