@@ -17,7 +17,7 @@ impl LogLoader {
     ///
     /// No CRC covers a batch's leader epoch either. If the checkpoint does not list it, and another batch confirms the
     /// checkpoint's, the batch is the corrupt one, which a read reports. That does not hold if the next batch has the
-    /// same epoch.
+    /// same epoch, or if the batch is below the log start offset and its epoch is in order.
     pub(super) fn contradicts(&self, stored: &LeaderEpochs, log_start_offset: Offset) -> Result<bool, LogError> {
         let Some(end) = self.segments.last().map(|last| last.end_offset) else { return Ok(false) };
         let starts = stored.entries().iter().map(|entry| entry.start_offset).filter(|start| *start < end);
@@ -35,12 +35,25 @@ impl LogLoader {
             let around = self.headers_around(batch.next_offset()).unwrap_or_default();
             around.iter().any(|next| next.base_offset > batch.base_offset && next.leader_epoch == batch.leader_epoch)
         };
+        // The checkpoint does not list the epochs that ended below the log start offset.
+        let is_of_deleted_epoch = |batch: &BatchHeader, listed| {
+            batch.last_offset() < log_start_offset && batch.leader_epoch < listed && {
+                let around = self.headers_around(batch.base_offset.plus(-1)).unwrap_or_default();
+                around.iter().all(|previous| previous.leader_epoch <= batch.leader_epoch)
+            }
+        };
         let contradicting = batches.iter().find(|batch| {
             let expected = [batch.base_offset, batch.last_offset()].into_iter().filter_map(|at| stored.epoch_for(at));
             let mut differing = expected.filter(|expected| *expected != batch.leader_epoch);
             let first_kept = batch.base_offset.max(log_start_offset);
             let is_uncovered = first_kept <= batch.last_offset() && stored.epoch_for(first_kept).is_none();
-            is_uncovered || differing.any(|it| is_listed(batch.leader_epoch) || !is_confirmed(it) || is_repeated(batch))
+            let overrules = |it| {
+                is_listed(batch.leader_epoch)
+                    || !is_confirmed(it)
+                    || is_repeated(batch)
+                    || is_of_deleted_epoch(batch, it)
+            };
+            is_uncovered || differing.any(overrules)
         });
         if let Some(batch) = contradicting {
             tracing::warn!(

@@ -162,6 +162,29 @@ fn recovery_rebuilds_epochs_when_first_entry_of_checkpoint_has_moved_into_older_
 }
 
 #[test]
+fn recovery_rebuilds_epochs_when_first_entry_of_checkpoint_has_moved_onto_last_deleted_batch_of_older_epoch() {
+    for epochs in [[0, 0, 0, 0, 2, 8, 8, 8], [0, 0, 0, 1, 2, 8, 8, 8]] {
+        simulated(1, move |disk, device| async move {
+            let mut log = create(&disk, LogConfig::default()).await;
+            for epoch in epochs {
+                leader_append(&mut log, plain_batch(1, 0), epoch).expect("disk is healthy");
+            }
+            log.set_log_start_offset(Offset(7)).expect("disk is healthy");
+            close(log).await;
+            // The entry `8 7` becomes `8 3`, and the checkpoint still has the log start offset 4.
+            flip(&device, "orders-3/leader-epoch-checkpoint", "0\n1\n8 ".len() * 8 + 2);
+            let start = (RecoveryMode::Clean, Offset(4));
+            let log = Log::open_from(&disk, DIRECTORY, LogConfig::default(), start, WallMillis(0)).await;
+            let log = log.expect("log should open");
+            let epochs: Vec<_> =
+                log.epochs().iter().map(|entry| (entry.leader_epoch.0, entry.start_offset.0)).collect();
+            assert_eq!(epochs, [(2, 4), (8, 5)]);
+            assert_eq!((base_offsets(&log), log.is_missing_records()), (vec![4, 5, 6, 7], false));
+        });
+    }
+}
+
+#[test]
 fn log_fails_to_open_when_topic_id_has_flipped_bit() {
     simulated(1, |disk, device| async move {
         create(&disk, tiny_config()).await;
