@@ -1,7 +1,7 @@
 //! Pure. What the requests of well-behaved clients say about them: how many of each API they have sent, and when each
 //! group member last spoke. All times are in nanoseconds.
 
-use super::Ledger;
+use super::{Ledger, NEVER};
 use crate::event::{Entry, Exchange, Fields};
 use broker::transaction_coordinator::partition_for;
 use client::connection::RequestStage;
@@ -56,6 +56,8 @@ pub struct MemberSession {
     pub unanswered_joins: u32,
     /// When the last such heartbeat was answered, and the member epoch in the response, unless it had an error.
     pub joined: Option<(u64, i32)>,
+    /// When it last finished joining with member epoch 0, or [`NEVER`] while it has not.
+    pub joining_until: u64,
     /// The broker that last answered its JoinGroup, and when that request was sent.
     pub last_join: Option<(BrokerId, u64)>,
     /// The last assignment that a ConsumerGroupHeartbeat response has told it.
@@ -138,13 +140,16 @@ impl MemberSession {
                 self.spoke_at = now;
                 self.is_waiting |= is_delayed;
                 self.has_left |= exchange.is(&[api::LEAVE_GROUP]) || epoch.is_some_and(|epoch| epoch < 0);
-                self.unanswered_joins += u32::from(epoch == Some(0));
+                if epoch == Some(0) {
+                    (self.unanswered_joins, self.joining_until) = (self.unanswered_joins + 1, NEVER);
+                }
             }
             Some(_) if is_delayed => (self.spoke_at, self.is_waiting) = (now, false),
             Some(response) if is_heartbeat && response.number("error_code") == i64::from(ErrorCode::None.code()) => {
                 self.confirmed_at = Some(exchange.sent_at);
                 if epoch == Some(0) {
                     self.joined = Some((now, response.number("member_epoch") as i32));
+                    self.joining_until = now;
                 }
             }
             Some(_) => {}

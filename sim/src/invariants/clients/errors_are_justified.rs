@@ -86,9 +86,10 @@ mod tests {
     use super::*;
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, elected, list_groups, list_offsets},
+        invariants::fixture::{Fixture, assignment, consumer_join, elected, list_groups, list_offsets, unknown_member},
     };
     use broker::group_coordinator::OFFSETS_TOPIC;
+    use groups::record::Record;
     use protocol::error_code::ErrorCode;
 
     fn leading() -> Fixture<ErrorsAreJustified> {
@@ -121,5 +122,27 @@ mod tests {
             *topic_id = fixture().ledger.image.topic_by_name(OFFSETS_TOPIC).unwrap().id;
         }
         assert_eq!(fixture().record(election).exchange(2, loading()).verdict, Ok(()));
+    }
+
+    #[test]
+    fn check_allows_unknown_member_only_until_removed_member_has_rejoined() {
+        let stable = |epoch| {
+            let mut record = assignment("a", epoch, &[0], &[]);
+            if let Record::CurrentAssignment { value: Some(value), .. } = &mut record {
+                value.pending_revocation.clear();
+            }
+            record
+        };
+        let joined = || {
+            let fixture = Fixture::new(ErrorsAreJustified::default()).coordinator(OFFSETS_TOPIC).wait(5);
+            fixture.groups(0, 0, vec![stable(1)]).exchange(1, consumer_join(1))
+        };
+        let joining = || joined().exchange(1, (consumer_join(0).0, None));
+        let removal = || Record::CurrentAssignment { group: "readers".into(), member: "a".into(), value: None };
+        let rejoining = || joining().groups(1, 0, vec![removal(), stable(3)]);
+        assert_eq!(rejoining().exchange(1, unknown_member(1)).verdict, Ok(()));
+        assert!(rejoining().exchange(1, unknown_member(0)).verdict.is_err(), "a join is never unknown");
+        assert!(rejoining().exchange(1, consumer_join(3)).exchange(1, unknown_member(3)).verdict.is_err());
+        assert!(joining().exchange(1, unknown_member(1)).verdict.is_err(), "the member was not removed");
     }
 }

@@ -232,7 +232,12 @@ impl<'a> ErrorResponse<'a> {
         let last = self.assignments(group, id).flatten().next();
         let leads_since =
             ledger.offsets_partition(group).map_or(NEVER, |tp| ledger.leading_since(self.exchange.broker, tp));
+        // A rejoin keeps the member id, and may overtake this response. The error that caused it was checked.
+        let is_rejoining = member.joining_until >= self.exchange.sent_at
+            && self.exchange.generation() != Some(0)
+            && self.assignments(group, id).any(|current| current.is_none());
         member.has_left
+            || is_rejoining
             || member.is_static
             || member.confirmed_at.is_none_or(|at| ledger.now >= at + timeout || leads_since >= at)
             || last.is_some_and(|current| !current.pending_revocation.is_empty())
