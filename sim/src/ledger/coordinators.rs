@@ -170,6 +170,14 @@ pub fn is_in_progress(metadata: &TransactionMetadata) -> bool {
 }
 
 impl Ledger {
+    /// Returns the partitions of a transaction that exist.
+    pub fn partitions_of(&self, stored: &TransactionMetadata) -> impl Iterator<Item = TopicPartition> {
+        let all =
+            stored.partitions.iter().flat_map(|(topic, indexes)| indexes.iter().map(move |index| (topic, *index)));
+        let existing = all.filter_map(|(topic, index)| self.current_partition(topic, index)).map(|tp| tp.by_id());
+        existing.filter(|tp| self.image.partition(*tp).is_some())
+    }
+
     pub(super) fn coordinator_event(&mut self, broker: BrokerId, event: &TransactionEvent) {
         let TransactionEvent::Written { partition, leader_epoch, base_offset, records, .. } = event else { return };
         let logs = &mut self.transactions;

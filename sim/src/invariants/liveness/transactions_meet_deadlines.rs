@@ -39,7 +39,7 @@ impl Phase {
         let coordinator = leader(log)?;
         let mut since = self.began_at.max(ledger.committing_since(log).min(self.all_marked_at(ledger, stored)));
         since = since.max(ledger.writable_since(log));
-        for tp in partitions(ledger, stored) {
+        for tp in ledger.partitions_of(stored) {
             let marked_at = self.markers.get(&tp).copied().unwrap_or(NEVER).max(ledger.writable_since(tp));
             let parties = [coordinator, leader(tp)?];
             if !parties.iter().all(|broker| has_known_leaders(ledger, *broker, [log, tp])) {
@@ -51,7 +51,7 @@ impl Phase {
     }
 
     fn all_marked_at(&self, ledger: &Ledger, stored: &TransactionMetadata) -> u64 {
-        partitions(ledger, stored).map(|tp| self.markers.get(&tp).copied().unwrap_or(NEVER)).max().unwrap_or(NEVER)
+        ledger.partitions_of(stored).map(|tp| self.markers.get(&tp).copied().unwrap_or(NEVER)).max().unwrap_or(NEVER)
     }
 }
 
@@ -59,13 +59,6 @@ impl Phase {
 fn has_known_leaders(ledger: &Ledger, broker: BrokerId, partitions: [TopicPartition; 2]) -> bool {
     let epochs = |image: &Image| partitions.map(|tp| image.partition(tp).map(|state| state.leader_epoch));
     ledger.image_when(broker, ledger.now.saturating_sub(ledger.slack())).map(epochs) == Some(epochs(&ledger.image))
-}
-
-/// Returns the partitions of a transaction that exist.
-fn partitions(ledger: &Ledger, stored: &TransactionMetadata) -> impl Iterator<Item = TopicPartition> {
-    let all = stored.partitions.iter().flat_map(|(topic, indexes)| indexes.iter().map(move |index| (topic, *index)));
-    let existing = all.filter_map(|(topic, index)| ledger.current_partition(topic, index)).map(|tp| tp.by_id());
-    existing.filter(|tp| ledger.image.partition(*tp).is_some())
 }
 
 impl TransactionsMeetDeadlines {

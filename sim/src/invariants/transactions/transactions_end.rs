@@ -25,6 +25,17 @@ pub struct TransactionsEnd {
     healthy_since: Option<u64>,
 }
 
+/// Returns whether the next step of a transaction needs a partition that stays under its minimum ISR, because its
+/// followers cannot get past a batch of which the leader has the last copy, and that copy is corrupt.
+fn waits_for_corrupt_leader(ledger: &Ledger, id: &str) -> bool {
+    let decided = ledger.transactions.get(id).filter(|stored| stored.state.prepared().is_some());
+    let partitions = decided.into_iter().flat_map(|stored| ledger.partitions_of(stored));
+    partitions.chain(ledger.transaction_partition(id)).any(|tp| {
+        let is_under_min_isr = ledger.image.partition(tp).is_some_and(|it| it.isr.len() < ledger.effective_min_isr(tp));
+        is_under_min_isr && ledger.has_permanent_loss(tp)
+    })
+}
+
 impl Invariant for TransactionsEnd {
     fn name(&self) -> &'static str {
         "transactions_end"
@@ -65,7 +76,8 @@ impl Invariant for TransactionsEnd {
         self.in_progress.retain(|id, times| {
             let is_unknown = || ledger.transactions.is_incomplete && ledger.exempt(Exemption::UnreportedWrite);
             let is_lost = || ledger.has_id_lost_state(id) && ledger.exempt(Exemption::LostTransactionState);
-            !(is_overdue(times) && (is_unknown() || is_lost()))
+            let is_blocked = || waits_for_corrupt_leader(ledger, id) && ledger.exempt(Exemption::ExceededTolerance);
+            !(is_overdue(times) && (is_unknown() || is_lost() || is_blocked()))
         });
         match self.in_progress.iter().find(|(_, times)| is_overdue(times)) {
             Some((id, (began, timeout))) => Err(format!(
@@ -94,8 +106,12 @@ impl Invariant for TransactionsEnd {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, producer};
-    use protocol::transaction::TransactionResult;
+    use crate::{
+        event::Budget,
+        invariants::fixture::{Fixture, in_sync, orders, producer},
+    };
+    use metadata::record::{ConfigResource, Record};
+    use protocol::{ids::Offset, transaction::TransactionResult};
     use transactions::metadata::TransactionState::{CompleteAbort, Ongoing, PrepareAbort};
 
     fn ongoing() -> Fixture<TransactionsEnd> {
@@ -116,5 +132,24 @@ mod tests {
         let drained = RunEnd { drained: true, ..RunEnd::default() };
         assert_eq!(ongoing().marker(producer(1, 1), TransactionResult::Abort).end(&drained), Ok(()));
         assert!(ongoing().end(&drained).is_err());
+    }
+
+    #[test]
+    fn check_excuses_only_decided_transaction_whose_partition_is_held_under_min_isr_by_corruption() {
+        let passes = |state, is_corrupt, min_isr: &str| {
+            let built = ClusterEvent::Built { controllers: 3, budget: Budget::Beyond, replica_lag_ms: 2_000 };
+            let (resource, name) = (ConfigResource::Topic("orders".into()), "min.insync.replicas".into());
+            let mut fixture = ongoing().inject(built).stored(state, producer(1, 0)).record(in_sync(&[1]));
+            fixture = fixture.record(Record::Config { resource, name, value: Some(min_isr.into()) });
+            fixture.ledger.controller_properties = vec![Default::default()];
+            if is_corrupt {
+                fixture = fixture.inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(0) });
+            }
+            fixture.inject(ClusterEvent::Healed).wait(36).data(producer(2, 0)).verdict.is_ok()
+        };
+        assert!(passes(PrepareAbort, true, "2"));
+        assert!(!passes(PrepareAbort, true, "1"));
+        assert!(!passes(PrepareAbort, false, "2"));
+        assert!(!passes(Ongoing, true, "2"));
     }
 }
