@@ -138,6 +138,8 @@ pub struct Node {
     pub second_logs: BTreeMap<TopicPartition, Replica>,
     /// The replicas in the latest backup of the node's disks.
     backup: BTreeMap<TopicPartition, Replica>,
+    /// The id of the fault that keeps one of the node's log directories away.
+    directory_fault: Option<u32>,
 }
 
 impl Node {
@@ -345,7 +347,8 @@ impl Ledger {
                 (self.controllers, self.catching_up) = (voters.len(), voters.iter().copied().map(BrokerId).collect())
             }
             ClusterEvent::QuorumRestored { offset } => self.quorum_restored(*offset),
-            ClusterEvent::FaultBegan { kind, .. } => *self.faults.entry(kind).or_default() += 1,
+            ClusterEvent::FaultBegan { id, kind, impairs, .. } => self.fault_began(*id, kind, impairs),
+            ClusterEvent::FaultEnded { id, .. } => self.fault_ended(*id),
             ClusterEvent::Crashed { broker, power } => {
                 let node = self.nodes.entry(BrokerId(*broker)).or_default();
                 (node.running, node.broker_epoch) = (false, None);
@@ -387,8 +390,7 @@ impl Ledger {
             ClusterEvent::Corrupted { broker, partition, offset } => {
                 self.corrupt_batch(BrokerId(*broker), *partition, *offset)
             }
-            ClusterEvent::FaultEnded { .. }
-            | ClusterEvent::FutureLog { .. }
+            ClusterEvent::FutureLog { .. }
             | ClusterEvent::Exited { .. }
             | ClusterEvent::NodeLost { .. }
             | ClusterEvent::Healed

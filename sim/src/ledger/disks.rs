@@ -1,9 +1,13 @@
 //! Pure. The effect of disk loss, backup and restore on the replicas in the ledger.
 
 use super::{DiskChange, Ledger, Replica};
+use crate::event::Impairment;
 use broker::event::DirectoryAction;
 use protocol::ids::{BrokerId, TopicId, TopicPartition};
 use storage::event::LogEvent;
+
+/// The faults during which a broker runs without one of its log directories.
+const DIRECTORY_FAULTS: [&str; 2] = ["directory-unreadable", "directory-left-out"];
 
 impl Replica {
     /// Returns this replica after the loss of its log. It counts as having lost data until it rejoins the ISR.
@@ -24,6 +28,23 @@ impl Ledger {
     pub fn has_unsynced(&self, broker: BrokerId) -> bool {
         let replicas = self.nodes.get(&broker).into_iter().flat_map(|node| node.replicas.values());
         replicas.into_iter().any(|replica| replica.log_end_offset > replica.synced)
+    }
+
+    pub(super) fn fault_began(&mut self, id: u32, kind: &'static str, impairs: &Impairment) {
+        *self.faults.entry(kind).or_default() += 1;
+        if let Impairment::Nodes(nodes) = impairs
+            && DIRECTORY_FAULTS.contains(&kind)
+        {
+            nodes.iter().for_each(|node| self.nodes.entry(BrokerId(*node)).or_default().directory_fault = Some(id));
+        }
+    }
+
+    /// A directory that returns has no proof of the last clean shutdown, so its broker counts as crashed.
+    pub(super) fn fault_ended(&mut self, id: u32) {
+        for node in self.nodes.values_mut().filter(|node| node.directory_fault == Some(id)) {
+            node.directory_fault = None;
+            node.replicas.values_mut().for_each(|replica| replica.unclean = true);
+        }
     }
 
     pub(super) fn directory_action(&mut self, broker: BrokerId, tp: TopicPartition, action: &DirectoryAction) {
@@ -132,5 +153,17 @@ mod tests {
         let fixture = || Fixture::new(NoInvariant).cluster().append(2, 0, 1, 7, AppendOrigin::Follower);
         assert_eq!(end(&changed(fixture(), DiskChange::DirectoryLost(vec![]))), (Offset(1), false));
         assert_eq!(end(&changed(fixture(), DiskChange::DirectoryLost(vec![orders()]))), (Offset::ZERO, true));
+    }
+
+    #[test]
+    fn broker_counts_as_crashed_when_its_directory_returns() {
+        let is_unclean = |kind| {
+            let (what, impairs) = (String::new(), Impairment::Nodes(vec![2]));
+            let fixture = Fixture::new(NoInvariant).cluster().append(2, 0, 1, 7, AppendOrigin::Follower);
+            let fixture = fixture.inject(ClusterEvent::FaultBegan { id: 1, kind, what, impairs });
+            let ledger = fixture.inject(ClusterEvent::FaultEnded { id: 1, kind }).ledger;
+            ledger.replica(BrokerId(2), orders()).is_some_and(|replica| replica.unclean)
+        };
+        assert_eq!(["directory-unreadable", "directory-left-out", "restart"].map(is_unclean), [true, true, false]);
     }
 }
