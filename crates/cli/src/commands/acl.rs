@@ -1,10 +1,11 @@
 //! `gregor acl`: adds, lists and removes ACLs, and explains which rule decides a request.
 
-use super::{BootstrapArgs, admin_client};
+use super::BootstrapArgs;
 use crate::{
     acls::{check_operation, exact_filter, parse_operation},
     output::{self, CliError, OutputFormat},
     properties::split_list,
+    session::{Dependency, Session},
 };
 use clap::Subcommand;
 use client::admin::{Admin, ConfigResource};
@@ -167,39 +168,51 @@ impl BindingArgs {
 impl AclArgs {
     /// Runs the selected `gregor acl` subcommand. `add` and `remove` print the ACLs that they changed.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let options = self.bootstrap.options()?;
+        let dependency = match &self.command {
+            Command::List { .. } | Command::Explain(_) => Dependency::Brokers,
+            // A usage error is reported even without a cluster.
+            Command::Add(arguments) | Command::Remove(arguments) => {
+                arguments.bindings().map(|_| Dependency::Controller)?
+            }
+        };
         block_on_real(async {
-            let admin = admin_client(options);
-            let acls = match self.command {
-                Command::Explain(request) => return request.explain(&admin, self.output).await,
-                Command::List { user, resource } => {
-                    let filter = resource.as_ref().map(NamedResource::filter).unwrap_or_default();
-                    let mut acls = admin.describe_acls(&filter, None).await?;
-                    if let Some(user) = user {
-                        acls.retain(|acl| acl.principal == user || acl.principal == protocol::acl::WILDCARD_PRINCIPAL);
-                    }
-                    acls
-                }
-                Command::Add(arguments) => {
-                    let acls = arguments.bindings()?;
-                    admin.create_acls(&acls).await?;
-                    wait_for_brokers(&admin, &arguments.resource, |found| acls.iter().all(|it| found.contains(it)))
-                        .await;
-                    acls.into_iter().collect()
-                }
-                Command::Remove(arguments) => {
-                    let filters: Vec<AclFilter> = arguments.bindings()?.iter().map(exact_filter).collect();
-                    let acls = admin.delete_acls(&filters).await?;
-                    if acls.is_empty() {
-                        return Err(CliError::new("there is no such ACL: see `gregor acl list`"));
-                    }
-                    wait_for_brokers(&admin, &arguments.resource, |found| found.is_disjoint(&acls)).await;
-                    acls
-                }
-            };
-            let rows: Vec<Vec<String>> = acls.iter().map(row).collect();
-            output::print_rows(self.output, &HEADINGS, &rows).map(|()| ExitCode::SUCCESS)
+            let session = self.bootstrap.connect().await?;
+            session.watch(dependency, self.command.run(&session, self.output)).await
         })
+    }
+}
+
+impl Command {
+    async fn run(self, session: &Session, format: OutputFormat) -> Result<ExitCode, CliError> {
+        let admin = &session.admin;
+        let acls = match self {
+            Self::Explain(request) => return request.explain(session, format).await,
+            Self::List { user, resource } => {
+                let filter = resource.as_ref().map(NamedResource::filter).unwrap_or_default();
+                let mut acls = admin.describe_acls(&filter, None).await?;
+                if let Some(user) = user {
+                    acls.retain(|acl| acl.principal == user || acl.principal == protocol::acl::WILDCARD_PRINCIPAL);
+                }
+                acls
+            }
+            Self::Add(arguments) => {
+                let acls = arguments.bindings()?;
+                admin.create_acls(&acls).await?;
+                wait_for_brokers(admin, &arguments.resource, |found| acls.iter().all(|it| found.contains(it))).await;
+                acls.into_iter().collect()
+            }
+            Self::Remove(arguments) => {
+                let filters: Vec<AclFilter> = arguments.bindings()?.iter().map(exact_filter).collect();
+                let acls = admin.delete_acls(&filters).await?;
+                if acls.is_empty() {
+                    return Err(CliError::new("there is no such ACL: see `gregor acl list`"));
+                }
+                wait_for_brokers(admin, &arguments.resource, |found| found.is_disjoint(&acls)).await;
+                acls
+            }
+        };
+        let rows: Vec<Vec<String>> = acls.iter().map(row).collect();
+        output::print_rows(format, &HEADINGS, &rows).map(|()| ExitCode::SUCCESS)
     }
 }
 
@@ -228,12 +241,16 @@ async fn wait_for_brokers(admin: &Admin, resource: &NamedResource, is_applied: i
 
 impl ExplainArgs {
     /// Decides as the broker does: with its authorizer, its configuration and its ACLs.
-    async fn explain(&self, admin: &Admin, format: OutputFormat) -> Result<ExitCode, CliError> {
+    async fn explain(&self, session: &Session, format: OutputFormat) -> Result<ExitCode, CliError> {
         let operation = parse_operation(&self.operation)?;
         check_operation(self.resource.resource_type, operation)?;
         if operation == AclOperation::All {
             return Err(CliError::usage("no request needs the operation All: write one, such as read"));
         }
+        if let Some(broker) = self.broker {
+            session.require_broker(BrokerId(broker)).await?;
+        }
+        let admin = &session.admin;
         let lowest = admin.describe_cluster().await?.brokers.iter().map(|broker| broker.broker_id).min();
         let broker = self.broker.map(BrokerId).or(lowest).ok_or_else(|| CliError::new("the cluster has no broker"))?;
         let authorizer = authorizer_of(admin, broker).await?;

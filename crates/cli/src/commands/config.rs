@@ -1,20 +1,19 @@
 //! `gregor config`: describes and alters the dynamic configuration of topics and brokers, and shows the configuration
 //! that a node would start with.
 
-use super::{BootstrapArgs, admin_client, server};
+use super::{BootstrapArgs, server};
 use crate::environment;
 use crate::output::{self, CliError, OutputFormat};
+use crate::session::{Dependency, Session};
 use clap::Subcommand;
-use client::{
-    admin::{Admin, AlterConfigOp, AlterConfigOps, ConfigEntry, ConfigResource},
-    cluster::ClusterOptions,
-};
+use client::admin::{AlterConfigOp, AlterConfigOps, ConfigEntry, ConfigResource};
 use metadata::config::{
     Properties, PropertyOrigin,
     keys::{self, ConfigKey, ConfigScope},
 };
 use protocol::ids::BrokerId;
 use runtime::task::block_on_real;
+use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
@@ -121,24 +120,31 @@ impl ConfigResourceArgs {
 impl ConfigArgs {
     /// Runs the selected `gregor config` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let options = self.bootstrap.options()?;
+        let (bootstrap, format) = (&self.bootstrap, self.output);
+        let change = |target: ConfigResourceArgs, changes| {
+            with_session(bootstrap, Dependency::Controller, async |it| {
+                alter(it, target.resource(), changes, format).await
+            })
+        };
         match self.command {
             Command::Describe { target, all } => {
-                with_admin(options, async |admin| describe(admin, target.resource(), all, self.output).await)?;
+                with_session(bootstrap, Dependency::Brokers, async |it| {
+                    describe(it, target.resource(), all, format).await
+                })?;
             }
             Command::Set { configs, target } => {
-                let changes = configs.iter().map(|text| parse_change(text)).collect::<Result<AlterConfigOps, _>>()?;
-                with_admin(options, async |admin| alter(admin, target.resource(), changes).await)?;
+                change(target, configs.iter().map(|text| parse_change(text)).collect::<Result<AlterConfigOps, _>>()?)?;
             }
             Command::Delete { keys, target } => {
-                let changes = keys.into_iter().map(|key| (key, AlterConfigOp::Delete)).collect();
-                with_admin(options, async |admin| alter(admin, target.resource(), changes).await)?;
+                change(target, keys.into_iter().map(|key| (key, AlterConfigOp::Delete)).collect())?;
             }
             Command::Show { config, overrides, effective, ignored, dynamic } => {
                 let mut properties = server::load(&config)?;
                 server::apply_overrides(&mut properties, &overrides)?;
                 let dynamic_configs = match dynamic {
-                    true => with_admin(options, async |admin| dynamic_configs(admin, &properties).await)?,
+                    true => {
+                        with_session(bootstrap, Dependency::Brokers, async |it| dynamic_configs(it, &properties).await)?
+                    }
                     false => BTreeMap::new(),
                 };
                 warn_about_unused(&properties);
@@ -165,12 +171,25 @@ fn warn_about_unused(properties: &Properties) {
     }
 }
 
-/// Runs `action` with an admin client. The client is created inside the runtime, which its constructor requires.
-fn with_admin<T>(
-    options: ClusterOptions,
-    action: impl AsyncFnOnce(&Admin) -> Result<T, CliError>,
+/// Connects, and runs `action` under [`Session::watch`].
+fn with_session<T>(
+    bootstrap: &BootstrapArgs,
+    dependency: Dependency,
+    action: impl AsyncFnOnce(&Session) -> Result<T, CliError>,
 ) -> Result<T, CliError> {
-    block_on_real(async { action(&admin_client(options)).await })
+    block_on_real(async {
+        let session = bootstrap.connect().await?;
+        session.watch(dependency, action(&session)).await
+    })
+}
+
+/// Fails if the resource is a topic or a broker that does not exist.
+async fn require(session: &Session, resource: &ConfigResource) -> Result<(), CliError> {
+    match resource {
+        ConfigResource::Topic(topic) => session.require_topic(topic, None).await,
+        ConfigResource::Broker(Some(broker)) => session.require_broker(*broker).await,
+        ConfigResource::Broker(None) | ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => Ok(()),
+    }
 }
 
 fn parse_change(text: &str) -> Result<(String, AlterConfigOp), CliError> {
@@ -201,18 +220,24 @@ fn source_name(code: i8) -> &'static str {
     }
 }
 
-async fn entries(admin: &Admin, resource: ConfigResource) -> Result<BTreeMap<String, ConfigEntry>, CliError> {
+async fn entries(session: &Session, resource: ConfigResource) -> Result<BTreeMap<String, ConfigEntry>, CliError> {
+    require(session, &resource).await?;
     let target = name(&resource);
-    let mut described = admin.describe_configs(&[resource]).await?;
+    let mut described = session.admin.describe_configs(&[resource]).await?;
     let described =
         described.pop().ok_or_else(|| CliError::new(format!("{target}: missing from the DescribeConfigs response")))?;
     described.entries.map_err(|error| CliError::new(format!("{target}: {error}")))
 }
 
-async fn describe(admin: &Admin, resource: ConfigResource, all: bool, format: OutputFormat) -> Result<(), CliError> {
+async fn describe(
+    session: &Session,
+    resource: ConfigResource,
+    all: bool,
+    format: OutputFormat,
+) -> Result<(), CliError> {
     const DEFAULT: i8 = 5;
-    let entries = entries(admin, resource).await?;
-    let rows: Vec<Vec<String>> = entries
+    let entries = entries(session, resource).await?;
+    let rows: Vec<Vec<Value>> = entries
         .into_iter()
         .filter(|(_, entry)| all || entry.source != DEFAULT)
         .map(|(key, entry)| {
@@ -222,32 +247,38 @@ async fn describe(admin: &Admin, resource: ConfigResource, all: bool, format: Ou
                 .synonyms
                 .get(1)
                 .map(|next| format!("{} ({})", next.value.as_deref().unwrap_or(HIDDEN), source_name(next.source)));
-            let read_only = if entry.is_read_only { "yes" } else { "no" };
-            vec![key, value, source_name(entry.source).to_owned(), read_only.to_owned(), fallback.unwrap_or_default()]
+            let read_only = output::flag(format, entry.is_read_only, ["yes", "no"]);
+            vec![key.into(), value.into(), source_name(entry.source).into(), read_only, fallback.into()]
         })
         .collect();
     output::print_rows(format, &["KEY", "VALUE", "SOURCE", "READ ONLY", "FALLBACK"], &rows)
 }
 
-async fn alter(admin: &Admin, resource: ConfigResource, changes: AlterConfigOps) -> Result<(), CliError> {
+async fn alter(
+    session: &Session,
+    resource: ConfigResource,
+    changes: AlterConfigOps,
+    format: OutputFormat,
+) -> Result<(), CliError> {
+    require(session, &resource).await?;
     let target = name(&resource);
-    let outcomes = admin.incremental_alter_configs(&BTreeMap::from([(resource, changes)]), false).await?;
+    let object = json!({ "resource": target, "keys": changes.keys().collect::<Vec<_>>() });
+    let outcomes = session.admin.incremental_alter_configs(&BTreeMap::from([(resource, changes)]), false).await?;
     for outcome in outcomes.into_values() {
         outcome.map_err(|error| CliError::new(format!("{target}: {error}")))?;
     }
-    println!("updated the configuration of {target}");
-    Ok(())
+    output::print_changes(format, [Ok((format!("updated the configuration of {target}"), object))])
 }
 
 /// The placeholder that is printed instead of a sensitive value.
 const HIDDEN: &str = "[hidden]";
 
 /// Returns the dynamic configs of the running node, both per-broker and cluster-wide.
-async fn dynamic_configs(admin: &Admin, properties: &Properties) -> Result<BTreeMap<String, String>, CliError> {
+async fn dynamic_configs(session: &Session, properties: &Properties) -> Result<BTreeMap<String, String>, CliError> {
     let node_id = properties
         .node_id()
         .ok_or_else(|| CliError::new("node.id is not set: add it to the properties, for example node.id=1"))?;
-    let entries = entries(admin, ConfigResource::Broker(Some(node_id))).await?;
+    let entries = entries(session, ConfigResource::Broker(Some(node_id))).await?;
     let dynamic = |(key, entry): (String, ConfigEntry)| {
         matches!(entry.source, 2 | 3).then(|| (key, entry.value.unwrap_or_else(|| HIDDEN.to_owned())))
     };

@@ -3,34 +3,49 @@
 use super::BootstrapArgs;
 use crate::{
     committer::OffsetCommitter,
+    consumer_groups::iso8601,
     output::{BROKEN_PIPE, CliError, OutputFormat, stdout_error},
+    session::{Activity, Dependency, PendingWork, Session},
 };
 use client::{
     PartitionName,
-    cluster::Cluster,
+    cluster::{ConnectionPurpose, Leader},
     consumer::{
         ClassicProtocol, Consumer, ConsumerOptions, ConsumerProtocol, ConsumerRecord, GroupOptions, GroupProtocol,
-        IsolationLevel, OffsetResetStrategy,
+        IsolationLevel, OffsetResetStrategy, RebalanceListener, group::ListenerFuture,
     },
 };
-use protocol::ids::PartitionIndex;
-use runtime::task::{self, block_on_real};
+use metadata::config::duration;
+use protocol::ids::{Offset, PartitionIndex, WallMillis};
+use runtime::{
+    task::{self, block_on_real},
+    time,
+};
 use serde_json::json;
 use std::{
-    io::{BufWriter, Write},
+    collections::{BTreeMap, BTreeSet},
+    io::{BufWriter, IsTerminal, Write},
     process::ExitCode,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
-/// The timeout for metadata and offset lookups.
-const METADATA_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_TIMEOUT: Duration = Duration::from_millis(500);
 /// The timeout for leaving the group.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for a consumer that has failed to join, and whose coordinator may be down.
+const JOINING_CLOSE_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// An offset for each partition.
+type Offsets = BTreeMap<PartitionName, Offset>;
 
 /// Consume a topic and print its records
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor consume orders --from-beginning -n 10\n  gregor consume orders -p 0 -o json\n  gregor consume orders --isolation read_committed\n  gregor consume orders --group billing\n  gregor consume orders --group billing --protocol consumer"
+    after_help = "Examples:\n  gregor consume orders --from-beginning -n 10\n  gregor consume orders --from-offset -5 --exit --verbose\n  gregor consume orders --from-time 10m\n  gregor consume orders -p 0 -o json\n  gregor consume orders --isolation read_committed\n  gregor consume orders --group billing\n  gregor consume orders --group billing --protocol consumer"
 )]
 pub struct ConsumeArgs {
     #[command(flatten)]
@@ -49,6 +64,14 @@ pub struct ConsumeArgs {
     /// Start at the earliest offset instead of the latest; in a group, only for partitions without a committed offset
     #[arg(long)]
     from_beginning: bool,
+    /// Start each partition at this offset, or at the nearest that it has; -N starts N offsets before its end
+    #[arg(long, alias = "offset", value_name = "OFFSET", allow_negative_numbers = true)]
+    #[arg(conflicts_with_all = ["from_beginning", "from_time", "group"])]
+    from_offset: Option<i64>,
+    /// Start at the first record at or after this time: 2026-11-29T08:30 (UTC unless it ends in an offset such as
+    /// +01:00), or an age such as 10m
+    #[arg(long, value_name = "TIME", value_parser = start_time, conflicts_with_all = ["from_beginning", "group"])]
+    from_time: Option<WallMillis>,
     /// Which records of transactions to print (isolation.level)
     #[arg(long, value_enum, default_value = "read_uncommitted")]
     isolation: IsolationArg,
@@ -61,6 +84,9 @@ pub struct ConsumeArgs {
     /// Also print each key, followed by this separator
     #[arg(long, short = 'K', value_name = "TEXT")]
     key_separator: Option<String>,
+    /// Also print each record's partition, offset, timestamp and headers
+    #[arg(long, short)]
+    verbose: bool,
     /// Output format: `table` prints the values, `json` prints one object per record
     #[arg(long, short, value_enum, default_value = "table")]
     output: OutputFormat,
@@ -85,19 +111,76 @@ enum IsolationArg {
     ReadCommitted,
 }
 
+fn start_time(text: &str) -> Result<WallMillis, String> {
+    let ago = |age: Duration| WallMillis(time::wall_now() - i64::try_from(age.as_millis()).unwrap_or(i64::MAX));
+    let time = iso8601::time(text).or_else(|error| duration::parse(text).map(ago).map_err(|_| error));
+    // ListOffsets gives negative timestamps special meanings.
+    time.map(|time| time.max(WallMillis(0))).map_err(|error| error + ", or an age such as 10m")
+}
+
+/// Marks the time in which a condition does not hold as pending work. A consumer that is only idle has not stalled.
+struct Condition<'a> {
+    activity: &'a Activity,
+    pending: Option<PendingWork>,
+}
+
+impl<'a> Condition<'a> {
+    /// Returns a condition that does not hold yet.
+    fn new(activity: &'a Activity) -> Self {
+        Self { activity, pending: Some(activity.begin()) }
+    }
+
+    fn set(&mut self, holds: bool) {
+        self.pending = (!holds).then(|| self.pending.take().unwrap_or_else(|| self.activity.begin()));
+    }
+}
+
+/// Whether the group's latest rebalance has ended for this member, which may have got no partition.
+#[derive(Default)]
+struct Membership {
+    is_assigned: AtomicBool,
+    joining: Activity,
+}
+
+impl RebalanceListener for Membership {
+    fn on_partitions_assigned<'a>(&'a self, _: &'a Consumer, _: &'a BTreeSet<PartitionName>) -> ListenerFuture<'a> {
+        Box::pin(async { self.is_assigned.store(true, Ordering::Relaxed) })
+    }
+
+    fn on_partitions_revoked<'a>(&'a self, _: &'a Consumer, _: &'a BTreeSet<PartitionName>) -> ListenerFuture<'a> {
+        Box::pin(async { self.is_assigned.store(false, Ordering::Relaxed) })
+    }
+}
+
+/// Returns whether each assigned partition has a position, and a connection to its leader.
+fn can_fetch(session: &Session, consumer: &Consumer) -> bool {
+    let is_connected =
+        |leader: Leader| session.cluster.open_connection(leader.broker, ConnectionPurpose::Fetch).is_some();
+    let is_ready =
+        |tp: &PartitionName| consumer.position(tp).is_some() && session.cluster.leader(tp).is_some_and(is_connected);
+    consumer.assignment().iter().all(is_ready)
+}
+
 impl ConsumeArgs {
     /// Runs the consumer. A closed output pipe ends it successfully.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let result = block_on_real(async {
+            let session = self.bootstrap.connect().await?;
+            let partition = self.partition.map(PartitionIndex);
+            session.watch(self.dependency(), session.require_topic(&self.topic, partition)).await?;
             match &self.group {
-                Some(group) => self.consume_in_group(group).await,
-                None => self.consume().await,
+                Some(group) => Box::pin(self.consume_in_group(&session, group)).await,
+                None => Box::pin(self.consume(&session)).await,
             }
         });
         match result {
             Err(failure) if failure.code != BROKEN_PIPE => Err(failure),
             _ => Ok(ExitCode::SUCCESS),
         }
+    }
+
+    fn dependency(&self) -> Dependency {
+        Dependency::Read(self.topic.clone(), self.partition.map(PartitionIndex))
     }
 
     fn options(&self) -> ConsumerOptions {
@@ -110,9 +193,10 @@ impl ConsumeArgs {
 
     /// Consumes as a group member until the record limit or a termination signal. Commits offsets only after the
     /// records are flushed to the output.
-    async fn consume_in_group(&self, group: &str) -> Result<(), CliError> {
-        let cluster = Cluster::new(self.bootstrap.options()?);
-        cluster.topic(&self.topic, METADATA_TIMEOUT).await?;
+    async fn consume_in_group(&self, session: &Session, group: &str) -> Result<(), CliError> {
+        session
+            .watch(self.dependency(), async { Ok(session.cluster.topic(&self.topic, session.timeout).await?) })
+            .await?;
         let reset = if self.from_beginning { OffsetResetStrategy::Earliest } else { OffsetResetStrategy::Latest };
         let protocol = match self.protocol {
             GroupProtocolArg::Classic => GroupProtocol::Classic(ClassicProtocol::default()),
@@ -120,21 +204,35 @@ impl ConsumeArgs {
         };
         let membership = GroupOptions { protocol, auto_commit_interval: None, ..GroupOptions::new(group) };
         let options = ConsumerOptions { auto_offset_reset: Some(reset), group: Some(membership), ..self.options() };
-        let consumer = Consumer::new(cluster, options);
+        let consumer = Consumer::new(session.cluster.clone(), options);
+        let (member, fetching, dependency) = (Arc::new(Membership::default()), Activity::default(), self.dependency());
+        consumer.set_rebalance_listener(member.clone())?;
         consumer.subscribe([&*self.topic])?;
+        let work = self.print_and_commit(session, &consumer, &member, &fetching);
+        let work = session.watch_stream(&dependency, &fetching, work);
         let result = runtime::select! {
-            result = self.print_and_commit(&consumer) => result,
+            result = session.watch_stream(&Dependency::GroupCoordinator, &member.joining, work) => result,
             result = task::termination_requested() => result.map_err(CliError::from),
         };
-        consumer.close(CLOSE_TIMEOUT).await;
+        let cannot_join = result.is_err() && !member.is_assigned.load(Ordering::Relaxed);
+        consumer.close(if cannot_join { JOINING_CLOSE_TIMEOUT } else { CLOSE_TIMEOUT }).await;
         result
     }
 
-    async fn print_and_commit(&self, consumer: &Consumer) -> Result<(), CliError> {
+    async fn print_and_commit(
+        &self,
+        session: &Session,
+        consumer: &Consumer,
+        member: &Membership,
+        fetching: &Activity,
+    ) -> Result<(), CliError> {
         let (mut remaining, mut out) = (self.max_records.unwrap_or(u64::MAX), BufWriter::new(std::io::stdout().lock()));
+        let (mut is_member, mut is_served) = (Condition::new(&member.joining), Condition::new(fetching));
         let mut committer = OffsetCommitter::default();
         while remaining > 0 {
-            let records = consumer.poll(Duration::from_millis(500)).await?;
+            let records = consumer.poll(POLL_TIMEOUT).await?;
+            is_member.set(member.is_assigned.load(Ordering::Relaxed));
+            is_served.set(!records.is_empty() || can_fetch(session, consumer));
             let (printed, unprinted) = records.split_at(remaining.min(records.len() as u64) as usize);
             for record in printed {
                 self.print(record, &mut out).map_err(stdout_error)?;
@@ -146,40 +244,66 @@ impl ConsumeArgs {
         Ok(())
     }
 
-    async fn consume(self) -> Result<(), CliError> {
-        let cluster = Cluster::new(self.bootstrap.options()?);
-        let topic = cluster.topic(&self.topic, METADATA_TIMEOUT).await?;
-        let partitions: Vec<PartitionName> = match self.partition {
-            Some(partition) => vec![PartitionName::new(&self.topic, PartitionIndex(partition))],
-            None => (0..topic.partitions.len() as i32)
-                .map(|index| PartitionName::new(&self.topic, PartitionIndex(index)))
-                .collect(),
-        };
-        let consumer = Consumer::new(cluster, self.options());
-        let (starts, mut ends) = (
-            consumer.beginning_offsets(&partitions, METADATA_TIMEOUT).await?,
-            consumer.end_offsets(&partitions, METADATA_TIMEOUT).await?,
-        );
-        let from = if self.from_beginning { starts } else { ends.clone() };
-        consumer.assign(partitions.iter().cloned());
+    async fn consume(&self, session: &Session) -> Result<(), CliError> {
+        let consumer = Consumer::new(session.cluster.clone(), self.options());
+        let (from, mut ends) = session.watch(self.dependency(), self.find_offsets(session, &consumer)).await?;
+        consumer.assign(from.keys().cloned());
         for (partition, offset) in &from {
             consumer.seek(partition, *offset);
         }
         ends.retain(|partition, end| from.get(partition).is_some_and(|from| from < end));
         let (mut remaining, mut out) = (self.max_records.unwrap_or(u64::MAX), BufWriter::new(std::io::stdout().lock()));
-        while remaining > 0 && !(self.exit && ends.is_empty()) {
-            for record in consumer.poll(Duration::from_millis(500)).await? {
-                self.print(&record, &mut out).map_err(stdout_error)?;
-                remaining -= 1;
-                if remaining == 0 {
-                    break;
+        let fetching = Activity::default();
+        let work = async {
+            let mut is_served = Condition::new(&fetching);
+            // The leaders have just listed their offsets.
+            is_served.set(true);
+            while remaining > 0 && !(self.exit && ends.is_empty()) {
+                let records = consumer.poll(POLL_TIMEOUT).await?;
+                is_served.set(!records.is_empty() || can_fetch(session, &consumer));
+                for record in records.iter().take(usize::try_from(remaining).unwrap_or(usize::MAX)) {
+                    self.print(record, &mut out).map_err(stdout_error)?;
+                    remaining -= 1;
+                }
+                out.flush().map_err(stdout_error)?;
+                // The position also moves past transaction markers, aborted records and emptied batches.
+                ends.retain(|partition, end| {
+                    consumer.position(partition).is_none_or(|position| position.offset < *end)
+                });
+            }
+            Ok(())
+        };
+        session.watch_stream(&self.dependency(), &fetching, work).await
+    }
+
+    /// Returns the offset at which each partition starts to be read, and its current end.
+    async fn find_offsets(&self, session: &Session, consumer: &Consumer) -> Result<(Offsets, Offsets), CliError> {
+        let (topic, timeout) = (&self.topic, session.timeout);
+        let indexes: Vec<PartitionIndex> = match self.partition {
+            Some(index) => vec![PartitionIndex(index)],
+            None => session.cluster.topic(topic, timeout).await?.partitions.keys().copied().collect(),
+        };
+        let partitions: Vec<PartitionName> =
+            indexes.into_iter().map(|index| PartitionName::new(topic, index)).collect();
+        let starts = consumer.beginning_offsets(&partitions, timeout).await?;
+        let ends = consumer.end_offsets(&partitions, timeout).await?;
+        let mut from = if self.from_beginning { starts.clone() } else { ends.clone() };
+        if let Some(time) = self.from_time {
+            let found =
+                consumer.offsets_for_times(partitions.into_iter().map(|tp| (tp, time)).collect(), timeout).await?;
+            from.extend(found.into_iter().filter_map(|(partition, found)| Some((partition, found?.offset))));
+        } else if let Some(wanted) = self.from_offset {
+            for (partition, offset) in &mut from {
+                let (start, end) = (starts.get(partition).copied().unwrap_or(Offset::ZERO), *offset);
+                *offset = Offset(if wanted < 0 { end.0.saturating_add(wanted) } else { wanted }).max(start).min(end);
+                if wanted >= 0 && offset.0 != wanted && ends.len() == 1 {
+                    eprintln!("gregor: offset {wanted} is outside the log of {partition}: starting at offset {offset}");
                 }
             }
-            out.flush().map_err(stdout_error)?;
-            // The position also moves past transaction markers, aborted records and emptied batches.
-            ends.retain(|partition, end| consumer.position(partition).is_none_or(|position| position.offset < *end));
+        } else if !self.from_beginning && starts != ends && std::io::stderr().is_terminal() {
+            eprintln!("gregor: only new records are printed: add --from-beginning for those that {topic} already has");
         }
-        Ok(())
+        Ok((from, ends))
     }
 
     fn print(&self, record: &ConsumerRecord, out: &mut impl Write) -> std::io::Result<()> {
@@ -200,6 +324,13 @@ impl ConsumeArgs {
                 "headers": headers,
             });
             return writeln!(out, "{object}");
+        }
+        if self.verbose {
+            let ConsumerRecord { topic, partition, offset, timestamp, .. } = record;
+            write!(out, "{topic}/{partition}@{offset} {} ", time::format_wall(timestamp.0))?;
+            for header in &record.headers {
+                write!(out, "[{}={}] ", header.key, header.value.as_ref().map(text).unwrap_or_default())?;
+            }
         }
         if let Some(separator) = &self.key_separator {
             out.write_all(record.key.as_deref().unwrap_or_default())?;

@@ -1,24 +1,32 @@
-//! `gregor doctor`: connectivity diagnostics. Connects to every advertised address from the client's host, and reports
-//! the partitions that have no leader.
+//! `gregor doctor`: checks any cluster from the client's host. Connects to every advertised address, and reports a
+//! missing controller and the partitions that lack a leader or replicas.
 
-use super::{BootstrapArgs, leaderless};
-use crate::output::{self, CliError, OutputFormat};
-use client::{
-    Connection, ConnectionOptions,
-    admin::Admin,
-    cluster::{Cluster, ClusterOptions},
+use super::BootstrapArgs;
+use crate::{
+    health::{ClusterHealth, Probe, REPORT_TIMEOUT, SurveyScope},
+    output::{self, CliError, OutputFormat},
+    session::{ClusterTarget, WaitNotice},
 };
-use runtime::task::block_on_real;
+use client::BrokerId;
+use runtime::{task::block_on_real, time};
+use serde_json::{Value, json};
 use std::{process::ExitCode, time::Duration};
 
-/// The maximum number of leaderless partitions that are reported individually.
-const LEADERLESS_MAX: usize = 20;
-/// The timeout for connecting to one address.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause between two surveys.
+const SURVEY_PAUSE: Duration = Duration::from_millis(250);
+/// The time in which the controllers notice that a node has failed.
+const FAILURE_DETECTION: Duration = Duration::from_secs(3);
+const HEADINGS: [&str; 3] = ["ADDRESS", "BROKER", "RESULT"];
 
-/// Check that every advertised broker address is reachable and that every partition has a leader
+/// Check the advertised addresses, the controller quorum and the partitions, and print the worst problem first
+///
+/// Exits with 0 if the cluster is healthy, with 1 if some requests cannot succeed, and with 3 if it has only lost
+/// redundancy. With --wait, it first waits for the cluster to become healthy.
 #[derive(clap::Args)]
-#[command(after_help = "Examples:\n  gregor doctor\n  gregor doctor --bootstrap broker-1.example:9092 -o json")]
+#[command(
+    after_help = "Examples:\n  gregor doctor\n  gregor doctor --bootstrap broker-1.example:9092 -o json\n  gregor \
+         doctor --wait 60s"
+)]
 pub struct DoctorArgs {
     #[command(flatten)]
     bootstrap: BootstrapArgs,
@@ -28,104 +36,43 @@ pub struct DoctorArgs {
 }
 
 impl DoctorArgs {
-    /// Runs the checks. Exits with code 1 if an address is unreachable or a partition has no leader.
+    /// Runs the checks, and exits with [`ClusterHealth::exit_code`].
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let options = self.bootstrap.options()?;
-        let (rows, advice) = block_on_real(diagnose(&options))?;
-        output::print_rows(self.output, &["ADDRESS", "SERVER", "RESULT"], &rows)?;
-        advice.iter().for_each(|line| eprintln!("gregor: {line}"));
-        Ok(ExitCode::from(u8::from(!advice.is_empty())))
-    }
-}
-
-/// Returns a table row for each address, and advice for each problem found.
-async fn diagnose(options: &ClusterOptions) -> Result<(Vec<Vec<String>>, Vec<String>), CliError> {
-    let (mut rows, mut advice, mut reachable) = (Vec::new(), Vec::new(), Vec::new());
-    for server in &options.bootstrap {
-        let result = dial(server, options).await;
-        match &result {
-            Ok(()) => reachable.push(server.clone()),
-            Err(reason) => advice.push(format!("cannot connect to {server}: {reason}")),
+        let health = block_on_real(survey(&self.bootstrap.target()?));
+        let others = health.bootstrap.iter().filter(|it| health.brokers.values().all(|one| one.address != it.address));
+        let brokers = health.brokers.iter().map(|(id, probe)| row(probe, Some(*id)));
+        let rows: Vec<_> = others.map(|probe| row(probe, None)).chain(brokers).collect();
+        match self.output {
+            OutputFormat::Json => health.print_json(json!({ "addresses": output::json_rows(&HEADINGS, &rows) }))?,
+            OutputFormat::Table => {
+                health.print_verdict();
+                // Otherwise the verdict has named every address.
+                if !health.brokers.is_empty() {
+                    println!();
+                    output::print_rows(self.output, &HEADINGS, &rows)?;
+                }
+            }
         }
-        rows.push(vec![server.clone(), "bootstrap".to_owned(), status_text(&result)]);
+        Ok(health.exit_code())
     }
-    if reachable.is_empty() {
-        return Ok((rows, advice));
-    }
-    let cluster = Cluster::new(ClusterOptions { bootstrap: reachable.clone(), ..options.clone() });
-    let admin = Admin::new(cluster, CONNECT_TIMEOUT);
-    for broker in admin.describe_cluster().await?.brokers {
-        let (address, id) = (format!("{}:{}", broker.host, broker.port), broker.broker_id);
-        let result = dial(&address, options).await;
-        if let Err(reason) = &result {
-            advice.push(advise(&address, &id.to_string(), &reachable, reason));
+}
+
+/// Takes a survey, and with `--wait` repeats it until the cluster is healthy. An advertised address is blamed only if
+/// the controllers still count on its broker after they have had time to notice a failure.
+async fn survey(target: &ClusterTarget) -> ClusterHealth {
+    let (started_at, mut notice) = (time::now(), WaitNotice::default());
+    loop {
+        let health = Box::pin(ClusterHealth::survey(target, &SurveyScope::Everything, REPORT_TIMEOUT)).await;
+        match health.problems().into_iter().next() {
+            Some(worst) if target.wait.is_some_and(|wait| started_at.elapsed() < wait) => notice.show(worst.message),
+            Some(_) if health.may_have_undetected_failure() && started_at.elapsed() < FAILURE_DETECTION => {}
+            Some(_) | None => return health,
         }
-        rows.push(vec![address, format!("broker {id}"), status_text(&result)]);
+        time::sleep(SURVEY_PAUSE).await;
     }
-    advice.extend(leaderless_advice(&admin).await?);
-    Ok((rows, advice))
 }
 
-/// Returns advice for each partition that has no leader.
-async fn leaderless_advice(admin: &Admin) -> Result<Vec<String>, CliError> {
-    let names: Vec<String> = admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
-    let mut advice = Vec::new();
-    for (name, topic) in admin.describe_topics(&names).await? {
-        // Skip a topic that was deleted since it was listed.
-        let partitions = topic.map(|topic| topic.partitions).unwrap_or_default();
-        advice.extend(partitions.iter().filter_map(|partition| leaderless::advise(&name, partition)));
-    }
-    let more = advice.len().saturating_sub(LEADERLESS_MAX);
-    advice.truncate(LEADERLESS_MAX);
-    advice.extend((more > 0).then(|| format!("{more} more partitions have no leader: see `gregor topic describe`")));
-    Ok(advice)
-}
-
-async fn dial(address: &str, options: &ClusterOptions) -> Result<(), String> {
-    let options = ConnectionOptions {
-        client_id: "gregor-doctor".into(),
-        connect_timeout: CONNECT_TIMEOUT,
-        ..options.connection.clone()
-    };
-    Connection::connect(address, options).await.map(drop).map_err(|error| error.to_string())
-}
-
-fn status_text(result: &Result<(), String>) -> String {
-    result.as_ref().map_or_else(Clone::clone, |()| "ok".to_owned())
-}
-
-/// Returns the likely cause and fix for an advertised address that is unreachable.
-fn advise(address: &str, broker: &str, reachable: &[String], reason: &str) -> String {
-    let host = |address: &str| address.rsplit_once(':').map_or(address, |(host, _)| host).to_owned();
-    let is_local = |host: &str| host == "localhost" || host.starts_with("127.") || host == "::1" || host == "[::1]";
-    let bootstrap_host = reachable.first().map(|server| host(server)).unwrap_or_default();
-    if is_local(&host(address)) && !is_local(&bootstrap_host) {
-        let fix = format!("set advertised.listeners to PLAINTEXT://{bootstrap_host}:PORT");
-        return format!(
-            "broker {broker} advertises {address}, which is reachable only from its own host: {fix} on that broker"
-        );
-    }
-    format!(
-        "broker {broker} advertises {address}, which is unreachable from here ({reason}): set \
-         advertised.listeners to an address that clients can reach"
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn advice_names_loopback_address_only_when_bootstrap_is_remote() {
-        let reachable = ["broker.example:9092".to_owned()];
-        let advice = advise("localhost:9092", "1", &reachable, "refused");
-        assert!(
-            advice.contains("only from its own host") && advice.contains("PLAINTEXT://broker.example:PORT"),
-            "{advice}"
-        );
-        let advice = advise("broker-2:9092", "2", &reachable, "no such name");
-        assert!(advice.contains("unreachable from here (no such name)"), "{advice}");
-        let advice = advise("localhost:9093", "2", &["localhost:9092".to_owned()], "refused");
-        assert!(advice.contains("unreachable from here"), "{advice}");
-    }
+fn row(probe: &Probe, broker: Option<BrokerId>) -> Vec<Value> {
+    let result = probe.result.as_ref().map_or_else(ToString::to_string, |_| "ok".to_owned());
+    vec![probe.address.as_str().into(), broker.map(|id| id.0).into(), result.into()]
 }

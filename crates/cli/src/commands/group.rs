@@ -7,6 +7,7 @@ use super::BootstrapArgs;
 use crate::{
     consumer_groups::{ConsumerGroupService, TopicScope},
     output::{self, CliError, OutputFormat},
+    session::{Dependency, did_you_mean},
 };
 use clap::Subcommand;
 use client::{
@@ -15,7 +16,7 @@ use client::{
 };
 use protocol::error_code::ErrorCode;
 use runtime::task::block_on_real;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::{collections::BTreeSet, process::ExitCode};
 
 /// List, describe and delete consumer groups, and reset their offsets
@@ -91,16 +92,19 @@ fn kind(text: &str) -> Result<GroupType, String> {
 impl GroupArgs {
     /// Runs the selected `gregor group` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let options = self.bootstrap.options()?;
         block_on_real(async move {
-            let groups = ConsumerGroupService::new(options, super::ADMIN_TIMEOUT);
-            match self.command {
-                Command::List { state, types } => list(&groups, state, types, self.output).await,
-                Command::Describe(describe) => Box::pin(describe.run(&groups, self.output)).await,
-                Command::ResetOffsets(reset) => Box::pin(reset.run(&groups, self.output)).await,
-                Command::Delete { names } => delete(&groups, names).await,
-                Command::DeleteOffsets { group, topics } => delete_offsets(&groups, &group, &topics).await,
-            }
+            let session = self.bootstrap.connect().await?;
+            let (groups, format) = (ConsumerGroupService::new(session.options(), session.timeout), self.output);
+            let work = async {
+                match self.command {
+                    Command::List { state, types } => list(&groups, state, types, format).await,
+                    Command::Describe(describe) => Box::pin(describe.run(&groups, format)).await,
+                    Command::ResetOffsets(reset) => Box::pin(reset.run(&session, &groups, format)).await,
+                    Command::Delete { names } => delete(&groups, names, format).await,
+                    Command::DeleteOffsets { group, topics } => delete_offsets(&groups, &group, &topics, format).await,
+                }
+            };
+            session.watch(Dependency::GroupCoordinator, work).await
         })?;
         Ok(ExitCode::SUCCESS)
     }
@@ -128,9 +132,12 @@ async fn list(
 }
 
 /// Converts a coordinator's error for one group into a one-line message.
-fn group_failure(group: &str, error: &client::ClientError) -> CliError {
+async fn group_failure(groups: &ConsumerGroupService, group: &str, error: &client::ClientError) -> CliError {
     CliError::new(match error.code() {
-        Some(ErrorCode::GroupIdNotFound) => format!("group {group} does not exist"),
+        Some(ErrorCode::GroupIdNotFound) => {
+            let known = Box::pin(groups.group_ids()).await.unwrap_or_default().into_iter();
+            format!("group {group} does not exist{}", did_you_mean(group, known.filter(|id| id != group)))
+        }
         Some(ErrorCode::NonEmptyGroup) => {
             format!("group {group} has active members: stop them first (see `gregor group describe {group} --members`)")
         }
@@ -138,34 +145,27 @@ fn group_failure(group: &str, error: &client::ClientError) -> CliError {
     })
 }
 
-/// Prints every result except the last failure, which it returns.
-pub(super) fn report_all(outcomes: impl IntoIterator<Item = Result<String, CliError>>) -> Result<(), CliError> {
-    let mut last = Ok(());
-    for outcome in outcomes {
-        match outcome {
-            Ok(message) => println!("{message}"),
-            Err(failure) => {
-                if let Err(previous) = std::mem::replace(&mut last, Err(failure)) {
-                    eprintln!("gregor: {previous}");
-                }
-            }
-        }
+async fn delete(groups: &ConsumerGroupService, names: Vec<String>, format: OutputFormat) -> Result<(), CliError> {
+    let mut changes = Vec::new();
+    for (group, outcome) in groups.admin.delete_groups(&names.into_iter().collect()).await {
+        changes.push(match outcome {
+            Ok(()) => Ok((format!("deleted group {group}"), json!({ "group": group }))),
+            Err(error) => Err(group_failure(groups, &group, &error).await),
+        });
     }
-    last
+    output::print_changes(format, changes)
 }
 
-async fn delete(groups: &ConsumerGroupService, names: Vec<String>) -> Result<(), CliError> {
-    let outcomes = groups.admin.delete_groups(&names.into_iter().collect()).await;
-    report_all(outcomes.into_iter().map(|(group, outcome)| match outcome {
-        Ok(()) => Ok(format!("deleted group {group}")),
-        Err(error) => Err(group_failure(&group, &error)),
-    }))
-}
-
-async fn delete_offsets(groups: &ConsumerGroupService, group: &str, topics: &[TopicScope]) -> Result<(), CliError> {
-    let mut committed = groups.admin.list_group_offsets(&BTreeSet::from([group.to_owned()])).await;
-    let committed =
-        committed.remove(group).transpose().map_err(|error| group_failure(group, &error))?.unwrap_or_default();
+async fn delete_offsets(
+    groups: &ConsumerGroupService,
+    group: &str,
+    topics: &[TopicScope],
+    format: OutputFormat,
+) -> Result<(), CliError> {
+    let committed = match groups.admin.list_group_offsets(&BTreeSet::from([group.to_owned()])).await.remove(group) {
+        Some(Err(error)) => return Err(group_failure(groups, group, &error).await),
+        committed => committed.and_then(Result::ok).unwrap_or_default(),
+    };
     let mut partitions: BTreeSet<PartitionName> = BTreeSet::new();
     for topic in topics {
         let selected = topic.select(committed.keys());
@@ -174,19 +174,27 @@ async fn delete_offsets(groups: &ConsumerGroupService, group: &str, topics: &[To
             return Err(CliError::new(format!("group {group} has no committed offset for {partition}")));
         }
         if selected.is_empty() {
-            return Err(CliError::new(format!("group {group} has no committed offsets for topic {}", topic.topic)));
+            let (name, known) = (&topic.topic, committed.keys().map(|partition| partition.topic.to_string()));
+            let suggestion = did_you_mean(name, known);
+            return Err(CliError::new(format!("group {group} has no committed offsets for topic {name}{suggestion}")));
         }
         partitions.extend(selected);
     }
-    let outcomes =
-        groups.admin.delete_group_offsets(group, &partitions).await.map_err(|error| group_failure(group, &error))?;
-    report_all(outcomes.into_iter().map(|(partition, outcome)| match outcome {
-        Ok(()) => Ok(format!("deleted the offset of group {group} for {partition}")),
+    let outcomes = match groups.admin.delete_group_offsets(group, &partitions).await {
+        Ok(outcomes) => outcomes,
+        Err(error) => return Err(group_failure(groups, group, &error).await),
+    };
+    let changes = outcomes.into_iter().map(|(partition, outcome)| match outcome {
+        Ok(()) => Ok((
+            format!("deleted the offset of group {group} for {partition}"),
+            json!({ "group": group, "topic": &*partition.topic, "partition": partition.partition.0 }),
+        )),
         Err(error) if error.code() == Some(ErrorCode::GroupSubscribedToTopic) => Err(CliError::new(format!(
             "{partition}: group {group} is subscribed to the topic: stop its consumers first"
         ))),
         Err(error) => Err(CliError::new(format!("{partition}: {error}"))),
-    }))
+    });
+    output::print_changes(format, changes)
 }
 
 #[cfg(test)]

@@ -3,15 +3,21 @@
 mod transactional;
 
 use super::BootstrapArgs;
-use crate::{deliveries::DeliveryReporter, logging::announce, output::CliError};
+use crate::{
+    deliveries::DeliveryReporter,
+    logging::announce,
+    output::CliError,
+    session::{Activity, Dependency, PendingWork, Session},
+};
 use client::{
+    RecordHeader,
     cluster::{Cluster, ClusterOptions},
     producer::{Acks, Producer, ProducerOptions, ProducerRecord},
 };
 use protocol::ids::PartitionIndex;
-use runtime::task::block_on_real;
+use runtime::{sync::mpsc, task::block_on_real};
 use std::{
-    io::BufRead,
+    io::{self, BufRead},
     process::ExitCode,
     sync::{
         Arc,
@@ -19,10 +25,13 @@ use std::{
     },
 };
 
+/// The number of lines that are read ahead of the producer.
+const LINES_AHEAD: usize = 256;
+
 /// Produce one record per line of standard input
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  echo hello | gregor produce orders\n  printf 'k1:a\\nk2:b\\n' | gregor produce orders --key-separator :\n  gregor produce orders --transactional-id import < orders.txt"
+    after_help = "Examples:\n  echo hello | gregor produce orders\n  printf 'k1:a\\nk2:b\\n' | gregor produce orders --key-separator :\n  echo hello | gregor produce orders -H trace-id=42 -H source=shell\n  gregor produce orders --transactional-id import < orders.txt"
 )]
 pub struct ProduceArgs {
     #[command(flatten)]
@@ -35,6 +44,9 @@ pub struct ProduceArgs {
     /// Separator between the key and the value in each line
     #[arg(long, short = 'K', value_name = "TEXT")]
     key_separator: Option<String>,
+    /// Add this header to each record; can be repeated
+    #[arg(long = "header", short = 'H', value_name = "KEY=VALUE", value_parser = header)]
+    headers: Vec<RecordHeader>,
     /// Acknowledgements required for each record: 0, 1 or all
     #[arg(long, default_value = "all")]
     acks: String,
@@ -43,6 +55,19 @@ pub struct ProduceArgs {
     verbose: bool,
     #[command(flatten)]
     transactional: transactional::TransactionalArgs,
+}
+
+fn header(text: &str) -> Result<RecordHeader, &'static str> {
+    let (key, value) = text.split_once('=').filter(|(key, _)| !key.is_empty()).ok_or("write KEY=VALUE")?;
+    Ok(RecordHeader { key: key.to_owned(), value: Some(value.to_owned().into()) })
+}
+
+/// What the writer of the records shares with the watcher and with the reporter of the deliveries.
+#[derive(Default)]
+struct DeliveryState {
+    activity: Activity,
+    /// Whether an error has been reported, after which no other delivery error is.
+    has_failed: Arc<AtomicBool>,
 }
 
 impl ProduceArgs {
@@ -55,51 +80,86 @@ impl ProduceArgs {
             other => return Err(CliError::usage(format!("invalid --acks value '{other}': expected 0, 1 or all"))),
         };
         block_on_real(async move {
-            let cluster = Cluster::new(ClusterOptions { allow_auto_topic_creation: true, ..self.bootstrap.options()? });
+            let session = self.bootstrap.connect().await?;
+            let partition = self.partition.map(PartitionIndex);
+            session.watch(Dependency::Read(self.topic.clone(), partition), self.check_topic(&session)).await?;
+            let defaults = ProducerOptions::default();
             let options = ProducerOptions {
                 acks,
                 idempotent: acks == Acks::All,
                 transactional_id: self.transactional.transactional_id.clone(),
                 transaction_timeout: self.transactional.transaction_timeout,
-                ..ProducerOptions::default()
+                delivery_timeout: defaults.delivery_timeout.max(session.timeout),
+                block_max: defaults.block_max.max(session.timeout),
+                ..defaults
             };
-            let producer = Producer::new(cluster, options);
-            if self.transactional.transactional_id.is_some() {
-                return Box::pin(transactional::produce(&self, &producer)).await.map(|()| ExitCode::SUCCESS);
-            }
-            let has_failed = Arc::new(AtomicBool::new(false));
-            let deliveries = self.report_deliveries(has_failed.clone());
-            let sent = async {
-                let lines = std::io::stdin().lock().split(b'\n').take_while(|_| !has_failed.load(Ordering::Relaxed));
-                for (line, number) in lines.zip(1..) {
-                    let record = self.record(&line?)?;
-                    let delivery = producer.enqueue(&self.topic, self.partition.map(PartitionIndex), record).await?;
-                    deliveries.push(number, delivery).await;
-                }
-                Ok::<_, CliError>(())
+            let cluster = Cluster::new(ClusterOptions { allow_auto_topic_creation: true, ..session.options() });
+            let (producer, state) = (Producer::new(cluster, options), DeliveryState::default());
+            let dependency = Dependency::Write(self.topic.clone(), partition);
+            let result = if self.transactional.transactional_id.is_some() {
+                session.watch(Dependency::TransactionCoordinator, transactional::initialize(&producer)).await?;
+                session
+                    .watch_stream(&dependency, &state.activity, transactional::produce(&self, &producer, &state))
+                    .await
+            } else {
+                session.watch_stream(&dependency, &state.activity, self.produce(&producer, &state)).await
             };
-            // The lines before an invalid one are delivered before the error is returned.
-            let sent = sent.await;
-            deliveries.finish().await?;
-            sent.map(|()| ExitCode::from(u8::from(has_failed.load(Ordering::Relaxed))))
+            // The records of an abandoned producer fail when it is dropped, which needs no report.
+            let has_failed = state.has_failed.swap(true, Ordering::Relaxed);
+            result.map(|()| ExitCode::from(u8::from(has_failed)))
         })
+    }
+
+    /// Points out a topic that does not exist, and fails unless the brokers create it.
+    async fn check_topic(&self, session: &Session) -> Result<(), CliError> {
+        let topic = &self.topic;
+        if !session.would_create_topic(topic).await? {
+            return session.require_topic(topic, self.partition.map(PartitionIndex)).await;
+        }
+        let suggestion = session.suggest_topic(topic).await;
+        announce(
+            tracing::Level::WARN,
+            &format!("topic {topic} does not exist, so the first record creates it{suggestion}"),
+        );
+        Ok(())
+    }
+
+    async fn produce(&self, producer: &Producer, state: &DeliveryState) -> Result<(), CliError> {
+        let (mut lines, deliveries) = (read_lines()?, self.report_deliveries(state));
+        let sent = async {
+            for number in 1.. {
+                let Some(line) = lines.recv().await.filter(|_| !state.has_failed.load(Ordering::Relaxed)) else {
+                    break;
+                };
+                let (record, pending) = (self.record(&line?)?, state.activity.begin());
+                let delivery = producer.enqueue(&self.topic, self.partition.map(PartitionIndex), record).await?;
+                deliveries.push((number, pending), delivery).await;
+            }
+            Ok::<_, CliError>(())
+        };
+        // The lines before an invalid one are delivered before the error is returned.
+        let sent = sent.await;
+        deliveries.finish().await?;
+        sent
     }
 
     fn record(&self, line: &[u8]) -> Result<ProducerRecord, CliError> {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
+        let record =
+            |value: &[u8]| ProducerRecord { headers: self.headers.clone(), ..ProducerRecord::value(value.to_vec()) };
         let Some(separator) = self.key_separator.as_deref().map(str::as_bytes) else {
-            return Ok(ProducerRecord::value(line.to_vec()));
+            return Ok(record(line));
         };
         let at = line.windows(separator.len().max(1)).position(|window| window == separator);
         let at =
             at.ok_or_else(|| CliError::new(format!("no key separator in line '{}'", String::from_utf8_lossy(line))))?;
-        Ok(ProducerRecord::value(line[at + separator.len()..].to_vec()).with_key(line[..at].to_vec()))
+        Ok(record(&line[at + separator.len()..]).with_key(line[..at].to_vec()))
     }
 
     /// Prints the first delivery error, and with `--verbose` each offset.
-    fn report_deliveries(&self, has_failed: Arc<AtomicBool>) -> DeliveryReporter<u64> {
-        let (topic, verbose) = (self.topic.clone(), self.verbose);
-        DeliveryReporter::start(move |line, result| match result {
+    fn report_deliveries(&self, state: &DeliveryState) -> DeliveryReporter<(u64, PendingWork)> {
+        let (topic, verbose, has_failed) = (self.topic.clone(), self.verbose, state.has_failed.clone());
+        DeliveryReporter::start(move |(line, _), result| match result {
             Ok(metadata) if verbose => {
                 let offset = metadata.offset.map_or_else(|| "?".into(), |offset| offset.to_string());
                 println!("{topic}/{}@{offset}", metadata.partition);
@@ -110,4 +170,12 @@ impl ProduceArgs {
             Ok(_) | Err(_) => {}
         })
     }
+}
+
+/// Reads standard input on a thread that does not delay the exit of the process.
+fn read_lines() -> io::Result<mpsc::Receiver<io::Result<Vec<u8>>>> {
+    let (sender, lines) = mpsc::channel(LINES_AHEAD);
+    let read = move || drop(io::stdin().lock().split(b'\n').try_for_each(|line| sender.blocking_send(line)));
+    runtime::task::spawn_detached_thread("stdin", read)?;
+    Ok(lines)
 }

@@ -30,7 +30,7 @@ enum Command {
         /// Profile name
         name: String,
         /// Bootstrap servers
-        #[arg(long, short, value_name = "HOST:PORT,..")]
+        #[arg(long, short, visible_alias = "bootstrap-server", value_name = "HOST:PORT,..")]
         bootstrap: String,
         /// Properties file of a Kafka client, for TLS and SASL; the profile stores its path
         #[arg(long, value_name = "FILE")]
@@ -118,6 +118,7 @@ impl Profiles {
         };
         match command {
             Command::Set { name, bootstrap, command_config } => {
+                let bootstrap = super::bootstrap::parse_addresses(bootstrap).map_err(CliError::usage)?.join(",");
                 command_config.as_deref().map(crate::properties::read).transpose()?;
                 let command_config = command_config.as_deref().map(std::path::absolute).transpose()?;
                 self.profile.insert(name.clone(), ProfileEntry { bootstrap: bootstrap.clone(), command_config });
@@ -145,12 +146,12 @@ impl ProfileArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         let mut profiles = Profiles::load()?;
         if let Command::List { output } = self.command {
-            let mark = |name: &String| if profiles.current.as_ref() == Some(name) { "*" } else { "" }.to_owned();
+            let mark = |name: &String| output::flag(output, profiles.current.as_ref() == Some(name), ["*", ""]);
             let row = |(name, entry): (&String, &ProfileEntry)| {
                 let file = entry.command_config.as_ref().map(|path| path.display().to_string());
-                vec![name.clone(), entry.bootstrap.clone(), mark(name), file.unwrap_or_default()]
+                vec![name.as_str().into(), entry.bootstrap.as_str().into(), mark(name), file.into()]
             };
-            let rows: Vec<Vec<String>> = profiles.profile.iter().map(row).collect();
+            let rows: Vec<_> = profiles.profile.iter().map(row).collect();
             output::print_rows(output, &["NAME", "BOOTSTRAP", "IN USE", "COMMAND CONFIG"], &rows)?;
             return Ok(ExitCode::SUCCESS);
         }

@@ -1,17 +1,23 @@
 //! `gregor topic`: topic administration, covering the common uses of `kafka-topics`.
 
-use super::{BootstrapArgs, admin_client, leaderless};
+use super::{
+    BootstrapArgs,
+    partition_table::{self, InternalTopics},
+};
 use crate::{
+    health::leaderless,
     open_transactions,
-    output::{self, CliError, OutputFormat, comma_list},
+    output::{self, ChangeReport, CliError, OutputFormat},
+    session::{Dependency, Session},
 };
 use clap::Subcommand;
 use client::{
     ErrorCode, PartitionName,
-    admin::{Admin, ElectionType, NewTopic},
+    admin::{Admin, AdminResults, ElectionType, NewTopic},
 };
 use protocol::ids::{Offset, PartitionIndex};
 use runtime::task::block_on_real;
+use serde_json::{Value, json};
 use std::{collections::BTreeMap, process::ExitCode};
 
 /// Create, list, describe, alter and delete topics, and elect their leaders
@@ -36,10 +42,10 @@ enum Command {
         /// Topic name
         name: String,
         /// Number of partitions; -1 uses the broker's num.partitions
-        #[arg(long, short, default_value_t = -1)]
+        #[arg(long, short, default_value_t = -1, allow_negative_numbers = true)]
         partitions: i32,
         /// Replication factor; -1 uses the broker's default.replication.factor
-        #[arg(long, short, default_value_t = -1)]
+        #[arg(long, short, alias = "replication-factor", default_value_t = -1, allow_negative_numbers = true)]
         replicas: i16,
         /// Set a topic config; can be repeated
         #[arg(long = "config", value_name = "KEY=VALUE", value_parser = pair)]
@@ -49,7 +55,7 @@ enum Command {
     List,
     /// Show the leader, replicas and in-sync replicas of each partition, and any transaction that holds it back
     Describe {
-        /// Topics to describe (default: all topics)
+        /// Topics to describe (default: all topics, with one line for the internal ones)
         names: Vec<String>,
     },
     /// Increase a topic's partition count; existing records stay in their partitions
@@ -99,56 +105,93 @@ impl TopicArgs {
     /// Runs the selected `gregor topic` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
         block_on_real(async move {
-            let admin = admin_client(self.bootstrap.options()?);
-            match self.command {
-                Command::Create { name, partitions, replicas, configs } => {
-                    let configs: BTreeMap<String, String> = configs.into_iter().collect();
-                    let topic = NewTopic { configs, ..NewTopic::new(&name, partitions, replicas) };
-                    for (name, outcome) in admin.create_topics(&[topic], false).await? {
-                        outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?;
-                        println!("created topic {name}");
-                    }
-                }
-                Command::List => {
-                    let rows: Vec<Vec<String>> =
-                        admin.list_topics().await?.into_iter().map(|topic| vec![topic.name]).collect();
-                    output::print_rows(self.output, &["TOPIC"], &rows)?;
-                }
-                Command::Describe { names } => {
-                    let led = describe_partitions(&admin, &names, self.output).await?;
-                    open_transactions::print_blocking(&admin, &led).await;
-                }
-                Command::Alter { name, partitions } => {
-                    for (name, outcome) in admin.create_partitions(&BTreeMap::from([(name, partitions)]), false).await?
-                    {
-                        outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?;
-                        println!("topic {name} now has {partitions} partitions");
-                    }
-                }
-                Command::Elect { name, partition, unclean } => {
-                    let election = if unclean { ElectionType::Unclean } else { ElectionType::Preferred };
-                    elect(&admin, &name, partition.map(PartitionIndex), election, self.output).await?;
-                }
-                Command::DeleteRecords { name, partition, before_offset } => {
-                    let before = (before_offset != -1).then_some(Offset(before_offset));
-                    let offsets = BTreeMap::from([(PartitionName::new(&name, PartitionIndex(partition)), before)]);
-                    for (partition, outcome) in admin.delete_records(&offsets).await? {
-                        let log_start =
-                            outcome.map_err(|error| CliError::new(format!("partition {partition}: {error}")))?;
-                        println!("the log start offset of {partition} is now {log_start}");
-                    }
-                }
-                Command::Delete { names } => {
-                    for (name, outcome) in admin.delete_topics(&names).await? {
-                        outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?;
-                        println!("deleted topic {name}");
-                    }
-                }
-            }
-            Ok::<_, CliError>(())
+            let session = self.bootstrap.connect().await?;
+            session.watch(self.command.dependency(), self.command.run(&session, self.output)).await
         })?;
         Ok(ExitCode::SUCCESS)
     }
+}
+
+impl Command {
+    fn dependency(&self) -> Dependency {
+        match self {
+            Self::List | Self::Describe { .. } => Dependency::Brokers,
+            Self::Create { .. } | Self::Alter { .. } | Self::Elect { .. } | Self::Delete { .. } => {
+                Dependency::Controller
+            }
+            Self::DeleteRecords { name, partition, .. } => {
+                Dependency::Read(name.clone(), Some(PartitionIndex(*partition)))
+            }
+        }
+    }
+
+    async fn run(self, session: &Session, format: OutputFormat) -> Result<(), CliError> {
+        let admin = &session.admin;
+        match self {
+            Self::Create { name, partitions, replicas, configs } => {
+                let configs: BTreeMap<String, String> = configs.into_iter().collect();
+                let topic = NewTopic { configs, ..NewTopic::new(&name, partitions, replicas) };
+                report(session, format, admin.create_topics(&[topic], false).await?, |name, created| {
+                    let (partitions, replicas) = (created.partitions, created.replication_factor);
+                    let object = json!({ "topic": name, "partitions": partitions, "replication_factor": replicas });
+                    (format!("created topic {name}"), object)
+                })
+                .await
+            }
+            Self::List => {
+                let rows: Vec<Vec<String>> =
+                    admin.list_topics().await?.into_iter().map(|topic| vec![topic.name]).collect();
+                output::print_rows(format, &["TOPIC"], &rows)
+            }
+            Self::Describe { names } => describe(session, &names, format).await,
+            Self::Alter { name, partitions } => {
+                session.require_topic(&name, None).await?;
+                let outcomes = admin.create_partitions(&BTreeMap::from([(name, partitions)]), false).await?;
+                report(session, format, outcomes, |name, ()| {
+                    let object = json!({ "topic": name, "partitions": partitions });
+                    (format!("topic {name} now has {partitions} partitions"), object)
+                })
+                .await
+            }
+            Self::Elect { name, partition, unclean } => {
+                let election = if unclean { ElectionType::Unclean } else { ElectionType::Preferred };
+                session.require_topic(&name, partition.map(PartitionIndex)).await?;
+                elect(admin, &name, partition.map(PartitionIndex), election, format).await
+            }
+            Self::DeleteRecords { name, partition, before_offset } => {
+                session.require_topic(&name, Some(PartitionIndex(partition))).await?;
+                let before = (before_offset != -1).then_some(Offset(before_offset));
+                let offsets = BTreeMap::from([(PartitionName::new(&name, PartitionIndex(partition)), before)]);
+                let outcomes = admin.delete_records(&offsets).await?.into_iter().map(|(tp, outcome)| {
+                    let log_start = outcome.map_err(|error| CliError::new(format!("partition {tp}: {error}")))?;
+                    let object = json!({ "topic": name, "partition": partition, "log_start_offset": log_start.0 });
+                    Ok((format!("the log start offset of {tp} is now {log_start}"), object))
+                });
+                output::print_changes(format, outcomes)
+            }
+            Self::Delete { names } => {
+                let describe = |name: &str, ()| (format!("deleted topic {name}"), json!({ "topic": name }));
+                report(session, format, admin.delete_topics(&names).await?, describe).await
+            }
+        }
+    }
+}
+
+/// Prints the result of a change for each topic, and fails if any has failed.
+async fn report<T>(
+    session: &Session,
+    format: OutputFormat,
+    outcomes: AdminResults<T>,
+    describe: impl Fn(&str, T) -> ChangeReport,
+) -> Result<(), CliError> {
+    let mut changes = Vec::new();
+    for (name, outcome) in outcomes {
+        changes.push(match outcome {
+            Ok(result) => Ok(describe(&name, result)),
+            Err(error) => Err(session.topic_error(&name, &error).await),
+        });
+    }
+    output::print_changes(format, changes)
 }
 
 /// Runs an election for one partition of a topic, or for all, and prints the results. A partition that needs no
@@ -164,12 +207,7 @@ async fn elect(
     for outcome in admin.describe_topics(&[name.to_owned()]).await?.into_values() {
         partitions.extend(outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?.partitions);
     }
-    if let Some(only) = only {
-        partitions.retain(|partition| partition.partition == only);
-        if partitions.is_empty() {
-            return Err(CliError::new(format!("topic {name} has no partition {only}")));
-        }
-    }
+    partitions.retain(|partition| only.is_none_or(|only| partition.partition == only));
     let names: Vec<_> = partitions.iter().map(|partition| PartitionName::new(name, partition.partition)).collect();
     let outcomes = admin.elect_leaders(election, &names).await?;
     let (mut rows, mut advice, mut failed) = (Vec::new(), Vec::new(), 0);
@@ -184,7 +222,7 @@ async fn elect(
                 error.to_string()
             }
         };
-        rows.push(vec![name.to_owned(), partition.partition.to_string(), result]);
+        rows.push(vec![Value::from(name), partition.partition.0.into(), result.into()]);
     }
     output::print_rows(format, &["TOPIC", "PARTITION", "RESULT"], &rows)?;
     advice.iter().for_each(|line| eprintln!("gregor: {line}"));
@@ -194,34 +232,35 @@ async fn elect(
     }
 }
 
-/// Prints the partitions of the named topics, or of all topics if `names` is empty. Returns those with a leader.
-pub async fn describe_partitions(
-    admin: &Admin,
-    names: &[String],
-    format: OutputFormat,
-) -> Result<Vec<PartitionName>, CliError> {
-    let names: Vec<String> = if names.is_empty() {
-        admin.list_topics().await?.into_iter().map(|topic| topic.name).collect()
-    } else {
-        names.to_vec()
-    };
-    let (mut rows, mut advice, mut led) = (Vec::new(), Vec::new(), Vec::new());
-    for (name, outcome) in admin.describe_topics(&names).await? {
-        let topic = outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?;
-        for partition in topic.partitions {
-            advice.extend(leaderless::advise(&name, &partition));
-            led.extend(partition.leader.map(|_| PartitionName::new(&name, partition.partition)));
-            rows.push(vec![
-                name.clone(),
-                partition.partition.to_string(),
-                partition.leader.map_or_else(|| "none".into(), |leader| leader.to_string()),
-                partition.leader_epoch.to_string(),
-                comma_list(&partition.replicas),
-                comma_list(&partition.isr),
-            ]);
-        }
+/// Prints the partitions of the named topics, or of all topics if `names` is empty.
+async fn describe(session: &Session, names: &[String], format: OutputFormat) -> Result<(), CliError> {
+    for name in names {
+        session.require_topic(name, None).await?;
     }
-    output::print_rows(format, &["TOPIC", "PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR"], &rows)?;
-    advice.iter().for_each(|line| eprintln!("gregor: {line}"));
-    Ok(led)
+    let summarizes = names.is_empty() && format == OutputFormat::Table;
+    let names: Vec<String> = match names {
+        [] => session.admin.list_topics().await?.into_iter().map(|topic| topic.name).collect(),
+        names => names.to_vec(),
+    };
+    let mut topics = BTreeMap::new();
+    for (name, outcome) in session.admin.describe_topics(&names).await? {
+        let topic = outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?;
+        topics.insert(name, topic);
+    }
+    let shown = || topics.iter().filter(|(_, topic)| !(summarizes && topic.is_internal));
+    output::print_rows(format, &partition_table::HEADINGS, &partition_table::rows(shown(), format))?;
+    if summarizes {
+        InternalTopics::of(&topics).print();
+    }
+    for (name, topic) in shown() {
+        let advice = topic.partitions.iter().filter_map(|partition| leaderless::advise(name, partition));
+        advice.for_each(|line| eprintln!("gregor: {line}"));
+    }
+    let mut led = Vec::new();
+    for (name, topic) in &topics {
+        let partitions = topic.partitions.iter().filter(|it| it.leader.is_some_and(|id| !session.has_fault(id)));
+        led.extend(partitions.map(|partition| PartitionName::new(name, partition.partition)));
+    }
+    open_transactions::print_blocking(&session.admin, &led).await;
+    Ok(())
 }

@@ -1,10 +1,11 @@
 //! `gregor transaction`: transaction administration, the equivalent of `kafka-transactions`.
 
-use super::{BootstrapArgs, admin_client, group::report_all};
+use super::BootstrapArgs;
 use crate::{
     consumer_groups::by_topic,
     open_transactions::{self, Diagnosis},
-    output::{self, CliError, OutputFormat},
+    output::{self, ChangeReport, CliError, OutputFormat},
+    session::{Dependency, Session, did_you_mean},
 };
 use clap::Subcommand;
 use client::{
@@ -112,23 +113,33 @@ fn state(text: &str) -> Result<String, String> {
 impl TransactionArgs {
     /// Runs the selected `gregor transaction` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let options = self.bootstrap.options()?;
         block_on_real(async move {
-            let admin = admin_client(options);
-            match self.command {
-                Command::List { state, producer_id, running_for, pattern } => {
-                    let producer_ids = producer_id.into_iter().map(ProducerId).collect();
-                    let filter = TransactionFilter { states: state, producer_ids, running_for, id_pattern: pattern };
-                    list(&admin, &filter, self.output).await
-                }
-                Command::Describe { ids } => describe(&admin, ids, self.output).await,
-                Command::Abort(abort) => Box::pin(abort.run(&admin)).await,
-                Command::FindHanging { topic, partition } => {
-                    Box::pin(find_hanging(&admin, topic.as_deref(), partition.map(PartitionIndex), self.output)).await
-                }
-            }
+            let session = self.bootstrap.connect().await?;
+            session.watch(Dependency::TransactionCoordinator, self.command.run(&session, self.output)).await
         })?;
         Ok(ExitCode::SUCCESS)
+    }
+}
+
+impl Command {
+    async fn run(self, session: &Session, format: OutputFormat) -> Result<(), CliError> {
+        let admin = &session.admin;
+        match self {
+            Self::List { state, producer_id, running_for, pattern } => {
+                let producer_ids = producer_id.into_iter().map(ProducerId).collect();
+                let filter = TransactionFilter { states: state, producer_ids, running_for, id_pattern: pattern };
+                list(admin, &filter, format).await
+            }
+            Self::Describe { ids } => describe(admin, ids, format).await,
+            Self::Abort(abort) => output::print_changes(format, [Box::pin(abort.run(session)).await]),
+            Self::FindHanging { topic, partition } => {
+                let partition = partition.map(PartitionIndex);
+                if let Some(topic) = &topic {
+                    session.require_topic(topic, partition).await?;
+                }
+                Box::pin(find_hanging(admin, topic.as_deref(), partition, format)).await
+            }
+        }
     }
 }
 
@@ -141,9 +152,12 @@ async fn list(admin: &Admin, filter: &TransactionFilter, format: OutputFormat) -
 }
 
 /// Converts a coordinator's error for one transactional id into a one-line message.
-fn failure(id: &str, error: &ClientError) -> CliError {
+async fn failure(admin: &Admin, id: &str, error: &ClientError) -> CliError {
     CliError::new(match error.code() {
-        Some(ErrorCode::TransactionalIdNotFound) => format!("transactional id {id} does not exist"),
+        Some(ErrorCode::TransactionalIdNotFound) => {
+            let known = Box::pin(admin.list_transactions(&TransactionFilter::default())).await.unwrap_or_default();
+            format!("transactional id {id} does not exist{}", did_you_mean(id, known.into_keys().filter(|it| it != id)))
+        }
         Some(ErrorCode::ConcurrentTransactions) => format!(
             "the transaction of {id} is decided, but a partition has not accepted its marker yet (see `gregor \
              transaction describe {id}`)"
@@ -157,7 +171,7 @@ async fn describe(admin: &Admin, ids: Vec<String>, format: OutputFormat) -> Resu
     for (id, outcome) in admin.describe_transactions(&ids.into_iter().collect()).await {
         match outcome {
             Ok(described) => rows.push(row(id, described)),
-            Err(error) => failures.push(Err(failure(&id, &error))),
+            Err(error) => failures.push(failure(admin, &id, &error).await),
         }
     }
     let headings = [
@@ -174,7 +188,7 @@ async fn describe(admin: &Admin, ids: Vec<String>, format: OutputFormat) -> Resu
     if !rows.is_empty() {
         output::print_rows(format, &headings, &rows)?;
     }
-    report_all(failures)
+    output::report_failures(failures)
 }
 
 fn row(id: String, described: TransactionDescription) -> Vec<Value> {
@@ -222,11 +236,13 @@ async fn find_hanging(
 }
 
 impl AbortArgs {
-    async fn run(self, admin: &Admin) -> Result<(), CliError> {
+    async fn run(self, session: &Session) -> Result<ChangeReport, CliError> {
+        let admin = &session.admin;
         match (self.transactional_id, self.topic, self.partition, self.start_offset) {
             (Some(id), ..) => abort_at_coordinator(admin, id).await,
             (None, Some(topic), Some(index), Some(offset)) => {
                 let partition = PartitionName::new(&topic, PartitionIndex(index));
+                session.require_topic(&topic, Some(partition.partition)).await?;
                 abort_in_partition(admin, &partition, Offset(offset), self.force).await
             }
             _ => Err(CliError::usage("specify a transactional id, or --topic, --partition and --start-offset")),
@@ -234,22 +250,25 @@ impl AbortArgs {
     }
 }
 
-async fn abort_at_coordinator(admin: &Admin, id: String) -> Result<(), CliError> {
-    let ids = BTreeSet::from([id]);
+async fn abort_at_coordinator(admin: &Admin, id: String) -> Result<ChangeReport, CliError> {
+    let ids = BTreeSet::from([id.clone()]);
     for (id, outcome) in admin.describe_transactions(&ids).await {
-        let state = outcome.map_err(|error| failure(&id, &error))?.state;
+        let state = match outcome {
+            Ok(described) => described.state,
+            Err(error) => return Err(failure(admin, &id, &error).await),
+        };
         if state != TransactionState::Ongoing.name() {
             return Err(CliError::new(format!(
                 "transactional id {id} has no transaction to abort: its state is {state}"
             )));
         }
     }
-    for (id, outcome) in admin.fence_producers(&ids).await {
-        outcome.map_err(|error| failure(&id, &error))?;
-        // The producer may have committed since it was described.
-        println!("fenced the producer of {id}, and aborted what it had not committed");
+    if let Some(Err(error)) = admin.fence_producers(&ids).await.remove(&id) {
+        return Err(failure(admin, &id, &error).await);
     }
-    Ok(())
+    // The producer may have committed since it was described.
+    let sentence = format!("fenced the producer of {id}, and aborted what it had not committed");
+    Ok((sentence, json!({ "transactional_id": id })))
 }
 
 async fn abort_in_partition(
@@ -257,7 +276,7 @@ async fn abort_in_partition(
     partition: &PartitionName,
     start_offset: Offset,
     force: bool,
-) -> Result<(), CliError> {
+) -> Result<ChangeReport, CliError> {
     let missing = || CliError::new(format!("no open transaction starts at offset {start_offset} of {partition}"));
     let open = open_transactions::find_at(admin, partition, start_offset).await?.ok_or_else(missing)?;
     if !force {
@@ -276,6 +295,8 @@ async fn abort_in_partition(
         }
     }
     open.abort(admin).await.map_err(|error| CliError::new(format!("partition {partition}: {error}")))?;
-    println!("aborted the transaction of {} at offset {start_offset} of {partition}", open.state.producer);
-    Ok(())
+    Ok((
+        format!("aborted the transaction of {} at offset {start_offset} of {partition}", open.state.producer),
+        json!({ "topic": &*partition.topic, "partition": partition.partition.0, "start_offset": start_offset.0 }),
+    ))
 }

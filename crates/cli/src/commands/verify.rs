@@ -7,13 +7,13 @@ mod transactions;
 
 use super::BootstrapArgs;
 use crate::{
-    local_cluster::LocalCluster,
-    output::{CliError, OutputFormat, print_json},
+    output::{CliError, OutputFormat, comma_list, print_json},
+    session::{Dependency, Session},
 };
 use client::{
-    PartitionName,
-    admin::{Admin, NewTopic},
-    cluster::{Cluster, ClusterOptions},
+    ErrorCode, PartitionName,
+    admin::NewTopic,
+    cluster::Cluster,
     consumer::{Consumer, ConsumerOptions},
     producer::{ProduceErrorKind, Producer, ProducerOptions, ProducerRecord},
 };
@@ -26,7 +26,15 @@ use runtime::{
     time::{self, Instant},
 };
 use serde::Serialize;
-use std::{collections::BTreeMap, io::IsTerminal, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::IsTerminal,
+    path::PathBuf,
+    process::ExitCode,
+    sync::Arc,
+    time::Duration,
+};
+use supervisor::LocalCluster;
 
 /// The maximum number of records in flight.
 const IN_FLIGHT_MAX: usize = 20_000;
@@ -35,6 +43,8 @@ const TICK: Duration = Duration::from_millis(5);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// The rank of the ledger's lock. No other lock is acquired while it is held.
 const RANK: u8 = 200;
+/// The time for restoring the nodes and deleting the topics.
+const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The exit code after a signal: 128 plus the number of `SIGINT`.
 const INTERRUPTED: u8 = 130;
 
@@ -49,11 +59,14 @@ pub struct VerifyArgs {
     /// Topic to create, which must not exist yet (default: a random name)
     #[arg(long)]
     topic: Option<String>,
+    /// Keep the topics; otherwise they are deleted, unless the check fails
+    #[arg(long)]
+    keep: bool,
     /// Number of partitions
-    #[arg(long, short, default_value_t = 6)]
+    #[arg(long, short, default_value_t = 6, value_parser = clap::value_parser!(i32).range(1..))]
     partitions: i32,
     /// Replication factor; -1 uses the broker's default
-    #[arg(long, short, default_value_t = -1)]
+    #[arg(long, short, default_value_t = -1, allow_negative_numbers = true)]
     replicas: i16,
     /// How long to produce
     #[arg(long = "for", default_value = "30s", value_parser = duration::parse, value_name = "TIME")]
@@ -65,9 +78,10 @@ pub struct VerifyArgs {
     transactions: transactions::TransactionVerifyArgs,
     #[command(flatten)]
     faults: FaultArgs,
-    /// Data directory of the local cluster to inject faults into
-    #[arg(long, default_value = "gregor-data/cluster")]
-    dir: PathBuf,
+    /// Data directory of a local cluster to verify instead (default with a fault: GREGOR_CLUSTER_DIR, or
+    /// gregor-data/cluster)
+    #[arg(long)]
+    dir: Option<PathBuf>,
     /// Output format
     #[arg(long, short, value_enum, default_value = "table")]
     output: OutputFormat,
@@ -105,11 +119,11 @@ impl FaultArgs {
 }
 
 /// The cluster under test, with the topics that were created on it.
-struct Target<const N: usize> {
-    options: ClusterOptions,
-    cluster: Cluster,
-    topics: [String; N],
-    injector: Option<FaultInjector>,
+struct Target {
+    session: Session,
+    topics: Vec<String>,
+    /// The local cluster, if faults are injected into it.
+    local: Option<LocalCluster>,
 }
 
 /// The produce results, by record number.
@@ -156,7 +170,8 @@ impl VerifyArgs {
         if self.transactions.transactions {
             return self.run_transactions();
         }
-        let report = block_on_real(self.resume_on_signal(self.verify()))?;
+        let report =
+            block_on_real(self.on_new_topics(&[""], async |target| self.verify(target).await, VerifyReport::is_clean))?;
         match self.output {
             OutputFormat::Json => print_json(&report)?,
             OutputFormat::Table => {
@@ -182,59 +197,84 @@ impl VerifyArgs {
         self.faults.selected().map_or_else(String::new, |(fault, _)| format!(", {times} {}", fault.plural_name()))
     }
 
-    /// Runs a verification. With `--pause-every`, SIGINT and SIGTERM first resume all nodes, because one may be
-    /// paused.
-    async fn resume_on_signal<R>(&self, verify: impl Future<Output = Result<R, CliError>>) -> Result<R, CliError> {
-        if self.faults.pause_every.is_none() {
-            return verify.await;
-        }
-        let local = LocalCluster::open(&self.dir)?;
-        runtime::select! {
-            report = verify => return report,
-            signal = task::termination_requested() => signal?,
-        }
-        for node in &local.nodes {
-            local.resume(node.id);
-        }
-        Err(CliError { message: "interrupted".into(), code: INTERRUPTED })
-    }
-
-    /// Connects, and creates a topic for each suffix of the name. Then starts to inject the faults, if there are any.
-    async fn start<const N: usize>(
+    /// Creates a topic for each suffix of the name, runs a verification, and cleans up, also after SIGINT or SIGTERM.
+    /// The topics of a failed verification are kept as evidence.
+    async fn on_new_topics<R>(
         &self,
-        suffixes: [&str; N],
-        ledger: &Arc<Lock<Ledger>>,
-    ) -> Result<Target<N>, CliError> {
-        let faults = self.faults.selected();
-        let local = faults.map(|_| LocalCluster::open(&self.dir)).transpose()?;
-        let options = local.as_ref().map_or_else(|| self.bootstrap.options(), LocalCluster::client_options)?;
-        let cluster = Cluster::new(options.clone());
-        let admin = Admin::new(cluster.clone(), super::ADMIN_TIMEOUT);
-        let name = self.topic.clone().unwrap_or_else(|| format!("gregor-verify-{:08x}", runtime::rand::next() >> 32));
-        let topics = suffixes.map(|suffix| format!("{name}{suffix}"));
-        let wanted = topics.each_ref().map(|topic| NewTopic::new(topic, self.partitions, self.replicas));
-        for (name, outcome) in admin.create_topics(&wanted, false).await? {
-            outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?;
+        suffixes: &[&str],
+        verify: impl AsyncFnOnce(&Target) -> Result<R, CliError>,
+        is_clean: fn(&R) -> bool,
+    ) -> Result<R, CliError> {
+        let target = Box::pin(self.create_topics(suffixes)).await?;
+        let (result, is_evidence) = runtime::select! {
+            signal = task::termination_requested() => {
+                signal?;
+                (Err(CliError { message: "interrupted".into(), code: INTERRUPTED }), false)
+            }
+            result = Box::pin(verify(&target)) => {
+                let is_evidence = !result.as_ref().is_ok_and(is_clean);
+                (result, is_evidence)
+            }
+        };
+        let keeps = self.keep || is_evidence;
+        let cleaned = time::timeout(CLEAN_UP_TIMEOUT, Box::pin(target.clean_up(keeps))).await;
+        let cleaned = cleaned.unwrap_or_else(|_| Err(CliError::new("timed out")));
+        if let Err(error) = &cleaned {
+            eprintln!("gregor: cannot clean up: {error}");
         }
-        for topic in &topics {
-            cluster.topic(topic, Duration::from_secs(30)).await?;
+        if keeps || cleaned.is_err() {
+            let (list, arguments) = (comma_list(&target.topics), target.topics.join(" "));
+            eprintln!("gregor: kept {list}: delete with `gregor topic delete {arguments}`");
         }
-        let injector = local
-            .zip(faults)
-            .map(|(local, (fault, every))| FaultInjector::start(fault, every, local, admin, name, Arc::clone(ledger)));
-        Ok(Target { options, cluster, topics, injector })
+        result
     }
 
-    async fn verify(&self) -> Result<VerifyReport, CliError> {
+    async fn create_topics(&self, suffixes: &[&str]) -> Result<Target, CliError> {
+        let has_faults = self.faults.selected().is_some();
+        let target = match self.dir.clone().or_else(|| has_faults.then(supervisor::default_directory)) {
+            Some(folder) => self.bootstrap.local_target(&folder)?,
+            None => self.bootstrap.target()?,
+        };
+        let local = target.local.clone().filter(|_| has_faults);
+        let session = Session::connect(target).await?;
+        let name = self.topic.clone().unwrap_or_else(|| format!("gregor-verify-{:08x}", runtime::rand::next() >> 32));
+        let topics: Vec<String> = suffixes.iter().map(|suffix| format!("{name}{suffix}")).collect();
+        let create = async {
+            let wanted: Vec<_> =
+                topics.iter().map(|topic| NewTopic::new(topic, self.partitions, self.replicas)).collect();
+            // Validation comes first, so that one topic is not left behind when the other exists.
+            for validate_only in [true, false] {
+                for (name, outcome) in session.admin.create_topics(&wanted, validate_only).await? {
+                    outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?;
+                }
+            }
+            for topic in &topics {
+                session.cluster.topic(topic, session.timeout).await?;
+            }
+            Ok(())
+        };
+        session.watch(Dependency::Controller, create).await?;
+        Ok(Target { session, topics, local })
+    }
+
+    /// Starts to inject the faults, if there are any.
+    fn inject_faults(&self, target: &Target, ledger: &Arc<Lock<Ledger>>) -> Option<FaultInjector> {
+        let (local, (fault, every)) = target.local.clone().zip(self.faults.selected())?;
+        let (admin, topic) = (target.session.admin.clone(), target.topics[0].clone());
+        Some(FaultInjector::start(fault, every, local, admin, topic, Arc::clone(ledger)))
+    }
+
+    async fn verify(&self, target: &Target) -> Result<VerifyReport, CliError> {
         let ledger = Arc::new(Lock::new(RANK, Ledger::default()));
-        let Target { cluster, topics: [topic], injector, .. } = self.start([""], &ledger).await?;
-        let (sent, seconds) = self.write(&cluster, &topic, &ledger).await;
+        let (cluster, topic) = (&target.session.cluster, &target.topics[0]);
+        let injector = self.inject_faults(target, &ledger);
+        let (sent, seconds) = self.write(cluster, topic, &ledger).await;
         let faults = match injector {
             Some(injector) => injector.finish().await?,
             None => 0,
         };
         progress(|| format!("reading back {} partitions", self.partitions));
-        let mut report = self.read(&cluster, &topic, &ledger, sent).await?;
+        let mut report = self.read(cluster, topic, &ledger, sent).await?;
         (report.faults_injected, report.acknowledged_per_second) =
             (faults, (report.acknowledged as f64 / seconds) as u64);
         if let Some(error) = &ledger.lock().first_error
@@ -326,6 +366,33 @@ impl VerifyArgs {
             report.lost += u64::from(!kept);
         }
         Ok(report)
+    }
+}
+
+impl Target {
+    /// Ends a fault that an interruption has left behind. Then deletes the topics and the pipeline's group, unless it
+    /// `keeps` them.
+    async fn clean_up(&self, keeps: bool) -> Result<(), CliError> {
+        if let Some(local) = &self.local {
+            for node in &local.nodes {
+                local.resume(node.id);
+                local.start(node.id).await?;
+            }
+        }
+        if keeps {
+            return Ok(());
+        }
+        for (name, outcome) in self.session.admin.delete_topics(&self.topics).await? {
+            // A retry finds the topic deleted.
+            if let Some(error) = outcome.err().filter(|it| it.code() != Some(ErrorCode::UnknownTopicOrPartition)) {
+                return Err(CliError::new(format!("topic {name}: {error}")));
+            }
+        }
+        if let [input, _output] = &self.topics[..] {
+            // After an interruption the group still has members. Without offsets, it expires after they do.
+            self.session.admin.delete_groups(&BTreeSet::from([input.clone()])).await;
+        }
+        Ok(())
     }
 }
 

@@ -1,6 +1,6 @@
 //! Consumer group administration on a real cluster, with `gregor group` and `kafka-consumer-groups`.
 
-use super::{TestCluster, run_tool};
+use super::{TestCluster, run_tool, without_waiting};
 use serde_json::{Value, json};
 use std::{
     io::Write,
@@ -27,7 +27,7 @@ impl TestCluster {
     /// Runs a command, asserts that it fails with one line on stderr, and returns that line.
     fn error_line(&self, line: &str) -> String {
         let out = self.gregor(&words(line)).output().expect("the binary runs");
-        let output = String::from_utf8_lossy(&out.stderr).into_owned();
+        let output = without_waiting(&out.stderr);
         assert!(!out.status.success() && output.trim_end().lines().count() == 1, "{line}: {}", combined_output(&out));
         output
     }
@@ -163,9 +163,9 @@ fn topic_elect_reports_partitions_that_need_no_election() {
     let nodes = TestCluster::start("elect", 1);
     nodes.ok("topic create orders -p 2");
     nodes.produce("orders", "first\n");
-    let row = |partition: &str| json!({"topic": "orders", "partition": partition, "result": "no election needed"});
-    assert_eq!(nodes.json("topic elect orders"), json!([row("0"), row("1")]));
-    assert_eq!(nodes.json("topic elect orders --partition 1 --unclean"), json!([row("1")]));
+    let row = |partition: i32| json!({"topic": "orders", "partition": partition, "result": "no election needed"});
+    assert_eq!(nodes.json("topic elect orders"), json!([row(0), row(1)]));
+    assert_eq!(nodes.json("topic elect orders --partition 1 --unclean"), json!([row(1)]));
     assert!(nodes.error_line("topic elect orders --partition 2").contains("topic orders has no partition 2"));
 }
 

@@ -33,14 +33,22 @@ fn readme_quickstart_commands_succeed() {
     for command in commands {
         let mut shell = Command::new("sh");
         shell.args(["-c", &adapt_command(command, port)]).current_dir(&base).env("PATH", &path);
-        let out = shell.env("GREGOR_BOOTSTRAP", format!("localhost:{port}")).output().expect("the shell runs");
+        let out =
+            shell.env_remove("GREGOR_BOOTSTRAP").env("XDG_CONFIG_HOME", base.path()).output().expect("the shell runs");
         let output = String::from_utf8_lossy(&[&out.stdout[..], &out.stderr[..]].concat()).into_owned();
-        assert!(out.status.success(), "{command}\n{output}");
+        // The status exits with 1 or 3 while a node has a fault.
+        let reports_fault = command.contains("cluster status") && matches!(out.status.code(), Some(1 | 3));
+        assert!(out.status.success() || reports_fault, "{command}\n{output}");
         transcript += &output;
     }
-    for output in
-        ["created topic orders", "hello", "updated the configuration of topic orders", "lost 0", "node 3 stopped"]
-    {
+    for output in [
+        "created topic orders",
+        "hello",
+        "updated the configuration of topic orders",
+        "node 1 is down",
+        "lost 0",
+        "node 3 stopped",
+    ] {
         assert!(transcript.contains(output), "{output} is not in:\n{transcript}");
     }
     drop(nodes);

@@ -3,6 +3,7 @@
 use super::{
     TestCluster, free_ports,
     process::{Process, lines_of},
+    without_waiting,
 };
 use security::test_authority::TestAuthority;
 use std::{
@@ -28,7 +29,7 @@ fn shell(nodes: &TestCluster, script: &str) -> Command {
 /// Returns the output of a script, and whether it succeeded.
 fn run(nodes: &TestCluster, script: &str) -> (String, bool) {
     let out = shell(nodes, script).output().expect("the shell runs");
-    (String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned(), out.status.success())
+    (without_waiting(&[out.stdout, out.stderr].concat()), out.status.success())
 }
 
 fn ok(nodes: &TestCluster, script: &str) -> String {
@@ -58,7 +59,7 @@ fn consumer(nodes: &TestCluster, file: &str) -> (Process, impl Iterator<Item = S
     let script = format!("exec gregor consume orders --from-beginning --command-config {file} 2>&1");
     let mut consumer = Process(shell(nodes, &script).stdout(Stdio::piped()).spawn().expect("the consumer starts"));
     let lines = lines_of(consumer.0.stdout.take().expect("stdout is piped"));
-    (consumer, lines)
+    (consumer, lines.filter(|line| !without_waiting(line.as_bytes()).is_empty()))
 }
 
 #[test]
@@ -72,7 +73,7 @@ fn security_guide_commands_print_what_it_shows() {
     let blocks = guide.split("```console").skip(1).filter_map(|rest| Some(rest.split_once("\n```")?.0));
     let text = blocks.collect::<String>().replace("9092", &port.to_string());
     let text = text.replace("cluster start", &format!("cluster start --base-port {port}"));
-    let mut exports = "export GREGOR_BOOTSTRAP=$SERVER\n".to_owned();
+    let mut exports = String::new();
     let steps: Vec<&str> = text.split("\n$ ").skip(1).collect();
     assert!(steps.len() > 15, "{steps:?}");
     for step in steps {
@@ -97,7 +98,7 @@ fn secured_cluster_replicates_and_keeps_its_users_across_restart() {
     fs::write(nodes.folder.join("records"), &records).unwrap();
     ok(&nodes, "gregor profile set local --bootstrap $SERVER --command-config security/client.properties");
     ok(&nodes, "cd node-1 && gregor topic create orders -r 3 --config min.insync.replicas=3");
-    ok(&nodes, "gregor produce orders < records && gregor doctor");
+    ok(&nodes, "gregor produce orders < records && gregor doctor --wait 60s");
     // A profile's password does not go to other servers.
     assert_fails_with(&nodes, "gregor topic list --bootstrap $SERVER", "the listener uses TLS");
     // A command never uses the profile's user in place of one that was named.
@@ -112,8 +113,11 @@ fn secured_cluster_replicates_and_keeps_its_users_across_restart() {
     let script = "sed s/SASL_SSL/SSL/ security/client.properties > tls && gregor doctor --command-config tls";
     assert_fails_with(&nodes, script, "requires SASL: set security.protocol=SASL_SSL, sasl.mechanism=SCRAM-SHA-512");
 
-    let commands = ["stop 3", "start -n 3", "status", "upgrade --dry-run"];
-    let output = commands.map(|command| ok(&nodes, &format!("gregor cluster --dir . {command}"))).concat();
+    let cluster = |command| ok(&nodes, &format!("gregor cluster --dir . {command}"));
+    let restarted = ["stop 3", "start -n 3"].map(cluster).concat();
+    // Without a profile, a command finds the local cluster and its credentials.
+    ok(&nodes, "XDG_CONFIG_HOME=none GREGOR_CLUSTER_DIR=. gregor doctor --wait 60s");
+    let output = restarted + &["status", "upgrade --dry-run"].map(cluster).concat();
     assert!(output.contains("kgo.DialTLS()") && !output.contains(&password), "{output}");
     assert_eq!(fs::read_to_string(nodes.folder.join("security/admin.password")).unwrap(), password);
     assert_fails_with(&nodes, "gregor cluster --dir . start --sasl plain", "other --tls or --sasl options");

@@ -39,6 +39,7 @@ fn start_producer(nodes: &TestCluster, options: &str, input: &str) -> Process {
 fn errors_of(mut producer: Process) -> String {
     let mut errors = String::new();
     producer.0.stderr.take().expect("stderr is piped").read_to_string(&mut errors).expect("stderr is read");
+    let errors = super::without_waiting(errors.as_bytes());
     assert_eq!(producer.0.wait().expect("the process exits").success(), errors.is_empty(), "{errors}");
     errors
 }
@@ -50,7 +51,7 @@ fn end_input(mut producer: Process) -> String {
 
 fn stderr_of(nodes: &TestCluster, line: &str) -> String {
     let out = nodes.gregor(&line.split(' ').collect::<Vec<_>>()).output().expect("the binary runs");
-    String::from_utf8_lossy(&out.stderr).into_owned()
+    super::without_waiting(&out.stderr)
 }
 
 /// Runs `kafka-transactions.sh`, and returns its output with single spaces between the words.

@@ -19,4 +19,5 @@ fn transactions_of_both_protocols_have_no_anomaly_when_nodes_are_killed() {
         let anomalies = report["anomalies"].as_object().expect("the report counts each kind of anomaly");
         assert!(anomalies.values().all(|count| count == 0), "{output}");
     }
+    assert!(!nodes.ok("group list").contains("gregor-verify"));
 }

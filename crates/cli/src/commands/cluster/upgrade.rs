@@ -2,12 +2,14 @@
 //! upgrade (KIP-778).
 
 use crate::{
-    commands::{BootstrapArgs, admin_client},
-    local_cluster::LocalCluster,
+    commands::BootstrapArgs,
     output::{self, CliError, OutputFormat},
+    session::{Dependency, Session},
 };
+use client::admin::Admin;
 use metadata::image::METADATA_VERSION;
 use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
+use serde_json::Value;
 use std::path::Path;
 
 /// The arguments of `gregor cluster upgrade`.
@@ -38,11 +40,12 @@ impl UpgradeArgs {
         if dir.is_some() && has_bootstrap_argument() {
             return Err(CliError::usage("--dir and --bootstrap both select a cluster: specify only one of them"));
         }
-        let options = match dir {
-            Some(dir) => LocalCluster::open(dir)?.client_options()?,
-            None => self.bootstrap.options()?,
-        };
-        let admin = admin_client(options);
+        let target = dir.map_or_else(|| self.bootstrap.target(), |dir| self.bootstrap.local_target(dir))?;
+        let session = Box::pin(Session::connect(target)).await?;
+        session.watch(Dependency::Controller, self.upgrade(&session.admin)).await
+    }
+
+    async fn upgrade(&self, admin: &Admin) -> Result<(), CliError> {
         let targets = [(METADATA_VERSION, self.to), (TRANSACTION_VERSION, self.transaction_version)];
         let mut rows = Vec::new();
         for (feature, to) in targets {
@@ -52,7 +55,7 @@ impl UpgradeArgs {
                 (false, true) => "can be finalized",
                 (false, false) => "finalized",
             };
-            rows.push(vec![feature.to_owned(), from.to_string(), to.to_string(), result.to_owned()]);
+            rows.push(vec![Value::from(feature), from.into(), to.into(), result.into()]);
         }
         admin.upgrade_features(&targets, self.dry_run).await?;
         output::print_rows(self.output, &["FEATURE", "FROM", "TO", "RESULT"], &rows)

@@ -54,20 +54,18 @@ impl DescribeGroupsArgs {
         for (group, outcome) in groups.admin.describe_groups(&names).await {
             match outcome {
                 Ok(description) => drop(described.insert(group, description)),
-                Err(error) => failures.push(group_failure(&group, &error)),
+                Err(error) => failures.push(group_failure(groups, &group, &error).await),
             }
         }
-        let last = failures.pop();
-        failures.iter().for_each(|failure| eprintln!("gregor: {failure}"));
         // If every lookup failed, do not print an empty table.
-        if !described.is_empty() || last.is_none() {
+        if !described.is_empty() || failures.is_empty() {
             match (self.members, self.state) {
                 (true, _) => print_members(&described, format)?,
                 (_, true) => print_states(groups, &described, format).await?,
                 _ => print_lags(groups, &described, format).await?,
             }
         }
-        last.map_or(Ok(()), Err)
+        output::report_failures(failures)
     }
 }
 

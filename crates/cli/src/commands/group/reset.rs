@@ -6,6 +6,7 @@ use crate::{
         parse_plan,
     },
     output::{self, CliError, OutputFormat},
+    session::Session,
 };
 use protocol::ids::{Offset, WallMillis};
 use runtime::time;
@@ -107,7 +108,12 @@ impl ResetTargetArgs {
 
 impl ResetOffsetsArgs {
     /// Prints the reset plan, and with `--execute` commits it first.
-    pub async fn run(self, groups: &ConsumerGroupService, format: OutputFormat) -> Result<(), CliError> {
+    pub async fn run(
+        self,
+        session: &Session,
+        groups: &ConsumerGroupService,
+        format: OutputFormat,
+    ) -> Result<(), CliError> {
         let target = self.target.resolve(&self.group)?;
         let scope = match (&target, self.scope.all_topics, self.scope.topics) {
             (ResetTarget::Plan(_), ..) => ResetScope::Plan,
@@ -119,6 +125,11 @@ impl ResetOffsetsArgs {
                 ));
             }
         };
+        if let ResetScope::Topics(topics) = &scope {
+            for topic in topics {
+                session.require_topic(&topic.topic, None).await?;
+            }
+        }
         groups.check_empty(&self.group).await?;
         let plan = groups.plan(&self.group, &scope, &target).await?;
         if self.execute {

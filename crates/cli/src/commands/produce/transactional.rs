@@ -1,7 +1,7 @@
 //! `gregor produce --transactional-id`: writes the input in one transaction, or in one for every N records.
 
-use super::ProduceArgs;
-use crate::{deliveries::DeliveryReporter, output::CliError};
+use super::{DeliveryState, ProduceArgs, read_lines};
+use crate::{deliveries::DeliveryReporter, output::CliError, session::PendingWork};
 use client::{Producer, TransactionError};
 use metadata::config::duration;
 use protocol::ids::PartitionIndex;
@@ -10,19 +10,8 @@ use runtime::{
     task::TerminationSignals,
     time::{self, Instant},
 };
-use std::{
-    io::{self, BufRead},
-    num::NonZeroU64,
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{io, num::NonZeroU64, pin::pin, sync::atomic::Ordering, time::Duration};
 
-/// The number of lines that are read ahead of the producer.
-const LINES_AHEAD: usize = 256;
 /// The wait for a signal at the end of the input. Ctrl-C also ends the program that writes to the pipe, and the
 /// truncated input must not be committed.
 const SIGNAL_WAIT: Duration = Duration::from_millis(50);
@@ -51,24 +40,27 @@ struct TransactionWriter<'a> {
     arguments: &'a ProduceArgs,
     producer: &'a Producer,
     lines: mpsc::Receiver<io::Result<Vec<u8>>>,
-    deliveries: DeliveryReporter<u64>,
-    has_failed: Arc<AtomicBool>,
+    deliveries: DeliveryReporter<(u64, PendingWork)>,
+    state: &'a DeliveryState,
     /// The number of lines that were passed to the producer.
     sent: u64,
 }
 
+/// Gets the producer's id, and fences its predecessor.
+pub async fn initialize(producer: &Producer) -> Result<(), CliError> {
+    producer.init_transactions().await.map_err(|error| failure("cannot start a transaction", &error))
+}
+
 /// Produces all input. An error names the lines that are committed.
-pub async fn produce(arguments: &ProduceArgs, producer: &Producer) -> Result<(), CliError> {
-    producer.init_transactions().await.map_err(|error| failure("cannot start a transaction", &error))?;
+pub async fn produce(arguments: &ProduceArgs, producer: &Producer, state: &DeliveryState) -> Result<(), CliError> {
     let mut signal = pin!(TerminationSignals::install()?.received());
     let signals = TerminationSignals::install()?;
     let mut stop_timeout = pin!(async {
         signals.received().await;
         time::sleep(STOP_TIMEOUT).await;
     });
-    let has_failed = Arc::new(AtomicBool::new(false));
-    let deliveries = arguments.report_deliveries(has_failed.clone());
-    let mut writer = TransactionWriter { arguments, producer, lines: read_lines()?, deliveries, has_failed, sent: 0 };
+    let deliveries = arguments.report_deliveries(state);
+    let mut writer = TransactionWriter { arguments, producer, lines: read_lines()?, deliveries, state, sent: 0 };
     let result = loop {
         let committed = if arguments.transactional.abort { 0 } else { writer.sent };
         let transaction = async {
@@ -77,6 +69,7 @@ pub async fn produce(arguments: &ProduceArgs, producer: &Producer) -> Result<(),
                 () = &mut signal => Err(CliError::new("interrupted")),
                 filled = writer.fill() => filled,
             };
+            let _pending = state.activity.begin();
             writer.end(filled).await
         };
         let ended = runtime::select! {
@@ -84,7 +77,7 @@ pub async fn produce(arguments: &ProduceArgs, producer: &Producer) -> Result<(),
             ended = transaction => Some(ended),
         };
         let ended = ended.unwrap_or_else(|| {
-            let is_aborting = arguments.transactional.abort || writer.has_failed.load(Ordering::Relaxed);
+            let is_aborting = arguments.transactional.abort || state.has_failed.load(Ordering::Relaxed);
             let outcome =
                 if is_aborting { "the transaction is not committed" } else { "the outcome of the commit is unknown" };
             Err(CliError::new(format!("interrupted: {outcome}")))
@@ -100,7 +93,7 @@ pub async fn produce(arguments: &ProduceArgs, producer: &Producer) -> Result<(),
     producer.close(Duration::ZERO).await;
     result.and(writer.deliveries.finish().await)?;
     // Unlike a commit, the abort that `--abort` asks for succeeds after a failed delivery.
-    if writer.has_failed.load(Ordering::Relaxed) { Err(CliError::new("a record was not delivered")) } else { Ok(()) }
+    if state.has_failed.load(Ordering::Relaxed) { Err(CliError::new("a record was not delivered")) } else { Ok(()) }
 }
 
 impl TransactionWriter<'_> {
@@ -120,7 +113,7 @@ impl TransactionWriter<'_> {
                 }
                 line = self.lines.recv() => line,
             };
-            if self.has_failed.load(Ordering::Relaxed) {
+            if self.state.has_failed.load(Ordering::Relaxed) {
                 return Err(CliError::new("a record was not delivered"));
             }
             let Some(line) = line else {
@@ -128,11 +121,11 @@ impl TransactionWriter<'_> {
                 time::sleep(SIGNAL_WAIT).await;
                 return Ok(false);
             };
-            let record = self.arguments.record(&line?)?;
+            let (record, pending) = (self.arguments.record(&line?)?, self.state.activity.begin());
             let delivery = self.producer.enqueue(topic, partition.map(PartitionIndex), record).await?;
             deadline.get_or_insert_with(|| time::now() + timeout);
             self.sent += 1;
-            self.deliveries.push(self.sent, delivery).await;
+            self.deliveries.push((self.sent, pending), delivery).await;
         }
         self.producer.flush().await;
         Ok(true)
@@ -153,7 +146,7 @@ impl TransactionWriter<'_> {
             Err(cause) => cause,
         };
         // The abort fails the records that are not sent yet, which needs no report.
-        self.has_failed.store(true, Ordering::Relaxed);
+        self.state.has_failed.store(true, Ordering::Relaxed);
         Err(match self.producer.abort_transaction().await {
             Ok(()) => CliError::new(format!("{cause}: the transaction is aborted")),
             Err(error) if error.is_fenced() => failure("the transaction is not committed", &error),
@@ -174,12 +167,4 @@ fn failure(context: &str, error: &TransactionError) -> CliError {
         }
         TransactionError::Misuse(cause) => format!("{context}: {cause}"),
     })
-}
-
-/// Reads standard input on a thread that does not delay the exit of the process.
-fn read_lines() -> io::Result<mpsc::Receiver<io::Result<Vec<u8>>>> {
-    let (sender, lines) = mpsc::channel(LINES_AHEAD);
-    let read = move || drop(io::stdin().lock().split(b'\n').try_for_each(|line| sender.blocking_send(line)));
-    runtime::task::spawn_detached_thread("stdin", read)?;
-    Ok(lines)
 }

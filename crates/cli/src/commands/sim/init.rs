@@ -4,10 +4,11 @@ use super::{folder, results};
 use crate::{
     commands::{ADMIN_TIMEOUT, BootstrapArgs},
     output::CliError,
+    session::{Dependency, Session},
 };
 use client::{
-    admin::{Admin, ConfigEntry, ConfigResource},
-    cluster::{Cluster, ClusterOptions},
+    admin::{ConfigEntry, ConfigResource},
+    cluster::Cluster,
 };
 use protocol::messages::{
     DescribeQuorumRequest,
@@ -63,7 +64,10 @@ impl InitArgs {
             return Err(CliError::usage(format!("{} exists: rename it, or give another directory", path.display())));
         }
         let starter = match connects {
-            true => init::from_cluster(&block_on_real(observe(self.connection.options()?))?),
+            true => init::from_cluster(&block_on_real(async {
+                let session = self.connection.connect().await?;
+                session.watch(Dependency::Brokers, observe(&session)).await
+            })?),
             false => init::example(),
         };
         let files = [
@@ -99,9 +103,8 @@ fn exists(path: &Path) -> bool {
 }
 
 /// Describes a running cluster.
-async fn observe(options: ClusterOptions) -> Result<ObservedCluster, CliError> {
-    let cluster = Cluster::new(options);
-    let admin = Admin::new(cluster.clone(), ADMIN_TIMEOUT);
+async fn observe(session: &Session) -> Result<ObservedCluster, CliError> {
+    let Session { cluster, admin, .. } = session;
     let running = admin.describe_cluster().await?.brokers;
     let first = running.first().ok_or_else(|| CliError::new("the cluster has no running broker"))?.broker_id;
     let mut brokers: BTreeMap<_, _> = running.into_iter().map(|broker| (broker.broker_id.0, broker.rack)).collect();
@@ -137,7 +140,7 @@ async fn observe(options: ClusterOptions) -> Result<ObservedCluster, CliError> {
         // gregor always describes this key of KIP-966, which Kafka has not implemented.
         is_kafka: !entries.contains_key("unclean.recovery.strategy"),
         brokers,
-        voters: voters(&cluster).await.unwrap_or_default(),
+        voters: voters(cluster).await.unwrap_or_default(),
         properties: set_values(entries, BROKER_SOURCES),
         topics,
     })

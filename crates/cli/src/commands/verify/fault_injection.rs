@@ -2,7 +2,7 @@
 //! are in sync again before the next.
 
 use super::Ledger;
-use crate::{local_cluster::LocalCluster, output::CliError};
+use crate::output::CliError;
 use client::admin::Admin;
 use runtime::{
     sync::Lock,
@@ -10,6 +10,7 @@ use runtime::{
     time::{self, Instant},
 };
 use std::{sync::Arc, time::Duration};
+use supervisor::LocalCluster;
 
 /// The length of a pause. It exceeds the broker session timeout, so the paused leader is fenced and discovers that when
 /// it resumes.
@@ -41,7 +42,7 @@ impl NodeFault {
     }
 }
 
-/// A handle to the background task that injects the faults.
+/// A handle to the background task that injects the faults. Dropping it cancels the task, even during a fault.
 pub struct FaultInjector {
     stop: runtime::sync::ShutdownTrigger,
     task: task::JoinHandle<Result<u64, CliError>>,
@@ -86,9 +87,15 @@ impl FaultInjector {
     ///
     /// # Errors
     /// Fails if a node does not restart, or if its replicas do not rejoin the ISR in time.
-    pub async fn finish(self) -> Result<u64, CliError> {
+    pub async fn finish(mut self) -> Result<u64, CliError> {
         self.stop.request();
-        self.task.await?
+        (&mut self.task).await?
+    }
+}
+
+impl Drop for FaultInjector {
+    fn drop(&mut self) {
+        self.task.abort();
     }
 }
 

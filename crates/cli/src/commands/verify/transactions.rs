@@ -170,7 +170,8 @@ fn stuck_clients(kind: &str, expired: &[bool]) -> Option<String> {
 impl VerifyArgs {
     /// Runs the verification of transactions and prints its report. Exits with code 1 unless the report is clean.
     pub(super) fn run_transactions(&self) -> Result<ExitCode, CliError> {
-        let report = block_on_real(self.resume_on_signal(Box::pin(self.verify_transactions())))?;
+        let verify = async |target: &Target| self.verify_transactions(target).await;
+        let report = block_on_real(self.on_new_topics(&["", "-output"], verify, TransactionReport::is_clean))?;
         match self.output {
             OutputFormat::Json => print_json(&report)?,
             OutputFormat::Table => report.print(&self.fault_summary(report.faults_injected)),
@@ -178,18 +179,19 @@ impl VerifyArgs {
         Ok(ExitCode::from(u8::from(!report.is_clean())))
     }
 
-    async fn verify_transactions(&self) -> Result<TransactionReport, CliError> {
+    async fn verify_transactions(&self, target: &Target) -> Result<TransactionReport, CliError> {
         let ledger = Arc::new(Lock::new(RANK, Ledger::default()));
         let history = record_history(ledger.clone());
-        let Target { options, cluster, topics, injector } = self.start(["", "-output"], &ledger).await?;
+        let (cluster, topics) = (&target.session.cluster, &target.topics);
+        let injector = self.inject_faults(target, &ledger);
         let partitions: Vec<_> =
-            topics.iter().flat_map(|topic| partitions_of(&cluster, topic, self.partitions)).collect();
+            topics.iter().flat_map(|topic| partitions_of(cluster, topic, self.partitions)).collect();
         let [(stop_producers, stopping), (stop_members, input_done), (stop_readers, output_done)] =
             std::array::from_fn(|_| sync::shutdown());
         let mut clients = 1..;
         let mut next = |count: u32| clients.by_ref().take(count as usize).collect::<Vec<u32>>().into_iter();
         // Each client has its own connections, as separate applications would.
-        let connect = || Cluster::new(options.clone());
+        let connect = || Cluster::new(target.session.options());
         let producer = |client| self.producer(connect(), &topics[0], client, &stopping);
         let producers = next(self.transactions.producers)
             .map(|client| {
@@ -201,7 +203,7 @@ impl VerifyArgs {
             .collect();
         let members = next(MEMBERS)
             .map(|client| {
-                task::spawn("pipeline", pipeline::run(producer(client), self.pipeline(&topics), input_done.clone()))
+                task::spawn("pipeline", pipeline::run(producer(client), self.pipeline(topics), input_done.clone()))
             })
             .collect();
         let readers = next(READERS)
@@ -221,7 +223,7 @@ impl VerifyArgs {
             });
         }
         let committed_per_second = (history.lock().stats().committed as f64 / self.length.as_secs_f64()) as u64;
-        let longest_gap = ledger.lock().longest_gap;
+        let longest_gap_ms = u64::try_from(ledger.lock().longest_gap.as_millis()).unwrap_or(u64::MAX);
         stop_producers.request();
         let faults_injected = match injector {
             Some(injector) => injector.finish().await?,
@@ -235,11 +237,10 @@ impl VerifyArgs {
         join(readers).await?;
         progress(|| format!("reading back {} partitions", partitions.len()));
         // Every other consumer has stopped, so the end offsets cover all that they read.
-        let stalled = read_back(&cluster, &partitions).await?.or(stuck_producers).or(stuck_members);
+        let stalled = read_back(cluster, &partitions).await?.or(stuck_producers).or(stuck_members);
         let mut history = history.lock();
         history.finish(&|_, _| false);
         history.check_final_read_is_complete();
-        let longest_gap_ms = u64::try_from(longest_gap.as_millis()).unwrap_or(u64::MAX);
         Ok(TransactionReport {
             stalled,
             faults_injected,
@@ -274,7 +275,8 @@ impl VerifyArgs {
         }
     }
 
-    fn pipeline(&self, [input, output]: &[String; 2]) -> PipelineOptions {
+    fn pipeline(&self, topics: &[String]) -> PipelineOptions {
+        let (input, output) = (&topics[0], &topics[1]);
         // Every Kafka has the classic protocol.
         let classic = ClassicProtocol {
             session_timeout: Duration::from_secs(10),

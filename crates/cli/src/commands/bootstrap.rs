@@ -1,0 +1,209 @@
+//! The options that select the cluster of a command, and the forms in which its addresses may be written.
+
+use super::profile;
+use crate::{
+    client_config,
+    output::CliError,
+    properties,
+    session::{AddressOrigin, ClusterTarget, Session},
+};
+use client::{ConnectionOptions, cluster::ClusterOptions};
+use metadata::config::duration;
+use std::{
+    net::Ipv6Addr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use supervisor::LocalCluster;
+
+const OWN_VARIABLE: &str = "GREGOR_BOOTSTRAP";
+/// The environment variable from which Kafka clients conventionally take their bootstrap servers.
+const KAFKA_VARIABLE: &str = "KAFKA_BOOTSTRAP_SERVERS";
+/// The development server listens here. An address without a host or a port gets the missing part.
+const DEFAULT_HOST: &str = "localhost";
+const DEFAULT_PORT: &str = "9092";
+
+// Not a doc comment, which clap would show as the description of each command that has these options.
+#[derive(clap::Args)]
+pub struct BootstrapArgs {
+    /// Bootstrap servers (default: --command-config, KAFKA_BOOTSTRAP_SERVERS, the current profile, the running local
+    /// cluster, localhost:9092)
+    #[arg(long, short, env = OWN_VARIABLE, value_name = "HOST:PORT,..", global = true)]
+    #[arg(visible_alias = "bootstrap-server", alias = "bootstrap-servers")]
+    pub(super) bootstrap: Option<String>,
+    /// Properties file of a Kafka client, with security.protocol and the ssl.* and sasl.* keys
+    /// (default: GREGOR_COMMAND_CONFIG, or the file of the current profile or the local cluster)
+    #[arg(long, value_name = "FILE", global = true)]
+    pub(super) command_config: Option<PathBuf>,
+    /// Keep trying for this long, such as 30s, instead of failing when the cluster is down or the topic is missing
+    #[arg(long, value_name = "TIME", value_parser = duration::parse, global = true)]
+    wait: Option<Duration>,
+}
+
+impl BootstrapArgs {
+    /// Connects to the cluster that [`Self::target`] selects.
+    ///
+    /// # Errors
+    /// The options are invalid, or no bootstrap server responds.
+    pub async fn connect(&self) -> Result<Session, CliError> {
+        Box::pin(Session::connect(self.target()?)).await
+    }
+
+    /// Selects the cluster. No connection is opened yet.
+    ///
+    /// The bootstrap servers come from the option, the file of `--command-config`, the environment, the current
+    /// profile, the running local cluster or the default, in that order. The file of a profile or of the local cluster
+    /// applies only together with its servers, so that its password is never sent to another cluster.
+    ///
+    /// # Errors
+    /// An address is invalid. The profiles or the client's properties cannot be read, or are invalid. It is unclear
+    /// whether the profile's file or the environment's applies.
+    pub fn target(&self) -> Result<ClusterTarget, CliError> {
+        let inherited = std::env::var_os(client_config::FILE_VARIABLE).filter(|path| !path.is_empty());
+        let mut file = self.command_config.clone().or(inherited.map(PathBuf::from));
+        let mut named = self.named_servers(file.as_deref())?;
+        if named.is_none()
+            && let Some(profile) = profile::current()?
+        {
+            if file.is_some() && self.command_config.is_none() {
+                return Err(CliError::new(format!(
+                    "{} names a file without bootstrap.servers, and a profile is current: unset the variable, or give \
+                     --bootstrap or --command-config",
+                    client_config::FILE_VARIABLE
+                )));
+            }
+            named = Some((profile.bootstrap, AddressOrigin::Setting("the current profile")));
+            file = file.or(profile.command_config);
+        }
+        let folder = supervisor::default_directory();
+        let local = LocalCluster::exists(&folder).then(|| LocalCluster::open(&folder));
+        let (servers, origin, local) = match named {
+            Some((text, origin)) => {
+                let invalid = |reason| CliError::usage(format!("{reason}{}", origin.remark()));
+                let servers = parse_addresses(&text).map_err(invalid)?;
+                let is_named = |local: &LocalCluster| {
+                    let mut ports = servers.iter().filter_map(|server| crate::health::loopback_port(server));
+                    ports.any(|port| local.brokers().any(|node| node.kafka_port == port))
+                };
+                let local = local.and_then(Result::ok).filter(is_named);
+                (servers, origin, local)
+            }
+            None => match local.transpose()? {
+                Some(local) if local.is_running() => {
+                    file = file.or(local.security().client_file());
+                    (local.bootstrap(), AddressOrigin::Default, Some(local))
+                }
+                stopped => (vec![format!("{DEFAULT_HOST}:{DEFAULT_PORT}")], AddressOrigin::Default, stopped),
+            },
+        };
+        Ok(ClusterTarget { options: client_options(servers, file.as_deref())?, origin, local, wait: self.wait })
+    }
+
+    /// Selects a local cluster that the command names by its directory. Of the options, only `--wait` applies.
+    ///
+    /// # Errors
+    /// The directory has no cluster, or its credentials cannot be read.
+    pub fn local_target(&self, folder: &Path) -> Result<ClusterTarget, CliError> {
+        let mut target = ClusterTarget { wait: self.wait, ..ClusterTarget::local(&LocalCluster::open(folder)?)? };
+        // The proxy exempts the supervisor's client id from the injected faults.
+        target.options.connection.client_id = ConnectionOptions::default().client_id;
+        Ok(target)
+    }
+
+    /// Returns the servers that the command line, the client's properties or the environment name.
+    fn named_servers(&self, file: Option<&Path>) -> Result<Option<(String, AddressOrigin)>, CliError> {
+        let properties = file.map(properties::read).transpose()?.unwrap_or_default();
+        let in_file = properties.into_iter().rfind(|(key, _)| key == "bootstrap.servers");
+        let is_inherited = self.bootstrap == std::env::var(OWN_VARIABLE).ok();
+        let candidates = [
+            (
+                self.bootstrap.clone(),
+                if is_inherited { AddressOrigin::Setting(OWN_VARIABLE) } else { AddressOrigin::CommandLine },
+            ),
+            (in_file.map(|(_, servers)| servers), AddressOrigin::Setting("the client's properties file")),
+            (std::env::var(KAFKA_VARIABLE).ok(), AddressOrigin::Setting(KAFKA_VARIABLE)),
+        ];
+        // An empty `-b "$SERVERS"` must not select another cluster.
+        let mut set = candidates.into_iter().filter_map(|(text, origin)| Some((text?, origin)));
+        Ok(set.find(|(text, origin)| *origin == AddressOrigin::CommandLine || !text.trim().is_empty()))
+    }
+}
+
+fn client_options(servers: Vec<String>, file: Option<&Path>) -> Result<ClusterOptions, CliError> {
+    let properties = file.map(properties::read).transpose()?.unwrap_or_default();
+    let unused = properties.iter().filter(|(key, _)| !client_config::is_connection_key(key));
+    unused.for_each(|(key, _)| client_config::warn_without_effect(key));
+    client_config::cluster_options(servers, &properties)
+}
+
+/// Converts a comma-separated list of addresses to the form `host:port`.
+///
+/// # Errors
+/// The list is empty, or an address is invalid.
+pub fn parse_addresses(text: &str) -> Result<Vec<String>, String> {
+    let addresses: Vec<String> = properties::split_list(text).map(parse_address).collect::<Result<_, _>>()?;
+    if addresses.is_empty() { Err("the list of bootstrap servers is empty".to_owned()) } else { Ok(addresses) }
+}
+
+/// As in Kafka's clients, a listener's name before the host has no effect: `security.protocol` selects TLS and SASL.
+fn parse_address(text: &str) -> Result<String, String> {
+    if text.contains('@') {
+        return Err("a bootstrap address cannot contain a user: give credentials with --command-config".to_owned());
+    }
+    let invalid = |reason| Err(format!("invalid bootstrap address '{text}': {reason}"));
+    let (scheme, address) = text.split_once("://").unwrap_or(("", text));
+    if ["http", "https"].contains(&scheme) {
+        return invalid("Kafka's protocol is not HTTP: write the HOST:PORT of a broker's listener");
+    }
+    let address = address.trim_end_matches('/');
+    let is_ipv6 = |host: &str| host.trim_matches(['[', ']']).parse::<Ipv6Addr>().is_ok();
+    let (host, port) = match address.rsplit_once(':') {
+        Some((host, port)) if host.ends_with(']') || !is_ipv6(address) => (host, port),
+        None if address.bytes().all(|byte| byte.is_ascii_digit()) => ("", address),
+        Some(_) | None => (address, DEFAULT_PORT),
+    };
+    let Ok(port @ 1..) = port.parse::<u16>() else { return invalid("the port must be a number from 1 to 65535") };
+    match host {
+        "" => Ok(format!("{DEFAULT_HOST}:{port}")),
+        _ if is_ipv6(host) => Ok(format!("[{}]:{port}", host.trim_matches(['[', ']']))),
+        _ if host.chars().all(|symbol| symbol.is_alphanumeric() || "-._".contains(symbol)) => {
+            Ok(format!("{host}:{port}"))
+        }
+        _ => invalid("write HOST:PORT, and separate addresses with commas"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn address_gets_default_host_and_port_and_loses_listener_name() {
+        for (text, expected) in [
+            (" a:1,, b:2 ", "a:1,b:2"),
+            ("localhost", "localhost:9092"),
+            ("PLAINTEXT://localhost:19092,SASL_SSL://kafka_1.example/", "localhost:19092,kafka_1.example:9092"),
+            ("19092,:19092,PLAINTEXT://:1", "localhost:19092,localhost:19092,localhost:1"),
+            ("10.0.0.1", "10.0.0.1:9092"),
+            ("::1,[::1],[::1]:1", "[::1]:9092,[::1]:9092,[::1]:1"),
+        ] {
+            assert_eq!(parse_addresses(text).map(|addresses| addresses.join(",")).as_deref(), Ok(expected));
+        }
+    }
+
+    #[test]
+    fn invalid_address_is_rejected_with_reason_and_without_password() {
+        for (text, reason) in [
+            (",", "is empty"),
+            ("a:0", "the port must be"),
+            ("a:", "the port must be"),
+            ("a:99999", "the port must be"),
+            ("a:1 b:2", "separate addresses with commas"),
+            ("http://localhost:9092", "not HTTP"),
+            ("kafka://alice:secret@a:1", "--command-config"),
+        ] {
+            let message = parse_addresses(text).unwrap_err();
+            assert!(message.contains(reason) && !message.contains("secret"), "{text}: {message}");
+        }
+    }
+}

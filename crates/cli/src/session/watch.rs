@@ -1,0 +1,197 @@
+//! Watches a running command, and explains or ends a stall.
+
+use super::{PROBE_TIMEOUT, RETRY_PAUSE, Session, WaitNotice};
+use crate::{
+    health::{ClusterHealth, LocalNodes, Problem, Severity, SurveyScope},
+    logging::announce,
+    output::CliError,
+};
+use client::PartitionIndex;
+use protocol::{topic_name::OFFSETS_TOPIC, transaction::TRANSACTION_STATE_TOPIC};
+use runtime::time;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+/// The time without progress after which a command has stalled.
+const STALL: Duration = Duration::from_secs(1);
+/// The time after which a stall is reported even though the survey finds no cause.
+const UNEXPLAINED_STALL: Duration = Duration::from_secs(10);
+/// The longest pause between the surveys of one stall. Each connects to every broker.
+const SURVEY_PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// The part of a cluster that a command needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Dependency {
+    /// It only reads what the brokers know.
+    Brokers,
+    /// It changes metadata.
+    Controller,
+    /// It reads a topic, or one partition of it.
+    Read(String, Option<PartitionIndex>),
+    /// It writes to a topic, or to one partition of it.
+    Write(String, Option<PartitionIndex>),
+    /// It joins, describes or changes groups.
+    GroupCoordinator,
+    /// It starts, describes or ends transactions.
+    TransactionCoordinator,
+}
+
+impl Dependency {
+    fn scope(&self) -> SurveyScope {
+        let (name, partition) = match self {
+            Self::Brokers | Self::Controller => return SurveyScope::Nodes,
+            Self::Read(topic, partition) | Self::Write(topic, partition) => (topic.as_str(), *partition),
+            Self::GroupCoordinator => (OFFSETS_TOPIC, None),
+            Self::TransactionCoordinator => (TRANSACTION_STATE_TOPIC, None),
+        };
+        SurveyScope::Topic { name: name.to_owned(), partition, needs_min_isr: !matches!(self, Self::Read(..)) }
+    }
+
+    /// Describes a stall that has no known cause.
+    fn describe_stall(&self) -> String {
+        match self {
+            Self::Brokers => "a broker has not responded yet".to_owned(),
+            Self::Controller => "the controller has not confirmed the change yet".to_owned(),
+            Self::Read(topic, _) => format!("a leader of topic {topic} has not responded yet"),
+            Self::Write(topic, _) => format!("a leader of topic {topic} has not acknowledged the records yet"),
+            Self::GroupCoordinator => "the group is rebalancing, or its coordinator is not ready".to_owned(),
+            Self::TransactionCoordinator => "the transaction coordinator is not ready".to_owned(),
+        }
+    }
+
+    /// Returns what to append to the error of a command that is abandoned while its request is in flight.
+    fn caveat(&self) -> &'static str {
+        match self {
+            Self::Controller => "; the change may still take effect",
+            Self::Write(..) => "; the unacknowledged records may still be written",
+            Self::Brokers | Self::Read(..) | Self::GroupCoordinator | Self::TransactionCoordinator => "",
+        }
+    }
+}
+
+/// Counts the pieces of work that a command has started and finished. It is idle, not stalled, while none is pending.
+#[derive(Clone, Default)]
+pub struct Activity(Arc<WorkCounts>);
+
+#[derive(Default)]
+struct WorkCounts {
+    started: AtomicU64,
+    finished: AtomicU64,
+}
+
+/// A piece of work, which is finished when this is dropped.
+pub struct PendingWork(Activity);
+
+impl Activity {
+    /// Starts a piece of work.
+    pub fn begin(&self) -> PendingWork {
+        self.0.started.fetch_add(1, Ordering::Relaxed);
+        PendingWork(self.clone())
+    }
+
+    /// Returns the number of finished pieces if another is pending.
+    fn waits_after(&self) -> Option<u64> {
+        Some(self.0.finished.load(Ordering::Relaxed)).filter(|count| *count < self.0.started.load(Ordering::Relaxed))
+    }
+}
+
+impl Drop for PendingWork {
+    fn drop(&mut self) {
+        self.0.0.finished.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+impl Session {
+    /// Runs `work`. If it stalls, prints what it waits for, or abandons it if waiting cannot help.
+    ///
+    /// # Errors
+    /// The error of `work`, or the problem of the cluster that stops it.
+    pub fn watch<T>(
+        &self,
+        dependency: Dependency,
+        work: impl Future<Output = Result<T, CliError>>,
+    ) -> impl Future<Output = Result<T, CliError>> {
+        let work = Box::pin(work);
+        async move {
+            let lost_quorum = self.local.as_ref().and_then(LocalNodes::lost_quorum);
+            // If nothing is sent, the command is known to have had no effect.
+            if dependency == Dependency::Controller && (lost_quorum.is_some() || self.target.wait.is_some()) {
+                Box::pin(self.wait_for_controller()).await?;
+            }
+            let activity = Activity::default();
+            let _pending = activity.begin();
+            let output = self.watch_stream(&dependency, &activity, work).await?;
+            if let Some(cause) = lost_quorum.filter(|_| dependency == Dependency::Brokers) {
+                announce(tracing::Level::WARN, &format!("this may be out of date: {cause}"));
+            }
+            Ok(output)
+        }
+    }
+
+    /// Like [`Self::watch`], for work that consists of many pieces. Once one has finished, the work is never abandoned:
+    /// a producer or a consumer outlasts the faults that a user injects from another terminal.
+    ///
+    /// # Errors
+    /// The same as [`Self::watch`].
+    pub fn watch_stream<T>(
+        &self,
+        dependency: &Dependency,
+        activity: &Activity,
+        work: impl Future<Output = Result<T, CliError>>,
+    ) -> impl Future<Output = Result<T, CliError>> {
+        let (work, obstacle) = (Box::pin(work), Box::pin(self.find_obstacle(dependency, activity)));
+        async move {
+            runtime::select! {
+                result = work => result,
+                problem = obstacle => Err(CliError::new(problem.message + dependency.caveat())),
+            }
+        }
+    }
+
+    async fn wait_for_controller(&self) -> Result<(), CliError> {
+        let problem = async || Ok(self.survey(&SurveyScope::Nodes).await.quorum_problem().map(|it| it.message));
+        self.retry(Duration::ZERO, problem).await
+    }
+
+    async fn survey(&self, scope: &SurveyScope) -> ClusterHealth {
+        Box::pin(ClusterHealth::survey(&self.target, scope, PROBE_TIMEOUT)).await
+    }
+
+    /// Reports the cause of each stall, and returns the one for which the work is abandoned.
+    async fn find_obstacle(&self, dependency: &Dependency, activity: &Activity) -> Problem {
+        loop {
+            let (position, since, mut notice) = (activity.waits_after(), time::now(), WaitNotice::default());
+            let mut survey_at = since + STALL;
+            loop {
+                time::sleep(RETRY_PAUSE).await;
+                if position.is_none() || activity.waits_after() != position {
+                    break;
+                }
+                if time::now() < survey_at {
+                    continue;
+                }
+                let problems = self.survey(&dependency.scope()).await.problems().into_iter();
+                let blocking = problems.filter(|problem| problem.severity == Severity::Unavailable);
+                let is_final = |problem: &Problem| match self.target.wait {
+                    Some(wait) => since.elapsed() >= wait,
+                    None => problem.is_permanent,
+                };
+                match blocking.min_by_key(|problem| !problem.is_permanent) {
+                    _ if activity.waits_after() != position => break,
+                    Some(problem) if position == Some(0) && is_final(&problem) => return problem,
+                    Some(problem) => notice.show(problem.message),
+                    None if since.elapsed() >= UNEXPLAINED_STALL => notice.show(dependency.describe_stall()),
+                    None => {}
+                }
+                let remaining = self.target.wait.and_then(|wait| wait.checked_sub(since.elapsed()));
+                survey_at =
+                    time::now() + (since.elapsed() / 2).min(remaining.unwrap_or(Duration::MAX)).min(SURVEY_PAUSE_MAX);
+            }
+        }
+    }
+}
