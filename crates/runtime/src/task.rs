@@ -4,9 +4,9 @@
 //!
 //! - [`paced`] starts jobs one per processor at a time. The broker creates new logs through it, in one queue for all
 //!   log directories.
-//! - [`yield_to_cheap_work`] makes expensive steps on the async threads take turns: pipelined requests, a consumer's
+//! - [`yield_to_cheap_work`] makes expensive steps on the async threads take turns: TLS handshakes, a consumer's
 //!   CRC checks beyond 128 KiB, and reads of large requests while a server holds 8 MiB of requests.
-//! - [`taking_turns`] calls it for a client's connection whenever that has proved costly.
+//! - [`taking_turns`] does the same for a client's connection whenever that has proved costly.
 //! - [`in_long_steps`] keeps one processor free of requests that list thousands of groups or partitions.
 //! - [`before_long_step`] wakes another thread to poll the sockets. The server calls it before it checks a request of
 //!   more than 64 KiB, other than Produce.
@@ -33,7 +33,7 @@ pub(crate) use hand_off::may_block;
 pub use hand_off::{BlockingJob, run_in_order};
 pub(crate) use time_slice::yield_if_time_slice_expired;
 pub use time_slice::{is_time_slice_expired, unconstrained};
-pub use turns::taking_turns;
+pub use turns::{taking_turns, yield_to_cheap_work};
 
 /// The size limit of the blocking thread pool. Each disk limits its own threads, so this is reached only if about 16
 /// disks hang at once.
@@ -149,24 +149,6 @@ pub async fn yield_now() {
     }
     // Unlike a task that wakes itself, this lets the worker poll its sockets first.
     tokio::task::yield_now().await;
-}
-
-/// Yields between the expensive steps of a task. Such tasks share one permit per processor, so that a cheap request
-/// waits for one step rather than for one step of each task. Does nothing in a simulation, which does not model CPU
-/// time.
-pub async fn yield_to_cheap_work() {
-    static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(parallelism()));
-    #[cfg(feature = "simulation")]
-    if crate::simulation::current_process().is_some() {
-        return;
-    }
-    // A separate task holds the permit, so that a caller that is not polled for a while cannot block the others.
-    let holder = tokio::spawn(async {
-        let _permit = PERMITS.acquire().await;
-        tokio::task::yield_now().await;
-    });
-    // Fails only when the runtime is shutting down.
-    let _ = holder.await;
 }
 
 /// Wakes an idle worker before a step that occupies this thread for milliseconds. Tokio's idle workers do not poll the

@@ -212,8 +212,8 @@ impl ServerConnection {
         }
         // The time slice has expired, or sending has freed capacity for the request.
         if is_open && has_request && (has_room || self.held_back.is_none()) {
+            // If the connection is costly, its next poll waits for a turn. It may only have been preempted.
             task::yield_now().await;
-            task::yield_to_cheap_work().await;
             return Ok(());
         }
         match self.wait(is_open, (!has_room).then_some(demand), stopped).await? {

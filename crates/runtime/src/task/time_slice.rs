@@ -52,7 +52,7 @@ pub fn is_time_slice_expired() -> bool {
 pub(crate) async fn yield_if_time_slice_expired() {
     if is_time_slice_expired() {
         super::yield_now().await;
-        super::yield_to_cheap_work().await;
+        super::turns::take_turn_as_current_task().await;
     }
 }
 

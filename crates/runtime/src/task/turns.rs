@@ -1,13 +1,17 @@
 //! Turns for the tasks whose work a peer decides. A time slice bounds one poll, but thousands of connections could each
 //! have one poll queued ahead of a heartbeat. Costly tasks therefore wait outside the workers' run queues.
+//!
+//! Time is measured on the wall clock, so a cheap task seems costly whenever its thread is preempted. A task that has
+//! long been light therefore takes its turn ahead of the queue of the heavy ones.
 
-use super::yield_to_cheap_work;
+use super::parallelism;
+use crate::sync::Semaphore;
 use std::{
     cell::Cell,
     future::poll_fn,
     pin::Pin,
     sync::{
-        Arc,
+        Arc, LazyLock,
         atomic::{AtomicBool, Ordering},
     },
     task::{Poll, ready},
@@ -20,6 +24,11 @@ const COSTLY: Duration = Duration::from_micros(200);
 const COSTLY_WORK_MAX: Duration = Duration::from_millis(1);
 /// After this much costly work of tasks that seemed cheap, any task does: new connections have no history.
 const UNEXPECTED_WORK_MAX: Duration = Duration::from_millis(5);
+/// The number of polls over which a task's cost in the long run is averaged, and for which it stays heavy after
+/// its start and after an expensive step.
+const HISTORY_POLLS: u32 = 64;
+/// A task is also heavy if its polls take longer than this in the long run.
+const HEAVY: Duration = Duration::from_millis(1);
 
 /// The time in costly polls since a task last began its turn on a thread.
 #[derive(Clone, Copy, Default)]
@@ -30,6 +39,34 @@ struct ThreadLoad {
 
 thread_local! {
     static LOAD: Cell<ThreadLoad> = Cell::default();
+    /// Whether the task that this thread polls is heavy.
+    static IS_HEAVY: Cell<bool> = const { Cell::new(false) };
+    /// Whether its poll has begun an expensive step.
+    static IS_IN_EXPENSIVE_STEP: Cell<bool> = const { Cell::new(false) };
+}
+
+/// The average time of a task's polls.
+#[derive(Clone, Copy, Default)]
+struct PollCost {
+    recent: Duration,
+    long_run: Duration,
+    /// The number of polls since the start or since the last expensive step.
+    calm_polls: u32,
+}
+
+impl PollCost {
+    fn add(self, poll: Duration, is_expensive_step: bool) -> Self {
+        Self {
+            recent: (7 * self.recent + poll) / 8,
+            long_run: ((HISTORY_POLLS - 1) * self.long_run + poll) / HISTORY_POLLS,
+            calm_polls: if is_expensive_step { 0 } else { self.calm_polls.saturating_add(1) },
+        }
+    }
+
+    /// The average alone does not show a consumer, which has many short polls for each long one.
+    fn is_heavy(self) -> bool {
+        self.calm_polls < HISTORY_POLLS || self.long_run > HEAVY
+    }
 }
 
 impl ThreadLoad {
@@ -43,10 +80,41 @@ impl ThreadLoad {
     }
 }
 
+/// Yields between the expensive steps of a task. Such tasks share one permit per processor, so that a cheap request
+/// waits for one step rather than for one step of each task. Does nothing in a simulation, which does not model CPU
+/// time.
+pub async fn yield_to_cheap_work() {
+    take_turn(true).await;
+    IS_IN_EXPENSIVE_STEP.set(true);
+}
+
+/// Like [`yield_to_cheap_work`], for a task that may only have been unlucky.
+pub(super) async fn take_turn_as_current_task() {
+    take_turn(IS_HEAVY.get()).await;
+}
+
+/// Heavy tasks wait in a queue of their own, from which only a few at a time join the others.
+async fn take_turn(is_heavy: bool) {
+    static HEAVY_PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(parallelism()));
+    static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(parallelism()));
+    #[cfg(feature = "simulation")]
+    if crate::simulation::current_process().is_some() {
+        return;
+    }
+    // A separate task holds the permits, so that a caller that is not polled for a while cannot block the others.
+    let holder = tokio::spawn(async move {
+        let _heavy_permit = if is_heavy { Some(HEAVY_PERMITS.acquire().await) } else { None };
+        let _permit = PERMITS.acquire().await;
+        tokio::task::yield_now().await;
+    });
+    // Fails only when the runtime is shutting down.
+    let _ = holder.await;
+}
+
 /// Runs the future of a task, and lets cheap work go first whenever it is costly and not `is_exempt`. A simulation has
 /// no turns, because it does not model CPU time.
 pub fn taking_turns<F: Future + Unpin>(mut work: F, is_exempt: Arc<AtomicBool>) -> impl Future<Output = F::Output> {
-    let (mut average, mut turn) = (Duration::ZERO, None);
+    let (mut cost, mut turn) = (PollCost::default(), None);
     poll_fn(move |context| {
         let is_measured = !is_exempt.load(Ordering::Relaxed);
         #[cfg(feature = "simulation")]
@@ -54,20 +122,23 @@ pub fn taking_turns<F: Future + Unpin>(mut work: F, is_exempt: Arc<AtomicBool>) 
         if !is_measured {
             return Pin::new(&mut work).poll(context);
         }
-        let is_costly = average > COSTLY;
+        let is_costly = cost.recent > COSTLY;
         if turn.is_none() && LOAD.get().needs_turn(is_costly) {
-            turn = Some(Box::pin(yield_to_cheap_work()));
+            turn = Some(Box::pin(take_turn(cost.is_heavy())));
         }
         if let Some(turn) = &mut turn {
             ready!(turn.as_mut().poll(context));
             LOAD.take();
         }
         let (had_turn, started) = (turn.take().is_some(), Instant::now());
+        IS_HEAVY.set(cost.is_heavy());
+        IS_IN_EXPENSIVE_STEP.set(false);
         let poll: Poll<F::Output> = Pin::new(&mut work).poll(context);
-        let elapsed = started.elapsed();
-        average = (7 * average + elapsed) / 8;
+        IS_HEAVY.set(false);
+        let (elapsed, is_expensive_step) = (started.elapsed(), IS_IN_EXPENSIVE_STEP.get());
+        cost = cost.add(elapsed, is_expensive_step);
         if elapsed > COSTLY {
-            LOAD.set(LOAD.get().add(elapsed, is_costly || had_turn));
+            LOAD.set(LOAD.get().add(elapsed, is_costly || had_turn || is_expensive_step));
         }
         poll
     })
@@ -76,8 +147,42 @@ pub fn taking_turns<F: Future + Unpin>(mut work: F, is_exempt: Arc<AtomicBool>) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::task::{block_on_real, parallelism, spawn};
+    use crate::task::{block_on_real, spawn};
     use std::sync::atomic::AtomicUsize;
+
+    #[test]
+    fn task_is_not_heavy_after_one_preempted_poll() {
+        let after = |polls, micros| {
+            (0..polls).fold(PollCost::default(), |cost, _| cost.add(Duration::from_micros(micros), false))
+        };
+        let preempted = after(100, 150).add(Duration::from_millis(30), false);
+        assert!(preempted.recent > COSTLY && !preempted.is_heavy());
+        assert!(after(10, 50).is_heavy() && after(100, 2_000).is_heavy());
+        assert!(after(100, 50).add(Duration::ZERO, true).is_heavy());
+    }
+
+    #[test]
+    fn turn_of_light_task_overtakes_queue_of_heavy_ones() {
+        block_on_real(async {
+            let (done, count) = (Arc::new(AtomicUsize::new(0)), 100 * parallelism());
+            let (queued, mut all_queued) = crate::sync::mpsc::channel::<()>(1);
+            for _ in 0..count {
+                let (done, queued) = (done.clone(), queued.clone());
+                spawn("heavy", async move {
+                    drop(queued);
+                    yield_to_cheap_work().await;
+                    std::thread::sleep(Duration::from_millis(5));
+                    done.fetch_add(1, Ordering::Relaxed);
+                });
+            }
+            drop(queued);
+            all_queued.recv().await;
+            let before = done.load(Ordering::Relaxed);
+            take_turn(false).await;
+            let ahead = done.load(Ordering::Relaxed) - before;
+            assert!(ahead < count / 2, "{ahead} of {count} ran first");
+        });
+    }
 
     #[test]
     fn cheap_task_overtakes_burst_of_costly_ones() {
