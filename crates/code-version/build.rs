@@ -8,6 +8,9 @@ use std::{env, error::Error, fs, hash::Hasher};
 const INPUTS: &[&str] =
     &["Cargo.lock", "*/src", "crates/*/src", "crates/*/build.rs", "crates/protocol/messages", "scenarios", "vendor"];
 
+/// The crates that only run on a real host.
+const NEVER_SIMULATED: &[&str] = &["crates/cli", "crates/supervisor"];
+
 /// Other files in those directories are snapshots, or left by an editor.
 const EXTENSIONS: &[&str] = &["json", "lock", "rs", "toml"];
 
@@ -17,7 +20,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     for pattern in INPUTS {
         let inputs = glob::glob(pattern)?.collect::<Result<Vec<_>, _>>()?;
         assert!(!inputs.is_empty(), "{pattern} matches nothing");
-        for input in inputs.into_iter().filter(|input| !input.starts_with("crates/cli")) {
+        for input in inputs.into_iter().filter(|input| !NEVER_SIMULATED.iter().any(|it| input.starts_with(it))) {
             println!("cargo:rerun-if-changed=../../{}", input.display());
             for file in glob::glob(&format!("{}/**/[!.]*", input.display()))?.chain([Ok(input)]) {
                 let file = file?;

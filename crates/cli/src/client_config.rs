@@ -6,8 +6,7 @@ use metadata::config::{keys::ConfigScope, values::lookup_key};
 use security::{ClientSecurity, JAAS_FILE, SecuritySettings};
 use std::time::Duration;
 
-/// The environment variable that replaces `--command-config`.
-pub const FILE_VARIABLE: &str = "GREGOR_COMMAND_CONFIG";
+pub use supervisor::FILE_VARIABLE;
 
 /// Returns the options of a client with these properties, of which a later one overrides an earlier one. Keys that are
 /// not [`is_connection_key`] are left to the caller.

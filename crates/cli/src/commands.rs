@@ -1,20 +1,14 @@
 //! The `gregor` subcommands. Each has one file, one variant in [`Command`] and one match arm in [`run`].
 
 use crate::{
-    client_config,
-    local_security::SecurityFlags,
     logging::{self, LogFormat, LogOptions},
     output::CliError,
-    properties::{self, split_list},
 };
 use clap::{Parser, Subcommand};
-use client::{
-    admin::Admin,
-    cluster::{Cluster, ClusterOptions},
-};
-use std::{path::PathBuf, process::ExitCode, sync::LazyLock};
+use std::{process::ExitCode, sync::LazyLock};
 
 mod acl;
+mod bootstrap;
 mod cluster;
 mod completion;
 mod config;
@@ -23,9 +17,9 @@ mod dev;
 mod doctor;
 mod group;
 mod install_tools;
-mod leaderless;
 pub mod log;
 mod man;
+mod partition_table;
 mod produce;
 mod profile;
 pub mod server;
@@ -35,6 +29,8 @@ mod test;
 mod topic;
 mod transaction;
 mod verify;
+
+pub use bootstrap::BootstrapArgs;
 
 /// A Kafka-compatible broker with a deterministic simulator: run a whole cluster from one seed, and replay it.
 ///
@@ -51,7 +47,7 @@ pub struct Cli {
     #[arg(long, global = true, value_enum, env = logging::FORMAT_VARIABLE, value_name = "FORMAT", hide_env_values = true)]
     log_format: Option<LogFormat>,
     #[command(flatten)]
-    security: SecurityFlags,
+    security: SecurityArgs,
     #[command(subcommand)]
     command: Option<Command>,
 }
@@ -79,15 +75,39 @@ enum Command {
     Man(man::ManArgs),
 }
 
+// Not a doc comment, which clap would show as the description of each command that has these options.
+#[derive(clap::Args)]
+struct SecurityArgs {
+    /// Encrypt connections with TLS, using a new certificate authority and a certificate for localhost
+    #[arg(long)]
+    tls: bool,
+    /// Require a login and enforce ACLs, with the users admin (a super user) and alice, and random passwords
+    #[arg(long, value_enum, value_name = "MECHANISM")]
+    sasl: Option<MechanismArg>,
+}
+
+#[derive(clap::ValueEnum, Clone, Copy)]
+enum MechanismArg {
+    /// SCRAM-SHA-512, with users in the metadata log
+    Scram,
+    /// PLAIN, with users in a JAAS file
+    Plain,
+}
+
+impl SecurityArgs {
+    fn flags(&self) -> supervisor::SecurityFlags {
+        let sasl = self.sasl.map(|mechanism| match mechanism {
+            MechanismArg::Scram => supervisor::Mechanism::Scram,
+            MechanismArg::Plain => supervisor::Mechanism::Plain,
+        });
+        supervisor::SecurityFlags { tls: self.tls, sasl }
+    }
+}
+
 /// The default log filter of a server.
 pub const SERVER_LOG_FILTER: &str = "warn,openraft=error,gregor_requests=info,gregor_security=info";
 /// The timeout of an admin request.
 pub const ADMIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
-
-/// Creates an admin client with the default timeout. The caller must be inside the runtime.
-fn admin_client(options: ClusterOptions) -> Admin {
-    Admin::new(Cluster::new(options), ADMIN_TIMEOUT)
-}
 
 /// Returns the version string, which also shows whether this binary includes the simulator, and its cryptography.
 fn version() -> &'static str {
@@ -130,17 +150,17 @@ fn check_caller_version() -> Result<(), CliError> {
 
 /// Runs the selected subcommand, or the development server if there is none.
 pub fn run(arguments: Cli) -> Result<ExitCode, CliError> {
-    if matches!(arguments.command, Some(Command::Sim(_) | Command::Cluster(_))) {
+    if matches!(arguments.command, Some(Command::Sim(_) | Command::Cluster(_) | Command::Test(_))) {
         check_caller_version()?;
     }
-    if arguments.command.is_some() && arguments.security.is_enabled() {
+    if arguments.command.is_some() && arguments.security.flags().is_enabled() {
         return Err(CliError::usage(
             "--tls and --sasl belong after `cluster start` or `test`: other commands connect with --command-config",
         ));
     }
     let log_options = arguments.log_options();
     match arguments.command {
-        None => dev::run(arguments.security),
+        None => dev::run(arguments.security.flags()),
         Some(Command::Server(command)) => command.run(log_options),
         Some(Command::Storage(command)) => command.run(),
         Some(Command::Cluster(command)) => command.run(),
@@ -160,72 +180,5 @@ pub fn run(arguments: Cli) -> Result<ExitCode, CliError> {
         Some(Command::InstallTools(command)) => command.run(),
         Some(Command::Completion(command)) => command.run(),
         Some(Command::Man(command)) => command.run(),
-    }
-}
-
-/// The `--bootstrap` and `--command-config` options of the commands that connect to a cluster.
-#[derive(clap::Args)]
-pub struct BootstrapArgs {
-    /// Bootstrap servers (default: --command-config, KAFKA_BOOTSTRAP_SERVERS, the current profile, localhost:9092)
-    #[arg(long, short, env = "GREGOR_BOOTSTRAP", value_name = "HOST:PORT,..", global = true)]
-    bootstrap: Option<String>,
-    /// Properties file of a Kafka client, with security.protocol and the ssl.* and sasl.* keys
-    /// (default: GREGOR_COMMAND_CONFIG, or the current profile's file)
-    #[arg(long, value_name = "FILE", global = true)]
-    command_config: Option<PathBuf>,
-}
-
-/// The environment variable from which Kafka clients conventionally take their bootstrap servers.
-const BOOTSTRAP_VARIABLE: &str = "KAFKA_BOOTSTRAP_SERVERS";
-const BOOTSTRAP_DEFAULT: &str = "localhost:9092";
-
-impl BootstrapArgs {
-    /// Returns the client options. No connection is opened yet.
-    ///
-    /// The bootstrap servers come from the option, the file of `--command-config`, the environment, the current profile
-    /// or the default, in that order. A profile's file applies only together with its servers, so that its password
-    /// is never sent to another cluster.
-    ///
-    /// # Errors
-    /// The profiles or the client's properties cannot be read, or are invalid. It is unclear whether the profile's file
-    /// or the environment's applies.
-    pub fn options(&self) -> Result<ClusterOptions, CliError> {
-        let inherited = std::env::var_os(client_config::FILE_VARIABLE).filter(|path| !path.is_empty());
-        let file = self.command_config.clone().or(inherited.map(PathBuf::from));
-        let mut properties = file.as_deref().map(properties::read).transpose()?;
-        let variable = std::env::var(BOOTSTRAP_VARIABLE).ok();
-        let in_file = properties.iter().flatten().rfind(|(key, _)| key == "bootstrap.servers");
-        let others = in_file.map(|(_, servers)| servers.clone()).into_iter().chain(variable);
-        let mut servers = self.bootstrap.iter().cloned().chain(others.filter(|it| !it.trim().is_empty())).next();
-        if servers.is_none()
-            && let Some(profile) = profile::current()?
-        {
-            servers = Some(profile.bootstrap);
-            if file.is_some() && self.command_config.is_none() {
-                return Err(CliError::new(format!(
-                    "{} names a file without bootstrap.servers, and a profile is current: unset the variable, or give \
-                     --bootstrap or --command-config",
-                    client_config::FILE_VARIABLE
-                )));
-            }
-            if properties.is_none() {
-                properties = profile.command_config.as_deref().map(properties::read).transpose()?;
-            }
-        }
-        let properties = properties.unwrap_or_default();
-        let unused = properties.iter().filter(|(key, _)| !client_config::is_connection_key(key));
-        unused.for_each(|(key, _)| client_config::warn_without_effect(key));
-        let servers = split_list(servers.as_deref().unwrap_or(BOOTSTRAP_DEFAULT)).map(String::from).collect();
-        client_config::cluster_options(servers, &properties)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn bootstrap_addresses_are_split_at_commas_and_trimmed() {
-        assert_eq!(split_list(" a:1,, b:2 ").collect::<Vec<_>>(), ["a:1", "b:2"]);
     }
 }

@@ -8,16 +8,16 @@ mod committer;
 mod consumer_groups;
 mod deliveries;
 mod environment;
+mod health;
 mod http;
 mod kafka_tools;
-mod local_cluster;
-mod local_security;
 mod logging;
 mod node_process;
 mod open_transactions;
 mod output;
 mod processes;
 mod properties;
+mod session;
 #[cfg(any(test, not(feature = "simulation")))]
 #[cfg_attr(feature = "simulation", expect(dead_code, reason = "a build with the simulator only tests this module"))]
 mod simulator;

@@ -50,21 +50,13 @@ pub async fn serve(node: &Node, signals: NodeSignals, on_ready: impl FnOnce()) -
     let stop = async {
         signals.running.received().await;
     };
-    let result = run(node, Some(signals.starting), on_ready, stop).await;
+    let result = run(node, signals.starting, on_ready, stop).await;
     result.map_err(|failure| name_variables(node.config().properties(), failure))
-}
-
-/// Like [`serve`], but runs until `stop` completes.
-///
-/// # Errors
-/// The node fails to start, or its broker or controller fails.
-pub async fn serve_until(node: &Node, on_ready: impl FnOnce(), stop: impl Future<Output = ()>) -> Result<(), CliError> {
-    run(node, None, on_ready, stop).await
 }
 
 async fn run(
     node: &Node,
-    starting: Option<ExitOnSignal>,
+    starting: ExitOnSignal,
     on_ready: impl FnOnce(),
     stop: impl Future<Output = ()>,
 ) -> Result<(), CliError> {

@@ -32,7 +32,7 @@ impl fmt::Display for CliError {
     }
 }
 
-impl<E: std::error::Error> From<E> for CliError {
+impl<E: std::error::Error + 'static> From<E> for CliError {
     fn from(error: E) -> Self {
         let mut message = error.to_string();
         let mut cause = error.source();
@@ -43,7 +43,12 @@ impl<E: std::error::Error> From<E> for CliError {
             }
             cause = inner.source();
         }
-        Self::new(message)
+        let of_supervisor = (&error as &dyn std::any::Any).downcast_ref();
+        if of_supervisor.is_some_and(supervisor::SupervisorError::is_usage) {
+            Self::usage(message)
+        } else {
+            Self::new(message)
+        }
     }
 }
 
@@ -102,19 +107,68 @@ pub fn print_rows<T: Clone + Into<Value>>(
     headings: &[&str],
     rows: &[Vec<T>],
 ) -> Result<(), CliError> {
-    let rows = rows.iter().map(|row| row.iter().cloned().map(Into::<Value>::into));
     match format {
         OutputFormat::Table => {
-            let rows: Vec<Vec<String>> = rows.map(|row| row.map(|value| cell(&value)).collect()).collect();
-            print!("{}", table(headings, &rows));
+            let cells = |row: &Vec<T>| row.iter().map(|value| cell(&value.clone().into())).collect();
+            print!("{}", table(headings, &rows.iter().map(cells).collect::<Vec<_>>()));
             Ok(())
         }
-        OutputFormat::Json => {
-            let objects: Vec<serde_json::Map<String, Value>> =
-                rows.map(|row| headings.iter().copied().map(json_key).zip(row).collect()).collect();
-            print_json(&objects)
+        OutputFormat::Json => print_json(&json_rows(headings, rows)),
+    }
+}
+
+/// Converts rows to the JSON list that [`print_rows`] prints.
+pub fn json_rows<T: Clone + Into<Value>>(headings: &[&str], rows: &[Vec<T>]) -> Value {
+    let object = |row: &Vec<T>| headings.iter().copied().map(json_key).zip(row.iter().cloned()).collect::<Value>();
+    rows.iter().map(object).collect()
+}
+
+/// A change that a command has made: a sentence, and the same as a JSON object.
+pub type ChangeReport = (String, Value);
+
+/// Prints the changes that succeeded, one in each line or as a JSON list, and then [`report_failures`].
+///
+/// # Errors
+/// The last failure.
+pub fn print_changes(
+    format: OutputFormat,
+    outcomes: impl IntoIterator<Item = Result<ChangeReport, CliError>>,
+) -> Result<(), CliError> {
+    let (mut objects, mut failures) = (Vec::new(), Vec::new());
+    for outcome in outcomes {
+        match outcome {
+            Ok((_, object)) if format == OutputFormat::Json => objects.push(object),
+            Ok((sentence, _)) => println!("{sentence}"),
+            Err(failure) => failures.push(failure),
         }
     }
+    if !objects.is_empty() {
+        print_json(&objects)?;
+    }
+    report_failures(failures)
+}
+
+/// Prints every failure except the last.
+///
+/// # Errors
+/// The last failure, which the caller prints.
+pub fn report_failures(mut failures: Vec<CliError>) -> Result<(), CliError> {
+    let last = failures.pop();
+    failures.iter().for_each(|failure| eprintln!("gregor: {failure}"));
+    last.map_or(Ok(()), Err)
+}
+
+/// Returns a flag as a JSON boolean, or for a table as one of two words.
+pub fn flag(format: OutputFormat, is_set: bool, [set, unset]: [&str; 2]) -> Value {
+    match format {
+        OutputFormat::Json => is_set.into(),
+        OutputFormat::Table => if is_set { set } else { unset }.into(),
+    }
+}
+
+/// Returns a number with a noun, which gets an `s` unless the number is 1.
+pub fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// Returns the JSON key of a table's heading.

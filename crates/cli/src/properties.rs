@@ -2,7 +2,7 @@
 
 use crate::output::CliError;
 use metadata::config::file::parse_lines;
-pub use metadata::config::file::{format, split_list};
+pub use metadata::config::file::split_list;
 use runtime::disk::Disk;
 use std::path::Path;
 

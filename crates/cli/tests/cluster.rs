@@ -17,6 +17,8 @@ use tempfile::TempDir;
 
 #[path = "cluster/bit_flips.rs"]
 mod bit_flips;
+#[path = "cluster/diagnostics.rs"]
+mod diagnostics;
 #[allow(dead_code, reason = "shared with the fuzzer in fuzz/")]
 #[path = "../../protocol/tests/fuzz/enemy.rs"]
 mod enemy;
@@ -43,6 +45,8 @@ mod readme;
 mod scenarios;
 #[path = "cluster/security.rs"]
 mod security;
+#[path = "cluster/supervision.rs"]
+mod supervision;
 #[path = "cluster/transactions.rs"]
 mod transactions;
 #[path = "cluster/verify_transactions.rs"]
@@ -117,6 +121,12 @@ impl Drop for TestCluster {
     fn drop(&mut self) {
         self.cluster(&["stop"]);
     }
+}
+
+/// Returns a command's output without the notices of what it waits for, which a slow machine may add to any command.
+fn without_waiting(output: &[u8]) -> String {
+    let output = String::from_utf8_lossy(output);
+    output.split_inclusive('\n').filter(|line| !line.starts_with("gregor: waiting: ")).collect()
 }
 
 /// The start of the next search for ports. Tests run concurrently, and ports that one test has chosen may not be bound
@@ -254,7 +264,7 @@ fn write_lines(nodes: &TestCluster, lines: &str) -> String {
     let mut command = nodes.gregor(&["produce", "orders"]);
     let mut child = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs");
     child.stdin.take().expect("stdin is piped").write_all(lines.as_bytes()).expect("the input is written");
-    String::from_utf8_lossy(&child.wait_with_output().expect("the process exits").stderr).into_owned()
+    without_waiting(&child.wait_with_output().expect("the process exits").stderr)
 }
 
 /// Returns the metric names in a file of the folder `packaging`.

@@ -43,6 +43,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("node", &["protocol", "metadata", "storage", "controller", "broker", "runtime", "security"]),
+    ("supervisor", &["protocol", "metadata", "client", "scenario", "node", "runtime", "security"]),
     (
         "sim",
         &[

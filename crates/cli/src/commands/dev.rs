@@ -2,7 +2,6 @@
 //! configuration.
 
 use crate::{
-    local_security::{LocalSecurity, SecurityFlags},
     node_process::{self, NodeSignals},
     output::CliError,
 };
@@ -11,6 +10,7 @@ use node::random_cluster_id;
 use runtime::{disk::Disk, task::block_on_real};
 use std::{path::Path, process::ExitCode};
 use storage::directory::MetaProperties;
+use supervisor::{LocalSecurity, SecurityFlags};
 
 const DATA_DIR: &str = "gregor-data/dev";
 
@@ -48,7 +48,7 @@ pub fn run(flags: SecurityFlags) -> Result<ExitCode, CliError> {
 ///
 /// # Errors
 /// Fails if `data` is not a valid value for `log.dirs`.
-pub fn set_defaults(
+fn set_defaults(
     properties: &mut Properties,
     [port, controller_port]: [u16; 2],
     data: &str,

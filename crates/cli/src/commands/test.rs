@@ -1,31 +1,38 @@
-//! `gregor test`: runs a temporary node for the duration of one command.
+//! `gregor test`: runs a temporary cluster for the duration of one command, or of a test library's process.
 
-use crate::{
-    commands::{dev, server},
-    local_security::{LocalSecurity, SecurityFlags},
-    node_process,
-    output::CliError,
+use super::cluster::start::ShapeArgs;
+use crate::output::CliError;
+use runtime::{
+    sync::oneshot,
+    task::{self, TerminationSignals, block_on_real},
+    time,
 };
-use metadata::config::{Properties, PropertyOrigin};
-use node::random_cluster_id;
-use runtime::task::{self, block_on_real};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
-    io,
-    net::TcpListener,
+    io::{self, Write},
     os::unix::process::ExitStatusExt,
-    path::Path,
-    pin::pin,
     process::{Command, ExitCode, ExitStatus},
+    sync::Arc,
+    time::Duration,
 };
+use supervisor::{ClusterPlan, PortChoice, Supervisor, TemporaryCluster};
 
-/// The memory-backed file system on Linux.
-const SHM_DIR: &str = "/dev/shm";
+/// Tests create their topics as they go, and small internal topics make the first group and transaction quick.
+const PROPERTIES: [(&str, &str); 3] = [
+    ("auto.create.topics.enable", "true"),
+    ("offsets.topic.num.partitions", "3"),
+    ("transaction.state.log.num.partitions", "3"),
+];
 
-/// Run a command against a temporary node on a free port, and exit with the command's exit code
+/// How long a command has to end by itself after Ctrl-C.
+const SIGNAL_GRACE: Duration = Duration::from_secs(10);
+
+/// Run a command against a temporary cluster on free ports, and exit with the command's exit code
 ///
-/// The command gets the node's address in KAFKA_BOOTSTRAP_SERVERS and GREGOR_BOOTSTRAP. The node's data is stored in
-/// memory (/dev/shm) if possible, and is deleted afterwards.
+/// The command gets the brokers' addresses in KAFKA_BOOTSTRAP_SERVERS and GREGOR_BOOTSTRAP, and the address of the
+/// control API, which injects faults, in GREGOR_HTTP. `gregor cluster kill` and its siblings work inside it too. The
+/// data is stored in memory (/dev/shm) if possible, and is deleted afterwards. After a failure, the logs are kept. A
+/// request fault that never fired is a failure.
 ///
 /// With --tls or --sasl, the command also gets the paths of a client.properties in GREGOR_COMMAND_CONFIG, of a
 /// librdkafka configuration in KCAT_CONFIG, of the CA certificate in GREGOR_CA_FILE, and of the password of the user
@@ -33,77 +40,130 @@ const SHM_DIR: &str = "/dev/shm";
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor test -- pytest -q\n  gregor test --tls --sasl scram -- gregor acl list\n  gregor test \
-         -o num.partitions=3 -- sh -c 'gregor topic create orders && gregor topic describe orders'"
+         --scenario failover.toml -- mvn test\n  gregor test -n 1 -o num.partitions=3 -- sh -c 'gregor topic create \
+         orders && gregor topic describe orders'",
+    mut_arg("overrides", |overrides| overrides.short('o'))
 )]
 pub struct TestArgs {
-    /// Set a property of the node; can be repeated
-    #[arg(long = "override", short = 'o', value_name = "KEY=VALUE")]
-    overrides: Vec<String>,
     #[command(flatten)]
-    security: SecurityFlags,
+    shape: ShapeArgs,
+    /// Take the cluster and the topics from a scenario, and play its timeline while the command runs
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "controllers", "racks", "no_faults", "serve"])]
+    scenario: Option<String>,
+    /// Connect clients to the nodes directly, without the proxy that request faults and network faults need
+    #[arg(long)]
+    no_faults: bool,
+    /// Instead of running a command, print the cluster as one line of JSON, and stay until standard input ends
+    #[arg(long, conflicts_with = "command")]
+    serve: bool,
     /// Command to run, with its arguments
-    #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
+    #[arg(required_unless_present = "serve", trailing_var_arg = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
 
 impl TestArgs {
-    /// Starts the node, runs the command once the node is ready, and then stops the node.
+    /// Starts the cluster, runs the command once it is ready, and then destroys the cluster.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let memory = Path::new(SHM_DIR);
-        let parent = if memory.is_dir() { memory.to_path_buf() } else { std::env::temp_dir() };
-        let folder = tempfile::TempDir::with_prefix_in("gregor-test-", parent)?;
-        // Both listeners stay open until both ports are known, so that the ports differ.
-        let listeners = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
-        let [port, controller_port] = [listeners[0].local_addr()?.port(), listeners[1].local_addr()?.port()];
-        drop(listeners);
-        let mut properties = Properties::new();
-        let bootstrap = format!("localhost:{port}");
-        let security = LocalSecurity::new(self.security, folder.path());
-        security.prepare(&bootstrap)?;
-        let data = folder.path().join("data");
-        dev::set_defaults(&mut properties, [port, controller_port], &data.to_string_lossy(), &security)?;
-        properties.set("gregor.http.listener", "", PropertyOrigin::DevelopmentMode)?;
-        server::apply_overrides(&mut properties, &self.overrides)?;
-        let node = node_process::configure(&properties)?;
-        let (ready, serving) = runtime::sync::shutdown();
+        let Some(source) = &self.scenario else {
+            let plan = self.shape.plan(&PROPERTIES, PortChoice::Free, !self.no_faults)?;
+            return with_cluster(&plan, async |supervisor, signals| match self.serve {
+                true => serve(supervisor, signals).await,
+                false => self.run_command(supervisor, signals).await,
+            });
+        };
+        self.run_scenario(source)
+    }
+
+    #[cfg(not(feature = "simulation"))]
+    fn run_scenario(&self, _source: &str) -> Result<ExitCode, CliError> {
+        Err(crate::simulator::exec())
+    }
+
+    #[cfg(feature = "simulation")]
+    fn run_scenario(&self, source: &str) -> Result<ExitCode, CliError> {
+        let scenario = super::cluster::run::load_for_test(source)?;
+        let plan = self.shape.plan_of(scenario.cluster.clone(), PortChoice::Free, true)?;
+        with_cluster(&plan, async |supervisor, signals| {
+            let command = self.run_command(supervisor, signals);
+            let (code, missed) = super::cluster::run::play_during(&scenario, supervisor, command).await?;
+            Ok(fail_for(code?, missed))
+        })
+    }
+
+    async fn run_command(&self, supervisor: &Supervisor, signals: TerminationSignals) -> Result<u8, CliError> {
         let mut command = Command::new(&self.command[0]);
-        command.args(&self.command[1..]).env("KAFKA_BOOTSTRAP_SERVERS", &bootstrap).env("GREGOR_BOOTSTRAP", &bootstrap);
-        for (variable, path) in security.variables() {
-            // An inherited file belongs to another cluster.
-            match path {
-                Some(path) => command.env(variable, path),
+        command.args(&self.command[1..]).env_remove(crate::CALLER_VERSION_VARIABLE);
+        for (variable, value) in supervisor.environment() {
+            match value {
+                Some(value) => command.env(variable, value),
                 None => command.env_remove(variable),
             };
         }
-        let mut status = None;
-        block_on_real(async {
-            node.format(&random_cluster_id(), true, &security.scram_users()?).await?;
-            let done = async {
-                serving.requested().await;
-                status = Some(run_command(command).await);
-            };
-            node_process::serve_until(&node, || ready.request(), done).await
-        })?;
-        let status = status.ok_or_else(|| CliError::new("the node stopped before it became ready"))?;
+        let status = wait_for(command, signals).await;
         let status = status.map_err(|error| CliError::usage(format!("{}: {error}", self.command[0])))?;
-        Ok(ExitCode::from(exit_code(status)))
+        let unfired = supervisor.request_faults().into_iter().filter(|fault| fault.fired == 0);
+        Ok(fail_for(exit_code(status), unfired.map(|fault| format!("the fault '{}' never fired", fault.description))))
     }
 }
 
-/// Runs a command and waits for it. A termination signal is forwarded to the command, so that the node stops only after
-/// it.
-async fn run_command(mut command: Command) -> io::Result<ExitStatus> {
+/// Reports the faults that a test has asked for in vain, which fail it. Returns its exit code.
+fn fail_for(code: u8, missed: impl IntoIterator<Item = String>) -> u8 {
+    let count = missed.into_iter().inspect(|line| eprintln!("error: {line}")).count();
+    if count > 0 { code.max(1) } else { code }
+}
+
+/// Runs `test`, which returns an exit code, on a cluster that is ready. Keeps the logs if either of them fails.
+fn with_cluster(
+    plan: &ClusterPlan,
+    test: impl AsyncFnOnce(&Arc<Supervisor>, TerminationSignals) -> Result<u8, CliError>,
+) -> Result<ExitCode, CliError> {
+    block_on_real(async {
+        let cluster = TemporaryCluster::create(plan, true).await?;
+        let result = match cluster.supervisor.cluster().start_all().await {
+            Ok(()) => Box::pin(test(&cluster.supervisor, TerminationSignals::install()?)).await,
+            Err(error) => Err(error.into()),
+        };
+        if result.as_ref().map_or_else(|error| error.code != 2, |code| *code != 0) {
+            match cluster.supervisor.save_logs() {
+                Ok(folder) => eprintln!("The logs of the nodes are kept in {}", folder.display()),
+                Err(error) => eprintln!("The logs of the nodes cannot be kept: {error}"),
+            }
+        }
+        cluster.destroy().await?;
+        result.map(ExitCode::from)
+    })
+}
+
+async fn serve(supervisor: &Supervisor, signals: TerminationSignals) -> Result<u8, CliError> {
+    // If the reader has died, so has the writer of standard input.
+    let _ = writeln!(io::stdout(), "{}", supervisor.describe());
+    let (open, closed) = oneshot::channel::<()>();
+    task::spawn_detached_thread("standard-input", move || drop((io::copy(&mut io::stdin(), &mut io::sink()), open)))?;
+    runtime::select! {
+        _ = closed => {}
+        () = signals.received() => {}
+    }
+    Ok(0)
+}
+
+/// Runs a command and waits for it, also after a termination signal, so that it can clean up while the cluster runs.
+/// Ctrl-C has reached it too. It gets SIGTERM after [`SIGNAL_GRACE`] or at a second signal, and SIGKILL at the next.
+async fn wait_for(mut command: Command, signals: TerminationSignals) -> io::Result<ExitStatus> {
     let mut child = command.spawn()?;
     let pid = Pid::from_child(&child);
-    let mut running = pin!(task::blocking(move || child.wait()));
-    let mut interrupted = pin!(task::termination_requested());
+    let escalate = async {
+        signals.received().await;
+        time::timeout(SIGNAL_GRACE, task::termination_requested()).await.unwrap_or(Ok(()))?;
+        // These fail only if the command has just exited.
+        let _ = kill_process(pid, Signal::TERM);
+        task::termination_requested().await?;
+        let _ = kill_process(pid, Signal::KILL);
+        std::future::pending().await
+    };
     runtime::select! {
-        status = &mut running => return status?,
-        signal = &mut interrupted => signal?,
+        status = task::blocking(move || child.wait()) => status?,
+        failure = escalate => failure,
     }
-    // The command may have exited already, because a terminal signals both processes.
-    let _ = kill_process(pid, Signal::TERM);
-    running.await?
 }
 
 /// Returns the exit code as a shell reports it: 128 plus the signal number if a signal ended the command.

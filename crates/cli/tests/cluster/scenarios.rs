@@ -1,6 +1,5 @@
 //! `gregor cluster run`: scenarios on real processes.
 
-use super::free_ports;
 use serde_json::Value;
 use std::process::Command;
 use tempfile::TempDir;
@@ -22,7 +21,7 @@ fn run(lines: &str, arguments: &[&str]) -> (Option<i32>, String, String) {
     let file = temporary.path().join("scenario.toml");
     std::fs::write(&file, format!("title = \"t\"\n{lines}\n{CLIENTS}")).expect("the file is written");
     let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
-    command.args(["cluster", "run", "--base-port", &free_ports(3).to_string()]).arg(&file).args(arguments);
+    command.args(["cluster", "run"]).arg(&file).args(arguments);
     // A failed run keeps the directories of its nodes.
     let out = command.env("TMPDIR", temporary.path()).output().expect("the binary runs");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

@@ -6,22 +6,22 @@
 
 mod faults;
 mod judgement;
-mod kafka;
 mod limits;
 mod monitor;
 mod nodes;
 mod phases;
 mod timeline;
+mod with_command;
 
-use super::proxy::FaultProxy;
+pub use with_command::{load_for_test, play_during};
+
 use crate::{
     commands::sim::results,
     output::{CliError, OutputFormat, print_json},
 };
 use judgement::HistoryRecorder;
-use kafka::KafkaInstallation;
 use nodes::Nodes;
-use runtime::{disk::Disk, task, time};
+use runtime::{task, time};
 use sim::{
     loading,
     run::{FailureKind, RunOutcome},
@@ -33,11 +33,10 @@ use std::{
     process::ExitCode,
     time::Duration,
 };
+use supervisor::{ClusterPlan, KafkaInstallation, PortChoice, SecurityFlags, TemporaryCluster};
 
 /// How often a state that a run waits for is checked.
 const TICK: Duration = Duration::from_millis(20);
-/// How long the removal of the nodes' directory is retried.
-const REMOVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The arguments of `gregor cluster run`.
 #[derive(clap::Args)]
@@ -56,9 +55,9 @@ pub struct ClusterRunArgs {
     /// Keep the logs and data of the nodes, even if the run passes
     #[arg(long)]
     keep: bool,
-    /// Client port of the first node; each further node adds 1000. Behind the proxy, a node listens 100 ports higher
-    #[arg(long, default_value_t = 29092)]
-    base_port: u16,
+    /// Client port of the first node; each further node adds 1000 (default: any free ports)
+    #[arg(long, value_name = "PORT")]
+    base_port: Option<u16>,
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: OutputFormat,
@@ -118,23 +117,21 @@ impl ClusterRunArgs {
         history: &HistoryRecorder,
     ) -> Result<RunOutcome, CliError> {
         let signals = task::TerminationSignals::install()?;
-        let folder = tempfile::TempDir::with_prefix("gregor-run-")?;
-        let nodes = Nodes::create(folder.path(), &scenario.cluster, self.base_port, kafka).await?;
-        let proxy = FaultProxy::new(&nodes.cluster);
-        let listeners = proxy.listen().await?;
-        let folder = folder.keep();
+        let ports = self.base_port.map_or(PortChoice::Free, PortChoice::Base);
+        let (spec, security) = (scenario.cluster.clone(), SecurityFlags::default());
+        let plan = ClusterPlan { spec, ports, security, has_proxy: true, kafka };
+        let cluster = TemporaryCluster::create(&plan, false).await?;
+        let nodes = Nodes::new(&cluster.supervisor);
         let result = runtime::select! {
             () = signals.received() => Err(CliError::new("the run was interrupted")),
-            played = phases::play(&scenario, &nodes, proxy, self.output) => {
+            played = phases::play(&scenario, &nodes, self.output) => {
                 played.map(|played| judgement::judge(&scenario, &history.take(), played))
             }
         };
-        nodes.destroy().await;
-        listeners.close().await;
         if !self.keep && result.as_ref().is_ok_and(|outcome| outcome.failure.is_none()) {
-            remove(&folder).await?;
+            cluster.destroy().await?;
         } else {
-            eprintln!("The logs and data of the nodes are kept in {}", folder.display());
+            eprintln!("The logs and data of the nodes are kept in {}", cluster.keep().await?.display());
         }
         result
     }
@@ -190,16 +187,4 @@ fn load(source: &str) -> Result<ScenarioFile, CliError> {
         loading::load_text(name, text)
     };
     loaded.map_err(|error| CliError::usage(error.to_string()))
-}
-
-/// Removes the directory. Retries for a while, because a killed process may still create one last file in it.
-async fn remove(folder: &Path) -> Result<(), CliError> {
-    let (Some(parent), Some(name)) = (folder.parent().map(PathBuf::from), folder.file_name()) else { return Ok(()) };
-    let (disk, until) = (Disk::real(parent)?, time::now() + REMOVE_TIMEOUT);
-    loop {
-        match disk.remove_directory(&name.to_string_lossy()) {
-            Err(_) if time::now() < until => time::sleep(TICK).await,
-            removed => return Ok(removed?),
-        }
-    }
 }

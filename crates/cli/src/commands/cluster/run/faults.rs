@@ -1,14 +1,12 @@
 //! The faults that can be injected into real processes: by signals, and by the proxy in front of the nodes. Each does
 //! what its namesake in `sim/src/world/faults` does.
 
-use super::{TICK, monitor, timeline::TimelinePlayer};
-use crate::{
-    commands::cluster::proxy::{CLIENTS, Link, LinkFault},
-    output::comma_list,
-};
+use super::{TICK, timeline::TimelinePlayer};
+use crate::output::comma_list;
 use runtime::{task, time};
-use sim::scenario::{ClusterSpec, PartitionView, TimelineStep, fault::TargetKind};
+use sim::scenario::{PartitionView, TimelineStep, fault::TargetKind};
 use std::time::Duration;
+use supervisor::proxy::{Link, LinkFault, links};
 
 /// The names of the faults in scenario files.
 pub const SUPPORTED_FAULTS: [&str; 17] = [
@@ -74,7 +72,7 @@ impl TimelinePlayer {
 
     /// Returns the nodes that were running.
     async fn kill(&self, step: &TimelineStep, name: &str, nodes: &[i32]) -> Result<Vec<i32>, String> {
-        let killed = self.nodes.kill(nodes).await;
+        let killed = self.nodes.kill(nodes).await?;
         if killed.is_empty() {
             return Ok(killed);
         }
@@ -82,7 +80,7 @@ impl TimelinePlayer {
         self.hold(step).await;
         for _ in 0..if name == "crash-loop" { EXTRA_KILLS } else { 0 } {
             self.start_all(&killed).await?;
-            self.log.print("KILL", &format!("node {}", comma_list(&self.nodes.kill(&killed).await)));
+            self.log.print("KILL", &format!("node {}", comma_list(&self.nodes.kill(&killed).await?)));
         }
         self.start_all(&killed).await?;
         Ok(killed)
@@ -130,7 +128,8 @@ impl TimelinePlayer {
                 Ok(_) => log.print("STOPPED", &format!("node {id}")),
                 Err(error) => {
                     log.print("KILL", &error.message);
-                    nodes.kill(&[id]).await;
+                    // A node that survives this fails the recovery.
+                    nodes.kill(&[id]).await.ok();
                 }
             }
         })
@@ -165,7 +164,7 @@ impl TimelinePlayer {
     async fn has_rejoined(&self, id: i32, started_at: time::Instant) -> bool {
         let node = self.nodes.cluster.node(id).expect("the selector matched the node");
         if !node.is_broker() {
-            return monitor::known_controller(node).await.is_some();
+            return node.known_controller().await.is_some();
         }
         let observed = self.monitor.observed();
         let lags =
@@ -192,44 +191,20 @@ impl TimelinePlayer {
         if of_nodes.iter().any(Vec::is_empty) {
             return Err("no other node was on the other side".into());
         }
-        let links = of_nodes.concat();
-        self.proxy.add(&links, fault);
+        let (links, network) = (of_nodes.concat(), &self.nodes.supervisor.proxy().map_err(|it| it.message)?.network);
+        network.add(&links, fault);
         let and_others = if others.is_empty() { String::new() } else { format!(" and {}", comma_list(&others)) };
         self.record_fault(name, nodes, &and_others);
         self.hold(step).await;
-        self.proxy.remove(&links, fault);
+        network.remove(&links, fault);
         for _ in 0..if name == "flapping-link" { EXTRA_FLAPS } else { 0 } {
             time::sleep(FLAP_INTERVAL).await;
-            self.proxy.add(&links, fault);
+            network.add(&links, fault);
             time::sleep(FLAP_INTERVAL).await;
-            self.proxy.remove(&links, fault);
+            network.remove(&links, fault);
         }
         self.log.print("END", &format!("{name} {}", comma_list(nodes)));
         Ok(())
-    }
-}
-
-/// Returns the links that a network fault affects for node `id`, which is one of the `selected`.
-fn links(cluster: &ClusterSpec, fault: &str, (id, selected): (i32, &[i32]), other: Option<i32>) -> Vec<Link> {
-    let all = cluster.nodes();
-    let others = || all.iter().copied().filter(move |node| *node != id);
-    let next = others().find(|node| *node > id).or_else(|| others().next());
-    let peer = other.or(next).filter(|peer| *peer != id).into_iter();
-    let controllers = others().filter(|node| *node > cluster.brokers);
-    let (to, both) = (|node| (id, node), |node| [(id, node), (node, id)]);
-    match fault {
-        "isolate" => others().filter(|node| !selected.contains(node)).flat_map(both).collect(),
-        "client-cut" => both(CLIENTS).into(),
-        "partition" | "flapping-link" => peer.flat_map(both).collect(),
-        "one-way-cut" | "clog" | "slow-link" => peer.map(to).collect(),
-        "heartbeat-cut" => controllers.map(to).collect(),
-        "control-delay" => controllers.flat_map(both).collect(),
-        "data-cut" => others().filter(|node| *node <= cluster.brokers).flat_map(both).collect(),
-        "bridge" => {
-            let across = |a: i32| others().skip(1).step_by(2).flat_map(move |b| [(a, b), (b, a)]);
-            others().step_by(2).flat_map(across).collect()
-        }
-        _ => unreachable!("{fault} is not a supported network fault"),
     }
 }
 
@@ -242,26 +217,5 @@ mod tests {
         for name in SUPPORTED_FAULTS {
             assert!(sim::scenario::fault::find(name).is_some(), "{name}");
         }
-    }
-
-    #[test]
-    fn isolation_keeps_links_to_clients_and_between_selected_nodes() {
-        assert_eq!(links(&ClusterSpec::default(), "isolate", (1, &[1, 2]), None), [(1, 3), (3, 1)]);
-    }
-
-    #[test]
-    fn link_fault_takes_next_node_when_other_is_not_set() {
-        let cut = |id, other| links(&ClusterSpec::default(), "one-way-cut", (id, &[id]), other);
-        assert_eq!([cut(1, None), cut(3, None), cut(1, Some(3))], [[(1, 2)], [(3, 1)], [(1, 3)]]);
-        assert!(cut(1, Some(1)).is_empty());
-    }
-
-    #[test]
-    fn faults_tell_brokers_from_dedicated_controllers() {
-        let cluster = ClusterSpec { brokers: 2, controllers: 1, combined: false, ..ClusterSpec::default() };
-        let of = |fault| links(&cluster, fault, (1, &[1]), None);
-        assert_eq!(of("heartbeat-cut"), [(1, 101)]);
-        assert_eq!(of("data-cut"), [(1, 2), (2, 1)]);
-        assert_eq!(of("bridge"), [(2, 101), (101, 2)]);
     }
 }

@@ -5,11 +5,7 @@ use sim::scenario::{
     ClientSplit, ClusterSpec, Defaults, NodeSelector, Scenario, TimelineStep,
     condition::{Measure, StepCondition},
 };
-
-/// Returns whether Apache Kafka has a server property or a topic config that gregor has.
-pub fn is_known_to_kafka(name: &str) -> bool {
-    !name.starts_with("gregor.") && name != "unclean.recovery.strategy"
-}
+use supervisor::KafkaInstallation;
 
 /// Checks that a scenario can run on real processes, and returns notes on what differs from a simulated run.
 ///
@@ -66,7 +62,7 @@ fn check_for_kafka(scenario: &Scenario) -> Result<(), String> {
         return Err("Kafka rejects the values of defaults = \"short\": write defaults = \"kafka\"".into());
     }
     let of_topics = scenario.topics.iter().flat_map(|topic| topic.configs().into_keys());
-    match scenario.cluster.property_names().into_iter().chain(of_topics).find(|name| !is_known_to_kafka(name)) {
+    match scenario.cluster.property_names().into_iter().chain(of_topics).find(|name| !KafkaInstallation::knows(name)) {
         Some(name) => Err(format!("Kafka has no property '{name}': remove it, or run without --kafka")),
         None => Ok(()),
     }

@@ -1,10 +1,9 @@
 //! Follows the state of a real cluster, for selectors, conditions and the outcomes that no client sees.
 //!
-//! Every broker is polled for its metadata, not through the proxy, so no fault hides it. An isolated broker's metadata
+//! Every broker is polled for its metadata, as a client that no fault of the proxy affects. An isolated broker's metadata
 //! is stale: for each partition, the highest leader epoch counts, and within it the leader's own report. A state that
 //! lasts less than [`POLL_INTERVAL`] may be missed.
 
-use crate::local_cluster::{LocalCluster, LocalNode};
 use broker::group_coordinator::{OFFSETS_TOPIC, partition_for};
 use client::{ClientError, Connection, ConnectionOptions, PartitionName};
 use protocol::{
@@ -21,10 +20,9 @@ use runtime::{
 };
 use sim::scenario::{PartitionView, condition::Measure};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use supervisor::{LocalCluster, LocalNode, SupervisorError};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a controller may take to name the active one. A paused one never does.
-const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timestamp for which ListOffsets returns the high watermark.
 const LATEST: i64 = -1;
 /// The lock rank. No other lock is acquired while this one is held.
@@ -131,19 +129,23 @@ pub struct ClusterMonitor(Arc<Lock<ObservedCluster>>);
 
 impl ClusterMonitor {
     /// Polls every broker until `shutdown` is requested.
-    pub fn start(cluster: &LocalCluster, shutdown: &Shutdown) -> Self {
+    ///
+    /// # Errors
+    /// The cluster's credentials cannot be read.
+    pub fn start(cluster: &LocalCluster, shutdown: &Shutdown) -> Result<Self, SupervisorError> {
         let monitor = Self(Arc::new(Lock::new(RANK, ObservedCluster::default())));
         for node in cluster.brokers() {
             let (node, monitor, shutdown) = (node.clone(), monitor.clone(), shutdown.clone());
+            let options = cluster.client_options()?.connection;
             task::spawn("cluster-monitor", async move {
                 while !shutdown.is_requested() {
                     // The broker is down, paused or not ready.
-                    monitor.poll(&node, &shutdown).await.ok();
+                    monitor.poll(&node, options.clone(), &shutdown).await.ok();
                     time::sleep(POLL_INTERVAL).await;
                 }
             });
         }
-        monitor
+        Ok(monitor)
     }
 
     /// Locks the state.
@@ -152,9 +154,8 @@ impl ClusterMonitor {
     }
 
     /// Polls a broker over one connection.
-    async fn poll(&self, node: &LocalNode, shutdown: &Shutdown) -> Result<(), ClientError> {
-        let options = ConnectionOptions { client_id: "gregor-monitor".into(), ..ConnectionOptions::default() };
-        let connection = Connection::connect(&format!("127.0.0.1:{}", node.kafka_port + node.behind), options).await?;
+    async fn poll(&self, node: &LocalNode, options: ConnectionOptions, shutdown: &Shutdown) -> Result<(), ClientError> {
+        let connection = Connection::connect(&format!("127.0.0.1:{}", node.kafka_port), options).await?;
         while !shutdown.is_requested() {
             let asked_at = time::now();
             let response = connection.call(&MetadataRequest::default().with_topics(None)).await?;
@@ -178,26 +179,6 @@ async fn high_watermark(connection: &Connection, tp: &PartitionName) -> Result<O
     let response = connection.call(&request).await?;
     let listed = response.topics.first().and_then(|topic| topic.partitions.first());
     Ok(listed.filter(|partition| partition.error_code == 0).map(|partition| partition.offset))
-}
-
-/// Returns the controller that a majority of the voters names as active. An isolated one may still name itself.
-pub async fn active_controller(cluster: &LocalCluster) -> Option<i32> {
-    let ask = |node: LocalNode| task::spawn("controller-lookup", async move { known_controller(&node).await });
-    let answers: Vec<_> = cluster.controllers().cloned().map(ask).collect();
-    let (majority, mut votes) = (answers.len() / 2 + 1, BTreeMap::new());
-    for answer in answers {
-        let Ok(Some(id)) = answer.await else { continue };
-        *votes.entry(id).or_insert(0) += 1;
-        if votes[&id] >= majority {
-            return Some(id);
-        }
-    }
-    None
-}
-
-/// Returns the controller that a voter names as active, if it answers in time.
-pub async fn known_controller(node: &LocalNode) -> Option<i32> {
-    time::timeout(CONTROLLER_TIMEOUT, node.known_controller()).await.ok()?
 }
 
 #[cfg(test)]

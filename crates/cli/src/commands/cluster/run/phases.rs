@@ -6,14 +6,8 @@ use super::{
     nodes::Nodes,
     timeline::{TimelinePlayer, TimelineResult},
 };
-use crate::{
-    commands::cluster::proxy::FaultProxy,
-    output::{CliError, OutputFormat},
-};
-use client::{
-    PartitionName,
-    cluster::{Cluster, ClusterOptions},
-};
+use crate::output::{CliError, OutputFormat};
+use client::PartitionName;
 use runtime::{sync, task, time};
 use sim::{
     scenario::{PartitionView, Scenario},
@@ -70,21 +64,16 @@ impl Drop for LocalClients {
 ///
 /// # Errors
 /// The cluster, a topic or a group was not ready for the timeline.
-pub async fn play(
-    scenario: &Scenario,
-    nodes: &Nodes,
-    proxy: FaultProxy,
-    format: OutputFormat,
-) -> Result<PlayedRun, CliError> {
+pub async fn play(scenario: &Scenario, nodes: &Nodes, format: OutputFormat) -> Result<PlayedRun, CliError> {
     let (_polls_until_dropped, shutdown) = sync::shutdown();
-    let monitor = ClusterMonitor::start(&nodes.cluster, &shutdown);
+    let monitor = ClusterMonitor::start(&nodes.cluster, &shutdown)?;
     let mut clients = LocalClients { bootstrap: nodes.cluster.bootstrap(), tasks: Vec::new() };
     let running = set_up(scenario, nodes, &monitor, &mut clients).await.map_err(CliError::new)?;
     let leader_changes = || monitor.observed().leader_changes(|topic| scenario.topic(topic).is_some());
     let changes_in_setup = leader_changes();
     let log = EventLog { format, began_at: time::now() };
     running.begin();
-    let player = Arc::new(TimelinePlayer::new(scenario.clone(), nodes.clone(), proxy, monitor.clone(), log));
+    let player = Arc::new(TimelinePlayer::new(scenario.clone(), nodes.clone(), monitor.clone(), log));
     let steps = task::spawn("timeline", player.clone().play());
     time::sleep_until(player.ends_at()).await;
     running.stop_operators();
@@ -105,16 +94,21 @@ async fn set_up(
     monitor: &ClusterMonitor,
     clients: &mut LocalClients,
 ) -> Result<RunningClients, String> {
-    for id in nodes.ids() {
+    for id in nodes.cluster.ids() {
         nodes.start(id).await?;
     }
-    wait_until_healthy(scenario, nodes, monitor, PHASE_TIMEOUT).await?;
-    let client = Cluster::new(ClusterOptions::new(nodes.cluster.bootstrap()));
-    within(PHASE_TIMEOUT, "the topics were not created", workloads::create_topics(client, scenario)).await??;
-    wait_until_healthy(scenario, nodes, monitor, PHASE_TIMEOUT).await?;
+    create_topics(scenario, nodes, monitor).await?;
     let running = workloads::start(clients, scenario);
     within(PHASE_TIMEOUT, "the groups did not commit their first offsets", running.groups_ready()).await?;
     Ok(running)
+}
+
+/// Waits for the brokers, creates the topics, and waits until those are in sync.
+pub(super) async fn create_topics(scenario: &Scenario, nodes: &Nodes, monitor: &ClusterMonitor) -> Result<(), String> {
+    wait_until_healthy(scenario, nodes, monitor, PHASE_TIMEOUT).await?;
+    let client = nodes.client()?;
+    within(PHASE_TIMEOUT, "the topics were not created", workloads::create_topics(client, scenario)).await??;
+    wait_until_healthy(scenario, nodes, monitor, PHASE_TIMEOUT).await
 }
 
 /// Waits for the cluster to recover, stops the clients and reads all records. Notes the time of the recovery in
@@ -137,7 +131,7 @@ async fn settle(player: &TimelinePlayer, running: RunningClients, played: &mut P
     *recovery_time = healed_at.elapsed();
     let limit = PHASE_TIMEOUT + scenario.failover_allowance();
     within(limit, "the clients did not finish", running.stop()).await??;
-    let client = Cluster::new(ClusterOptions::new(nodes.cluster.bootstrap()));
+    let client = nodes.client()?;
     within(limit, "the final read did not finish", workloads::drain_with(client, scenario, offline.clone())).await??;
     log.print("SETTLED", "");
     Ok(())
@@ -152,8 +146,8 @@ async fn wait_until_healthy(
 ) -> Result<(), String> {
     let since = time::now();
     loop {
-        if let Some(id) = nodes.ids().into_iter().find(|id| nodes.cluster.pid(*id).is_none()) {
-            let log = nodes.cluster.node_folder(id).join("server.log");
+        if let Some(id) = nodes.cluster.ids().into_iter().find(|id| nodes.cluster.pid(*id).is_none()) {
+            let log = nodes.cluster.log_file(id);
             return Err(format!("node {id} exited: see {}", log.display()));
         }
         let Some(reason) = unhealthy(scenario, &monitor.observed(), since, |_| true) else { return Ok(()) };

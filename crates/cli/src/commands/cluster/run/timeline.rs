@@ -1,18 +1,15 @@
 //! Plays a timeline on real processes. Each step, and each repetition of one, is a task, so none delays another.
 
-use super::{
-    EventLog, TICK,
-    monitor::{self, ClusterMonitor},
-    nodes::Nodes,
-};
-use crate::commands::cluster::proxy::FaultProxy;
-use client::cluster::{Cluster, ClusterOptions};
+use super::{EventLog, TICK, monitor::ClusterMonitor, nodes::Nodes};
 use runtime::{sync::Lock, task, time};
 use sim::{
     operations,
     scenario::{AdminOperation, ClusterView, NodeSelector, Scenario, TimelineStep, condition::StepCondition},
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The lock rank. No other lock is acquired while this one is held.
 const RANK: u8 = 216;
@@ -26,13 +23,14 @@ pub struct TimelineResult {
     pub failed_steps: Vec<String>,
     /// Each optional step that did not happen, with the reason.
     pub omitted_steps: Vec<String>,
+    /// The indexes of the steps that have begun, or never will.
+    begun: BTreeSet<usize>,
 }
 
 /// Executes the steps of one run.
 pub struct TimelinePlayer {
     pub(super) scenario: Scenario,
     pub(super) nodes: Nodes,
-    pub(super) proxy: FaultProxy,
     pub(super) monitor: ClusterMonitor,
     pub(super) log: EventLog,
     result: Lock<TimelineResult>,
@@ -40,8 +38,8 @@ pub struct TimelinePlayer {
 
 impl TimelinePlayer {
     /// Creates a player whose timeline starts at the time zero of `log`.
-    pub fn new(scenario: Scenario, nodes: Nodes, proxy: FaultProxy, monitor: ClusterMonitor, log: EventLog) -> Self {
-        Self { scenario, nodes, proxy, monitor, log, result: Lock::new(RANK, TimelineResult::default()) }
+    pub fn new(scenario: Scenario, nodes: Nodes, monitor: ClusterMonitor, log: EventLog) -> Self {
+        Self { scenario, nodes, monitor, log, result: Lock::new(RANK, TimelineResult::default()) }
     }
 
     /// Returns the time at which the timeline ends, and with it every fault.
@@ -59,6 +57,14 @@ impl TimelinePlayer {
         self.result.lock().clone()
     }
 
+    /// Ends the account early: the steps that have not begun did not happen, for this reason. Returns the failed steps.
+    pub fn missed_steps(&self, reason: &str) -> Vec<String> {
+        let result = self.result.lock();
+        let steps = self.scenario.timeline.iter().enumerate();
+        let missed = steps.filter(|(index, step)| !step.optional && !result.begun.contains(index));
+        result.failed_steps.iter().cloned().chain(missed.map(|(index, step)| failure(index, step, reason))).collect()
+    }
+
     async fn play_step(self: Arc<Self>, index: usize) {
         let step = &self.scenario.timeline[index];
         let mut due = match self.first_due(step).await {
@@ -68,6 +74,7 @@ impl TimelinePlayer {
         let mut repetitions = Vec::new();
         while let Some(at) = due {
             time::sleep_until(at).await;
+            self.result.lock().begun.insert(index);
             let player = self.clone();
             repetitions.push(task::spawn("timeline-action", async move {
                 if let Err(reason) = player.execute(&player.scenario.timeline[index]).await {
@@ -106,7 +113,7 @@ impl TimelinePlayer {
     async fn execute(&self, step: &TimelineStep) -> Result<(), String> {
         if let Some(text) = &step.operation {
             self.log.print("OPERATOR", text);
-            let cluster = Cluster::new(ClusterOptions::new(self.nodes.cluster.bootstrap()));
+            let cluster = self.nodes.client()?;
             return Box::pin(operations::execute(&AdminOperation::parse(text)?, &cluster)).await;
         }
         let Some(selector) = &step.restart else { return self.inject(step).await };
@@ -131,7 +138,7 @@ impl TimelinePlayer {
         let selector = NodeSelector::parse(selector)?;
         let mut view = ClusterView::default();
         if selector == NodeSelector::ActiveController {
-            view.active_controller = monitor::active_controller(&self.nodes.cluster).await;
+            view.active_controller = self.nodes.cluster.active_controller().await;
         }
         let observed = self.monitor.observed();
         view.partition = selector.partition().and_then(|tp| observed.partition(tp)).cloned();
@@ -147,9 +154,14 @@ impl TimelinePlayer {
 
     fn record_failure(&self, index: usize, reason: &str) {
         let step = &self.scenario.timeline[index];
-        let line = format!("step {} ({step}) did not happen: {reason}", index + 1);
+        let line = failure(index, step, reason);
         self.log.print("OMITTED", &line);
         let mut result = self.result.lock();
+        result.begun.insert(index);
         if step.optional { result.omitted_steps.push(line) } else { result.failed_steps.push(line) }
     }
+}
+
+fn failure(index: usize, step: &TimelineStep, reason: &str) -> String {
+    format!("step {} ({step}) did not happen: {reason}", index + 1)
 }

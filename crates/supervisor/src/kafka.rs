@@ -1,7 +1,7 @@
 //! An installation of Apache Kafka, and the Java commands that format and run its nodes.
 
-use crate::output::CliError;
-use runtime::{disk::Disk, task};
+use crate::{SupervisorError, files};
+use runtime::task;
 use std::{
     ffi::OsString,
     fs,
@@ -30,27 +30,41 @@ pub struct KafkaInstallation {
 }
 
 impl KafkaInstallation {
+    /// Returns whether Apache Kafka has a server property or a topic config that gregor has.
+    pub fn knows(name: &str) -> bool {
+        !name.starts_with("gregor.") && name != "unclean.recovery.strategy"
+    }
+
     /// Finds the jars in `folder` or in its `libs`, and Java in `JAVA_HOME` or on the `PATH`.
     ///
     /// # Errors
     /// The server's jar is missing or too old, or Java does not start.
-    pub fn find(folder: &Path) -> Result<Self, CliError> {
+    pub fn find(folder: &Path) -> Result<Self, SupervisorError> {
         let jars = Some(folder.join("libs")).filter(|libs| libs.is_dir()).unwrap_or_else(|| folder.to_owned());
         let mut files = fs::read_dir(&jars).into_iter().flatten().flatten();
         let Some(version) = files.find_map(|file| server_version(&file.file_name().to_string_lossy())) else {
-            return Err(CliError::usage(format!(
-                "{} has no kafka_2.13-VERSION.jar: give --kafka the directory of an unpacked Kafka distribution",
-                jars.display()
-            )));
+            return Err(SupervisorError::invalid(
+                "kafka",
+                format!(
+                    "{} has no kafka_2.13-VERSION.jar: give --kafka the directory of an unpacked Kafka distribution",
+                    jars.display()
+                ),
+            ));
         };
         if version.split('.').next().and_then(|major| major.parse::<u32>().ok()) < Some(MAJOR_VERSION_MIN) {
-            return Err(CliError::usage(format!("Kafka {version} is too old: use {MAJOR_VERSION_MIN}.0 or later")));
+            return Err(SupervisorError::invalid(
+                "kafka",
+                format!("Kafka {version} is too old: use {MAJOR_VERSION_MIN}.0 or later"),
+            ));
         }
         let home = std::env::var_os("JAVA_HOME").filter(|home| !home.is_empty());
         let java = home.map_or_else(|| "java".into(), |home| Path::new(&home).join("bin/java"));
         if let Err(error) = Command::new(&java).arg("-version").output() {
             let java = java.display();
-            return Err(CliError::usage(format!("cannot run {java} ({error}): install Java 17, or set JAVA_HOME")));
+            return Err(SupervisorError::invalid(
+                "kafka",
+                format!("cannot run {java} ({error}): install Java 17, or set JAVA_HOME"),
+            ));
         }
         Ok(Self { version, jars: jars.canonicalize()?, java })
     }
@@ -59,8 +73,8 @@ impl KafkaInstallation {
     ///
     /// # Errors
     /// Kafka's storage tool fails, for example because it rejects a property.
-    pub async fn format(&self, folder: &Path, cluster_id: &str) -> Result<(), CliError> {
-        Disk::real(folder)?.write_atomically(LOGGING_FILE, LOGGING.as_bytes()).await?;
+    pub(crate) async fn format(&self, folder: &Path, cluster_id: &str) -> Result<(), SupervisorError> {
+        files::write(&folder.join(LOGGING_FILE), LOGGING)?;
         let mut tool = Command::new(&self.java);
         tool.args(self.arguments(folder, "kafka.tools.StorageTool"));
         // An id may start with a hyphen.
@@ -71,11 +85,15 @@ impl KafkaInstallation {
         }
         let errors = String::from_utf8_lossy(&output.stderr);
         let reason = errors.lines().rfind(|line| !line.is_empty() && !line.starts_with(char::is_whitespace));
-        Err(CliError::new(format!("Kafka cannot format {}: {}", folder.display(), reason.unwrap_or("no reason given"))))
+        Err(SupervisorError::failed(format!(
+            "Kafka cannot format {}: {}",
+            folder.display(),
+            reason.unwrap_or("no reason given")
+        )))
     }
 
     /// Returns the command that runs the node in `folder`, without its last argument, the properties file.
-    pub fn server_command(&self, folder: &Path) -> Vec<OsString> {
+    pub(crate) fn server_command(&self, folder: &Path) -> Vec<OsString> {
         [self.java.clone().into()].into_iter().chain(self.arguments(folder, "kafka.Kafka")).collect()
     }
 
@@ -106,9 +124,8 @@ mod tests {
     fn installation_is_usage_error_when_jar_is_missing_or_old() {
         let folder = tempfile::tempdir().unwrap();
         let error = || KafkaInstallation::find(folder.path()).unwrap_err();
-        assert!(error().code == 2 && error().message.contains("has no kafka_2.13-VERSION.jar"), "{}", error());
-        let libs = Disk::real(folder.path().join("libs")).unwrap();
-        task::block_on_real(libs.write_atomically("kafka_2.13-3.9.0.jar", b"")).unwrap();
+        assert!(error().is_usage() && error().message.contains("has no kafka_2.13-VERSION.jar"), "{}", error());
+        files::write(&folder.path().join("libs/kafka_2.13-3.9.0.jar"), "").unwrap();
         assert_eq!(error().message, "Kafka 3.9.0 is too old: use 4.0 or later");
     }
 }

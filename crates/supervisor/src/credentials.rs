@@ -4,18 +4,19 @@
 //! The controller listener stays PLAINTEXT on the loopback interface, where every node is `User:ANONYMOUS`. So this
 //! setup is for development: it does not protect a cluster from the other users of its host.
 
-#![allow(clippy::disallowed_methods, reason = "the files must be private to their owner, and are never simulated")]
-
-use crate::{client_config, output::CliError, properties};
-use client::cluster::ClusterOptions;
+use crate::{SupervisorError, files};
+use metadata::config::file as properties;
 use protocol::security::SecurityProtocol;
-use security::{JAAS_FILE, sasl::scram, test_authority::TestAuthority};
+use security::{
+    ClientSecurity, JAAS_FILE, ListenerSecurity, SecuritySettings, sasl::scram, test_authority::TestAuthority,
+};
 use serde::{Deserialize, Serialize};
 use std::{
     fs,
     io::Write,
     os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 /// The super user of `client.properties`.
@@ -26,31 +27,34 @@ const ALICE: &str = "alice";
 const NODE: &str = "node";
 const USERS: [&str; 3] = [ADMIN, ALICE, NODE];
 
+/// The name of the directory with all files.
+pub(crate) const DIRECTORY: &str = "security";
 const CA_FILE: &str = "ca.pem";
 const KEY_STORE_FILE: &str = "server.pem";
 const SERVER_JAAS_FILE: &str = "server.jaas";
 const CLIENT_FILE: &str = "client.properties";
 const LIBRDKAFKA_FILE: &str = "librdkafka.conf";
 
+/// The environment variable that replaces `--command-config`.
+pub const FILE_VARIABLE: &str = "GREGOR_COMMAND_CONFIG";
 /// The variables in which `gregor test` passes the files that Go and other clients without a properties file need.
-pub const CA_VARIABLE: &str = "GREGOR_CA_FILE";
+const CA_VARIABLE: &str = "GREGOR_CA_FILE";
 /// The file has the password of the user `admin`, without a line break.
-pub const PASSWORD_VARIABLE: &str = "GREGOR_PASSWORD_FILE";
+const PASSWORD_VARIABLE: &str = "GREGOR_PASSWORD_FILE";
 
-// Not a doc comment, which clap would show as the description of each command that has these options.
-#[derive(clap::Args, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// How clients connect to a local cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecurityFlags {
-    /// Encrypt connections with TLS, using a new certificate authority and a certificate for localhost
-    #[arg(long)]
-    tls: bool,
-    /// Require a login and enforce ACLs, with the users admin (a super user) and alice, and random passwords
-    #[arg(long, value_enum, value_name = "MECHANISM")]
-    sasl: Option<Mechanism>,
+    /// Whether connections are encrypted.
+    pub tls: bool,
+    /// The mechanism, if clients must log in.
+    pub sasl: Option<Mechanism>,
 }
 
-#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A SASL mechanism of a local cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Mechanism {
+pub enum Mechanism {
     /// SCRAM-SHA-512, with users in the metadata log
     Scram,
     /// PLAIN, with users in a JAAS file
@@ -107,14 +111,14 @@ pub struct LocalSecurity {
 impl LocalSecurity {
     /// Refers to the directory `security` in `parent`, which must be absolute because clients run elsewhere.
     pub fn new(flags: SecurityFlags, parent: &Path) -> Self {
-        Self { flags, folder: parent.join("security") }
+        Self { flags, folder: parent.join(DIRECTORY) }
     }
 
     /// Creates the certificates and the passwords unless they exist, and writes the files that refer to them.
     ///
     /// # Errors
     /// The directory cannot be written.
-    pub fn prepare(&self, bootstrap: &str) -> Result<(), CliError> {
+    pub fn prepare(&self, bootstrap: &str) -> Result<(), SupervisorError> {
         if !self.flags.is_enabled() {
             return Ok(());
         }
@@ -149,7 +153,7 @@ impl LocalSecurity {
     }
 
     /// Writes the missing passwords, and the JAAS file with the nodes' login and the users of PLAIN.
-    fn write_users(&self, mechanism: Mechanism) -> Result<(), CliError> {
+    fn write_users(&self, mechanism: Mechanism) -> Result<(), SupervisorError> {
         let mut users = String::new();
         for user in USERS {
             if !self.folder.join(password_file(user)).is_file() {
@@ -165,10 +169,7 @@ impl LocalSecurity {
     /// Returns the TLS, SASL and authorization properties of a node. None of them is a secret.
     pub fn node_properties(&self) -> Vec<(String, String)> {
         let mut properties = self.trust_store();
-        if self.flags.tls {
-            properties.push(pair("ssl.keystore.type", "PEM"));
-            properties.push(pair("ssl.keystore.location", self.path(KEY_STORE_FILE)));
-        }
+        properties.extend(self.key_store());
         if let Some(mechanism) = self.flags.sasl {
             properties.extend([
                 pair("sasl.enabled.mechanisms", mechanism.name()),
@@ -185,25 +186,40 @@ impl LocalSecurity {
     ///
     /// # Errors
     /// A password file cannot be read.
-    pub fn scram_users(&self) -> Result<Vec<String>, CliError> {
+    pub fn scram_users(&self) -> Result<Vec<String>, SupervisorError> {
         let user = |name| Ok(format!("{}=[name={name},password={}]", Mechanism::Scram.name(), self.password(name)?));
         USERS.into_iter().filter(|_| self.flags.sasl == Some(Mechanism::Scram)).map(user).collect()
     }
 
-    /// Returns the options of a client that may do everything.
-    ///
-    /// # Errors
-    /// A file cannot be read.
-    pub fn client_options(&self, servers: Vec<String>) -> Result<ClusterOptions, CliError> {
-        let options = client_config::cluster_options(servers, &self.client_properties(NODE)?)?;
-        Ok(ClusterOptions { security_config_place: None, ..options })
+    /// Returns the credentials of a client that may do everything.
+    pub(crate) fn super_user(&self) -> Result<Option<Arc<ClientSecurity>>, SupervisorError> {
+        // A listener may require a certificate.
+        let properties = self.client_properties(NODE)?.into_iter().chain(self.key_store());
+        ClientSecurity::for_client(&SecuritySettings::new(properties)).map_err(SupervisorError::failed)
+    }
+
+    /// Returns the server's end of TLS, which does nothing without that flag, given the properties of a node.
+    pub(crate) fn encryption(&self, properties: Vec<(String, String)>) -> Result<ListenerSecurity, SupervisorError> {
+        let protocol = SecurityFlags { sasl: None, ..self.flags }.protocol();
+        let settings = SecuritySettings::new(properties);
+        ListenerSecurity::load(&settings, protocol.name(), protocol).map_err(SupervisorError::failed)
+    }
+
+    /// Returns the path of the super user's `client.properties`; `None` without a flag.
+    pub fn client_file(&self) -> Option<PathBuf> {
+        self.flags.is_enabled().then(|| self.folder.join(CLIENT_FILE))
+    }
+
+    /// Like [`Self::client_file`], in librdkafka's keys.
+    pub(crate) fn librdkafka_file(&self) -> Option<PathBuf> {
+        self.flags.is_enabled().then(|| self.folder.join(LIBRDKAFKA_FILE))
     }
 
     /// Returns each environment variable for a client, with its path if this cluster has that file.
     pub fn variables(&self) -> [(&'static str, Option<String>); 4] {
         let is_enabled = self.flags.is_enabled();
         [
-            (client_config::FILE_VARIABLE, is_enabled.then(|| self.path(CLIENT_FILE))),
+            (FILE_VARIABLE, is_enabled.then(|| self.path(CLIENT_FILE))),
             ("KCAT_CONFIG", is_enabled.then(|| self.path(LIBRDKAFKA_FILE))),
             (CA_VARIABLE, self.flags.tls.then(|| self.path(CA_FILE))),
             (PASSWORD_VARIABLE, self.flags.sasl.map(|_| self.path(&password_file(ADMIN)))),
@@ -232,7 +248,7 @@ impl LocalSecurity {
         }
         let lines = [
             format!("clients connect with {}{login}", self.flags.protocol().name()),
-            format!("  gregor  export {}={folder}/{CLIENT_FILE}", client_config::FILE_VARIABLE),
+            format!("  gregor  export {}={folder}/{CLIENT_FILE}", FILE_VARIABLE),
             format!("  kcat    kcat -F {folder}/{LIBRDKAFKA_FILE} -L"),
             format!("  Java    properties.load(new FileReader(\"{folder}/{CLIENT_FILE}\"));"),
             format!(
@@ -245,7 +261,7 @@ impl LocalSecurity {
         lines.join("\n") + "\n"
     }
 
-    fn client_properties(&self, user: &str) -> Result<Vec<(String, String)>, CliError> {
+    fn client_properties(&self, user: &str) -> Result<Vec<(String, String)>, SupervisorError> {
         let mut properties = vec![self.protocol_property()];
         properties.extend(self.trust_store());
         if let Some(mechanism) = self.flags.sasl {
@@ -259,17 +275,22 @@ impl LocalSecurity {
         pair("security.protocol", self.flags.protocol().name())
     }
 
+    fn key_store(&self) -> Vec<(String, String)> {
+        let properties = [pair("ssl.keystore.type", "PEM"), pair("ssl.keystore.location", self.path(KEY_STORE_FILE))];
+        if self.flags.tls { properties.into() } else { Vec::new() }
+    }
+
     fn trust_store(&self) -> Vec<(String, String)> {
         let properties = [pair("ssl.truststore.type", "PEM"), pair("ssl.truststore.location", self.path(CA_FILE))];
         if self.flags.tls { properties.into() } else { Vec::new() }
     }
 
-    fn login(&self, mechanism: Mechanism, user: &str) -> Result<String, CliError> {
+    fn login(&self, mechanism: Mechanism, user: &str) -> Result<String, SupervisorError> {
         Ok(format!("{} required username=\"{user}\" password=\"{}\"", mechanism.login_module(), self.password(user)?))
     }
 
-    fn password(&self, user: &str) -> Result<String, CliError> {
-        Ok(properties::read_text(&self.folder.join(password_file(user)))?.trim().to_owned())
+    fn password(&self, user: &str) -> Result<String, SupervisorError> {
+        Ok(files::read_text(&self.folder.join(password_file(user)))?.trim().to_owned())
     }
 
     fn path(&self, name: &str) -> String {
@@ -277,7 +298,7 @@ impl LocalSecurity {
     }
 
     /// Replaces a file atomically, because running nodes and clients may read it. Only its owner can.
-    fn write(&self, name: &str, text: &str) -> Result<(), CliError> {
+    fn write(&self, name: &str, text: &str) -> Result<(), SupervisorError> {
         let (temporary, path) = (self.folder.join(format!("{name}.tmp")), self.folder.join(name));
         let write = || {
             let mut file = fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
@@ -285,7 +306,7 @@ impl LocalSecurity {
             file.sync_all()?;
             fs::rename(&temporary, &path)
         };
-        write().map_err(|error| CliError::new(format!("{}: {error}", path.display())))
+        write().map_err(|error| SupervisorError::failed(format!("{}: {error}", path.display())))
     }
 }
 

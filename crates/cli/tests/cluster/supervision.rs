@@ -1,0 +1,205 @@
+//! `gregor cluster start` and its siblings, `gregor test`, and the control API.
+
+use super::{TestCluster, free_ports};
+use serde_json::Value;
+use std::{
+    io::{BufRead, BufReader, Read, Write},
+    net::{TcpListener, TcpStream},
+    path::Path,
+    process::{Child, Command, Output, Stdio},
+    time::Duration,
+};
+use tempfile::TempDir;
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_gregor");
+
+/// Asserts the exit code, and that standard output or standard error has `text`. Returns both.
+#[track_caller]
+fn expect(out: Output, code: i32, text: &str) -> String {
+    let all = String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned();
+    assert!(out.status.code() == Some(code) && all.contains(text), "expected {code} and {text}: {}\n{all}", out.status);
+    all
+}
+
+/// Runs a shell script under `gregor test`, in which `gregor` is the program under test.
+fn test_script(options: &[&str], script: &str) -> (Output, TempDir) {
+    let (kept, script) = (TempDir::new().unwrap(), format!("gregor() {{ \"$0\" \"$@\"; }}; set -e; {script}"));
+    let mut command = Command::new(PROGRAM);
+    command.arg("test").args(options).args(["--", "sh", "-c", &script, PROGRAM]);
+    (command.env("TMPDIR", kept.path()).env("KAFKA_NODE_ID", "7").output().unwrap(), kept)
+}
+
+/// A process of `gregor test --serve`.
+struct Served {
+    process: Child,
+    cluster: Value,
+}
+
+impl Served {
+    fn start(nodes: &str) -> Self {
+        let mut command = Command::new(PROGRAM);
+        command.args(["test", "--serve", "-n", nodes]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let (mut process, mut line) = (command.spawn().unwrap(), String::new());
+        BufReader::new(process.stdout.take().unwrap()).read_line(&mut line).unwrap();
+        Self { process, cluster: serde_json::from_str(&line).unwrap() }
+    }
+
+    fn text(&self, field: &str) -> &str {
+        self.cluster[field].as_str().unwrap()
+    }
+
+    fn call_with(&self, call: &str, headers: &str, body: &str) -> (u16, Value) {
+        let mut stream = TcpStream::connect(self.text("http").trim_start_matches("http://")).unwrap();
+        write!(stream, "{call} HTTP/1.0\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        (response[9..12].parse().unwrap(), serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap())
+    }
+
+    #[track_caller]
+    fn call(&self, call: &str, body: &str) -> Value {
+        let (status, response) = self.call_with(call, "Host: localhost", body);
+        assert_eq!(status, 200, "{call}: {response}");
+        response
+    }
+
+    fn gregor(&self, arguments: &str, input: &str) -> String {
+        let mut command = Command::new(PROGRAM);
+        command.args(arguments.split(' ')).env("GREGOR_BOOTSTRAP", self.text("bootstrap_servers"));
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+        expect(child.wait_with_output().unwrap(), 0, "")
+    }
+}
+
+impl Drop for Served {
+    fn drop(&mut self) {
+        // This closes its standard input first.
+        self.process.wait().unwrap();
+    }
+}
+
+#[test]
+fn start_takes_another_base_port_after_port_clash_and_keeps_data() {
+    let (folder, [first, second]) = (TempDir::new().unwrap(), [free_ports(1), free_ports(1)]);
+    let nodes = TestCluster::at(folder.path().join("cluster"), second);
+    let start = |port: u16| nodes.cluster(&["start", "-n", "1", "--base-port", &port.to_string()]);
+    let taken = TcpListener::bind(("127.0.0.1", first)).unwrap();
+    expect(start(first), 1, &format!("port {first} of node 1 is in use: write --free-ports, or another --base-port"));
+    expect(start(second), 0, &format!("bootstrap servers  localhost:{second}\n"));
+    expect(nodes.gregor(&["topic", "create", "orders"]).output().unwrap(), 0, "created");
+    drop(taken);
+    expect(start(first), 1, "to change that, run `gregor cluster stop` first");
+    expect(nodes.cluster(&["stop"]), 0, "node 1 stopped");
+    expect(start(first), 0, &format!("bootstrap servers  localhost:{first}\n"));
+    expect(nodes.cluster(&["status"]), 0, "orders");
+}
+
+#[test]
+fn cluster_remembers_its_shape_grows_and_is_purged() {
+    let options = ["--controllers", "1", "--racks", "a,b", "--override", "num.partitions=5"];
+    let nodes = TestCluster::start_with("shape", 2, &options);
+    expect(nodes.cluster(&["isolate", "1"]), 1, "`gregor cluster start --faults`");
+    expect(nodes.cluster(&["kill", "7"]), 2, "there is no node 7: the nodes are 1, 2, 101");
+    expect(nodes.cluster(&["kill", "activ", "controller"]), 2, "did you mean 'active controller'?");
+    expect(nodes.cluster(&["add"]), 0, "in rack a");
+    expect(nodes.cluster(&["kill", "rack", "a"]), 0, "node 1 was killed\nnode 3 was killed\nnode 101 was killed\n");
+    expect(nodes.cluster(&["logs", "101"]), 0, "node 101 | ");
+    expect(nodes.cluster(&["start", "-n", "5"]), 1, "contains a cluster of 3 brokers: omit -n to start it");
+    let started: Value = serde_json::from_str(&expect(nodes.cluster(&["start", "-o", "json"]), 0, "")).unwrap();
+    assert_eq!(started["bootstrap_servers"].as_str().unwrap().split(',').count(), 3, "{started}");
+    expect(nodes.gregor(&["config", "describe", "--broker", "3"]).output().unwrap(), 0, "num.partitions");
+    expect(nodes.cluster(&["purge"]), 0, "deleted the cluster");
+    assert!(!nodes.folder.exists() && TcpStream::connect(nodes.address()).is_err());
+}
+
+#[test]
+fn test_command_survives_faults_of_cluster_commands() {
+    let script = "gregor topic create orders -r 3; gregor cluster isolate leader of orders-0; gregor cluster heal
+        gregor cluster kill leader of orders-0; echo one | gregor produce orders; gregor cluster pause all
+        gregor cluster heal; gregor consume orders --from-beginning --exit; gregor cluster status";
+    let (out, kept) = test_script(&[], script);
+    let all = expect(out, 0, "all replicas are in sync\none\n");
+    assert!(["was isolated", "was down", "was paused"].iter().all(|state| all.contains(state)), "{all}");
+    assert_eq!(kept.path().read_dir().unwrap().count(), 0);
+}
+
+#[cfg(feature = "simulation")]
+#[test]
+fn test_command_fails_and_keeps_logs_when_step_of_scenario_does_not_happen() {
+    let folder = TempDir::new().unwrap();
+    let (file, step) = (folder.path().join("s.toml"), |at| format!("{{ at = '{at}', fault = 'kill', node = 1 }}"));
+    let timeline = format!("timeline = [{}, {}]", step("0s"), step("500s"));
+    let text = format!("title = 't'\nduration = '600s'\n{timeline}\ncluster.brokers = 1\n[[topic]]\nname = 'orders'\n");
+    std::fs::write(&file, text).unwrap();
+    let script = "while gregor topic list >/dev/null; do :; done";
+    let (out, kept) = test_script(&["--scenario", file.to_str().unwrap()], script);
+    let all = expect(out, 1, "did not happen: the command ended first");
+    assert!(all.contains("error: step 2 (") && !all.contains("step 1 ("), "{all}");
+    let logs = kept.path().read_dir().unwrap().next().unwrap().unwrap().path();
+    assert!(all.contains(logs.to_str().unwrap()) && logs.join("node-1.log").is_file(), "{all}");
+}
+
+#[test]
+fn control_api_refuses_foreign_sites_and_names_bad_fields() {
+    let served = Served::start("1");
+    for headers in ["Host: example.com", "Host: localhost\r\nOrigin: http://example.com", "Accept: */*"] {
+        assert_eq!(served.call_with("POST /v1/nodes/1/kill", headers, "").0, 403, "{headers}");
+    }
+    for (call, body, field) in [
+        ("POST /v1/faults", r#"{"api": "Produce", "action": "drop", "times": "x"}"#, "times"),
+        ("POST /v1/faults", r#"{"api": "Produce", "topik": "a"}"#, "topik"),
+        ("POST /v1/faults", r#"{"action": "drop"}"#, "api"),
+        ("POST /v1/faults", "[", "body"),
+        ("POST /v1/topics", r#"{"name": "a", "replication_factor": 2}"#, "replication_factor"),
+        ("GET /v1/ready?lag=0", "", "lag"),
+        ("GET /v1/ready?timeout_ms=-1", "", "timeout_ms"),
+        ("POST /v1/nodes/leader/kill", "", "selector"),
+        ("POST /v1/nodes/1/melt", "", "fault"),
+    ] {
+        let (status, response) = served.call_with(call, "Host: localhost", body);
+        assert_eq!((status, response["field"].as_str()), (400, Some(field)), "{call} {body}: {response}");
+    }
+    let (status, response) = served.call_with("GET /v1/ready?topics=a&timeout_ms=1", "Host: localhost", "");
+    assert_eq!((status, response["error"].as_str()), (504, Some("after 1ms, the topic a does not exist")));
+    assert_eq!(served.call("GET /v1/cluster", "")["nodes"][0]["state"], "running");
+}
+
+#[test]
+fn ready_waits_for_commits_and_reset_removes_everything_of_one_cluster_only() {
+    let [served, other] = ["1", "1"].map(Served::start);
+    for cluster in [&served, &other] {
+        cluster.call("POST /v1/topics", r#"{"name": "orders"}"#);
+    }
+    served.call("POST /v1/faults", r#"{"api": "Produce", "action": "close", "when": "after"}"#);
+    other.gregor("produce orders", "other\n");
+    assert_eq!(served.call("GET /v1/faults/1", "")["fired"], 0);
+    served.gregor("produce orders --transactional-id t", "one\ntwo\n");
+    assert_eq!(served.call("GET /v1/requests?api=Produce", "")["requests"][0]["fault"], 1);
+    let ready = "GET /v1/ready?groups=billing&lag=0";
+    assert_eq!(served.gregor("consume orders --group billing --from-beginning -n 1", ""), "one\n");
+    let (_, behind) = served.call_with(&format!("{ready}&timeout_ms=1"), "Host: localhost", "");
+    assert_eq!(behind["error"], "after 1ms, the group billing has not committed offset 1 of orders-0");
+    assert_eq!(served.gregor("consume orders --group billing -n 1", ""), "two\n");
+    served.call(ready, "");
+
+    served.call("POST /v1/nodes/all/kill", "");
+    assert_eq!(served.call("POST /v1/reset", "")["faults"][0]["fired"], 1);
+    assert_eq!(served.call("GET /v1/faults", "")["faults"], Value::Array(Vec::new()));
+    assert_eq!(["topic", "group"].map(|kind| served.gregor(&format!("{kind} list -o json"), "")), ["[]\n"; 2]);
+    assert_eq!(other.gregor("consume orders --from-beginning --exit", ""), "other\n");
+}
+
+#[test]
+fn no_node_and_no_file_outlives_killed_supervisor() {
+    let mut served = Served::start("1");
+    served.call("POST /v1/nodes/1/pause", "");
+    served.process.kill().unwrap();
+    let command_line = format!("/proc/{}/cmdline", served.cluster["nodes"][0]["pid"]);
+    let is_gone = || std::fs::read(&command_line).unwrap_or_default().is_empty();
+    let cleaned = (0..3_000).any(|_| {
+        std::thread::sleep(Duration::from_millis(20));
+        is_gone() && !Path::new(served.text("directory")).exists()
+    });
+    assert!(cleaned, "{}", served.cluster);
+}

@@ -1,0 +1,339 @@
+//! The processes of the nodes. Their state is in pid files and in the operating system, so the command line and the
+//! supervisor can both start and signal them.
+
+use super::{LocalCluster, plaintext_options};
+use crate::{ControlClient, SupervisorError, files, wait_until};
+use client::{ClientError, Connection};
+use futures_util::future::try_join_all;
+use metadata::config::{Properties, PropertyOrigin};
+use node::{Node, NodeConfig};
+use protocol::messages::DescribeClusterRequest;
+use runtime::{disk::Disk, net::Stream, task};
+use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use scenario::FIRST_CONTROLLER;
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::BTreeMap,
+    ffi::OsString,
+    os::unix::process::CommandExt,
+    path::Path,
+    process::{Command, Stdio},
+    time::Duration,
+};
+use sysinfo::{ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
+
+/// The time that a node has to start accepting connections, and to exit.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What faults have done to a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum NodeState {
+    /// Nothing.
+    Running,
+    /// Its process is stopped by SIGSTOP.
+    Paused,
+    /// The proxy cuts it off from a majority of the controllers.
+    Isolated,
+    /// The proxy cuts the clients off from it.
+    CutFromClients,
+    /// It has no process.
+    Down,
+}
+
+impl NodeState {
+    /// Returns whether a node in this state takes part in the cluster.
+    pub(crate) fn is_connected(self) -> bool {
+        matches!(self, Self::Running | Self::CutFromClients)
+    }
+
+    /// Returns the name in the control API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Paused => "paused",
+            Self::Isolated => "isolated",
+            Self::CutFromClients => "cut-from-clients",
+            Self::Down => "down",
+        }
+    }
+}
+
+impl LocalCluster {
+    /// Returns the process id of a node, or `None` if it is not running.
+    pub fn pid(&self, id: i32) -> Option<Pid> {
+        Some(self.process(id)?.0)
+    }
+
+    /// Returns whether a node's process is stopped by SIGSTOP.
+    pub fn is_paused(&self, id: i32) -> bool {
+        self.process_state(id) == NodeState::Paused
+    }
+
+    pub(crate) fn process_state(&self, id: i32) -> NodeState {
+        self.process(id).map_or(NodeState::Down, |(_, state)| state)
+    }
+
+    /// Returns the state of each node. Asks the supervisor about the network faults, if there can be any.
+    pub async fn states(&self) -> BTreeMap<i32, NodeState> {
+        let supervisor = self.control_address().filter(|_| self.has_proxy()).map(ControlClient::new);
+        if let Some(supervisor) = supervisor
+            && let Ok(states) = supervisor.states().await
+        {
+            return states;
+        }
+        self.nodes.iter().map(|node| (node.id, self.process_state(node.id))).collect()
+    }
+
+    fn process(&self, id: i32) -> Option<(Pid, NodeState)> {
+        let number: u32 = files::read_text(&self.node_folder(id).join("pid")).ok()?.trim().parse().ok()?;
+        let (pid, listed) = (Pid::from_raw(number.try_into().ok()?)?, sysinfo::Pid::from_u32(number));
+        let system = load_processes(ProcessesToUpdate::Some(&[listed]));
+        // If the host does not show the process, trust the pid alone.
+        let Some(process) = system.process(listed) else {
+            return test_kill_process(pid).ok().map(|()| (pid, NodeState::Running));
+        };
+        // The pid may have been reused by another process.
+        let is_node = process.cmd().contains(&self.properties_file(id).into_os_string());
+        let state = if process.status() == ProcessStatus::Stop { NodeState::Paused } else { NodeState::Running };
+        is_node.then_some((pid, state))
+    }
+
+    /// Starts a node's process, which outlives this one. Returns false if the node is running already.
+    ///
+    /// # Errors
+    /// Its properties are invalid, its directories cannot be formatted, or the process cannot be started.
+    pub async fn start(&self, id: i32) -> Result<bool, SupervisorError> {
+        // The lock keeps two commands from starting the same node. It needs a descriptor that the node does not get.
+        let lock = files::append(&self.log_file(id))?;
+        let _lock = task::blocking(move || lock.lock().map(|()| lock)).await??;
+        if self.pid(id).is_some() {
+            return Ok(false);
+        }
+        let program: Vec<OsString> = match &self.kafka {
+            Some(kafka) => kafka.server_command(&self.node_folder(id)),
+            None => {
+                self.format(id).await?;
+                vec![crate::program()?.into(), "server".into(), "--config".into()]
+            }
+        };
+        let log = files::append(&self.log_file(id))?;
+        // In its own process group, the node gets no signals from the terminal.
+        let mut command = Command::new("nohup");
+        command.process_group(0).args(program).arg(self.properties_file(id));
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        // A node would take a test's variables, which are meant for its clients, as properties.
+        let is_for_clients = |name: &OsString| self.is_temporary && name.as_encoded_bytes().starts_with(b"KAFKA_");
+        for name in std::env::vars_os().map(|(name, _)| name).filter(is_for_clients) {
+            command.env_remove(name);
+        }
+        let mut child = command.spawn().map_err(files::at(Path::new("nohup")))?;
+        files::write(&self.node_folder(id).join("pid"), &format!("{}\n", child.id()))?;
+        task::spawn_detached_thread("node-reaper", move || drop(child.wait()))?;
+        // A process has no command line during `exec`. If it never gets one, it has exited, which its callers report.
+        let is_visible = || async { Ok(self.pid(id).ok_or_else(String::new)) };
+        wait_until(Duration::from_secs(1), is_visible).await.ok();
+        Ok(true)
+    }
+
+    /// Formats in this process, because every user of the host could read the passwords in a command line.
+    async fn format(&self, id: i32) -> Result<(), SupervisorError> {
+        let failed = |error: String| SupervisorError::failed(format!("node {id} cannot start: {error}"));
+        let mut properties = Properties::new();
+        for (key, value) in self.read_properties(id)? {
+            properties.set(&key, &value, PropertyOrigin::File).map_err(|error| failed(error.to_string()))?;
+        }
+        let config = NodeConfig::parse(properties, "localhost").map_err(|error| failed(error.to_string()))?;
+        let (node, users) = (Node::new(config, |path| Disk::real_unchecked(path)), self.security().scram_users()?);
+        Box::pin(node.format(&self.cluster_id, true, &users)).await.map(drop).map_err(|error| failed(error.to_string()))
+    }
+
+    /// Starts the nodes that are down, and waits until they serve and every broker knows all brokers, so that a topic
+    /// with a replica on each can be created right away.
+    ///
+    /// # Errors
+    /// Those of [`Self::start`] and [`Self::wait_ready`].
+    pub async fn start_all(&self) -> Result<(), SupervisorError> {
+        let ids = self.ids();
+        try_join_all(ids.iter().map(|id| self.start(*id))).await?;
+        let brokers = self.brokers().count();
+        try_join_all(ids.iter().map(|id| self.wait_for_brokers(*id, brokers))).await.map(drop)
+    }
+
+    /// Waits until a node serves its client listener, or its controller listener if it is not a broker.
+    ///
+    /// # Errors
+    /// The process exits or is not ready in time, or another cluster has its port.
+    pub async fn wait_ready(&self, id: i32) -> Result<(), SupervisorError> {
+        self.wait_for_brokers(id, 0).await
+    }
+
+    /// Like [`Self::wait_ready`], for those of the nodes that can reach a majority of the controllers. A broker serves
+    /// only once a controller has let it in. Returns the nodes that serve.
+    ///
+    /// # Errors
+    /// Those of [`Self::wait_ready`].
+    pub async fn wait_for_restarted(
+        &self,
+        ids: &[i32],
+        states: &BTreeMap<i32, NodeState>,
+    ) -> Result<Vec<i32>, SupervisorError> {
+        let mut served = ids.to_vec();
+        served.retain(|id| match states.get(id) {
+            Some(NodeState::Down) => true,
+            state => self.has_quorum(states) && state != Some(&NodeState::Isolated),
+        });
+        try_join_all(served.iter().map(|id| self.wait_ready(*id))).await?;
+        Ok(served)
+    }
+
+    pub(crate) fn has_quorum(&self, states: &BTreeMap<i32, NodeState>) -> bool {
+        let voters = self.controllers().filter(|it| states.get(&it.id).copied().is_some_and(NodeState::is_connected));
+        2 * voters.count() > self.controllers().count()
+    }
+
+    async fn wait_for_brokers(&self, id: i32, brokers: usize) -> Result<(), SupervisorError> {
+        let (node, log) = (self.node(id)?, self.log_file(id));
+        let (port, options) = match node.is_broker() {
+            true => (node.kafka_port, self.client_options()?.connection),
+            false => (node.controller_port + node.behind, plaintext_options()),
+        };
+        let count_brokers = || async {
+            let connection = Connection::connect(&format!("127.0.0.1:{port}"), options.clone()).await?;
+            if !node.is_broker() {
+                return Ok(Some(brokers));
+            }
+            let described = connection.call(&DescribeClusterRequest::default()).await?;
+            Ok((described.cluster_id.as_str() == self.cluster_id).then_some(described.brokers.len()))
+        };
+        let check = || async {
+            // A broker holds connections until it is ready.
+            let counted = runtime::time::timeout(Duration::from_secs(1), Box::pin(count_brokers())).await;
+            match counted {
+                Ok(Ok(Some(count))) if count >= brokers => Ok(Ok(())),
+                Ok(Ok(Some(_))) => Ok(Err(format!("node {id} does not know all brokers: see {}", log.display()))),
+                Ok(Ok(None)) => Err(SupervisorError::conflict(format!("port {port} is in use by another cluster"))),
+                Ok(Err(error @ ClientError::Authentication { .. })) => {
+                    Err(SupervisorError::failed(format!("node {id}, or another cluster on its port: {error}")))
+                }
+                _ if self.has_exited(id).await => Err(SupervisorError::failed(format!(
+                    "node {id} exited: {} (see {})",
+                    files::last_line(&log),
+                    log.display()
+                ))),
+                _ => Ok(Err(format!("node {id} is not ready: see {}", log.display()))),
+            }
+        };
+        wait_until(START_TIMEOUT, check).await
+    }
+
+    /// A process that replaces itself has no command line for a moment, so this looks for a while.
+    async fn has_exited(&self, id: i32) -> bool {
+        wait_until(Duration::from_millis(300), || async { Ok(self.pid(id).ok_or_else(String::new)) }).await.is_err()
+    }
+
+    /// Kills a node with SIGKILL. Returns false if it was not running.
+    pub fn kill(&self, id: i32) -> bool {
+        self.signal(id, Signal::KILL)
+    }
+
+    /// Pauses a node with SIGSTOP. Returns false if it is not running.
+    pub fn pause(&self, id: i32) -> bool {
+        self.signal(id, Signal::STOP)
+    }
+
+    /// Resumes a paused node with SIGCONT. Returns false if it is not running.
+    pub fn resume(&self, id: i32) -> bool {
+        self.signal(id, Signal::CONT)
+    }
+
+    fn signal(&self, id: i32, signal: Signal) -> bool {
+        self.pid(id).is_some_and(|pid| kill_process(pid, signal).is_ok())
+    }
+
+    /// Kills nodes at the same time, and waits until their ports refuse connections. Returns those that were running.
+    ///
+    /// # Errors
+    /// A node does not exit in time.
+    pub async fn kill_all(&self, ids: &[i32]) -> Result<Vec<i32>, SupervisorError> {
+        let killed: Vec<i32> = ids.iter().copied().filter(|id| self.kill(*id)).collect();
+        try_join_all(killed.iter().map(|id| self.wait_for_exit(*id))).await?;
+        Ok(killed)
+    }
+
+    /// Pauses nodes, and waits until the signal has arrived. Returns those that are running.
+    ///
+    /// # Errors
+    /// A node does not stop in time.
+    pub async fn pause_all(&self, ids: &[i32]) -> Result<Vec<i32>, SupervisorError> {
+        let paused: Vec<i32> = ids.iter().copied().filter(|id| self.pause(*id)).collect();
+        let check = || async {
+            let running = paused.iter().find(|id| self.process_state(**id) == NodeState::Running);
+            Ok(running.map_or(Ok(()), |id| Err(format!("node {id} is still running"))))
+        };
+        wait_until(STOP_TIMEOUT, check).await?;
+        Ok(paused)
+    }
+
+    /// Stops a node gracefully with SIGTERM and waits until it exits. Returns false if it was not running.
+    ///
+    /// # Errors
+    /// The node does not exit in time.
+    pub async fn stop(&self, id: i32) -> Result<bool, SupervisorError> {
+        let was_running = self.signal(id, Signal::TERM);
+        if was_running {
+            self.resume(id);
+            self.wait_for_exit(id).await?;
+        }
+        Ok(was_running)
+    }
+
+    /// Stops nodes gracefully, and returns those that were running. Brokers stop together, because the last of a
+    /// sequence would have nowhere to move its partitions. Dedicated controllers follow, because brokers need them.
+    ///
+    /// # Errors
+    /// A node does not exit in time.
+    pub async fn stop_all(&self, ids: &[i32]) -> Result<Vec<i32>, SupervisorError> {
+        let running: Vec<i32> = ids.iter().copied().filter(|id| self.pid(*id).is_some()).collect();
+        let (brokers, controllers): (Vec<i32>, Vec<i32>) = running.iter().partition(|id| **id < FIRST_CONTROLLER);
+        for nodes in [brokers, controllers] {
+            try_join_all(nodes.into_iter().map(|id| self.stop(id))).await?;
+        }
+        Ok(running)
+    }
+
+    /// A process loses its command line before it closes its sockets. A connection also makes the proxy close its port.
+    async fn wait_for_exit(&self, id: i32) -> Result<(), SupervisorError> {
+        let node = self.node(id)?;
+        let ports: Vec<u16> = node.listening_ports().chain(node.advertised_ports()).collect();
+        let check = || async {
+            let mut is_alive = self.pid(id).is_some();
+            for port in &ports {
+                is_alive = is_alive || Stream::connect(&format!("127.0.0.1:{port}")).await.is_ok();
+            }
+            Ok(if is_alive { Err(format!("node {id} has not stopped")) } else { Ok(()) })
+        };
+        wait_until(STOP_TIMEOUT, check).await
+    }
+}
+
+fn load_processes(which: ProcessesToUpdate<'_>) -> System {
+    let mut system = System::new();
+    let details = ProcessRefreshKind::nothing().with_cmd(UpdateKind::Always).without_tasks();
+    system.refresh_processes_specifics(which, false, details);
+    system
+}
+
+/// Kills the nodes of the cluster in `folder` without its files, which may be missing. Returns whether it found any.
+pub(crate) fn kill_all_in(folder: &Path) -> bool {
+    let is_config =
+        |path: &Path| path.ends_with("server.properties") && path.parent().and_then(Path::parent) == Some(folder);
+    // An editor may have the file in its command line too.
+    let is_node = |command: &[OsString]| match command {
+        [.., before, last] => (before == "--config" || before == "kafka.Kafka") && is_config(Path::new(last)),
+        _ => false,
+    };
+    let system = load_processes(ProcessesToUpdate::All);
+    system.processes().values().filter(|process| is_node(process.cmd()) && process.kill()).count() > 0
+}

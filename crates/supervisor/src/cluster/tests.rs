@@ -1,0 +1,123 @@
+use super::*;
+use crate::Mechanism;
+use runtime::task::block_on_real;
+use std::net::TcpListener;
+
+fn plan(spec: ClusterSpec) -> ClusterPlan {
+    ClusterPlan { spec, ports: PortChoice::Free, security: SecurityFlags::default(), has_proxy: false, kafka: None }
+}
+
+fn create(plan: &ClusterPlan) -> (tempfile::TempDir, LocalCluster) {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = block_on_real(LocalCluster::create(folder.path(), plan)).unwrap();
+    (folder, cluster)
+}
+
+fn properties(cluster: &LocalCluster, id: i32) -> BTreeMap<String, String> {
+    cluster.read_properties(id).unwrap().into_iter().collect()
+}
+
+#[test]
+fn nodes_get_unique_ports() {
+    for (brokers, controllers, combined) in [(1, 1, true), (9, 9, true), (3, 3, false), (2, 5, false)] {
+        for ports in [PortChoice::Base(9092), PortChoice::Free] {
+            let spec = ClusterSpec { brokers, controllers, combined, ..ClusterSpec::default() };
+            let nodes = spec.nodes().into_iter().map(|id| LocalNode::of(&spec, id)).collect();
+            let mut cluster = LocalCluster { nodes, ..LocalCluster::default() };
+            cluster.assign_ports(ports, true).unwrap();
+            let all = cluster.nodes.iter().flat_map(|node| node.advertised_ports().chain(node.listening_ports()));
+            let all: Vec<u16> = all.chain([cluster.control_port]).collect();
+            assert_eq!(BTreeSet::from_iter(&all).len(), all.len(), "{all:?}");
+            assert_eq!(cluster.shape(), spec);
+        }
+    }
+}
+
+#[test]
+fn node_behind_proxy_has_no_tls_and_advertises_ports_of_proxy() {
+    let security = SecurityFlags { tls: true, sasl: Some(Mechanism::Plain) };
+    let spec = ClusterSpec { brokers: 4, racks: vec!["a".into(), "b".into()], ..ClusterSpec::default() };
+    let (_folder, cluster) = create(&ClusterPlan { security, has_proxy: true, ..plan(spec) });
+    let (first, last, port) = (properties(&cluster, 1), properties(&cluster, 4), cluster.nodes[0].controller_port);
+    let protocols = "SASL_PLAINTEXT:SASL_PLAINTEXT,REPLICATION:PLAINTEXT,CONTROLLER:PLAINTEXT";
+    assert_eq!(first["listener.security.protocol.map"], protocols);
+    assert!(first["advertised.listeners"].ends_with(&format!("CONTROLLER://127.0.0.1:{port}")), "{first:?}");
+    assert!(first["listeners"].ends_with(&format!("CONTROLLER://127.0.0.1:{}", port + 4)), "{first:?}");
+    assert_eq!([&last["process.roles"], &last["broker.rack"]], ["broker", "b"]);
+    assert!(!last["controller.quorum.voters"].contains("4@"), "{last:?}");
+}
+
+#[test]
+fn cluster_leaves_no_file_when_port_is_in_use() {
+    let (folder, taken) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let port = taken.local_addr().unwrap().port();
+    let spec = ClusterSpec { brokers: 1, ..ClusterSpec::default() };
+    let (path, plan) = (folder.path(), ClusterPlan { ports: PortChoice::Base(port), ..plan(spec) });
+    let error = block_on_real(LocalCluster::create(path, &plan)).unwrap_err();
+    assert!(
+        error.message.starts_with(&format!("port {port} of node 1 is in use")) && path.read_dir().unwrap().count() == 0,
+        "{error}"
+    );
+}
+
+#[test]
+fn added_broker_has_properties_of_first_and_fills_emptiest_rack() {
+    let spec = ClusterSpec { racks: vec!["a".into(), "b".into()], combined: false, ..ClusterSpec::default() };
+    let (folder, mut cluster) = create(&plan(spec));
+    cluster.set_properties(&[("num.partitions".to_owned(), "7".to_owned())].into()).unwrap();
+    cluster.add_broker(None).unwrap();
+    let added = properties(&cluster, 4);
+    assert_eq!([&added["num.partitions"], &added["broker.rack"], &added["node.id"]], ["7", "b", "4"]);
+    let reopened = LocalCluster::open(folder.path()).unwrap();
+    assert_eq!(reopened.ids(), [1, 2, 3, 4, 101, 102, 103]);
+    assert_eq!(reopened.resolve(&NodeSelector::Rack("b".into()), &ClusterView::default()), Ok(vec![2, 4, 102]));
+}
+
+#[test]
+fn delete_keeps_files_of_user() {
+    let (folder, cluster) = create(&plan(ClusterSpec::default()));
+    fs::write(folder.path().join("notes"), "mine").unwrap();
+    cluster.delete().unwrap();
+    let left: Vec<_> = fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    assert_eq!(left, ["notes"]);
+}
+
+#[test]
+fn cluster_is_not_created_over_directory_that_it_would_delete() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::create_dir(folder.path().join("node-2")).unwrap();
+    let error = block_on_real(LocalCluster::create(folder.path(), &plan(ClusterSpec::default()))).unwrap_err();
+    assert!(error.message.contains("node-2 is in the way"), "{error}");
+}
+
+#[test]
+fn paths_follow_moved_cluster_and_keep_directory_that_user_chose() {
+    let security = SecurityFlags { tls: true, sasl: None };
+    let ((old, cluster), new) =
+        (create(&ClusterPlan { security, ..plan(ClusterSpec::default()) }), tempfile::tempdir());
+    let edited = files::read_text(&cluster.properties_file(2)).unwrap() + "log.dirs=/large/disk\n";
+    fs::write(cluster.properties_file(2), edited).unwrap();
+    let path = new.as_ref().unwrap().path().canonicalize().unwrap().join("moved");
+    fs::rename(old.path(), &path).unwrap();
+    let mut moved = LocalCluster::open(&path).unwrap();
+    moved.set_properties(&[("num.partitions".to_owned(), "7".to_owned())].into()).unwrap();
+    moved.move_to(PortChoice::Free, true).unwrap();
+    let first = properties(&moved, 1);
+    assert!(["log.dirs", "ssl.keystore.location"].iter().all(|key| Path::new(&first[*key]).starts_with(&path)));
+    assert_eq!(properties(&moved, 2)["log.dirs"], "/large/disk");
+}
+
+#[test]
+fn property_is_rejected_when_it_is_managed_mistyped_or_invalid() {
+    let error = |key, value| check_property(key, value).unwrap_err().message;
+    assert_eq!(error("log.dirs", "/a"), "a local cluster chooses log.dirs for each node: omit it");
+    assert!(error("num.partition", "3").ends_with("did you mean 'num.partitions'?"));
+    assert!(error("num.partitions", "many").contains("num.partitions"));
+}
+
+#[test]
+fn node_defaults_to_combined_when_state_file_has_no_roles() {
+    let node = r#"{"id":1,"kafka_port":9092,"replication_port":9091,"controller_port":9093}"#;
+    let node: LocalNode = serde_json::from_str(node).unwrap();
+    assert!(node.is_broker() && node.is_controller());
+}

@@ -1,0 +1,120 @@
+//! The supervisor of `gregor cluster start`, which is a process of its own and outlives that command.
+//!
+//! Every supervisor holds a lock on `supervisor.json` in the cluster's directory, which has its address. So there is at
+//! most one, and the file of a dead one misleads nobody.
+
+use crate::{ControlClient, LocalCluster, Supervisor, SupervisorError, cluster::kill_all_in, files, wait_until};
+use runtime::{task, time};
+use rustix::process::{Pid, Signal, kill_process};
+use serde::{Deserialize, Serialize};
+use std::{
+    fs::File,
+    io::Write,
+    os::unix::process::CommandExt,
+    path::Path,
+    process::{Command, Stdio},
+    time::Duration,
+};
+
+pub(crate) const ADDRESS_FILE: &str = "supervisor.json";
+pub(crate) const LOG_FILE: &str = "supervisor.log";
+/// How often a detached supervisor checks that its cluster still exists.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The contents of [`ADDRESS_FILE`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct SupervisorAddress {
+    /// The URL of the control API.
+    pub(crate) address: String,
+    /// Only of a detached supervisor. The others belong to a test.
+    pid: Option<u32>,
+}
+
+/// The right to supervise a cluster.
+pub(crate) struct SupervisorLock(File);
+
+impl SupervisorLock {
+    pub(crate) async fn acquire(folder: &Path) -> Result<Self, SupervisorError> {
+        let file = files::append(&folder.join(ADDRESS_FILE))?;
+        // A reader holds the lock for a moment.
+        let try_lock = || async { Ok(file.try_lock().map_err(|_| "the cluster has another supervisor".to_owned())) };
+        wait_until(Duration::from_secs(1), try_lock).await?;
+        file.set_len(0)?;
+        Ok(Self(file))
+    }
+
+    pub(crate) fn announce(&self, address: &str, is_detached: bool) -> Result<(), SupervisorError> {
+        let contents = SupervisorAddress { address: address.to_owned(), pid: is_detached.then(std::process::id) };
+        Ok((&self.0).write_all(&serde_json::to_vec(&contents).map_err(SupervisorError::failed)?)?)
+    }
+}
+
+pub(crate) fn running_supervisor(folder: &Path) -> Option<SupervisorAddress> {
+    let file = File::open(folder.join(ADDRESS_FILE)).ok()?;
+    file.try_lock_shared().err()?;
+    serde_json::from_reader(file).ok()
+}
+
+/// Returns a client of the cluster's supervisor. If there is none, starts this program as `cluster supervise`, which
+/// must call [`run`].
+///
+/// # Errors
+/// The supervisor fails to start.
+pub async fn ensure_running(cluster: &LocalCluster) -> Result<ControlClient, SupervisorError> {
+    if let Some(address) = cluster.control_address() {
+        return Ok(ControlClient::new(address));
+    }
+    let path = cluster.folder().join(LOG_FILE);
+    let log = files::append(&path)?;
+    let mut command = Command::new("nohup");
+    command.process_group(0).arg(crate::program()?).args(["cluster", "supervise", "--dir"]).arg(cluster.folder());
+    command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+    let mut child = command.spawn().map_err(files::at(Path::new("nohup")))?;
+    let check = || {
+        let has_exited = !matches!(child.try_wait(), Ok(None));
+        std::future::ready(match cluster.control_address() {
+            None if has_exited => {
+                Err(SupervisorError::failed(format!("the supervisor exited: {}", files::last_line(&path))))
+            }
+            address => Ok(address.ok_or_else(|| format!("the supervisor is not ready: see {}", path.display()))),
+        })
+    };
+    wait_until(START_TIMEOUT, check).await.map(ControlClient::new)
+}
+
+/// Supervises the cluster in `folder` until the process is terminated. If someone deletes the directory, it kills the
+/// nodes, which no command could find any more, and returns.
+///
+/// # Errors
+/// The cluster has another supervisor, or a port of the proxy is in use.
+pub async fn run(folder: &Path) -> Result<(), SupervisorError> {
+    let supervisor = Supervisor::start(LocalCluster::open(folder)?, true).await?;
+    let cluster = supervisor.cluster();
+    let replaced = async {
+        // An error may be a lack of descriptors, or an edit of the file.
+        let is_other = |now: LocalCluster| now.cluster_id != cluster.cluster_id;
+        while !LocalCluster::open(cluster.folder()).is_ok_and(is_other) {
+            if matches!(cluster.folder().try_exists(), Ok(false)) {
+                kill_all_in(cluster.folder());
+                return;
+            }
+            time::sleep(CHECK_INTERVAL).await;
+        }
+    };
+    runtime::select! {
+        signal = task::termination_requested() => Ok(signal?),
+        () = replaced => Ok(()),
+    }
+}
+
+/// Kills the cluster's supervisor if it is a detached one, and waits until it has exited. It has no state to save.
+///
+/// # Errors
+/// The process cannot be signalled.
+pub fn stop(cluster: &LocalCluster) -> Result<(), SupervisorError> {
+    let pid = running_supervisor(cluster.folder()).and_then(|running| Pid::from_raw(running.pid?.try_into().ok()?));
+    let Some(pid) = pid else { return Ok(()) };
+    kill_process(pid, Signal::KILL).map_err(|error| SupervisorError::failed(format!("the supervisor: {error}")))?;
+    Ok(File::open(cluster.folder().join(ADDRESS_FILE))?.lock_shared()?)
+}

@@ -1,0 +1,41 @@
+//! Small files of a local cluster, with errors that name them.
+
+use crate::SupervisorError;
+use std::{
+    fs::{self, File},
+    io::{self, Read, Seek, SeekFrom},
+    path::Path,
+};
+
+/// Returns a function that adds the path to an error.
+pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> SupervisorError {
+    move |error| SupervisorError::failed(format!("{}: {error}", path.display()))
+}
+
+pub(crate) fn read_text(path: &Path) -> Result<String, SupervisorError> {
+    Ok(String::from_utf8_lossy(&fs::read(path).map_err(at(path))?).into_owned())
+}
+
+/// Replaces a file atomically, because other processes may read it, and creates its directory.
+pub(crate) fn write(path: &Path, text: &str) -> Result<(), SupervisorError> {
+    let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
+    path.parent().map_or(Ok(()), fs::create_dir_all).map_err(at(path))?;
+    fs::write(&temporary, text).and_then(|()| fs::rename(&temporary, path)).map_err(at(path))
+}
+
+/// Opens a file for appending, and creates it if needed.
+pub(crate) fn append(path: &Path) -> Result<File, SupervisorError> {
+    File::options().read(true).append(true).create(true).open(path).map_err(at(path))
+}
+
+/// Returns the last line of a log that is not empty, for an error message.
+pub(crate) fn last_line(path: &Path) -> String {
+    const TAIL_BYTES: u64 = 4_096;
+    let mut tail = Vec::new();
+    // A log that cannot be read has no last line.
+    let _ = File::open(path).and_then(|mut file| {
+        file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(TAIL_BYTES)))?;
+        file.read_to_end(&mut tail)
+    });
+    String::from_utf8_lossy(&tail).trim_end().lines().next_back().unwrap_or("its log is empty").to_owned()
+}

@@ -1,0 +1,66 @@
+//! A cluster of real processes on this host, and the faults that tests inject into it.
+//!
+//! - A [`LocalCluster`] is a directory with the nodes' properties, logs, data and process ids. Any process can open it,
+//!   and start, kill or pause a node.
+//! - A [`Supervisor`] runs the [`proxy`] in front of the nodes' listeners, and the control API that `openapi.yaml`
+//!   describes. The nodes have no fault hooks, and can be Apache Kafka's.
+//! - `gregor cluster start` leaves a [`detached`] supervisor running. `gregor test` and `gregor cluster run` are the
+//!   supervisor of a [`TemporaryCluster`], whose nodes never outlive them.
+
+#![allow(clippy::disallowed_methods, reason = "processes and their files are never simulated")]
+
+mod cluster;
+mod control;
+mod credentials;
+pub mod detached;
+mod error;
+mod files;
+mod kafka;
+mod ports;
+pub mod proxy;
+mod supervision;
+mod temporary;
+
+pub use cluster::{
+    CLIENT_ID, ClusterPlan, DIRECTORY_VARIABLE, DirectoryLock, LocalCluster, LocalNode, NodeState, ProcessRoles,
+    check_property, default_directory, is_managed_key,
+};
+pub use control::ControlClient;
+pub use credentials::{FILE_VARIABLE, LocalSecurity, Mechanism, SecurityFlags};
+pub use error::{FailureKind, SupervisorError};
+pub use kafka::KafkaInstallation;
+pub use ports::PortChoice;
+pub use supervision::{NodeFault, Readiness, SelectorContext, Supervisor};
+pub use temporary::{TemporaryCluster, run_watchdog};
+
+use runtime::time;
+use std::{path::PathBuf, time::Duration};
+
+/// Returns the path of this program, also after a new build has replaced the file, which Linux notes in the name.
+fn program() -> std::io::Result<PathBuf> {
+    let path = std::env::current_exe()?;
+    Ok(path.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map_or(path.clone(), PathBuf::from))
+}
+
+/// Repeats `check` until it returns a value. Until then it returns the reason to wait, which a timeout reports.
+async fn wait_until<T, F>(timeout: Duration, mut check: impl FnMut() -> F) -> Result<T, SupervisorError>
+where
+    F: Future<Output = Result<Result<T, String>, SupervisorError>>,
+{
+    /// A check that is in progress at the timeout gets this long, so that there is a reason to report.
+    const GRACE: Duration = Duration::from_secs(2);
+    const PAUSE_MIN: Duration = Duration::from_millis(2);
+    const PAUSE_MAX: Duration = Duration::from_millis(100);
+    let (started, mut reason) = (time::now(), "the cluster does not respond".to_owned());
+    while let Ok(checked) = time::timeout_at(started + timeout + GRACE, Box::pin(check())).await {
+        match checked? {
+            Ok(value) => return Ok(value),
+            Err(latest) => reason = latest,
+        }
+        if started.elapsed() >= timeout {
+            break;
+        }
+        time::sleep((started.elapsed() / 16).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+    }
+    Err(SupervisorError::new(FailureKind::TimedOut, format!("after {timeout:?}, {reason}")))
+}

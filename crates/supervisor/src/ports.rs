@@ -1,0 +1,70 @@
+//! The ports of a local cluster.
+//!
+//! A free port must stay free until its node binds it, and again while that node is down. The kernel's ephemeral ports
+//! do not, so free ports come in blocks from outside that range. A supervisor reserves a block against all others on
+//! the host by binding its first port for UDP, which leaves TCP free and ends with the process. The test
+//! libraries lock a shared cluster in the same way, with the port after that of the control API.
+
+use crate::SupervisorError;
+use std::{
+    io,
+    net::{Ipv4Addr, Ipv6Addr, TcpListener, UdpSocket},
+    ops::Range,
+};
+
+/// The number of ports in a block, which starts at a multiple of it.
+pub(crate) const BLOCK_PORTS: u16 = 8;
+/// Linux takes ephemeral ports from 32768 to 60999, and macOS from 49152.
+const FREE_PORTS: Range<u16> = if cfg!(target_os = "linux") { 61_000..65_528 } else { 20_000..32_000 };
+
+/// How the ports of a cluster are chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PortChoice {
+    /// The client port of the first node. Each further node adds 1000.
+    Base(u16),
+    /// Any ports that are free.
+    Free,
+}
+
+/// Keeps other supervisors from choosing a block, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    pub(crate) first: u16,
+    _socket: UdpSocket,
+}
+
+impl Reservation {
+    /// Reserves the block that starts at `first`, unless it is reserved.
+    pub(crate) fn of(first: u16) -> Option<Self> {
+        Some(Self { first, _socket: UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).ok()? })
+    }
+
+    /// Reserves a block whose ports are all free.
+    pub(crate) fn any() -> Result<Self, SupervisorError> {
+        let blocks = FREE_PORTS.step_by(BLOCK_PORTS.into());
+        let (count, start) = (blocks.len(), runtime::rand::range(0..blocks.len() as u64) as usize);
+        let mut reserved = blocks.cycle().skip(start).take(count).filter_map(Self::of);
+        let found = reserved.find(|block| (block.first..block.first + BLOCK_PORTS).all(|port| check(port).is_ok()));
+        found.ok_or_else(|| SupervisorError::failed(format!("there are no free ports in {FREE_PORTS:?}")))
+    }
+}
+
+/// Fails if a node could not listen on the port, or if clients of `localhost` would reach another program there.
+pub(crate) fn check(port: u16) -> io::Result<()> {
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
+    match TcpListener::bind((Ipv6Addr::LOCALHOST, port)) {
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse => Err(error),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn block_cannot_be_reserved_twice_although_its_ports_are_free() {
+        let block = Reservation::any().unwrap();
+        assert!(check(block.first).is_ok() && Reservation::of(block.first).is_none());
+    }
+}

@@ -1,0 +1,177 @@
+//! A proxy that injects network faults and request faults. All connections to a node pass through it.
+//!
+//! On the listeners for other nodes it forwards bytes, and takes the sender from the first request's `client.id`. On
+//! the client listeners it ends TLS and reads every request. While a node's own port refuses connections, the proxy
+//! closes its port too, because a controller fences a broker at once only if the connection is refused.
+//!
+//! It uses nothing but `runtime`, so it can also run in a simulation.
+
+mod clients;
+mod faults;
+mod links;
+mod log;
+mod message;
+mod nodes;
+mod rejection;
+mod subjects;
+
+pub use faults::{FaultStatus, RequestFault, RequestFaults};
+pub use links::{CLIENTS, Link, LinkFault, NetworkFaults, links};
+pub use log::{RecordedRequest, RequestFilter, RequestLog};
+
+use crate::{LocalNode, SupervisorError};
+use runtime::{
+    net::{Listener, Stream},
+    sync::{Lock, Shutdown, mpsc, oneshot},
+    task::{self, JoinHandle},
+    time,
+};
+use security::ListenerSecurity;
+use std::{sync::Arc, time::Duration};
+use subjects::TopicNames;
+
+/// How often the port of a node that is down is tried.
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
+/// A port that neither accepts nor refuses for this long belongs to a paused node with a full backlog.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
+/// The rank of this crate's locks. Only that of the topic names is acquired while another is held.
+pub(crate) const RANK: u8 = 210;
+
+/// The proxy in front of all nodes of a cluster.
+pub struct Proxy {
+    /// The faults of the links between nodes, and between clients and nodes.
+    pub network: NetworkFaults,
+    /// The faults of clients' requests.
+    pub faults: RequestFaults,
+    /// The latest requests of clients.
+    pub log: RequestLog,
+    topic_names: Lock<TopicNames>,
+    encryption: ListenerSecurity,
+    stop: Shutdown,
+    acceptors: Lock<Vec<JoinHandle<()>>>,
+}
+
+/// One advertised port of a node.
+struct Route {
+    proxy: Arc<Proxy>,
+    node: i32,
+    port: u16,
+    /// The address on which the node listens.
+    target: String,
+    is_for_clients: bool,
+    /// For each port of the node, the requests to check whether the node is down.
+    checks: Vec<mpsc::UnboundedSender<oneshot::Sender<()>>>,
+}
+
+impl Proxy {
+    /// Creates a proxy without ports and faults. At `stop` it closes all ports and connections.
+    pub(crate) fn new(encryption: ListenerSecurity, stop: Shutdown) -> Arc<Self> {
+        Arc::new(Self {
+            network: NetworkFaults::default(),
+            faults: RequestFaults::default(),
+            log: RequestLog::default(),
+            topic_names: Lock::new(RANK + 1, TopicNames::default()),
+            encryption,
+            stop,
+            acceptors: Lock::new(RANK, Vec::new()),
+        })
+    }
+
+    /// Listens on every port that a node advertises.
+    pub(crate) async fn listen(self: &Arc<Self>, node: &LocalNode) -> Result<(), SupervisorError> {
+        let (checks, requests): (Vec<_>, Vec<_>) = node.advertised_ports().map(|_| mpsc::unbounded_channel()).unzip();
+        for (port, requests) in node.advertised_ports().zip(requests) {
+            let route = Arc::new(Route {
+                proxy: self.clone(),
+                node: node.id,
+                port,
+                target: format!("127.0.0.1:{}", port + node.behind),
+                is_for_clients: port == node.kafka_port,
+                checks: checks.clone(),
+            });
+            let unavailable = |error| SupervisorError::conflict(format!("cannot listen on port {port}: {error}"));
+            let listener = route.bind().await.map_err(unavailable)?;
+            let acceptor = self.spawn("proxy-acceptor", route.serve(listener, requests));
+            self.acceptors.lock().push(acceptor);
+        }
+        Ok(())
+    }
+
+    /// Waits until the ports are closed after the stop.
+    pub(crate) async fn stopped(&self) {
+        let acceptors = std::mem::take(&mut *self.acceptors.lock());
+        futures_util::future::join_all(acceptors).await;
+    }
+
+    fn spawn(&self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+        let (stop, work) = (self.stop.clone(), Box::pin(work));
+        task::spawn(name, async move {
+            runtime::select! {
+                () = stop.requested() => {}
+                () = work => {}
+            }
+        })
+    }
+}
+
+impl Route {
+    async fn bind(&self) -> std::io::Result<Listener> {
+        Listener::bind(&format!("127.0.0.1:{}", self.port)).await
+    }
+
+    async fn is_node_down(&self) -> bool {
+        matches!(time::timeout(PROBE_TIMEOUT, Stream::connect(&self.target)).await, Ok(Err(_)))
+    }
+
+    async fn serve(self: Arc<Self>, mut listener: Listener, mut checks: mpsc::UnboundedReceiver<oneshot::Sender<()>>) {
+        loop {
+            // Dropping a request answers it.
+            let request = runtime::select! {
+                request = checks.recv() => request,
+                accepted = listener.accept() => {
+                    match accepted {
+                        Ok((stream, _)) => drop(self.proxy.spawn("proxy-connection", self.clone().connect(stream))),
+                        Err(_) => time::sleep(RETRY_INTERVAL).await,
+                    }
+                    continue;
+                }
+            };
+            if !self.is_node_down().await {
+                continue;
+            }
+            drop((listener, request));
+            listener = loop {
+                while checks.try_recv().is_ok() {}
+                time::sleep(RETRY_INTERVAL).await;
+                if !self.is_node_down().await
+                    && let Ok(listener) = self.bind().await
+                {
+                    break listener;
+                }
+            };
+        }
+    }
+
+    /// Closes all ports of the node if it is down. A peer must not learn of the lost connection before that, or its
+    /// next attempt would be accepted.
+    async fn close_ports_if_down(&self) {
+        for check in &self.checks {
+            let (request, answered) = oneshot::channel();
+            if check.send(request).is_ok() {
+                answered.await.ok();
+            }
+        }
+    }
+
+    /// Proxies one accepted connection until it closes.
+    async fn connect(self: Arc<Self>, inbound: Stream) {
+        let Ok(outbound) = Stream::connect(&self.target).await else { return self.close_ports_if_down().await };
+        match self.is_for_clients {
+            true => Box::pin(clients::forward(&self, inbound, outbound)).await,
+            false => Box::pin(nodes::forward(&self, inbound, outbound)).await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

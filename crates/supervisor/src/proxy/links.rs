@@ -1,0 +1,128 @@
+//! Network faults: the links that each one affects, and the bytes that wait for them.
+
+use runtime::{sync::watch, time};
+use scenario::ClusterSpec;
+use std::{collections::BTreeMap, time::Duration};
+
+/// The sender id of all clients.
+pub const CLIENTS: i32 = 0;
+
+/// The direction from one node, or from [`CLIENTS`], to another.
+pub type Link = (i32, i32);
+
+/// What a fault does to the bytes on a link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LinkFault {
+    /// They are held until the fault ends, as TCP retransmits them after a network partition.
+    Block,
+    /// They arrive this much later. Of several delays, the longest applies.
+    Delay(Duration),
+}
+
+type FaultsByLink = BTreeMap<Link, Vec<LinkFault>>;
+
+/// The faults of all links.
+pub struct NetworkFaults(watch::Sender<FaultsByLink>);
+
+impl Default for NetworkFaults {
+    fn default() -> Self {
+        Self(watch::channel(FaultsByLink::new()).0)
+    }
+}
+
+impl NetworkFaults {
+    /// Adds a fault to each link. Faults are counted, and each must be removed separately.
+    pub fn add(&self, links: &[Link], fault: LinkFault) {
+        self.0.send_modify(|faults| links.iter().for_each(|link| faults.entry(*link).or_default().push(fault)));
+    }
+
+    /// Removes a fault that [`Self::add`] has added.
+    pub fn remove(&self, links: &[Link], fault: LinkFault) {
+        self.0.send_modify(|faults| {
+            for link in links {
+                let active = faults.entry(*link).or_default();
+                if let Some(index) = active.iter().position(|one| *one == fault) {
+                    active.remove(index);
+                }
+            }
+        });
+    }
+
+    pub(crate) fn clear(&self) {
+        self.0.send_modify(FaultsByLink::clear);
+    }
+
+    pub(crate) fn is_blocked(&self, link: Link) -> bool {
+        blocks(&self.0.borrow(), link)
+    }
+
+    /// Waits for as long as the faults hold the next bytes on a link.
+    pub(super) async fn pass(&self, link: Link) {
+        let delay_of = |fault: &LinkFault| if let LinkFault::Delay(delay) = fault { Some(*delay) } else { None };
+        let delay = self.0.borrow().get(&link).and_then(|active| active.iter().filter_map(delay_of).max());
+        if let Some(delay) = delay {
+            time::sleep(delay).await;
+        }
+        if self.is_blocked(link) {
+            // The channel cannot close, because `self` is its sender.
+            let _ = self.0.subscribe().wait_for(|faults| !blocks(faults, link)).await;
+        }
+    }
+}
+
+fn blocks(faults: &FaultsByLink, link: Link) -> bool {
+    faults.get(&link).is_some_and(|active| active.contains(&LinkFault::Block))
+}
+
+/// Returns the links that a network fault affects for node `id`, which is one of the `selected`.
+///
+/// # Panics
+/// If `fault` is not the name of a network fault in scenario files.
+pub fn links(cluster: &ClusterSpec, fault: &str, (id, selected): (i32, &[i32]), other: Option<i32>) -> Vec<Link> {
+    let all = cluster.nodes();
+    let others = || all.iter().copied().filter(move |node| *node != id);
+    let next = others().find(|node| *node > id).or_else(|| others().next());
+    let peer = other.or(next).filter(|peer| *peer != id).into_iter();
+    let controllers = others().filter(|node| *node > cluster.brokers);
+    let (to, both) = (|node| (id, node), |node| [(id, node), (node, id)]);
+    match fault {
+        "isolate" => others().filter(|node| !selected.contains(node)).flat_map(both).collect(),
+        "client-cut" => both(CLIENTS).into(),
+        "partition" | "flapping-link" => peer.flat_map(both).collect(),
+        "one-way-cut" | "clog" | "slow-link" => peer.map(to).collect(),
+        "heartbeat-cut" => controllers.map(to).collect(),
+        "control-delay" => controllers.flat_map(both).collect(),
+        "data-cut" => others().filter(|node| *node <= cluster.brokers).flat_map(both).collect(),
+        "bridge" => {
+            let across = |a: i32| others().skip(1).step_by(2).flat_map(move |b| [(a, b), (b, a)]);
+            others().step_by(2).flat_map(across).collect()
+        }
+        _ => unreachable!("{fault} is not a supported network fault"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn isolation_keeps_links_to_clients_and_between_selected_nodes() {
+        assert_eq!(links(&ClusterSpec::default(), "isolate", (1, &[1, 2]), None), [(1, 3), (3, 1)]);
+    }
+
+    #[test]
+    fn link_fault_takes_next_node_when_other_is_not_set() {
+        let cut = |id, other| links(&ClusterSpec::default(), "one-way-cut", (id, &[id]), other);
+        assert_eq!([cut(1, None), cut(3, None), cut(1, Some(3))], [[(1, 2)], [(3, 1)], [(1, 3)]]);
+        assert!(cut(1, Some(1)).is_empty());
+    }
+
+    #[test]
+    fn faults_tell_brokers_from_dedicated_controllers() {
+        let cluster = ClusterSpec { brokers: 2, controllers: 1, combined: false, ..ClusterSpec::default() };
+        let of = |fault| links(&cluster, fault, (1, &[1]), None);
+        assert_eq!(of("heartbeat-cut"), [(1, 101)]);
+        assert_eq!(of("data-cut"), [(1, 2), (2, 1)]);
+        assert_eq!(of("bridge"), [(2, 101), (101, 2)]);
+    }
+}

@@ -1,0 +1,128 @@
+//! Pure. The topics, partitions and groups that a message is about, found by the names that Kafka's schemas give to
+//! their fields.
+
+use super::message::{Struct, Value};
+use protocol::guard::schema::{Field, FieldType};
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// The arrays with a struct for each topic, and the fields of such a struct.
+pub(super) const TOPIC_LISTS: &[&str] =
+    &["topics", "topic_data", "v3_and_below_topics", "responses", "results", "results_by_topic_v3_and_below"];
+pub(super) const TOPIC_NAME: &[&str] = &["name", "topic"];
+pub(super) const TOPIC_ID: &[&str] = &["topic_id"];
+/// The array of DeleteTopics, which has only the names.
+pub(super) const TOPIC_NAME_LISTS: &[&str] = &["topic_names"];
+/// The arrays in a topic's struct with a number or a struct for each partition, and the field of such a struct.
+pub(super) const PARTITION_LISTS: &[&str] =
+    &["partitions", "partition_data", "partition_indexes", "partition_responses", "results_by_partition"];
+pub(super) const PARTITION_INDEX: &[&str] = &["index", "partition", "partition_index"];
+/// The fields with a group id, or with an array of them. Those of FindCoordinator may also have transactional ids.
+pub(super) const GROUPS: &[&str] = &["group_id", "groups", "group_ids", "groups_names", "key", "coordinator_keys"];
+
+/// After this many topics the names are learned anew.
+const TOPIC_NAMES_MAX: usize = 100_000;
+
+/// The names of topic ids. A client learns an id from a Metadata response, so the proxy has seen it too.
+#[derive(Default)]
+pub(super) struct TopicNames(BTreeMap<Vec<u8>, String>);
+
+impl TopicNames {
+    pub(super) fn learn(&mut self, metadata_response: &Struct) {
+        if self.0.len() > TOPIC_NAMES_MAX {
+            self.0.clear();
+        }
+        for topic in structs(metadata_response.get(TOPIC_LISTS)) {
+            if let (Some(Value::Bytes(id)), Some(name)) = (topic.get(TOPIC_ID), topic.get(TOPIC_NAME))
+                && let Some(name) = name.text().filter(|_| id.iter().any(|byte| *byte != 0))
+            {
+                self.0.insert(id.to_vec(), name.to_owned());
+            }
+        }
+    }
+
+    /// Returns the name of the topic that an element of a topic list is about.
+    pub(super) fn of<'a>(&'a self, element: &'a Value) -> Option<&'a str> {
+        let Value::Struct(topic) = element else { return element.text() };
+        let by_id = || match topic.get(TOPIC_ID)? {
+            Value::Bytes(id) => self.0.get(&id[..]).map(String::as_str),
+            _ => None,
+        };
+        topic.get(TOPIC_NAME).and_then(Value::text).or_else(by_id)
+    }
+}
+
+/// What a request is about.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Subjects {
+    /// The partitions of each topic.
+    pub topics: BTreeMap<String, Vec<i32>>,
+    /// The group ids.
+    pub groups: Vec<String>,
+}
+
+impl Subjects {
+    pub(super) fn of(request: &Struct, names: &TopicNames) -> Self {
+        let mut subjects = Self::default();
+        subjects.collect(request, names);
+        // FindCoordinator's other key types.
+        if request.get(&["key_type"]).and_then(Value::number).is_some_and(|kind| kind != 0) {
+            subjects.groups.clear();
+        }
+        subjects
+    }
+
+    fn collect(&mut self, message: &Struct, names: &TopicNames) {
+        for (field, value) in &message.fields {
+            if GROUPS.contains(&field.name) {
+                let ids = value.elements().iter().chain([value]).filter_map(Value::text);
+                self.groups.extend(ids.map(str::to_owned));
+            }
+            if !TOPIC_LISTS.contains(&field.name) && !TOPIC_NAME_LISTS.contains(&field.name) {
+                structs(Some(value)).for_each(|inner| self.collect(inner, names));
+                continue;
+            }
+            for topic in value.elements() {
+                let Some(name) = names.of(topic) else { continue };
+                self.topics.entry(name.to_owned()).or_default().extend(partitions(topic));
+            }
+        }
+    }
+}
+
+/// Returns the elements of an array that are structs.
+fn structs(list: Option<&Value>) -> impl Iterator<Item = &Struct> {
+    let elements = list.map(Value::elements).unwrap_or_default().iter();
+    elements.filter_map(|element| if let Value::Struct(inner) = element { Some(inner) } else { None })
+}
+
+/// Returns the partitions in an element of a topic list.
+pub(super) fn partitions(topic: &Value) -> impl Iterator<Item = i32> {
+    let list = if let Value::Struct(topic) = topic { topic.get(PARTITION_LISTS) } else { None };
+    list.map(Value::elements).unwrap_or_default().iter().filter_map(partition_index)
+}
+
+/// Returns the index of an element of a partition list.
+pub(super) fn partition_index(element: &Value) -> Option<i32> {
+    let index = if let Value::Struct(partition) = element { partition.get(PARTITION_INDEX)? } else { element };
+    index.number()?.try_into().ok()
+}
+
+/// Returns the fields of the structs in an array; none for another field.
+pub(super) fn element_fields(field: &Field) -> &'static [Field] {
+    if let FieldType::Structs(fields) = field.kind { fields } else { &[] }
+}
+
+/// Returns whether a schema has a field with one of these names, at any depth.
+pub(super) fn has_field(fields: &[Field], names: &[&str]) -> bool {
+    fields.iter().any(|field| names.contains(&field.name) || has_field(element_fields(field), names))
+}
+
+/// Returns the fields of the topics' structs in a schema.
+pub(super) fn topic_fields(fields: &[Field]) -> Option<&'static [Field]> {
+    let is_topic = |inner: &&[Field]| inner.iter().any(|field| TOPIC_NAME.contains(&field.name));
+    fields.iter().find_map(|field| {
+        let inner = element_fields(field);
+        Some(inner).filter(|inner| TOPIC_LISTS.contains(&field.name) && is_topic(inner)).or_else(|| topic_fields(inner))
+    })
+}
