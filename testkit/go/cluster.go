@@ -1,0 +1,192 @@
+package gregortest
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// Options describe a cluster. Tests with equal options share one. Under `gregor test -- go test`, the options of that
+// command apply instead.
+type Options struct {
+	Nodes      int               // The default is 3.
+	Racks      []string          // The racks over which the nodes are spread.
+	Properties map[string]string // Properties of every node, such as "num.partitions".
+	TLS        bool              // Whether clients connect with TLS.
+	SASL       string            // "scram" or "plain", if clients must authenticate.
+}
+
+func (o Options) arguments() []string {
+	if o.Nodes == 0 {
+		o.Nodes = 3
+	}
+	var options []string
+	for key, value := range o.Properties {
+		options = append(options, "-o"+key+"="+value)
+	}
+	slices.Sort(options)
+	if len(o.Racks) > 0 {
+		options = append(options, "--racks", strings.Join(o.Racks, ","))
+	}
+	if o.TLS {
+		options = append(options, "--tls")
+	}
+	if o.SASL != "" {
+		options = append(options, "--sasl", o.SASL)
+	}
+	return append([]string{"test", "--serve", "-n", strconv.Itoa(o.Nodes)}, options...)
+}
+
+// Cluster holds the addresses of a cluster and the state of its nodes.
+type Cluster struct {
+	BootstrapServers string            `json:"bootstrap_servers"` // Comma-separated.
+	HTTP             string            `json:"http"`              // The URL of the control API.
+	Directory        string            `json:"directory"`         // The nodes' data and logs.
+	Environment      map[string]string `json:"environment"`       // Variables for a service in another process.
+	// With TLS or SASL, the paths of files of key=value lines, for Java clients and for librdkafka.
+	ClientProperties     string `json:"client_properties"`
+	LibrdkafkaProperties string `json:"librdkafka_properties"`
+	Nodes                []Node `json:"nodes"`
+}
+
+// Node is a broker, a controller, or both.
+type Node struct {
+	ID      int    `json:"id"`
+	Roles   string `json:"roles"` // "broker,controller", "broker" or "controller".
+	Rack    string `json:"rack"`
+	Address string `json:"address"` // The address for clients.
+	PID     int    `json:"pid"`     // 0 if the node is down.
+	State   string `json:"state"`   // "running", "paused", "isolated", "cut-from-clients" or "down".
+}
+
+// sharedCluster is a cluster that this process has started or attached to, or the reason why it could not.
+type sharedCluster struct {
+	Cluster
+	err error
+	// The cluster stops when this pipe closes. The reference keeps the garbage collector from closing it.
+	stdin io.Closer
+}
+
+var (
+	clustersMutex sync.Mutex
+	clusters      = map[string]*sharedCluster{}
+)
+
+func clusterFor(options Options) *sharedCluster {
+	clustersMutex.Lock()
+	defer clustersMutex.Unlock()
+	key := strings.Join(options.arguments(), "\x00")
+	if clusters[key] == nil {
+		cluster := &sharedCluster{}
+		if address := os.Getenv("GREGOR_HTTP"); address == "" {
+			cluster.err = cluster.start(options.arguments())
+		} else if err := send(address, "GET", "/v1/cluster", nil, nil, &cluster.Cluster); err != nil {
+			cluster.err = fmt.Errorf("cannot attach to the cluster in GREGOR_HTTP: %w", err)
+		}
+		clusters[key] = cluster
+	}
+	return clusters[key]
+}
+
+func (c *sharedCluster) start(arguments []string) error {
+	program := os.Getenv("GREGOR")
+	if program == "" {
+		program = "gregor"
+	}
+	command := exec.Command(program, arguments...)
+	// `go test` would wait for the cluster if that inherited the test's stderr.
+	var stderr bytes.Buffer
+	command.Stderr = &stderr
+	command.WaitDelay = time.Second
+	stdin, err := command.StdinPipe()
+	if err != nil {
+		return err
+	}
+	stdout, err := command.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := command.Start(); err != nil {
+		return fmt.Errorf("cannot run %s: set GREGOR to the path of gregor, or add it to PATH (%w)", program, err)
+	}
+	line, _ := bufio.NewReader(stdout).ReadBytes('\n')
+	if json.Unmarshal(line, &c.Cluster) != nil {
+		stdin.Close()
+		_ = command.Wait()
+		return fmt.Errorf("`%s` did not start a cluster (%s): %s%s", command, command.ProcessState, line, &stderr)
+	}
+	c.stdin = stdin
+	return nil
+}
+
+// lock waits until no other test holds the cluster. The lock is the UDP port one above the control API's
+// port: it also excludes the tests of other processes, and the kernel releases it if a process is killed.
+func (c *Cluster) lock(test string) (io.Closer, error) {
+	port, err := strconv.Atoi(c.HTTP[strings.LastIndex(c.HTTP, ":")+1:])
+	if err != nil {
+		return nil, err
+	}
+	warning := time.AfterFunc(time.Minute, func() {
+		fmt.Fprintf(os.Stderr, "gregor: %s waits for the cluster; does a test call t.Parallel after New?\n", test)
+	})
+	defer warning.Stop()
+	for {
+		socket, err := net.ListenPacket("udp4", "127.0.0.1:"+strconv.Itoa(port+1))
+		if !errors.Is(err, syscall.EADDRINUSE) {
+			return socket, err
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+// Unlike http.DefaultTransport, this transport ignores the proxy variables.
+var httpClient = http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+
+// send calls the control API. It omits empty parameters, and body and result may be nil.
+func send(address, method, path string, parameters map[string]string, body, result any) error {
+	query := url.Values{}
+	for name, value := range parameters {
+		if value != "" {
+			query.Set(name, value)
+		}
+	}
+	var content bytes.Buffer
+	if body != nil {
+		if err := json.NewEncoder(&content).Encode(body); err != nil {
+			return err
+		}
+	}
+	request, err := http.NewRequest(method, strings.TrimSuffix(address+path+"?"+query.Encode(), "?"), &content)
+	if err != nil {
+		return err
+	}
+	request.Header.Set("Content-Type", "application/json")
+	response, err := httpClient.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		var failure struct{ Error string }
+		_ = json.NewDecoder(response.Body).Decode(&failure)
+		return fmt.Errorf("%s (%s %s: %d)", failure.Error, method, path, response.StatusCode)
+	}
+	if result == nil {
+		return nil
+	}
+	return json.NewDecoder(response.Body).Decode(result)
+}

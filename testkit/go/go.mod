@@ -1,0 +1,3 @@
+module gregor/gregortest
+
+go 1.22
