@@ -1,0 +1,367 @@
+package gregor.junit;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.IOException;
+import java.io.InputStream;
+import java.net.BindException;
+import java.net.DatagramSocket;
+import java.net.InetSocketAddress;
+import java.net.SocketException;
+import java.net.URI;
+import java.net.http.HttpClient;
+import java.net.http.HttpRequest;
+import java.net.http.HttpRequest.BodyPublishers;
+import java.net.http.HttpResponse;
+import java.net.http.HttpResponse.BodyHandlers;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Properties;
+import java.util.UUID;
+import java.util.concurrent.CopyOnWriteArrayList;
+
+/** A running cluster and its control API. Every method throws {@link GregorException} if the API refuses the call. */
+public final class Gregor implements AutoCloseable {
+    /**
+     * A node at the time of the call. {@code state} is {@code running}, {@code paused}, {@code isolated},
+     * {@code cut-from-clients} or {@code down}. The rack, the address and the pid may be null.
+     */
+    public record Node(int id, String roles, String state, String rack, String address, Long pid) {}
+
+    /** A request of a client, with the errors in its response, and the id of the fault that it got or null. */
+    public record Request(Instant time, int node, String api, int version, String clientId,
+            Map<String, List<Integer>> topics, List<String> groups, List<String> errors, Integer fault) {}
+
+    /** A request fault that {@link #inject} injected. */
+    public final class Fault {
+        private final int id;
+
+        private Fault(int id) {
+            this.id = id;
+        }
+
+        /** Returns the id, as {@link Request#fault} has it. */
+        public int id() {
+            return id;
+        }
+
+        /** Returns how often the fault has fired. */
+        public int fired() {
+            return call("GET", "/v1/faults/" + id).get("fired").integer();
+        }
+
+        /** Waits until the fault has fired, for at most 30 seconds. */
+        public void await() {
+            await(1, Duration.ofSeconds(30));
+        }
+
+        /** Waits until the fault has fired this many times. */
+        public void await(int times, Duration timeout) {
+            call("GET", "/v1/faults/" + id + "?fired=" + times + "&timeout_ms=" + timeout.toMillis());
+        }
+
+        /** Removes the fault, and returns how often it fired. It no longer fails the test if it never fired. */
+        public int remove() {
+            return call("DELETE", "/v1/faults/" + id).get("fired").integer();
+        }
+    }
+
+    private final HttpClient http =
+            HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).proxy(HttpClient.Builder.NO_PROXY).build();
+    private final List<Json> resetFaults = new CopyOnWriteArrayList<>();
+    private final String url;
+    private final Process process;
+    private final Json description;
+    private volatile boolean needsHeal;
+
+    private Gregor(String url, Process process) {
+        this.url = url;
+        this.process = process;
+        this.description = call("GET", "/v1/cluster");
+    }
+
+    /**
+     * Starts a cluster, which stops with {@link #close} or with the JVM. Under {@code gregor test -- COMMAND}, which
+     * sets {@code GREGOR_HTTP}, it returns that cluster instead and ignores the options.
+     */
+    public static Gregor start(ClusterOptions options) {
+        String url = Program.variable("GREGOR_HTTP");
+        try {
+            return url == null ? serve(options) : new Gregor(url, null);
+        } catch (IOException | InterruptedException error) {
+            throw new GregorException("gregor did not start", error);
+        }
+    }
+
+    private static Gregor serve(ClusterOptions options) throws IOException, InterruptedException {
+        List<String> command = new ArrayList<>(List.of(Program.find().toString(), "test", "--serve"));
+        command.addAll(options.arguments);
+        Path errors = Files.createTempFile("gregor", ".log");
+        try {
+            // The cluster stops when its stdin closes, which happens even if this JVM is killed.
+            Process process = new ProcessBuilder(command).redirectError(errors.toFile()).start();
+            try {
+                String line = process.inputReader(UTF_8).readLine();
+                if (line == null) {
+                    String failure = "`" + String.join(" ", command) + "` exited with " + process.waitFor();
+                    throw new GregorException(failure + ": " + Files.readString(errors).strip(), 0);
+                }
+                return new Gregor(Json.parse(line).get("http").text(), process);
+            } catch (IOException | RuntimeException error) {
+                process.destroy();
+                throw error;
+            }
+        } finally {
+            Files.delete(errors);
+        }
+    }
+
+    /** Stops the cluster and removes its data, if {@link #start} started it. */
+    @Override
+    public void close() {
+        try {
+            if (process != null) {
+                process.getOutputStream().close();
+                process.waitFor();
+            }
+        } catch (IOException | InterruptedException error) {
+            throw new GregorException("gregor did not stop", error);
+        }
+    }
+
+    /** Returns the value for {@code bootstrap.servers}. */
+    public String bootstrapServers() {
+        return description.get("bootstrap_servers").text();
+    }
+
+    /** Returns a new map with the configuration of a Kafka client: the addresses, and any TLS and SASL settings. */
+    public Map<String, Object> clientProperties() {
+        Properties file = new Properties();
+        String path = description.get("client_properties").text();
+        try (InputStream bytes = path == null ? InputStream.nullInputStream() : Files.newInputStream(Path.of(path))) {
+            file.load(bytes);
+        } catch (IOException error) {
+            throw new GregorException("cannot read " + path, error);
+        }
+        Map<String, Object> properties = new HashMap<>();
+        file.stringPropertyNames().forEach(name -> properties.put(name, file.getProperty(name)));
+        properties.put("bootstrap.servers", bootstrapServers());
+        return properties;
+    }
+
+    /** Returns the variables for a service that runs as a child process, such as {@code KAFKA_BOOTSTRAP_SERVERS}. */
+    public Map<String, String> environment() {
+        return description.get("environment").map(Json::text);
+    }
+
+    /** Creates the topic {@code prefix-<unique>}, waits until its partitions have leaders, and returns its name. */
+    public String topic(String prefix) {
+        return createTopic(prefix, Fields.NONE);
+    }
+
+    /** As {@link #topic(String)}, with this many partitions. */
+    public String topic(String prefix, int partitions) {
+        return createTopic(prefix, Fields.NONE.with("partitions", partitions));
+    }
+
+    /** As {@link #topic(String)}, with every setting. */
+    public String topic(String prefix, int partitions, int replicationFactor, Map<String, String> configs) {
+        Fields shape = Fields.NONE.with("partitions", partitions).with("replication_factor", replicationFactor);
+        return createTopic(prefix, shape.with("configs", configs));
+    }
+
+    /** Returns {@code prefix-<unique>}, for a group id or a transactional id. */
+    public String group(String prefix) {
+        return unique(prefix);
+    }
+
+    /** Waits for a state of topics and groups. After a fault, it returns only when the failover is complete. */
+    public void ready(Readiness readiness) {
+        call("GET", "/v1/ready" + readiness.fields.query());
+    }
+
+    /** Returns the nodes and their states. */
+    public List<Node> nodes() {
+        return call("GET", "/v1/cluster").get("nodes").list(node -> new Node(node.get("id").integer(),
+                node.get("roles").text(), node.get("state").text(), node.get("rack").text(),
+                node.get("address").text(), node.get("pid").number()));
+    }
+
+    /** Adds a broker, which stays until the cluster stops. Returns its id once it serves. */
+    public int addBroker() {
+        return ids(call("POST", "/v1/nodes")).get(0);
+    }
+
+    /** As {@link #addBroker()}, in a rack. */
+    public int addBroker(String rack) {
+        return ids(call("POST", "/v1/nodes", Fields.NONE.with("rack", rack))).get(0);
+    }
+
+    /** Returns the ids of the nodes that a selector matches now. The node faults return the same. */
+    public List<Integer> select(Selector nodes) {
+        return ids(call("GET", nodes.path + nodes.parameters.query()));
+    }
+
+    /** Kills nodes with SIGKILL. They stay down until {@link #restart} or {@link #heal}. */
+    public List<Integer> kill(Selector nodes) {
+        return nodeFault("kill", nodes);
+    }
+
+    /** Pauses nodes with SIGSTOP, until {@link #heal}. */
+    public List<Integer> pause(Selector nodes) {
+        return nodeFault("pause", nodes);
+    }
+
+    /** Shuts nodes down cleanly if they are running, starts them, and waits until they serve. */
+    public List<Integer> restart(Selector nodes) {
+        return nodeFault("restart", nodes);
+    }
+
+    /** Cuts nodes off from the other nodes, until {@link #heal}. Clients still reach them. */
+    public List<Integer> isolate(Selector nodes) {
+        return nodeFault("isolate", nodes);
+    }
+
+    /** Cuts the clients off from nodes, until {@link #heal}. The other nodes still reach them. */
+    public List<Integer> clientCut(Selector nodes) {
+        return nodeFault("client-cut", nodes);
+    }
+
+    /** Injects a fault into the requests of clients. If it never fires, the test fails. */
+    public Fault inject(RequestFault fault) {
+        needsHeal = true;
+        return new Fault(call("POST", "/v1/faults", fault.fields).get("id").integer());
+    }
+
+    /** Removes all members from a group, as a session timeout would, and returns their ids. */
+    public List<String> expire(String group) {
+        return expire(group, Fields.NONE);
+    }
+
+    /** Removes the member with this member id, {@code group.instance.id} or {@code client.id}. */
+    public List<String> expire(String group, String member) {
+        return expire(group, Fields.NONE.with("member", member));
+    }
+
+    /** Aborts the open transaction of a transactional id, and fences its producer. */
+    public void abort(String transactionalId) {
+        call("POST", "/v1/transactions/" + Fields.encode(transactionalId) + "/abort");
+    }
+
+    /** Returns the last 1,000 requests of an API, such as {@code "Produce"}, oldest first. */
+    public List<Request> requests(String api) {
+        Json found = call("GET", "/v1/requests" + Fields.NONE.with("api", api).with("last", 1000).query());
+        return found.get("requests").list(request -> new Request(
+                Instant.ofEpochMilli(request.get("time_ms").number()), request.get("node").integer(),
+                request.get("api").text(), request.get("version").integer(), request.get("client_id").text(),
+                request.get("topics").map(partitions -> partitions.list(Json::integer)),
+                request.get("groups").list(Json::text), request.get("errors").list(Json::text),
+                request.get("fault").integer()));
+    }
+
+    /** Ends every fault, and waits until every replica is back in its ISR. */
+    public void heal() {
+        call("POST", "/v1/heal");
+        needsHeal = false;
+    }
+
+    /** Heals the cluster, and removes all topics, groups, offsets, faults and recorded requests. */
+    public void reset() {
+        resetFaults.addAll(call("POST", "/v1/reset").get("faults").list(fault -> fault));
+        needsHeal = false;
+    }
+
+    /** Copies the nodes' logs and the latest requests into a new directory, which outlives the cluster. */
+    public Path saveLogs() {
+        return Path.of(call("POST", "/v1/logs").get("directory").text());
+    }
+
+    /** Heals the cluster and removes the request faults. Returns the descriptions of those that never fired. */
+    List<String> endFaults() {
+        List<Json> faults = new ArrayList<>(resetFaults);
+        resetFaults.clear();
+        try {
+            if (needsHeal) {
+                heal();
+            }
+        } finally {
+            faults.addAll(call("DELETE", "/v1/faults").get("faults").list(fault -> fault));
+        }
+        return faults.stream()
+                .filter(fault -> fault.get("fired").integer() == 0)
+                .map(fault -> fault.get("description").text())
+                .toList();
+    }
+
+    /**
+     * Waits until no other thread or process runs a test on this cluster. The lock is the UDP port after the control
+     * API's port, as in the libraries of other languages.
+     */
+    DatagramSocket lock() throws SocketException, InterruptedException {
+        while (true) {
+            try {
+                return new DatagramSocket(new InetSocketAddress("127.0.0.1", URI.create(url).getPort() + 1));
+            } catch (BindException taken) {
+                Thread.sleep(10);
+            }
+        }
+    }
+
+    /** Returns the directory of the nodes' data and logs, which is removed when the cluster stops. */
+    public Path directory() {
+        return Path.of(description.get("directory").text());
+    }
+
+    private String createTopic(String prefix, Fields settings) {
+        String name = unique(prefix);
+        call("POST", "/v1/topics", settings.with("name", name));
+        return name;
+    }
+
+    private List<Integer> nodeFault(String fault, Selector nodes) {
+        needsHeal = true;
+        return ids(call("POST", nodes.path + "/" + fault + nodes.parameters.query()));
+    }
+
+    private List<String> expire(String group, Fields filter) {
+        String path = "/v1/groups/" + Fields.encode(group) + "/expire";
+        return call("POST", path + filter.query()).get("members").list(Json::text);
+    }
+
+    private static String unique(String prefix) {
+        return prefix + "-" + UUID.randomUUID().toString().substring(26);
+    }
+
+    private static List<Integer> ids(Json response) {
+        return response.get("nodes").list(Json::integer);
+    }
+
+    private Json call(String method, String path) {
+        return call(method, path, null);
+    }
+
+    private Json call(String method, String path, Fields body) {
+        String content = body == null ? "" : Json.format(body.values());
+        HttpRequest request = HttpRequest.newBuilder(URI.create(url).resolve(path))
+                .header("Content-Type", "application/json")
+                .method(method, BodyPublishers.ofString(content))
+                .build();
+        try {
+            HttpResponse<String> response = http.send(request, BodyHandlers.ofString());
+            Json result = Json.parse(response.body());
+            if (response.statusCode() != 200) {
+                String message = method + " " + path + ": " + result.get("error").text();
+                throw new GregorException(message, response.statusCode());
+            }
+            return result;
+        } catch (IOException | InterruptedException error) {
+            throw new GregorException(method + " " + path + ": the control API at " + url + " did not respond", error);
+        }
+    }
+}
