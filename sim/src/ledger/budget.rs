@@ -226,7 +226,9 @@ impl Ledger {
                 others.lossy |= corrupt;
                 continue;
             };
-            others.unclean += usize::from(replica.unclean || risk.is_some() || corrupt);
+            // A broker that runs without a directory has an unclean start ahead of it.
+            let may_crash = risk.is_some() || node.directory_fault.is_some();
+            others.unclean += usize::from(replica.unclean || may_crash || corrupt);
             others.lossy |= replica.lost_data || risk == Some(&true) || corrupt;
         }
         others
@@ -319,7 +321,7 @@ struct OtherReplicas {
 mod tests {
     use super::{super::Ledger, *};
     use crate::{
-        event::ClusterEvent,
+        event::{ClusterEvent, Impairment},
         invariants::fixture::{Fixture, NoInvariant, orders},
     };
     use storage::event::AppendOrigin;
@@ -354,6 +356,18 @@ mod tests {
         assert!(!tolerates_loss_of(&committed().inject(corrupted).ledger, 2, &[]));
         let at_risk = BTreeMap::from([(BrokerId(1), false)]);
         assert!(!committed().ledger.tolerates_loss_of(BrokerId(2), &BTreeSet::new(), &at_risk));
+    }
+
+    #[test]
+    fn replica_may_not_lose_disk_while_another_broker_lacks_a_directory() {
+        let may_lose_disk = |kind, broker| {
+            let began =
+                ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairment::Nodes(vec![3]) };
+            let ledger = fixture().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).inject(began).ledger;
+            ledger.may_lose_disk(BrokerId(broker), &BTreeMap::new())
+        };
+        assert!(!may_lose_disk("directory-unreadable", 2));
+        assert!(may_lose_disk("directory-unreadable", 3) && may_lose_disk("pause", 2));
     }
 
     #[test]
