@@ -238,6 +238,14 @@ impl Ledger {
             || self.transactions.owner_of(producer).is_some_and(|id| self.has_id_lost_state(id))
     }
 
+    /// Returns whether a producer's epoch may be given out and accepted a second time, because its coordinator has lost
+    /// state and the partition may have expired the producer. Counts the exemption.
+    pub fn excuses_reused_epoch(&self, producer: ProducerId) -> bool {
+        self.server_properties.contains("producer.id.expiration.ms")
+            && self.has_producer_lost_state(producer)
+            && self.exempt(Exemption::LostTransactionState)
+    }
+
     /// Returns whether a record was sent in a transaction of such a producer, and counts the exemption. A coordinator
     /// that has lost state may give out a producer epoch twice, and a leader then takes a new record for a duplicate.
     pub fn excuses_record(&self, tag: RecordTag) -> bool {

@@ -8,7 +8,7 @@
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
     invariants::{Invariant, Reliance},
-    ledger::{Exemption, Ledger},
+    ledger::Ledger,
 };
 use protocol::ids::{ProducerEpoch, ProducerId, TopicPartition};
 use std::collections::BTreeMap;
@@ -49,12 +49,7 @@ impl Invariant for FencedEpochsDoNotAppend {
         for (tp, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.producer_id != ProducerId::NONE) {
             let highest = self.epochs.entry((*tp, batch.producer_id)).or_insert(batch.producer_epoch);
             let has_effect = || batch.marker().is_none() || ledger.committed[tp].transactions.of(batch).is_some();
-            let is_forgotten = || {
-                ledger.server_properties.contains("producer.id.expiration.ms")
-                    && ledger.has_producer_lost_state(batch.producer_id)
-                    && ledger.exempt(Exemption::LostTransactionState)
-            };
-            if batch.producer_epoch < *highest && has_effect() && !is_forgotten() {
+            if batch.producer_epoch < *highest && has_effect() && !ledger.excuses_reused_epoch(batch.producer_id) {
                 return Err(format!(
                     "{tp}: offset {} is from {}, after epoch {highest}",
                     batch.base_offset,

@@ -5,7 +5,8 @@
 //! Retention, compaction and the expiration of producer state do not excuse a gap, because this check remembers every
 //! committed batch. As in Kafka, a partition that has held records accepts any first sequence from a new producer
 //! (KIP-360), unless its transaction has version 2 (KAFKA-18202). Markers and a group's offsets have no sequence
-//! numbers, but a marker may start a new epoch.
+//! numbers, but a marker may start a new epoch. An expired producer may start an epoch again only if its coordinator
+//! has lost state.
 
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
@@ -78,6 +79,11 @@ impl ProducerSequence {
         let records = (batch.last_offset.0 - batch.base_offset.0 + 1) as i32;
         let next = (batch.producer_epoch, batch.base_sequence.plus(records));
         let last = self.next.insert(key, next);
+        let starts_again =
+            |last: (ProducerEpoch, Sequence)| last > (batch.producer_epoch, Sequence(0)) && batch.base_sequence.0 == 0;
+        if is_transactional && last.is_some_and(starts_again) && ledger.excuses_reused_epoch(batch.producer_id) {
+            return Ok(());
+        }
         let expected = match last {
             Some((epoch, sequence)) if epoch == batch.producer_epoch => Some(sequence),
             Some((epoch, _)) if epoch > batch.producer_epoch => {
@@ -177,5 +183,22 @@ mod tests {
             fixture.commit_batch(orders(), producer(2, 0), Sequence(5), BatchKind::Transactional).verdict
         };
         assert!(first(TransactionVersion::V0).is_ok() && first(TransactionVersion::V2).is_err());
+    }
+
+    #[test]
+    fn check_allows_epoch_to_start_again_only_if_producer_may_expire_and_has_lost_state() {
+        let passes = |may_expire: bool, kept, (epoch, sequence)| {
+            let mut fixture = Fixture::new(ProducerSequence::default()).cluster();
+            fixture.ledger.server_properties.extend(may_expire.then(|| "producer.id.expiration.ms".to_owned()));
+            let fixture = fixture.data(producer(1, 1)).marker(producer(1, 1), TransactionResult::Abort);
+            let fixture = fixture.truncate(1, 2, kept).elect_uncleanly(1, 0, kept);
+            let again =
+                fixture.commit_batch(orders(), producer(1, epoch), Sequence(sequence), BatchKind::Transactional);
+            again.verdict.is_ok()
+        };
+        for start in [(0, 0), (1, 0)] {
+            assert!(passes(true, 1, start) && !passes(false, 1, start) && !passes(true, 2, start), "{start:?}");
+        }
+        assert!(!passes(true, 1, (0, 3)) && !passes(true, 1, (1, 3)));
     }
 }
