@@ -2,7 +2,7 @@
 //! have one poll queued ahead of a heartbeat. Costly tasks therefore wait outside the workers' run queues.
 //!
 //! Time is measured on the wall clock, so a cheap task seems costly whenever its thread is preempted. A task that has
-//! long been light therefore takes its turn ahead of the queue of the heavy ones.
+//! long been light therefore does not queue behind the heavy ones.
 
 use super::parallelism;
 use crate::sync::Semaphore;
@@ -93,9 +93,10 @@ pub(super) async fn take_turn_as_current_task() {
     take_turn(IS_HEAVY.get()).await;
 }
 
-/// Heavy tasks wait in a queue of their own, from which only a few at a time join the others.
+/// Light and heavy tasks wait in separate queues, from which a few at a time join a common one. Each kind so gets half
+/// of the turns, however many of the other kind are waiting.
 async fn take_turn(is_heavy: bool) {
-    static HEAVY_PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(parallelism()));
+    static QUEUES: LazyLock<[Semaphore; 2]> = LazyLock::new(|| [(); 2].map(|()| Semaphore::new(parallelism())));
     static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(parallelism()));
     #[cfg(feature = "simulation")]
     if crate::simulation::current_process().is_some() {
@@ -103,7 +104,7 @@ async fn take_turn(is_heavy: bool) {
     }
     // A separate task holds the permits, so that a caller that is not polled for a while cannot block the others.
     let holder = tokio::spawn(async move {
-        let _heavy_permit = if is_heavy { Some(HEAVY_PERMITS.acquire().await) } else { None };
+        let _place = QUEUES[usize::from(is_heavy)].acquire().await;
         let _permit = PERMITS.acquire().await;
         tokio::task::yield_now().await;
     });
