@@ -200,6 +200,7 @@ paths:
         - { name: topic, in: query, schema: { type: string } }
         - { name: group, in: query, schema: { type: string } }
         - { name: client_id, in: query, schema: { type: string } }
+        - { name: transactional_id, in: query, schema: { type: string } }
         - { name: last, in: query, schema: { type: integer, default: 100 } }
       responses:
         "200":
@@ -210,6 +211,12 @@ paths:
                 type: object
                 required: [requests]
                 properties: { requests: { type: array, items: { $ref: "#/components/schemas/Request" } } }
+        default: { $ref: "#/components/responses/Error" }
+    delete:
+      operationId: forgetRequests
+      summary: Forget the requests so far
+      responses:
+        "200": { $ref: "#/components/responses/Empty" }
         default: { $ref: "#/components/responses/Error" }
   /v1/logs:
     post:
@@ -282,6 +289,7 @@ components:
           { type: [string, "null"], description: "With TLS or SASL, the path of a properties file for Java clients." }
         librdkafka_properties:
           { type: [string, "null"], description: "With TLS or SASL, the path of a file of `key=value` lines for librdkafka." }
+        security_protocol: { type: string, enum: [PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL] }
         nodes:
           type: array
           items:
@@ -307,6 +315,7 @@ components:
         partition: { type: integer, minimum: 0, description: Needs `topic`. }
         group: { type: string }
         client_id: { type: string }
+        transactional_id: { type: string }
         error:
           type: string
           examples: [NOT_LEADER_OR_FOLLOWER]
@@ -349,5 +358,6 @@ components:
         client_id: { type: string }
         topics: { type: object, additionalProperties: { type: array, items: { type: integer } }, description: The partitions of each topic. }
         groups: { type: array, items: { type: string } }
+        transactional_id: { type: [string, "null"] }
         fault: { type: [integer, "null"], description: The id of the fault that it got. }
         errors: { type: array, items: { type: string }, description: The errors in the response that the client got. }

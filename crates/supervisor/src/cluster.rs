@@ -199,7 +199,7 @@ impl LocalCluster {
 
     /// Reserves the free ports that another process has chosen for this cluster, as far as no one else has.
     pub(crate) fn reserve_ports(&mut self) {
-        let blocks = self.nodes.iter().map(|node| node.http_port - node.http_port % ports::BLOCK_PORTS);
+        let blocks = self.nodes.iter().map(LocalNode::block);
         let blocks = blocks.filter(|_| self.base_port.is_none());
         self.reservations.extend(blocks.filter_map(Reservation::of).map(Arc::new));
     }
@@ -244,7 +244,13 @@ impl LocalCluster {
             )));
         }
         detached::stop(self)?;
-        self.assign_ports(ports, has_proxy)?;
+        let is_only_proxy = ports == PortChoice::Free && self.base_port.is_none() && has_proxy != self.has_proxy();
+        if is_only_proxy {
+            self.nodes = self.nodes.iter().map(|node| node.clone().in_block(node.block(), has_proxy)).collect();
+        }
+        if !is_only_proxy || self.check_ports().is_err() {
+            self.assign_ports(ports, has_proxy)?;
+        }
         self.check_ports()?;
         self.update_listeners()?;
         self.save()

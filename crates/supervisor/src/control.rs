@@ -50,7 +50,7 @@ fn routes() -> [(&'static str, MethodRouter<Arc<Supervisor>>); 15] {
         ("/v1/reset", post(reset)),
         ("/v1/groups/{group}/expire", post(expire_members)),
         ("/v1/transactions/{id}/abort", post(abort_transaction)),
-        ("/v1/requests", get(list_requests)),
+        ("/v1/requests", get(list_requests).delete(forget_requests)),
         ("/v1/logs", post(save_logs)),
         ("/v1/openapi.yaml", get(async || ([(header::CONTENT_TYPE, "application/yaml")], OPENAPI))),
     ]
@@ -306,6 +306,11 @@ async fn abort_transaction(State(supervisor): Shared, id: Segments<String>, _: P
 async fn list_requests(State(supervisor): Shared, Parameters(filter): Parameters<RequestFilter>) -> Reply {
     let requests = supervisor.proxy()?.log.find(&filter)?;
     Ok(JsonReply(json!({"requests": requests.iter().map(AsRef::as_ref).collect::<Vec<_>>()})))
+}
+
+async fn forget_requests(State(supervisor): Shared, _: Parameters<NoParameters>) -> JsonReply {
+    supervisor.forget_requests();
+    done(())
 }
 
 async fn save_logs(State(supervisor): Shared, _: Parameters<NoParameters>) -> Reply {

@@ -130,6 +130,10 @@ impl Supervisor {
         self.proxy.as_ref().map(|proxy| proxy.faults.remove(is_selected)).unwrap_or_default()
     }
 
+    pub(crate) fn forget_requests(&self) {
+        self.proxy.iter().for_each(|proxy| proxy.log.clear());
+    }
+
     /// Returns the variables that a client of the cluster needs. Those without a value must not be inherited, because
     /// they belong to another cluster.
     pub fn environment(&self) -> Vec<(&'static str, Option<String>)> {
@@ -160,6 +164,7 @@ impl Supervisor {
             "environment": environment.collect::<BTreeMap<_, _>>(),
             "client_properties": cluster.security().client_file().map(text),
             "librdkafka_properties": cluster.security().librdkafka_file().map(text),
+            "security_protocol": cluster.security().flags.protocol().name(),
             "nodes": nodes.collect::<Vec<_>>(),
         })
     }
@@ -264,7 +269,7 @@ impl Supervisor {
     pub async fn reset(&self) -> Result<Vec<FaultStatus>, SupervisorError> {
         self.heal().await?;
         self.remove_data().await?;
-        self.proxy.iter().for_each(|proxy| proxy.log.clear());
+        self.forget_requests();
         Ok(self.remove_request_faults(|_| true))
     }
 

@@ -58,6 +58,9 @@ enum Command {
     /// Cut nodes off from the other nodes but not from clients, until `heal`; needs `start --faults`
     #[command(mut_arg("selector", |selector| selector.required(true)))]
     Isolate(SelectorArgs),
+    /// Cut clients off from nodes, until `heal`; needs `start --faults`
+    #[command(mut_arg("selector", |selector| selector.required(true)))]
+    ClientCut(SelectorArgs),
     /// Restart nodes, or start them if they are down
     #[command(mut_arg("selector", |selector| selector.required_unless_present("rolling")))]
     Restart {
@@ -112,7 +115,10 @@ impl ClusterArgs {
                 Command::Logs(logs) => logs.run(&open()?).await?,
                 Command::Kill(selector) => nodes::kill(&open()?, &selector).await?,
                 Command::Pause(selector) => nodes::pause(&open()?, &selector).await?,
-                Command::Isolate(selector) => nodes::isolate(&open()?, &selector).await?,
+                Command::Isolate(selector) => nodes::cut(&open()?, &selector, "isolate", "isolated").await?,
+                Command::ClientCut(selector) => {
+                    nodes::cut(&open()?, &selector, "client-cut", "cut from clients").await?
+                }
                 Command::Restart { nodes, rolling: false } => nodes::restart(&open()?, &nodes).await?,
                 Command::Restart { nodes, rolling: true } => nodes::rolling_restart(&open()?, &nodes).await?,
                 Command::Heal => nodes::heal(&open()?).await?,

@@ -96,6 +96,11 @@ impl LocalNode {
         self.at(first + 1, first + 3, if has_proxy { BLOCK_PORTS / 2 } else { 0 })
     }
 
+    /// Returns the first port of the block of a node that has one.
+    pub(super) fn block(&self) -> u16 {
+        self.http_port - self.http_port % BLOCK_PORTS
+    }
+
     fn at(self, client_port: u16, http_port: u16, behind: u16) -> Self {
         let (kafka_port, replication_port) = if self.is_broker() { (client_port, client_port - 1) } else { (0, 0) };
         let controller_port = if self.is_controller() { client_port + 1 } else { 0 };

@@ -57,10 +57,10 @@ impl ControlClient {
         self.nodes(Method::GET, &format!("nodes/{encoded}?{query}"), None).await
     }
 
-    /// Cuts nodes off from the others.
-    pub async fn isolate(&self, ids: &[i32]) -> Result<(), SupervisorError> {
+    /// Injects the network fault with this name.
+    pub async fn cut(&self, fault: &str, ids: &[i32]) -> Result<(), SupervisorError> {
         let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
-        self.nodes(Method::POST, &format!("nodes/{}/isolate", ids.join(",")), None).await.map(drop)
+        self.nodes(Method::POST, &format!("nodes/{}/{fault}", ids.join(",")), None).await.map(drop)
     }
 
     /// Ends every fault, and waits until the cluster has recovered.

@@ -3,7 +3,7 @@
 use super::{
     RANK, RecordedRequest,
     rejection::{self, Rejection, Selection},
-    subjects::{self, GROUPS, PARTITION_LISTS},
+    subjects::{self, GROUPS, PARTITION_LISTS, TRANSACTIONAL_ID},
 };
 use crate::{SupervisorError, error::unknown};
 use protocol::{
@@ -33,6 +33,8 @@ pub struct RequestFault {
     group: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     client_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    transactional_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -197,6 +199,7 @@ impl RequestFault {
         let has_partition = |all: &Vec<i32>| self.partition.is_none_or(|index| all.contains(&index));
         request.api == self.api
             && self.client_id.as_ref().is_none_or(|id| *id == request.client_id)
+            && (self.transactional_id.is_none() || self.transactional_id == request.subjects.transactional_id)
             && self.group.as_ref().is_none_or(|group| request.subjects.groups.contains(group))
             && self.topic.as_ref().is_none_or(|topic| request.subjects.topics.get(topic).is_some_and(has_partition))
     }
@@ -227,6 +230,11 @@ impl RequestFault {
             ("topic", self.topic.is_some(), topic_fields.is_some()),
             ("partition", self.partition.is_some(), has_partitions),
             ("group", self.group.is_some(), subjects::has_field(api.request.fields, GROUPS)),
+            (
+                "transactional_id",
+                self.transactional_id.is_some(),
+                subjects::has_field(api.request.fields, TRANSACTIONAL_ID),
+            ),
         ] {
             if is_set && !is_possible {
                 return Err(SupervisorError::invalid(field, format!("{} requests name no {field}: omit it", api.name)));
@@ -271,6 +279,7 @@ impl fmt::Display for RequestFault {
         self.topic.iter().try_for_each(|topic| write!(f, " for {topic}"))?;
         self.partition.iter().try_for_each(|index| write!(f, "-{index}"))?;
         self.group.iter().try_for_each(|group| write!(f, " of the group {group}"))?;
+        self.transactional_id.iter().try_for_each(|id| write!(f, " of the transactional id {id}"))?;
         self.client_id.iter().try_for_each(|id| write!(f, " from the client {id}"))
     }
 }

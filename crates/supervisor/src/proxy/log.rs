@@ -44,6 +44,7 @@ pub struct RequestFilter {
     topic: Option<String>,
     group: Option<String>,
     client_id: Option<String>,
+    transactional_id: Option<String>,
     last: Option<usize>,
 }
 
@@ -90,6 +91,7 @@ impl RequestLog {
         found.retain(|request| {
             api.is_none_or(|api| api.name == request.api)
                 && filter.topic.as_ref().is_none_or(|topic| request.subjects.topics.contains_key(topic))
+                && (filter.transactional_id.is_none() || filter.transactional_id == request.subjects.transactional_id)
                 && filter.group.as_ref().is_none_or(|group| request.subjects.groups.contains(group))
                 && filter.client_id.as_ref().is_none_or(|id| *id == request.client_id)
         });

@@ -19,6 +19,7 @@ pub(super) const PARTITION_LISTS: &[&str] =
 pub(super) const PARTITION_INDEX: &[&str] = &["index", "partition", "partition_index"];
 /// The fields with a group id, or with an array of them. Those of FindCoordinator may also have transactional ids.
 pub(super) const GROUPS: &[&str] = &["group_id", "groups", "group_ids", "groups_names", "key", "coordinator_keys"];
+pub(super) const TRANSACTIONAL_ID: &[&str] = &["transactional_id", "v3_and_below_transactional_id"];
 
 /// After this many topics the names are learned anew.
 const TOPIC_NAMES_MAX: usize = 100_000;
@@ -59,11 +60,14 @@ pub struct Subjects {
     pub topics: BTreeMap<String, Vec<i32>>,
     /// The group ids.
     pub groups: Vec<String>,
+    /// The transactional id of a producer's request.
+    pub transactional_id: Option<String>,
 }
 
 impl Subjects {
     pub(super) fn of(request: &Struct, names: &TopicNames) -> Self {
-        let mut subjects = Self::default();
+        let transactional_id = request.get(TRANSACTIONAL_ID).and_then(Value::text).map(str::to_owned);
+        let mut subjects = Self { transactional_id, ..Self::default() };
         subjects.collect(request, names);
         // FindCoordinator's other key types.
         if request.get(&["key_type"]).and_then(Value::number).is_some_and(|kind| kind != 0) {

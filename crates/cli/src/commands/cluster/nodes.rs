@@ -90,16 +90,21 @@ pub(super) async fn pause(cluster: &LocalCluster, selector: &SelectorArgs) -> Re
     Ok(())
 }
 
-pub(super) async fn isolate(cluster: &LocalCluster, selector: &SelectorArgs) -> Result<(), CliError> {
+/// Injects the network fault with this name, which leaves the nodes in the `state`.
+pub(super) async fn cut(
+    cluster: &LocalCluster,
+    selector: &SelectorArgs,
+    fault: &str,
+    state: &str,
+) -> Result<(), CliError> {
     if !cluster.has_proxy() {
-        return Err(CliError::new(
-            "isolate needs the proxy: run `gregor cluster stop`, and then `gregor cluster start --faults`",
-        ));
+        let advice = "run `gregor cluster stop`, and then `gregor cluster start --faults`";
+        return Err(CliError::new(format!("{fault} needs the proxy: {advice}")));
     }
     let ids = selector.resolve(cluster).await?;
     require_running(cluster)?;
-    detached::ensure_running(cluster).await?.isolate(&ids).await?;
-    report(&ids, &ids, "is isolated until `gregor cluster heal`");
+    detached::ensure_running(cluster).await?.cut(fault, &ids).await?;
+    report(&ids, &ids, &format!("is {state} until `gregor cluster heal`"));
     Ok(())
 }
 
