@@ -30,8 +30,10 @@ const EXCLUDED_PATHS: &[&str] = &[
     "crates/cli/src/client_config.rs",
     "crates/cli/src/kafka_tools",
 ];
-/// Keys that validation alone honours: it accepts only Kafka's own classes, whose behaviour is built in.
-const VALIDATED_ONLY: &[&str] = &["principal.builder.class", "sasl.server.callback.handler.class"];
+/// Keys that validation alone honours: it accepts only Kafka's own classes, whose behaviour is built in, and only the
+/// formats of stores that are recognized by their contents.
+const VALIDATED_ONLY: &[&str] =
+    &["principal.builder.class", "sasl.server.callback.handler.class", "ssl.keystore.type", "ssl.truststore.type"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the crate is inside the workspace").to_path_buf()

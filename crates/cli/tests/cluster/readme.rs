@@ -45,7 +45,7 @@ fn readme_quickstart_commands_succeed() {
         "created topic orders",
         "hello",
         "updated the configuration of topic orders",
-        "node 1 is down",
+        " is down: run",
         "lost 0",
         "node 3 stopped",
     ] {

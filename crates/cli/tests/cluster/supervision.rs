@@ -92,7 +92,7 @@ fn start_takes_another_base_port_after_port_clash_and_keeps_data() {
     expect(start(first), 1, "to change that, run `gregor cluster stop` first");
     expect(nodes.cluster(&["stop"]), 0, "node 1 stopped");
     expect(start(first), 0, &format!("bootstrap servers  localhost:{first}\n"));
-    expect(nodes.cluster(&["status"]), 0, "orders");
+    expect(nodes.gregor(&["topic", "list", "-b", &format!("localhost:{first}")]).output().unwrap(), 0, "orders");
 }
 
 #[test]
@@ -186,7 +186,8 @@ fn ready_waits_for_commits_and_reset_removes_everything_of_one_cluster_only() {
     served.call("POST /v1/nodes/all/kill", "");
     assert_eq!(served.call("POST /v1/reset", "")["faults"][0]["fired"], 1);
     assert_eq!(served.call("GET /v1/faults", "")["faults"], Value::Array(Vec::new()));
-    assert_eq!(["topic", "group"].map(|kind| served.gregor(&format!("{kind} list -o json"), "")), ["[]\n"; 2]);
+    assert_eq!(served.gregor("topic list", ""), "TOPIC\n__consumer_offsets\n__transaction_state\n");
+    assert_eq!(served.gregor("group list -o json", ""), "[]\n");
     assert_eq!(other.gregor("consume orders --from-beginning --exit", ""), "other\n");
 }
 
