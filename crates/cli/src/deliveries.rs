@@ -6,10 +6,19 @@ use client::producer::{FutureRecordMetadata, ProduceError, RecordMetadata};
 use runtime::{
     sync::mpsc,
     task::{self, JoinHandle},
+    time,
+};
+use std::{
+    collections::VecDeque,
+    pin::Pin,
+    task::{Context, Poll, Waker},
+    time::Duration,
 };
 
 /// The number of records in flight at which [`DeliveryReporter::push`] starts to wait.
 const IN_FLIGHT_MAX: usize = 10_000;
+/// How long a record in flight holds back the reports of later ones.
+const ORDER_WAIT: Duration = Duration::from_millis(100);
 
 /// A queue of records in flight, each with a value that is passed to the report callback.
 pub struct DeliveryReporter<T> {
@@ -18,15 +27,10 @@ pub struct DeliveryReporter<T> {
 }
 
 impl<T: Send + 'static> DeliveryReporter<T> {
-    /// Starts a task that calls `report` for each record, in order.
-    pub fn start(mut report: impl FnMut(T, Result<RecordMetadata, ProduceError>) + Send + 'static) -> Self {
-        let (queue, mut queued) = mpsc::channel::<(T, FutureRecordMetadata)>(IN_FLIGHT_MAX);
-        let reporter = task::spawn("delivery-reporter", async move {
-            while let Some((value, delivery)) = queued.recv().await {
-                report(value, delivery.await);
-            }
-        });
-        Self { queue, reporter }
+    /// Starts a task that calls `report` for each record. That is in order, except that a slow record is overtaken.
+    pub fn start(report: impl FnMut(T, Result<RecordMetadata, ProduceError>) + Send + 'static) -> Self {
+        let (queue, queued) = mpsc::channel::<(T, FutureRecordMetadata)>(IN_FLIGHT_MAX);
+        Self { queue, reporter: task::spawn("delivery-reporter", report_all(queued, report)) }
     }
 
     /// Queues a record's pending delivery. Waits while the queue is full.
@@ -42,5 +46,58 @@ impl<T: Send + 'static> DeliveryReporter<T> {
     pub async fn finish(self) -> Result<(), CliError> {
         drop(self.queue);
         Ok(self.reporter.await?)
+    }
+}
+
+async fn report_all<T, R, F>(mut queued: mpsc::Receiver<(T, F)>, mut report: impl FnMut(T, R))
+where
+    F: Future<Output = R> + Unpin,
+{
+    let mut waiting: VecDeque<(T, F)> = VecDeque::new();
+    loop {
+        let oldest = if waiting.is_empty() { queued.recv().await } else { waiting.pop_front() };
+        let Some((value, mut delivery)) = oldest else { return };
+        let outcome = time::timeout(ORDER_WAIT, &mut delivery).await.ok();
+        if let Some(result) = outcome {
+            report(value, result);
+            continue;
+        }
+        waiting.push_front((value, delivery));
+        while waiting.len() < IN_FLIGHT_MAX {
+            let Ok(later) = queued.try_recv() else { break };
+            waiting.push_back(later);
+        }
+        for (value, mut delivery) in std::mem::take(&mut waiting) {
+            let polled = Pin::new(&mut delivery).poll(&mut Context::from_waker(Waker::noop()));
+            let Poll::Ready(result) = polled else {
+                waiting.push_back((value, delivery));
+                continue;
+            };
+            report(value, result);
+            // The results of a task that has used up its turn would seem to be pending.
+            task::yield_now().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use runtime::sync::oneshot;
+
+    #[test]
+    fn record_in_flight_does_not_hold_back_later_reports() {
+        let (queue, queued) = mpsc::channel(2);
+        let ((first, slow), (second, fast)) = (oneshot::channel::<()>(), oneshot::channel::<()>());
+        assert!(queue.try_send((1, slow)).is_ok() && queue.try_send((2, fast)).is_ok());
+        drop((queue, second));
+        let (mut first, mut lines) = (Some(first), Vec::new());
+        // The first record ends only when another has been reported.
+        let report = |line: i32, _: Result<(), oneshot::error::RecvError>| {
+            lines.push(line);
+            drop(first.take());
+        };
+        task::block_on_real(report_all(queued, report));
+        assert_eq!(lines, [2, 1]);
     }
 }

@@ -18,9 +18,10 @@ use crate::{
     output::{self, CliError},
     session::{AddressOrigin, ClusterTarget},
 };
+use broker::group_coordinator::partition_for;
 use client::{
-    BrokerId, ClientError, PartitionIndex,
-    admin::{Admin, ConfigResource, PartitionDescription, TopicDescription},
+    BrokerId, ClientError, ErrorCode, PartitionIndex,
+    admin::{Admin, AdminResults, ConfigResource, PartitionDescription, TopicDescription},
     cluster::{Cluster, ClusterOptions},
 };
 use serde_json::{Value, json};
@@ -43,11 +44,23 @@ pub enum SurveyScope {
         name: String,
         /// The only partition that matters, if there is one.
         partition: Option<PartitionIndex>,
-        /// Whether `min.insync.replicas` matters.
+        /// If there are any, only the partitions that coordinate these groups or transactional ids matter.
+        keys: Vec<String>,
+        /// Whether the followers and `min.insync.replicas` matter.
         needs_min_isr: bool,
     },
     /// All topics.
     Everything,
+}
+
+impl SurveyScope {
+    /// Returns whether the scope covers this partition of a topic with `count` partitions.
+    fn covers(&self, index: PartitionIndex, count: usize) -> bool {
+        let Self::Topic { partition, keys, .. } = self else { return true };
+        // Kafka places groups and transactional ids with the same function.
+        partition.is_none_or(|only| only == index)
+            && (keys.is_empty() || keys.iter().any(|key| partition_for(key, count) == index))
+    }
 }
 
 /// The result of a survey.
@@ -89,7 +102,7 @@ impl ClusterHealth {
         let mut local = target.local_nodes().await;
         let asks_quorum = !local.as_ref().is_some_and(LocalNodes::is_running);
         let plan = ProbePlan { asks_quorum, ..ProbePlan::new(&target.options, timeout) };
-        let bootstrap = plan.run(&target.options.bootstrap, local.as_ref(), |_| false).await;
+        let bootstrap = plan.run(target.addresses(local.as_ref()), local.as_ref(), |_| false).await;
         // A broker that is cut off from the controller has stale metadata.
         let is_stale = |probe: &&Probe| {
             probe.quorum() == QuorumState::NoLeader
@@ -109,7 +122,8 @@ impl ClusterHealth {
         health.probe_brokers(&reply.brokers, &ProbePlan::new(&target.options, timeout)).await;
         if health.brokers.values().any(|probe| probe.result.is_ok()) {
             let cluster = Cluster::new(ClusterOptions { bootstrap: vec![address], ..target.options.clone() });
-            health.topics_error = Box::pin(health.describe(&Admin::new(cluster, timeout), scope)).await.err();
+            let described = Box::pin(health.describe(&Admin::new(cluster, timeout), scope)).await;
+            health.topics_error = health.topics_error.take().or(described.err());
         }
         health
     }
@@ -126,19 +140,12 @@ impl ClusterHealth {
     }
 
     async fn describe(&mut self, admin: &Admin, scope: &SurveyScope) -> Result<(), ClientError> {
-        let (names, only, needs_min_isr) = match scope {
+        let (names, needs_min_isr) = match scope {
             SurveyScope::Nodes => return Ok(()),
-            SurveyScope::Topic { name, partition, needs_min_isr } => (vec![name.clone()], *partition, *needs_min_isr),
-            SurveyScope::Everything => {
-                (admin.list_topics().await?.into_iter().map(|topic| topic.name).collect(), None, true)
-            }
+            SurveyScope::Topic { name, needs_min_isr, .. } => (vec![name.clone()], *needs_min_isr),
+            SurveyScope::Everything => (admin.list_topics().await?.into_iter().map(|topic| topic.name).collect(), true),
         };
-        for (name, topic) in admin.describe_topics(&names).await? {
-            // The topic may have been deleted since it was listed.
-            let Ok(mut topic) = topic else { continue };
-            topic.partitions.retain(|partition| only.is_none_or(|only| only == partition.partition));
-            self.topics.insert(name, topic);
-        }
+        self.add_topics(admin.describe_topics(&names).await?, scope);
         let short = self.topics.iter().filter(|(_, topic)| topic.partitions.iter().any(is_under_replicated));
         let short: Vec<ConfigResource> = short.map(|(name, _)| ConfigResource::Topic(name.clone())).collect();
         if needs_min_isr && !short.is_empty() {
@@ -152,6 +159,22 @@ impl ClusterHealth {
             }
         }
         Ok(())
+    }
+
+    fn add_topics(&mut self, described: AdminResults<TopicDescription>, scope: &SurveyScope) {
+        // A topic may have been deleted since it was listed, and most users may not describe the internal ones.
+        let invisible = [ErrorCode::UnknownTopicOrPartition, ErrorCode::TopicAuthorizationFailed];
+        for (name, topic) in described {
+            match topic {
+                Ok(mut topic) => {
+                    let count = topic.partitions.len();
+                    topic.partitions.retain(|partition| scope.covers(partition.partition, count));
+                    self.topics.insert(name, topic);
+                }
+                Err(error) if error.code().is_some_and(|code| invisible.contains(&code)) => {}
+                Err(error) => self.topics_error = Some(error),
+            }
+        }
     }
 
     /// Returns the id of the active controller, if a majority of the voters follows it.
@@ -209,6 +232,11 @@ impl ClusterHealth {
 /// Returns whether the partition has a leader, and a replica that is not in sync.
 pub fn is_under_replicated(partition: &PartitionDescription) -> bool {
     partition.leader.is_some() && partition.isr.len() < partition.replicas.len()
+}
+
+/// Returns whether two addresses of the form `host:port` are the same. All loopback hosts count as one.
+pub fn is_same_address(one: &str, other: &str) -> bool {
+    one.eq_ignore_ascii_case(other) || loopback_port(one).is_some_and(|port| loopback_port(other) == Some(port))
 }
 
 /// Returns the port of an address of the form `host:port`, if the host is a loopback address.

@@ -9,11 +9,11 @@ mod names;
 mod watch;
 
 pub use names::did_you_mean;
-pub use watch::{Activity, Dependency, PendingWork};
+pub use watch::{Access, Activity, Dependency, PendingWork};
 
 use crate::{
     commands::ADMIN_TIMEOUT,
-    health::{self, LocalNodes, ProbePlan},
+    health::{self, LocalNodes, Probe, ProbePlan},
     logging::announce,
     output::CliError,
 };
@@ -38,6 +38,8 @@ pub enum AddressOrigin {
     CommandLine,
     /// A variable, a file or a profile with this description, which the user may have forgotten.
     Setting(&'static str),
+    /// The directory of a local cluster. While that is stopped, a server at its addresses is another cluster's.
+    Directory,
     /// Nothing names a cluster.
     Default,
 }
@@ -47,12 +49,13 @@ impl AddressOrigin {
     pub fn remark(self) -> String {
         match self {
             Self::Setting(name) => format!(" (the address is from {name})"),
-            Self::CommandLine | Self::Default => String::new(),
+            Self::CommandLine | Self::Directory | Self::Default => String::new(),
         }
     }
 }
 
 /// The cluster that a command is meant for.
+#[derive(Clone)]
 pub struct ClusterTarget {
     /// The bootstrap addresses and the credentials.
     pub options: ClusterOptions,
@@ -71,12 +74,18 @@ impl ClusterTarget {
     /// The credentials cannot be read.
     pub fn local(cluster: &LocalCluster) -> Result<Self, CliError> {
         let (options, local) = (cluster.client_options()?, Some(cluster.clone()));
-        Ok(Self { options, origin: AddressOrigin::CommandLine, local, wait: None })
+        Ok(Self { options, origin: AddressOrigin::Directory, local, wait: None })
     }
 
     /// Returns the current states of the nodes, if the cluster is a local one.
     pub async fn local_nodes(&self) -> Option<LocalNodes> {
         Some(Box::pin(LocalNodes::observe(self.local.as_ref()?)).await)
+    }
+
+    /// Returns the bootstrap addresses at which the cluster can be, given the states of its nodes.
+    pub fn addresses(&self, local: Option<&LocalNodes>) -> &[String] {
+        let is_stopped = self.origin == AddressOrigin::Directory && local.is_some_and(|local| !local.is_running());
+        if is_stopped { &[] } else { self.options.bootstrap.as_slice() }
     }
 }
 
@@ -89,6 +98,8 @@ pub struct Session {
     /// The timeout for requests, which is at least `--wait`.
     pub timeout: Duration,
     target: ClusterTarget,
+    /// The addresses that the brokers advertised when the command connected, except the bootstrap addresses.
+    other_brokers: Vec<String>,
     /// The local nodes when the command connected.
     local: Option<LocalNodes>,
 }
@@ -102,12 +113,12 @@ impl Session {
     pub async fn connect(mut target: ClusterTarget) -> Result<Self, CliError> {
         let (started_at, mut notice, mut timeout) = (time::now(), WaitNotice::default(), PROBE_TIMEOUT);
         let limit = target.wait.unwrap_or(ADMIN_TIMEOUT);
-        let (first, mut local) = loop {
+        let (first, mut other_brokers, mut local) = loop {
             let local = target.local_nodes().await;
             let plan = ProbePlan::new(&target.options, timeout);
-            let probes = plan.run(&target.options.bootstrap, local.as_ref(), |probe| probe.result.is_ok()).await;
-            if let Some(probe) = probes.iter().find(|probe| probe.result.is_ok()) {
-                break (probe.address.clone(), local);
+            let probes = plan.run(target.addresses(local.as_ref()), local.as_ref(), |probe| probe.result.is_ok()).await;
+            if let Some(Probe { address, result: Ok(reply) }) = probes.iter().find(|probe| probe.result.is_ok()) {
+                break (address.clone(), reply.brokers.values().cloned().collect::<Vec<String>>(), local);
             }
             let problem = health::connection_problem(&probes, target.origin, local.as_ref());
             let remaining = limit.saturating_sub(started_at.elapsed());
@@ -124,13 +135,16 @@ impl Session {
         let is_isolated =
             |address: &str| local.as_ref().and_then(|it| it.state_at(address)) == Some(NodeState::Isolated);
         target.options.bootstrap.sort_by_key(|address| (is_isolated(address), *address != first));
+        other_brokers.retain(|address| !target.options.bootstrap.contains(address));
         let (cluster, timeout) = (Cluster::new(target.options.clone()), limit.max(ADMIN_TIMEOUT));
-        Ok(Self { admin: Admin::new(cluster.clone(), timeout), cluster, timeout, target, local })
+        Ok(Self { admin: Admin::new(cluster.clone(), timeout), cluster, timeout, target, other_brokers, local })
     }
 
-    /// Returns the options for a client with connections of its own.
+    /// Returns the options for a client with connections of its own. It outlasts the loss of the bootstrap servers.
     pub fn options(&self) -> ClusterOptions {
-        self.target.options.clone()
+        let mut options = self.target.options.clone();
+        options.bootstrap.extend_from_slice(&self.other_brokers);
+        options
     }
 
     /// Returns whether the broker is a local node that had a fault when the command connected.

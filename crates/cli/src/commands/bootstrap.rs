@@ -3,6 +3,7 @@
 use super::profile;
 use crate::{
     client_config,
+    health::is_same_address,
     output::CliError,
     properties,
     session::{AddressOrigin, ClusterTarget, Session},
@@ -14,7 +15,7 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
-use supervisor::LocalCluster;
+use supervisor::{DIRECTORY_VARIABLE, LocalCluster};
 
 const OWN_VARIABLE: &str = "GREGOR_BOOTSTRAP";
 /// The environment variable from which Kafka clients conventionally take their bootstrap servers.
@@ -26,8 +27,8 @@ const DEFAULT_PORT: &str = "9092";
 // Not a doc comment, which clap would show as the description of each command that has these options.
 #[derive(clap::Args)]
 pub struct BootstrapArgs {
-    /// Bootstrap servers (default: --command-config, KAFKA_BOOTSTRAP_SERVERS, the current profile, the running local
-    /// cluster, localhost:9092)
+    /// Bootstrap servers (default: --command-config, KAFKA_BOOTSTRAP_SERVERS, GREGOR_CLUSTER_DIR, the current profile,
+    /// the local cluster, localhost:9092)
     #[arg(long, short, env = OWN_VARIABLE, value_name = "HOST:PORT,..", global = true)]
     #[arg(visible_alias = "bootstrap-server", alias = "bootstrap-servers")]
     pub(super) bootstrap: Option<String>,
@@ -52,20 +53,24 @@ impl BootstrapArgs {
     /// Selects the cluster. No connection is opened yet.
     ///
     /// The bootstrap servers come from the option, the file of `--command-config`, the environment, the current
-    /// profile, the running local cluster or the default, in that order. The file of a profile or of the local cluster
-    /// applies only together with its servers, so that its password is never sent to another cluster.
+    /// profile, the local cluster or the default, in that order. A file that the command line does not name applies
+    /// only together with its servers, so that its password is never sent to another cluster.
     ///
     /// # Errors
     /// An address is invalid. The profiles or the client's properties cannot be read, or are invalid. It is unclear
-    /// whether the profile's file or the environment's applies.
+    /// whether the profile's file or the environment's applies. The environment's file is for other servers, or its
+    /// directory has no cluster.
     pub fn target(&self) -> Result<ClusterTarget, CliError> {
         let inherited = std::env::var_os(client_config::FILE_VARIABLE).filter(|path| !path.is_empty());
-        let mut file = self.command_config.clone().or(inherited.map(PathBuf::from));
+        let inherited = inherited.map(PathBuf::from).filter(|_| self.command_config.is_none());
+        let mut file = self.command_config.clone().or(inherited.clone());
         let mut named = self.named_servers(file.as_deref())?;
+        let names_folder = std::env::var_os(DIRECTORY_VARIABLE).is_some_and(|path| !path.is_empty());
         if named.is_none()
+            && !names_folder
             && let Some(profile) = profile::current()?
         {
-            if file.is_some() && self.command_config.is_none() {
+            if inherited.is_some() {
                 return Err(CliError::new(format!(
                     "{} names a file without bootstrap.servers, and a profile is current: unset the variable, or give \
                      --bootstrap or --command-config",
@@ -77,23 +82,29 @@ impl BootstrapArgs {
         }
         let folder = supervisor::default_directory();
         let local = LocalCluster::exists(&folder).then(|| LocalCluster::open(&folder));
+        let default = format!("{DEFAULT_HOST}:{DEFAULT_PORT}");
         let (servers, origin, local) = match named {
             Some((text, origin)) => {
-                let invalid = |reason| CliError::usage(format!("{reason}{}", origin.remark()));
-                let servers = parse_addresses(&text).map_err(invalid)?;
-                let is_named = |local: &LocalCluster| {
-                    let mut ports = servers.iter().filter_map(|server| crate::health::loopback_port(server));
-                    ports.any(|port| local.brokers().any(|node| node.kafka_port == port))
-                };
+                let servers = parse_servers(&text, origin)?;
+                check_inherited_file(inherited.as_deref(), &servers)?;
+                let is_named = |local: &LocalCluster| servers.iter().any(|server| is_among(server, &local.bootstrap()));
                 let local = local.and_then(Result::ok).filter(is_named);
                 (servers, origin, local)
             }
             None => match local.transpose()? {
-                Some(local) if local.is_running() => {
+                Some(local) if names_folder || local.is_running() || !is_among(&default, &local.bootstrap()) => {
                     file = file.or(local.security().client_file());
-                    (local.bootstrap(), AddressOrigin::Default, Some(local))
+                    (local.bootstrap(), AddressOrigin::Directory, Some(local))
                 }
-                stopped => (vec![format!("{DEFAULT_HOST}:{DEFAULT_PORT}")], AddressOrigin::Default, stopped),
+                None if names_folder => {
+                    return Err(CliError::new(format!(
+                        "there is no cluster in {}, which {DIRECTORY_VARIABLE} names: start one with `gregor cluster \
+                         start`, or unset the variable",
+                        folder.display()
+                    )));
+                }
+                // The development server may have taken over the port of a stopped cluster.
+                stopped => (vec![default], AddressOrigin::Default, stopped),
             },
         };
         Ok(ClusterTarget { options: client_options(servers, file.as_deref())?, origin, local, wait: self.wait })
@@ -110,23 +121,67 @@ impl BootstrapArgs {
         Ok(target)
     }
 
+    /// Checks that the servers that the options or the environment name, if any, are those of a local cluster.
+    ///
+    /// # Errors
+    /// An address is invalid, or is not a broker of the cluster in the directory.
+    pub fn require_local(&self, folder: &Path) -> Result<(), CliError> {
+        let Some((text, origin)) = self.named_servers(self.command_config.as_deref())? else { return Ok(()) };
+        let own = if LocalCluster::exists(folder) { LocalCluster::open(folder)?.bootstrap() } else { Vec::new() };
+        match parse_servers(&text, origin)?.into_iter().find(|server| !is_among(server, &own)) {
+            None => Ok(()),
+            Some(other) => Err(CliError::usage(format!(
+                "{other} is not a broker of the local cluster in {}, to which --dir and the faults apply{}",
+                folder.display(),
+                origin.remark()
+            ))),
+        }
+    }
+
     /// Returns the servers that the command line, the client's properties or the environment name.
     fn named_servers(&self, file: Option<&Path>) -> Result<Option<(String, AddressOrigin)>, CliError> {
-        let properties = file.map(properties::read).transpose()?.unwrap_or_default();
-        let in_file = properties.into_iter().rfind(|(key, _)| key == "bootstrap.servers");
         let is_inherited = self.bootstrap == std::env::var(OWN_VARIABLE).ok();
         let candidates = [
             (
                 self.bootstrap.clone(),
                 if is_inherited { AddressOrigin::Setting(OWN_VARIABLE) } else { AddressOrigin::CommandLine },
             ),
-            (in_file.map(|(_, servers)| servers), AddressOrigin::Setting("the client's properties file")),
+            (servers_in(file)?, AddressOrigin::Setting("the client's properties file")),
             (std::env::var(KAFKA_VARIABLE).ok(), AddressOrigin::Setting(KAFKA_VARIABLE)),
         ];
         // An empty `-b "$SERVERS"` must not select another cluster.
         let mut set = candidates.into_iter().filter_map(|(text, origin)| Some((text?, origin)));
         Ok(set.find(|(text, origin)| *origin == AddressOrigin::CommandLine || !text.trim().is_empty()))
     }
+}
+
+/// Returns the `bootstrap.servers` of a client's properties, unless they are missing or empty.
+fn servers_in(file: Option<&Path>) -> Result<Option<String>, CliError> {
+    let properties = file.map(properties::read).transpose()?.unwrap_or_default();
+    let last = properties.into_iter().rfind(|(key, _)| key == "bootstrap.servers");
+    Ok(last.map(|(_, servers)| servers).filter(|servers| !servers.trim().is_empty()))
+}
+
+/// Fails if the file that the environment names is meant for other servers.
+fn check_inherited_file(file: Option<&Path>, servers: &[String]) -> Result<(), CliError> {
+    let Some(text) = servers_in(file)? else { return Ok(()) };
+    let own = parse_addresses(&text).unwrap_or_default();
+    if servers.iter().any(|server| is_among(server, &own)) {
+        return Ok(());
+    }
+    Err(CliError::usage(format!(
+        "{} names a file for other servers than {}: unset the variable, or give --command-config",
+        client_config::FILE_VARIABLE,
+        servers.join(",")
+    )))
+}
+
+fn is_among(address: &str, servers: &[String]) -> bool {
+    servers.iter().any(|server| is_same_address(server, address))
+}
+
+fn parse_servers(text: &str, origin: AddressOrigin) -> Result<Vec<String>, CliError> {
+    parse_addresses(text).map_err(|reason| CliError::usage(format!("{reason}{}", origin.remark())))
 }
 
 fn client_options(servers: Vec<String>, file: Option<&Path>) -> Result<ClusterOptions, CliError> {

@@ -4,15 +4,16 @@ use super::BootstrapArgs;
 use crate::{
     committer::OffsetCommitter,
     consumer_groups::iso8601,
+    logging::announce,
     output::{BROKEN_PIPE, CliError, OutputFormat, stdout_error},
-    session::{Activity, Dependency, PendingWork, Session},
+    session::{Access, Activity, Dependency, PendingWork, Session},
 };
 use client::{
     PartitionName,
     cluster::{ConnectionPurpose, Leader},
     consumer::{
-        ClassicProtocol, Consumer, ConsumerOptions, ConsumerProtocol, ConsumerRecord, GroupOptions, GroupProtocol,
-        IsolationLevel, OffsetResetStrategy, RebalanceListener, group::ListenerFuture,
+        ClassicProtocol, Consumer, ConsumerError, ConsumerOptions, ConsumerProtocol, ConsumerRecord, GroupOptions,
+        GroupProtocol, IsolationLevel, OffsetResetStrategy, PositionError, RebalanceListener, group::ListenerFuture,
     },
 };
 use metadata::config::duration;
@@ -161,6 +162,31 @@ fn can_fetch(session: &Session, consumer: &Consumer) -> bool {
     consumer.assignment().iter().all(is_ready)
 }
 
+/// Polls a consumer that has no reset strategy. Continues at the start of a log that no longer has the position, and
+/// says so.
+async fn poll_and_reset(consumer: &Consumer, timeout: Duration) -> Result<Vec<ConsumerRecord>, CliError> {
+    match consumer.poll(POLL_TIMEOUT).await {
+        Err(ConsumerError::Position { partition, cause: PositionError::OutOfRange { offset } }) => {
+            let starts = consumer.beginning_offsets(std::slice::from_ref(&partition), timeout).await?;
+            let start = starts.get(&partition).copied().unwrap_or(Offset::ZERO);
+            let message = match start > offset {
+                true => format!("skipped offsets {offset} to {} of {partition}, which were deleted", start.0 - 1),
+                false => format!("offset {offset} is outside the log of {partition}: continuing at offset {start}"),
+            };
+            announce(tracing::Level::WARN, &message);
+            consumer.seek(&partition, start);
+        }
+        // The topic has been recreated, unless this is from before the first seek.
+        Err(ConsumerError::Position { partition, cause: PositionError::NoOffset }) => {
+            if consumer.position(&partition).is_none() {
+                consumer.seek_to_beginning(&partition);
+            }
+        }
+        polled => return Ok(polled?),
+    }
+    Ok(Vec::new())
+}
+
 impl ConsumeArgs {
     /// Runs the consumer. A closed output pipe ends it successfully.
     pub fn run(self) -> Result<ExitCode, CliError> {
@@ -210,8 +236,9 @@ impl ConsumeArgs {
         consumer.subscribe([&*self.topic])?;
         let work = self.print_and_commit(session, &consumer, &member, &fetching);
         let work = session.watch_stream(&dependency, &fetching, work);
+        let coordinator = Dependency::Groups(vec![group.to_owned()], Access::Read);
         let result = runtime::select! {
-            result = session.watch_stream(&Dependency::GroupCoordinator, &member.joining, work) => result,
+            result = session.watch_stream(&coordinator, &member.joining, work) => result,
             result = task::termination_requested() => result.map_err(CliError::from),
         };
         let cannot_join = result.is_err() && !member.is_assigned.load(Ordering::Relaxed);
@@ -245,7 +272,8 @@ impl ConsumeArgs {
     }
 
     async fn consume(&self, session: &Session) -> Result<(), CliError> {
-        let consumer = Consumer::new(session.cluster.clone(), self.options());
+        let options = ConsumerOptions { auto_offset_reset: None, ..self.options() };
+        let consumer = Consumer::new(session.cluster.clone(), options);
         let (from, mut ends) = session.watch(self.dependency(), self.find_offsets(session, &consumer)).await?;
         consumer.assign(from.keys().cloned());
         for (partition, offset) in &from {
@@ -258,9 +286,17 @@ impl ConsumeArgs {
             let mut is_served = Condition::new(&fetching);
             // The leaders have just listed their offsets.
             is_served.set(true);
+            let mut started = BTreeSet::new();
             while remaining > 0 && !(self.exit && ends.is_empty()) {
-                let records = consumer.poll(POLL_TIMEOUT).await?;
+                let mut records = Box::pin(poll_and_reset(&consumer, session.timeout)).await?;
                 is_served.set(!records.is_empty() || can_fetch(session, &consumer));
+                if let Some(time) = self.from_time {
+                    // A partition may get older records before its first one of that time.
+                    records.retain(|record| {
+                        started.contains(&record.partition)
+                            || record.timestamp >= time && started.insert(record.partition)
+                    });
+                }
                 for record in records.iter().take(usize::try_from(remaining).unwrap_or(usize::MAX)) {
                     self.print(record, &mut out).map_err(stdout_error)?;
                     remaining -= 1;
@@ -288,9 +324,14 @@ impl ConsumeArgs {
         let starts = consumer.beginning_offsets(&partitions, timeout).await?;
         let ends = consumer.end_offsets(&partitions, timeout).await?;
         let mut from = if self.from_beginning { starts.clone() } else { ends.clone() };
+        // With read_committed, the log continues beyond `ends`, and lookups stop at the first open transaction.
+        let uncommitted = Consumer::new(session.cluster.clone(), ConsumerOptions::default());
+        if self.from_time.is_some() || self.from_offset.is_some_and(|wanted| wanted >= 0) {
+            from = uncommitted.end_offsets(&partitions, timeout).await?;
+        }
         if let Some(time) = self.from_time {
             let found =
-                consumer.offsets_for_times(partitions.into_iter().map(|tp| (tp, time)).collect(), timeout).await?;
+                uncommitted.offsets_for_times(partitions.into_iter().map(|tp| (tp, time)).collect(), timeout).await?;
             from.extend(found.into_iter().filter_map(|(partition, found)| Some((partition, found?.offset))));
         } else if let Some(wanted) = self.from_offset {
             for (partition, offset) in &mut from {

@@ -7,7 +7,7 @@ use super::BootstrapArgs;
 use crate::{
     consumer_groups::{ConsumerGroupService, TopicScope},
     output::{self, CliError, OutputFormat},
-    session::{Dependency, did_you_mean},
+    session::{Access, Dependency, did_you_mean},
 };
 use clap::Subcommand;
 use client::{
@@ -95,6 +95,7 @@ impl GroupArgs {
         block_on_real(async move {
             let session = self.bootstrap.connect().await?;
             let (groups, format) = (ConsumerGroupService::new(session.options(), session.timeout), self.output);
+            let dependency = self.command.dependency();
             let work = async {
                 match self.command {
                     Command::List { state, types } => list(&groups, state, types, format).await,
@@ -104,9 +105,21 @@ impl GroupArgs {
                     Command::DeleteOffsets { group, topics } => delete_offsets(&groups, &group, &topics, format).await,
                 }
             };
-            session.watch(Dependency::GroupCoordinator, work).await
+            session.watch(dependency, work).await
         })?;
         Ok(ExitCode::SUCCESS)
+    }
+}
+
+impl Command {
+    fn dependency(&self) -> Dependency {
+        match self {
+            Self::List { .. } => Dependency::Brokers,
+            Self::Describe(describe) => describe.dependency(),
+            Self::ResetOffsets(reset) => reset.dependency(),
+            Self::Delete { names } => Dependency::Groups(names.clone(), Access::Change),
+            Self::DeleteOffsets { group, .. } => Dependency::Groups(vec![group.clone()], Access::Change),
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use crate::{
     deliveries::DeliveryReporter,
     logging::announce,
     output::CliError,
-    session::{Activity, Dependency, PendingWork, Session},
+    session::{Access, Activity, Dependency, PendingWork, Session},
 };
 use client::{
     RecordHeader,
@@ -50,7 +50,7 @@ pub struct ProduceArgs {
     /// Acknowledgements required for each record: 0, 1 or all
     #[arg(long, default_value = "all")]
     acks: String,
-    /// Print the partition and offset of each record
+    /// Print the partition and offset of each line once it is acknowledged
     #[arg(long, short)]
     verbose: bool,
     #[command(flatten)]
@@ -96,8 +96,9 @@ impl ProduceArgs {
             let cluster = Cluster::new(ClusterOptions { allow_auto_topic_creation: true, ..session.options() });
             let (producer, state) = (Producer::new(cluster, options), DeliveryState::default());
             let dependency = Dependency::Write(self.topic.clone(), partition);
-            let result = if self.transactional.transactional_id.is_some() {
-                session.watch(Dependency::TransactionCoordinator, transactional::initialize(&producer)).await?;
+            let result = if let Some(id) = &self.transactional.transactional_id {
+                let coordinator = Dependency::Transactions(vec![id.clone()], Access::Change);
+                session.watch(coordinator, transactional::initialize(&producer)).await?;
                 session
                     .watch_stream(&dependency, &state.activity, transactional::produce(&self, &producer, &state))
                     .await
@@ -162,7 +163,7 @@ impl ProduceArgs {
         DeliveryReporter::start(move |(line, _), result| match result {
             Ok(metadata) if verbose => {
                 let offset = metadata.offset.map_or_else(|| "?".into(), |offset| offset.to_string());
-                println!("{topic}/{}@{offset}", metadata.partition);
+                println!("line {line}: {topic}/{}@{offset}", metadata.partition);
             }
             Err(error) if !has_failed.swap(true, Ordering::Relaxed) => {
                 announce(tracing::Level::ERROR, &format!("line {line}: {}", CliError::from(error)));

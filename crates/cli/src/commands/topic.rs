@@ -120,7 +120,7 @@ impl Command {
                 Dependency::Controller
             }
             Self::DeleteRecords { name, partition, .. } => {
-                Dependency::Read(name.clone(), Some(PartitionIndex(*partition)))
+                Dependency::ChangeLog(name.clone(), PartitionIndex(*partition))
             }
         }
     }

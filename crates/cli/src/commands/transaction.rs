@@ -5,7 +5,7 @@ use crate::{
     consumer_groups::by_topic,
     open_transactions::{self, Diagnosis},
     output::{self, ChangeReport, CliError, OutputFormat},
-    session::{Dependency, Session, did_you_mean},
+    session::{Access, Dependency, Session, did_you_mean},
 };
 use clap::Subcommand;
 use client::{
@@ -115,13 +115,27 @@ impl TransactionArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         block_on_real(async move {
             let session = self.bootstrap.connect().await?;
-            session.watch(Dependency::TransactionCoordinator, self.command.run(&session, self.output)).await
+            session.watch(self.command.dependency(), self.command.run(&session, self.output)).await
         })?;
         Ok(ExitCode::SUCCESS)
     }
 }
 
 impl Command {
+    fn dependency(&self) -> Dependency {
+        match self {
+            Self::List { .. } => Dependency::Brokers,
+            Self::Describe { ids } => Dependency::Transactions(ids.clone(), Access::Read),
+            Self::Abort(AbortArgs { topic: Some(topic), partition: Some(index), .. }) => {
+                Dependency::ChangeLog(topic.clone(), PartitionIndex(*index))
+            }
+            Self::Abort(abort) => {
+                Dependency::Transactions(abort.transactional_id.iter().cloned().collect(), Access::Change)
+            }
+            Self::FindHanging { .. } => Dependency::Transactions(Vec::new(), Access::Read),
+        }
+    }
+
     async fn run(self, session: &Session, format: OutputFormat) -> Result<(), CliError> {
         let admin = &session.admin;
         match self {

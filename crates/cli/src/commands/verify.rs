@@ -122,8 +122,12 @@ impl FaultArgs {
 struct Target {
     session: Session,
     topics: Vec<String>,
+    /// The pipeline's group, and the prefix of the transactional ids. It is random, so that no application has it.
+    group: String,
     /// The local cluster, if faults are injected into it.
     local: Option<LocalCluster>,
+    /// Its nodes that ran at the start. Those that the user has killed or paused are left alone.
+    nodes: Vec<i32>,
 }
 
 /// The produce results, by record number.
@@ -232,12 +236,16 @@ impl VerifyArgs {
     async fn create_topics(&self, suffixes: &[&str]) -> Result<Target, CliError> {
         let has_faults = self.faults.selected().is_some();
         let target = match self.dir.clone().or_else(|| has_faults.then(supervisor::default_directory)) {
-            Some(folder) => self.bootstrap.local_target(&folder)?,
+            Some(folder) => {
+                self.bootstrap.require_local(&folder)?;
+                self.bootstrap.local_target(&folder)?
+            }
             None => self.bootstrap.target()?,
         };
         let local = target.local.clone().filter(|_| has_faults);
         let session = Session::connect(target).await?;
-        let name = self.topic.clone().unwrap_or_else(|| format!("gregor-verify-{:08x}", runtime::rand::next() >> 32));
+        let group = format!("{}-{:08x}", self.topic.as_deref().unwrap_or("gregor-verify"), runtime::rand::next() >> 32);
+        let name = self.topic.as_ref().unwrap_or(&group);
         let topics: Vec<String> = suffixes.iter().map(|suffix| format!("{name}{suffix}")).collect();
         let create = async {
             let wanted: Vec<_> =
@@ -254,14 +262,16 @@ impl VerifyArgs {
             Ok(())
         };
         session.watch(Dependency::Controller, create).await?;
-        Ok(Target { session, topics, local })
+        let mut nodes = local.as_ref().map(LocalCluster::ids).unwrap_or_default();
+        nodes.retain(|id| local.as_ref().is_some_and(|local| local.pid(*id).is_some() && !local.is_paused(*id)));
+        Ok(Target { session, topics, group, local, nodes })
     }
 
     /// Starts to inject the faults, if there are any.
     fn inject_faults(&self, target: &Target, ledger: &Arc<Lock<Ledger>>) -> Option<FaultInjector> {
         let (local, (fault, every)) = target.local.clone().zip(self.faults.selected())?;
         let (admin, topic) = (target.session.admin.clone(), target.topics[0].clone());
-        Some(FaultInjector::start(fault, every, local, admin, topic, Arc::clone(ledger)))
+        Some(FaultInjector::start(fault, every, local, target.nodes.clone(), admin, topic, Arc::clone(ledger)))
     }
 
     async fn verify(&self, target: &Target) -> Result<VerifyReport, CliError> {
@@ -374,9 +384,9 @@ impl Target {
     /// `keeps` them.
     async fn clean_up(&self, keeps: bool) -> Result<(), CliError> {
         if let Some(local) = &self.local {
-            for node in &local.nodes {
-                local.resume(node.id);
-                local.start(node.id).await?;
+            for id in &self.nodes {
+                local.resume(*id);
+                local.start(*id).await?;
             }
         }
         if keeps {
@@ -388,9 +398,9 @@ impl Target {
                 return Err(CliError::new(format!("topic {name}: {error}")));
             }
         }
-        if let [input, _output] = &self.topics[..] {
+        if let [_input, _output] = &self.topics[..] {
             // After an interruption the group still has members. Without offsets, it expires after they do.
-            self.session.admin.delete_groups(&BTreeSet::from([input.clone()])).await;
+            self.session.admin.delete_groups(&BTreeSet::from([self.group.clone()])).await;
         }
         Ok(())
     }

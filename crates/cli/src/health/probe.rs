@@ -176,6 +176,7 @@ fn classify(error: ClientError) -> ProbeFailure {
         ClientError::Connect { kind: ErrorKind::ConnectionReset, .. } | ClientError::Closed { .. } => {
             ProbeFailure::Indefinite("the server closes the connection without a response".to_owned())
         }
+        ClientError::Connect { cause, .. } if is_temporary_lookup_failure(&cause) => ProbeFailure::Indefinite(cause),
         ClientError::Connect { cause, .. } => ProbeFailure::Definite(cause),
         ClientError::Protocol { .. } => definite("the server does not speak Kafka's protocol"),
         ClientError::UnsupportedVersion { api: "Metadata", .. } => {
@@ -183,6 +184,11 @@ fn classify(error: ClientError) -> ProbeFailure {
         }
         other => ProbeFailure::Definite(other.to_string()),
     }
+}
+
+/// The standard library reports `EAI_AGAIN` only as the C library's text for it. The second text is that of musl.
+fn is_temporary_lookup_failure(cause: &str) -> bool {
+    ["temporary failure in name resolution", "try again"].iter().any(|text| cause.to_lowercase().ends_with(*text))
 }
 
 /// A leader that has just lost its majority still responds, so this also counts the voters that it has heard from.
@@ -204,6 +210,17 @@ fn quorum_state(response: &DescribeQuorumResponse) -> QuorumState {
 mod tests {
     use super::*;
     use protocol::messages::describe_quorum_response::{PartitionData, ReplicaState, TopicData};
+
+    #[test]
+    fn failed_lookup_is_definite_unless_resolver_calls_it_temporary() {
+        let is_definite = |text: &str| {
+            let cause = format!("failed to lookup address information: {text}");
+            let error = ClientError::Connect { address: "kafka:9092".to_owned(), kind: ErrorKind::Other, cause };
+            matches!(classify(error), ProbeFailure::Definite(_))
+        };
+        assert!(is_definite("Name or service not known"));
+        assert!(!is_definite("Temporary failure in name resolution") && !is_definite("Try again"));
+    }
 
     #[test]
     fn quorum_has_no_leader_when_leader_has_not_heard_from_majority() {

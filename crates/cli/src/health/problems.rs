@@ -1,7 +1,8 @@
 //! Derives the problems of a cluster from a survey: the worst first, and a cause before its effects.
 
 use super::{
-    ClusterHealth, LocalNodes, Probe, QuorumState, is_under_replicated, leaderless, loopback_port, probe::ProbeFailure,
+    ClusterHealth, LocalNodes, Probe, QuorumState, SurveyScope, is_under_replicated, leaderless, loopback_port,
+    probe::ProbeFailure,
 };
 use crate::{
     output::{comma_list, count},
@@ -63,8 +64,9 @@ pub fn connection_problem(probes: &[Probe], origin: AddressOrigin, local: Option
             failures.entry(failure).or_default().push(&probe.address);
         }
     }
+    let is_permanent = probes.iter().all(Probe::is_hopeless);
     if let Some((ProbeFailure::Authentication(cause), addresses)) = failures.first_key_value() {
-        return Problem::unavailable(format!("cannot authenticate to {}: {cause}", addresses[0]), true);
+        return Problem::unavailable(format!("cannot authenticate to {}: {cause}", addresses[0]), is_permanent);
     }
     let reasons = failures.iter().map(|(failure, addresses)| format!("{}: {failure}", comma_list(addresses)));
     let symptom = format!("cannot connect to {}", reasons.collect::<Vec<_>>().join(", nor to "));
@@ -76,7 +78,7 @@ pub fn connection_problem(probes: &[Probe], origin: AddressOrigin, local: Option
         }
         (None, _) => symptom + &origin.remark(),
     };
-    Problem::unavailable(message, probes.iter().all(Probe::is_hopeless))
+    Problem::unavailable(message, is_permanent)
 }
 
 fn local_advice(probes: &[Probe], local: &LocalNodes) -> Option<String> {
@@ -117,6 +119,26 @@ impl ClusterHealth {
         let short = self.partitions_where(is_under_replicated);
         problems.extend(short.map(|found| Problem::degraded(format!("replicas out of sync in {found}"))));
         problems
+    }
+
+    /// Returns the problems that can hold up a command that needs the scope of this survey.
+    pub fn obstacles(&self, scope: &SurveyScope) -> Vec<Problem> {
+        let harmless = self.quorum_problem().filter(|_| self.works_without_controller(scope));
+        let mut problems = self.problems();
+        problems.retain(|problem| problem.severity == Severity::Unavailable && harmless.as_ref() != Some(problem));
+        problems
+    }
+
+    /// Returns whether the scope is a topic that exists, and that needs neither an election nor another ISR.
+    fn works_without_controller(&self, scope: &SurveyScope) -> bool {
+        let SurveyScope::Topic { name, needs_min_isr, .. } = scope else { return false };
+        let min_isr = self.min_isr.get(name).copied().unwrap_or(1);
+        let works = |partition: &PartitionDescription| {
+            let can_commit = partition.isr.len() >= min_isr.min(partition.replicas.len())
+                && partition.isr.iter().all(|id| self.is_usable(*id));
+            partition.leader.is_some_and(|id| self.is_usable(id)) && (can_commit || !*needs_min_isr)
+        };
+        self.topics.get(name).is_some_and(|topic| topic.partitions.iter().all(works))
     }
 
     /// Describes why the cluster cannot change its metadata, if that is so.

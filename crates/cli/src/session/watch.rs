@@ -1,8 +1,8 @@
 //! Watches a running command, and explains or ends a stall.
 
-use super::{PROBE_TIMEOUT, RETRY_PAUSE, Session, WaitNotice};
+use super::{ClusterTarget, PROBE_TIMEOUT, RETRY_PAUSE, Session, WaitNotice};
 use crate::{
-    health::{ClusterHealth, LocalNodes, Problem, Severity, SurveyScope},
+    health::{ClusterHealth, LocalNodes, Problem, SurveyScope},
     logging::announce,
     output::CliError,
 };
@@ -35,21 +35,33 @@ pub enum Dependency {
     Read(String, Option<PartitionIndex>),
     /// It writes to a topic, or to one partition of it.
     Write(String, Option<PartitionIndex>),
-    /// It joins, describes or changes groups.
-    GroupCoordinator,
-    /// It starts, describes or ends transactions.
-    TransactionCoordinator,
+    /// It changes a partition without producing to it.
+    ChangeLog(String, PartitionIndex),
+    /// It needs the coordinators of these groups.
+    Groups(Vec<String>, Access),
+    /// It needs the coordinators of these transactional ids, or all if there are no ids.
+    Transactions(Vec<String>, Access),
+}
+
+/// What a command does at a coordinator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Nothing that outlasts the command.
+    Read,
+    /// A change, which may take effect even if the command is abandoned.
+    Change,
 }
 
 impl Dependency {
     fn scope(&self) -> SurveyScope {
-        let (name, partition) = match self {
+        let (name, partition, keys) = match self {
             Self::Brokers | Self::Controller => return SurveyScope::Nodes,
-            Self::Read(topic, partition) | Self::Write(topic, partition) => (topic.as_str(), *partition),
-            Self::GroupCoordinator => (OFFSETS_TOPIC, None),
-            Self::TransactionCoordinator => (TRANSACTION_STATE_TOPIC, None),
+            Self::Read(topic, partition) | Self::Write(topic, partition) => (topic.as_str(), *partition, Vec::new()),
+            Self::ChangeLog(topic, partition) => (topic.as_str(), Some(*partition), Vec::new()),
+            Self::Groups(ids, _) => (OFFSETS_TOPIC, None, ids.clone()),
+            Self::Transactions(ids, _) => (TRANSACTION_STATE_TOPIC, None, ids.clone()),
         };
-        SurveyScope::Topic { name: name.to_owned(), partition, needs_min_isr: !matches!(self, Self::Read(..)) }
+        SurveyScope::Topic { name: name.to_owned(), partition, keys, needs_min_isr: !matches!(self, Self::Read(..)) }
     }
 
     /// Describes a stall that has no known cause.
@@ -59,17 +71,21 @@ impl Dependency {
             Self::Controller => "the controller has not confirmed the change yet".to_owned(),
             Self::Read(topic, _) => format!("a leader of topic {topic} has not responded yet"),
             Self::Write(topic, _) => format!("a leader of topic {topic} has not acknowledged the records yet"),
-            Self::GroupCoordinator => "the group is rebalancing, or its coordinator is not ready".to_owned(),
-            Self::TransactionCoordinator => "the transaction coordinator is not ready".to_owned(),
+            Self::ChangeLog(topic, index) => format!("the leader of {topic}-{index} has not confirmed the change yet"),
+            Self::Groups(..) => "the group is rebalancing, or its coordinator is not ready".to_owned(),
+            Self::Transactions(..) => "the transaction coordinator is not ready".to_owned(),
         }
     }
 
     /// Returns what to append to the error of a command that is abandoned while its request is in flight.
     fn caveat(&self) -> &'static str {
         match self {
-            Self::Controller => "; the change may still take effect",
+            Self::Controller
+            | Self::ChangeLog(..)
+            | Self::Groups(_, Access::Change)
+            | Self::Transactions(_, Access::Change) => "; the change may still take effect",
             Self::Write(..) => "; the unacknowledged records may still be written",
-            Self::Brokers | Self::Read(..) | Self::GroupCoordinator | Self::TransactionCoordinator => "",
+            Self::Brokers | Self::Read(..) | Self::Groups(_, Access::Read) | Self::Transactions(_, Access::Read) => "",
         }
     }
 }
@@ -159,7 +175,13 @@ impl Session {
     }
 
     async fn survey(&self, scope: &SurveyScope) -> ClusterHealth {
-        Box::pin(ClusterHealth::survey(&self.target, scope, PROBE_TIMEOUT)).await
+        let health = Box::pin(ClusterHealth::survey(&self.target, scope, PROBE_TIMEOUT)).await;
+        if self.other_brokers.is_empty() || health.bootstrap.iter().any(|probe| probe.result.is_ok()) {
+            return health;
+        }
+        // The clients carry on with the other brokers.
+        let target = ClusterTarget { options: self.options(), ..self.target.clone() };
+        Box::pin(ClusterHealth::survey(&target, scope, PROBE_TIMEOUT)).await
     }
 
     /// Reports the cause of each stall, and returns the one for which the work is abandoned.
@@ -175,8 +197,8 @@ impl Session {
                 if time::now() < survey_at {
                     continue;
                 }
-                let problems = self.survey(&dependency.scope()).await.problems().into_iter();
-                let blocking = problems.filter(|problem| problem.severity == Severity::Unavailable);
+                let scope = dependency.scope();
+                let blocking = self.survey(&scope).await.obstacles(&scope).into_iter();
                 let is_final = |problem: &Problem| match self.target.wait {
                     Some(wait) => since.elapsed() >= wait,
                     None => problem.is_permanent,

@@ -3,7 +3,7 @@
 use super::{TestCluster, free_ports, process::Process, without_waiting};
 use serde_json::{Value, json};
 use std::{
-    io::{BufRead, BufReader, Write},
+    io::{BufRead, BufReader, Read, Write},
     net::TcpListener,
     path::Path,
     process::{Command, Stdio},
@@ -97,10 +97,13 @@ fn commands_name_cause_without_waiting_when_no_broker_listens() {
         .fails(1, &format!("{refused} (the address is from KAFKA_BOOTSTRAP_SERVERS)"));
     run("topic list -b localhost:kafka").fails(2, "invalid bootstrap address 'localhost:kafka': the port must be");
     run(&format!("topic list -b {port} --wait 200ms")).fails(1, &refused);
+    run("topic list")
+        .fails(1, &format!("there is no cluster in {}, which GREGOR_CLUSTER_DIR", folder.path().display()));
     // These two need the default port to be free.
     if TcpListener::bind("127.0.0.1:9092").is_ok() {
         let refused = "cannot connect to localhost:9092: connection refused";
-        run("topic list").fails(1, &format!("{refused}; start a cluster with `gregor cluster start`"));
+        finish(command(folder.path(), "topic list").env_remove("GREGOR_CLUSTER_DIR").current_dir(folder.path()))
+            .fails(1, &format!("{refused}; start a cluster with `gregor cluster start`"));
         run("topic list -b localhost").fails(1, refused);
     }
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -132,6 +135,10 @@ fn commands_find_local_cluster_and_name_its_failed_nodes() {
     // The status is `unavailable` until the failover is complete.
     let settled = (0..600).map(|_| run("cluster status")).find(|status| status.code != Some(1));
     settled.expect("the failover completes").prints(3, &format!("degraded: {down}\n"));
+    run("verify -b localhost:1 --kill-every 1h").fails(2, "localhost:1 is not a broker of the local cluster in ");
+    run(&format!("verify -b 127.0.0.1:{second} --for 200ms -p 1 -r 2 --kill-every 1h")).prints(0, "verify: ");
+    let status = run("cluster status");
+    assert!(status.stdout.contains(down), "{status:#?}");
 
     run("cluster kill 2").prints(0, "");
     assert_quorum_loss_is_named(&nodes);
@@ -147,6 +154,7 @@ fn commands_find_local_cluster_and_name_its_failed_nodes() {
     run("cluster heal").prints(0, "");
     run("cluster stop").prints(0, "");
     run("cluster status").prints(1, "unavailable: the local cluster is stopped: run `gregor cluster start`\n");
+    run("topic list").fails(1, "the local cluster is stopped: run `gregor cluster start`");
 }
 
 /// Only node 3 is running.
@@ -157,6 +165,7 @@ fn assert_quorum_loss_is_named(nodes: &TestCluster) {
     let status = run("cluster status -o json").json(1);
     assert_eq!((&status["health"], &status["active_controller"]), (&json!("unavailable"), &Value::Null));
     assert!(status["nodes"][2]["id"] == 3 && status["nodes"][2]["pid"].is_u64(), "{status}");
+    run("group delete billing").fails(1, &format!("{NO_QUORUM}; the change may still take effect"));
     for line in ["produce orders", "consume orders --group billing", "topic create unsent", "verify"] {
         run(line).fails(1, NO_QUORUM);
     }
@@ -233,4 +242,21 @@ fn commands_print_numbers_seek_send_headers_and_clean_up() {
     run("verify --for 200ms -p 1").prints(0, "verify: ");
     run("verify --for 200ms -p 1 --topic evidence --keep").fails(0, "kept evidence");
     assert_eq!(run("topic list").stdout, "TOPIC\nevidence\norders\n");
+    assert_consumer_names_deleted_records(&nodes.folder);
+}
+
+/// The topic `orders` has one partition with four records.
+fn assert_consumer_names_deleted_records(folder: &Path) {
+    let mut producer = Process(command(folder, "produce orders").spawn().expect("the binary runs"));
+    // This is more than the consumer fetches while its output is blocked.
+    let input = format!("{}\n", "x".repeat(50_000)).repeat(100);
+    producer.0.stdin.take().expect("stdin is piped").write_all(input.as_bytes()).expect("the input is written");
+    assert!(producer.0.wait().expect("the producer exits").success());
+    let mut consumer = command(folder, "consume orders --from-beginning --exit").spawn().expect("the binary runs");
+    consumer.stdout.as_mut().expect("stdout is piped").read_exact(&mut [0; 1]).expect("the consumer prints");
+    finish(&mut command(folder, "topic delete-records orders -p 0 --before-offset 103")).prints(0, "the log start");
+    let out = consumer.wait_with_output().expect("the consumer exits");
+    let errors = without_waiting(&out.stderr);
+    let is_named = errors.starts_with("gregor: skipped offsets ") && errors.contains(" to 102 of orders-0");
+    assert!(out.status.success() && is_named, "{errors}");
 }

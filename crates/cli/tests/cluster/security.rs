@@ -110,6 +110,11 @@ fn secured_cluster_replicates_and_keeps_its_users_across_restart() {
         "cannot authenticate",
     );
     ok(&nodes, "GREGOR_COMMAND_CONFIG= gregor topic list");
+    // The password in the environment's file does not go to other servers either.
+    let inherits = "GREGOR_COMMAND_CONFIG=security/client.properties gregor topic list -b";
+    assert_fails_with(&nodes, &format!("{inherits} localhost:1"), "names a file for other servers than localhost:1");
+    ok(&nodes, &format!("{inherits} 127.0.0.1:{}", nodes.base_port));
+    assert_fails_with(&nodes, "GREGOR_CLUSTER_DIR=none gregor topic list", "there is no cluster in none");
     let script = "sed s/SASL_SSL/SSL/ security/client.properties > tls && gregor doctor --command-config tls";
     assert_fails_with(&nodes, script, "requires SASL: set security.protocol=SASL_SSL, sasl.mechanism=SCRAM-SHA-512");
 

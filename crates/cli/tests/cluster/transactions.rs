@@ -114,6 +114,11 @@ fn assert_open_transaction_is_reported_and_aborted(nodes: &TestCluster) {
     let producer = start_producer(nodes, "", "open\n");
     assert_eq!(write_lines(nodes, "d\n"), "");
     assert_committed(nodes, "a\nb\nc\n");
+    let start_at = |offset: i64| {
+        stderr_of(nodes, &format!("consume orders --from-offset {offset} --exit --isolation read_committed"))
+    };
+    assert_eq!(start_at(8), "");
+    assert!(start_at(99).ends_with("starting at offset 9\n"));
     assert!(nodes.ok("transaction list --state ongoing --pattern bill.*").contains("billing"));
     assert_eq!(nodes.ok("transaction list --state empty -o json"), "[]\n");
     assert!(nodes.ok("transaction describe billing").ends_with("  orders:0\n"));

@@ -1,14 +1,18 @@
 //! `gregor verify --transactions` against real processes.
 
-use super::TestCluster;
+use super::{TestCluster, write_lines};
 
 #[test]
 fn transactions_of_both_protocols_have_no_anomaly_when_nodes_are_killed() {
     let nodes = TestCluster::start("transaction-kills", 3);
     let dir = nodes.folder.to_string_lossy().into_owned();
+    // An application's group has the name of the first run's topic.
+    write_lines(&nodes, "a\n");
+    nodes.ok("group reset-offsets billing-1 --topic orders --to-earliest --execute");
     for version in ["1", "2"] {
         let mut verify = nodes.gregor(&["verify", "--transactions", "--transaction-version", version, "--dir", &dir]);
         verify.args(["--for", "6s", "--rate", "2000", "--kill-every", "3s", "-o", "json"]);
+        verify.args(["--topic", &format!("billing-{version}")]);
         let out = verify.output().expect("the binary runs");
         let output = String::from_utf8_lossy(&out.stdout);
         assert!(out.status.success(), "{output}{}", String::from_utf8_lossy(&out.stderr));
@@ -19,5 +23,7 @@ fn transactions_of_both_protocols_have_no_anomaly_when_nodes_are_killed() {
         let anomalies = report["anomalies"].as_object().expect("the report counts each kind of anomaly");
         assert!(anomalies.values().all(|count| count == 0), "{output}");
     }
-    assert!(!nodes.ok("group list").contains("gregor-verify"));
+    let groups = nodes.ok("group list");
+    assert!(groups.contains("billing-1 ") && groups.matches("billing").count() == 1, "{groups}");
+    assert!(!nodes.ok("transaction list").contains("billing-1-1 "));
 }

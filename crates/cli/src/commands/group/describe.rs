@@ -5,6 +5,7 @@ use crate::{
     consumer_groups::{ConsumerGroupService, PartitionLag, by_topic},
     open_transactions,
     output::{self, CliError, OutputFormat},
+    session::{Access, Dependency},
 };
 use client::{
     PartitionName,
@@ -47,6 +48,11 @@ pub struct DescribeGroupsArgs {
 type GroupDescriptions = BTreeMap<String, GroupDescription>;
 
 impl DescribeGroupsArgs {
+    /// Returns the part of the cluster that the command needs.
+    pub fn dependency(&self) -> Dependency {
+        if self.all { Dependency::Brokers } else { Dependency::Groups(self.names.clone(), Access::Read) }
+    }
+
     /// Prints the groups that could be described, and fails if any could not.
     pub async fn run(self, groups: &ConsumerGroupService, format: OutputFormat) -> Result<(), CliError> {
         let names = if self.all { groups.group_ids().await? } else { self.names.into_iter().collect() };

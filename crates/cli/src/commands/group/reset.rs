@@ -6,7 +6,7 @@ use crate::{
         parse_plan,
     },
     output::{self, CliError, OutputFormat},
-    session::Session,
+    session::{Access, Dependency, Session},
 };
 use protocol::ids::{Offset, WallMillis};
 use runtime::time;
@@ -107,6 +107,11 @@ impl ResetTargetArgs {
 }
 
 impl ResetOffsetsArgs {
+    /// Returns the part of the cluster that the command needs.
+    pub fn dependency(&self) -> Dependency {
+        Dependency::Groups(vec![self.group.clone()], if self.execute { Access::Change } else { Access::Read })
+    }
+
     /// Prints the reset plan, and with `--execute` commits it first.
     pub async fn run(
         self,

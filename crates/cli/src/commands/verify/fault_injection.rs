@@ -49,17 +49,18 @@ pub struct FaultInjector {
 }
 
 impl FaultInjector {
-    /// Starts injecting the fault at about the interval `interval`.
+    /// Starts injecting the fault into `nodes`, at about the interval `interval`.
     pub fn start(
         fault: NodeFault,
         interval: Duration,
         cluster: LocalCluster,
+        nodes: Vec<i32>,
         admin: Admin,
         topic: String,
         ledger: Arc<Lock<Ledger>>,
     ) -> Self {
         let (stop, stopping) = runtime::sync::shutdown();
-        let target = FaultTarget { cluster, admin, topic };
+        let target = FaultTarget { cluster, nodes, admin, topic };
         let task = task::spawn("fault-injector", async move {
             let mut count = 0;
             loop {
@@ -101,6 +102,7 @@ impl Drop for FaultInjector {
 
 struct FaultTarget {
     cluster: LocalCluster,
+    nodes: Vec<i32>,
     admin: Admin,
     topic: String,
 }
@@ -131,24 +133,24 @@ impl FaultTarget {
     }
 
     async fn blackout(&self, downtime: Duration) -> Result<String, CliError> {
-        self.cluster.nodes.iter().for_each(|node| {
-            self.cluster.kill(node.id);
-        });
-        time::sleep(downtime).await;
-        for node in &self.cluster.nodes {
-            self.cluster.start(node.id).await?;
+        for id in &self.nodes {
+            self.cluster.kill(*id);
         }
-        for node in &self.cluster.nodes {
-            self.cluster.wait_ready(node.id).await?;
+        time::sleep(downtime).await;
+        for id in &self.nodes {
+            self.cluster.start(*id).await?;
+        }
+        for id in &self.nodes {
+            self.cluster.wait_ready(*id).await?;
         }
         Ok("killed all nodes".into())
     }
 
     async fn rolling_restart(&self) -> Result<String, CliError> {
-        for node in &self.cluster.nodes {
-            self.cluster.stop(node.id).await?;
-            self.cluster.start(node.id).await?;
-            self.cluster.wait_ready(node.id).await?;
+        for id in &self.nodes {
+            self.cluster.stop(*id).await?;
+            self.cluster.start(*id).await?;
+            self.cluster.wait_ready(*id).await?;
             self.wait_healthy().await?;
         }
         Ok("restarted all nodes one at a time".into())
@@ -159,7 +161,8 @@ impl FaultTarget {
         let described = self.admin.describe_topics(std::slice::from_ref(&self.topic)).await;
         let topic = described.ok().and_then(|mut topics| topics.remove(&self.topic)?.ok());
         let leader = topic.and_then(|topic| topic.partitions.first()?.leader);
-        let brokers: Vec<i32> = self.cluster.brokers().map(|node| node.id).collect();
+        let brokers: Vec<i32> =
+            self.cluster.brokers().map(|node| node.id).filter(|id| self.nodes.contains(id)).collect();
         leader.map_or(brokers[count as usize % brokers.len()], |leader| leader.0)
     }
 

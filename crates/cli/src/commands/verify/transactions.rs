@@ -192,7 +192,7 @@ impl VerifyArgs {
         let mut next = |count: u32| clients.by_ref().take(count as usize).collect::<Vec<u32>>().into_iter();
         // Each client has its own connections, as separate applications would.
         let connect = || Cluster::new(target.session.options());
-        let producer = |client| self.producer(connect(), &topics[0], client, &stopping);
+        let producer = |client| self.producer(connect(), &target.group, client, &stopping);
         let producers = next(self.transactions.producers)
             .map(|client| {
                 task::spawn(
@@ -203,7 +203,7 @@ impl VerifyArgs {
             .collect();
         let members = next(MEMBERS)
             .map(|client| {
-                task::spawn("pipeline", pipeline::run(producer(client), self.pipeline(topics), input_done.clone()))
+                task::spawn("pipeline", pipeline::run(producer(client), self.pipeline(target), input_done.clone()))
             })
             .collect();
         let readers = next(READERS)
@@ -251,10 +251,10 @@ impl VerifyArgs {
     }
 
     /// Returns a client's producer. Once `healed` is signalled, a pipeline member stays in its group.
-    fn producer(&self, cluster: Cluster, topic: &str, client: u32, healed: &Shutdown) -> TransactionalProducer {
+    fn producer(&self, cluster: Cluster, prefix: &str, client: u32, healed: &Shutdown) -> TransactionalProducer {
         let version = TransactionVersion::from_level(self.transactions.transaction_version);
         let producer = ProducerOptions {
-            transactional_id: Some(format!("{topic}-{client}")),
+            transactional_id: Some(format!("{prefix}-{client}")),
             transaction_timeout: TRANSACTION_TIMEOUT,
             transaction_version_max: version.expect("the argument parser checks the level"),
             ..ProducerOptions::default()
@@ -275,8 +275,8 @@ impl VerifyArgs {
         }
     }
 
-    fn pipeline(&self, topics: &[String]) -> PipelineOptions {
-        let (input, output) = (&topics[0], &topics[1]);
+    fn pipeline(&self, target: &Target) -> PipelineOptions {
+        let (input, output) = (&target.topics[0], &target.topics[1]);
         // Every Kafka has the classic protocol.
         let classic = ClassicProtocol {
             session_timeout: Duration::from_secs(10),
@@ -284,7 +284,7 @@ impl VerifyArgs {
             assignors: vec![Assignor::CooperativeSticky],
         };
         PipelineOptions {
-            group: GroupOptions { protocol: GroupProtocol::Classic(classic), ..GroupOptions::new(input) },
+            group: GroupOptions { protocol: GroupProtocol::Classic(classic), ..GroupOptions::new(&target.group) },
             input: (input.clone(), self.partitions),
             outputs: vec![(output.clone(), self.partitions)],
             records_max: PIPELINE_RECORDS_MAX,

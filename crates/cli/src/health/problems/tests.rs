@@ -1,6 +1,6 @@
 use super::*;
 use crate::health::probe::ProbeReply;
-use client::{LeaderEpoch, PartitionIndex, TopicId, admin::TopicDescription};
+use client::{ClientError, ErrorCode, LeaderEpoch, PartitionIndex, TopicId, admin::TopicDescription};
 use supervisor::NodeState::{self, CutFromClients, Down, Isolated, Paused, Running};
 
 fn probe(address: &str, responds: bool) -> Probe {
@@ -90,4 +90,55 @@ fn local_quorum_is_lost_only_when_no_connected_majority_remains() {
         @"the controller quorum has no majority, because node 1 is paused and node 3 is isolated: run \
           `gregor cluster heal --dir other`"
     );
+}
+
+fn scope(keys: &[&str], needs_min_isr: bool) -> SurveyScope {
+    let keys = keys.iter().map(|key| (*key).to_owned()).collect();
+    SurveyScope::Topic { name: "one".to_owned(), partition: None, keys, needs_min_isr }
+}
+
+#[test]
+fn offline_partition_is_obstacle_only_for_its_own_groups() {
+    let obstacles = |group: &str| {
+        let (mut health, mut offsets) = (cluster("localhost:1", &[(1, "localhost:1", true)]), topic(&[1], &[1]));
+        offsets.partitions[0].leader = None;
+        health.add_topics(BTreeMap::from([("one".to_owned(), Ok(offsets))]), &scope(&[group], true));
+        health.obstacles(&scope(&[group], true)).len()
+    };
+    // The hashes are 97 and 98.
+    assert_eq!((obstacles("a"), obstacles("b")), (0, 1));
+}
+
+#[test]
+fn lost_quorum_is_obstacle_only_when_metadata_must_change() {
+    let mut health = cluster("localhost:1", &[(1, "localhost:1", true), (2, "localhost:2", false)]);
+    health.local = Some(local([Running, Down, Down]));
+    assert_eq!(health.obstacles(&scope(&[], true)).len(), 1, "the topic must be created");
+    health.topics.insert("one".to_owned(), topic(&[1], &[1]));
+    assert!(health.obstacles(&scope(&[], true)).is_empty());
+    assert_eq!(health.obstacles(&SurveyScope::Nodes).len(), 1);
+    health.topics.insert("one".to_owned(), topic(&[1, 2], &[1, 2]));
+    assert!(health.obstacles(&scope(&[], false)).is_empty());
+    assert_eq!(health.obstacles(&scope(&[], true)).len(), 1, "the ISR must shrink");
+}
+
+#[test]
+fn topic_that_cannot_be_described_is_problem_unless_it_is_gone() {
+    let problems = |code: ErrorCode| {
+        let mut health = cluster("localhost:1", &[(1, "localhost:1", true)]);
+        let error = ClientError::Broker { code, message: None };
+        health.add_topics(BTreeMap::from([("one".to_owned(), Err(error))]), &SurveyScope::Everything);
+        lines(&health)
+    };
+    assert_eq!(problems(ErrorCode::UnknownTopicOrPartition), "");
+    assert!(problems(ErrorCode::RequestTimedOut).starts_with("unavailable: cannot describe the topics"));
+}
+
+#[test]
+fn rejected_login_is_not_permanent_while_another_address_may_respond() {
+    let failed = |failure: ProbeFailure| Probe { address: "localhost:1".to_owned(), result: Err(failure) };
+    let probes = [ProbeFailure::Authentication("no".to_owned()), ProbeFailure::Indefinite("slow".to_owned())];
+    let probes = probes.map(failed);
+    assert!(connection_problem(&probes[..1], AddressOrigin::CommandLine, None).is_permanent);
+    assert!(!connection_problem(&probes, AddressOrigin::CommandLine, None).is_permanent);
 }
