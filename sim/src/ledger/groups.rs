@@ -14,10 +14,10 @@ use groups::{
     record::{ClassicGroupValue, CommittedOffset, CurrentAssignmentValue, Record},
 };
 use protocol::{
-    ids::{LeaderEpoch, Offset, ProducerId, TopicPartition},
+    ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition},
     transaction::TransactionResult,
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 /// What a coordinator wrote in one batch.
 #[derive(Clone, Debug)]
@@ -72,8 +72,8 @@ pub struct GroupLogs {
 }
 
 impl GroupLogs {
-    /// Records an appended batch. A batch from a superseded coordinator is left out of the log, because it is never
-    /// committed. The batches that a new coordinator overwrites were not committed either.
+    /// Records an appended batch. A batch from a superseded coordinator is left out of the log, and so are those that a
+    /// new coordinator overwrites. They are committed only if a later leader has them.
     pub(super) fn observe(&mut self, event: &ReplicaEvent) {
         let (partition, leader_epoch, base_offset, end, contents) = match event {
             ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records } => {
@@ -97,9 +97,20 @@ impl GroupLogs {
             _ => return,
         };
         self.appended.insert((partition, leader_epoch, base_offset), contents.clone());
-        if !self.is_latest(partition, leader_epoch) {
-            return;
+        if self.is_latest(partition, leader_epoch) {
+            self.push(partition, leader_epoch, base_offset..end, contents);
         }
+    }
+
+    /// Makes a batch the last one of the log.
+    fn push(
+        &mut self,
+        partition: TopicPartition,
+        leader_epoch: LeaderEpoch,
+        at: Range<Offset>,
+        contents: BatchContents,
+    ) {
+        let Range { start: base_offset, end } = at;
         let batches = self.partitions.entry(partition).or_default();
         let kept = batches.partition_point(|batch| batch.end <= base_offset);
         if kept < batches.len() {
@@ -221,6 +232,25 @@ impl GroupLogs {
 }
 
 impl Ledger {
+    /// Puts the batches that a new leader has from `from` on into the log, if they were left out or overwritten.
+    pub(super) fn adopt_group_batches(
+        &mut self,
+        (broker, epoch): (BrokerId, LeaderEpoch),
+        tp: TopicPartition,
+        from: Offset,
+    ) {
+        let is_current = self.groups.partitions.contains_key(&tp) && self.groups.is_latest(tp, epoch);
+        let Some(replica) = self.replica(broker, tp).filter(|_| is_current) else { return };
+        let uncommitted = replica.log.between(from, replica.log_end_offset).to_vec();
+        for batch in uncommitted.iter().filter(|batch| batch.leader_epoch < epoch) {
+            let mut later = self.groups.partitions[&tp].iter().rev().take_while(|it| it.end >= batch.end());
+            let is_in_log = later.any(|it| it.end == batch.end() && it.leader_epoch == batch.leader_epoch);
+            if let Some(contents) = self.groups.written(tp, batch).filter(|_| !is_in_log).cloned() {
+                self.groups.push(tp, batch.leader_epoch, batch.base_offset..batch.end(), contents);
+            }
+        }
+    }
+
     /// Returns the offset below which the records of a group are committed.
     pub fn group_high_watermark(&self, group: &str) -> Offset {
         self.groups.partition_for(group).map_or(Offset::ZERO, |log| self.true_high_watermark(log))

@@ -3,7 +3,7 @@
 use super::{Ledger, Replica};
 use broker::event::ReplicaEvent;
 use metadata::image::PartitionImage;
-use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, Offset, TopicPartition};
+use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeSet;
 
 /// A broker epoch that matches no registration.
@@ -23,6 +23,12 @@ impl Ledger {
         for leader in copies.filter(|replica| replica.leading.is_some()) {
             leader.follower_epochs.insert(broker, NO_BROKER_EPOCH);
         }
+    }
+
+    fn became_leader(&mut self, leader: (BrokerId, LeaderEpoch), tp: TopicPartition, high_watermark: Offset) {
+        let committed = self.true_high_watermark(tp);
+        self.leader_started(leader, tp, high_watermark);
+        self.adopt_group_batches(leader, tp, committed.min(self.true_high_watermark(tp)));
     }
 
     fn follower_fetched(
@@ -60,7 +66,7 @@ impl Ledger {
                 replica.isr.clone_from(isr);
                 replica.maximal_isr.clone_from(isr);
                 replica.high_watermark = *high_watermark;
-                self.leader_started((broker, *leader_epoch), *partition, *high_watermark);
+                self.became_leader((broker, *leader_epoch), *partition, *high_watermark);
             }
             ReplicaEvent::BecameFollower { partition, high_watermark, .. } => {
                 let replica = self.replica_mut(broker, *partition);

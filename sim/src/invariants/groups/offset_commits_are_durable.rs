@@ -132,6 +132,7 @@ fn is_fresh(
 mod tests {
     use super::*;
     use crate::invariants::fixture::{Fixture, commit, member, orders_name};
+    use storage::event::AppendOrigin;
 
     fn offsets(offset: i64, metadata: &str) -> BTreeMap<PartitionName, CommitValue> {
         [(orders_name(), (Offset(offset), metadata.to_owned()))].into()
@@ -206,5 +207,21 @@ mod tests {
         let replaced =
             fixture().groups(0, 1, vec![commit(5, "a")]).groups(0, 2, vec![commit(7, "b")]).member(fetch_request());
         assert!(replaced.member(fetch_response(offsets(5, "a"))).verdict.is_err());
+    }
+
+    #[test]
+    fn check_expects_commit_of_superseded_coordinator_when_later_leader_has_it() {
+        let stale = |it: Fixture<OffsetCommitsAreDurable>| {
+            it.append(1, 0, 1, 7, AppendOrigin::Leader).groups(0, 1, vec![commit(5, "a")])
+        };
+        let newer = |it: Fixture<OffsetCommitsAreDurable>| it.groups(0, 2, vec![commit(7, "b")]);
+        for is_overwritten in [false, true] {
+            let fetches = |offset, metadata: &str| {
+                let written = if is_overwritten { newer(stale(fixture())) } else { stale(newer(fixture())) };
+                let committed = written.lead(1, 3, 1).high_watermark(1, 3, 1, &[1, 2, 3], &[1, 2, 3]);
+                committed.member(fetch_request()).member(fetch_response(offsets(offset, metadata))).verdict.is_ok()
+            };
+            assert!(fetches(5, "a") && !fetches(7, "b"), "{is_overwritten}");
+        }
     }
 }
