@@ -47,6 +47,8 @@
 //! - A batch's leader epoch that changes but stays in order, if recovery scans the batch. The epoch then starts one
 //!   batch earlier or later on this replica. A last batch whose epoch has risen is an exception, unless the replica
 //!   leads or restarts before it has followed a leader.
+//! - A start offset in `leader-epoch-checkpoint` that moves within a gap that compaction left. While this replica
+//!   leads, a follower that ends in the previous epoch then truncates too much or too little, but only within the gap.
 //! - A `.timeindex` that is cut off between two entries, if the segment ends with timestamps no larger than the last
 //!   remaining entry's. Retention may then delete the segment early.
 //! - A wrong end offset of a `.swap` segment that Kafka wrote, if Kafka had begun to delete the old segments.

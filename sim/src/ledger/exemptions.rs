@@ -39,6 +39,8 @@ pub enum Exemption {
     QuarantinedCopy,
     /// A replica outside the ISR truncates committed records to fetch them again.
     RefetchedRecords,
+    /// A flipped bit may have moved the start of a leader epoch within a gap that compaction left on the leader.
+    FlippedEpochStart,
     /// A former leader may have overwritten a batch while it was sending it.
     TruncatedWhileSent,
     /// A send without a result may have replaced the value that compaction removed.

@@ -1,7 +1,7 @@
 //! Pure. No electable replica truncates its log below the committed offset (KIP-101).
 //!
 //! A replica outside the ISR and ELR may have a divergent suffix and must truncate it, wherever it starts, but must not
-//! truncate a batch that equals the committed one. Such a replica has three exemptions:
+//! truncate a batch that equals the committed one. Such a replica has four exemptions:
 //!
 //! - The batch was uncommitted when a leader without it was elected, and a later leader has the batch and commits it. A
 //!   replica that still follows the intermediate leader truncates the batch and fetches it again.
@@ -9,11 +9,16 @@
 //!   compacted, it may also truncate to its log start offset until it is back in the ISR.
 //! - The replica empties a compacted log because another replica has cleaned or lost records that it has not fetched
 //!   yet. They may have included a tombstone or marker that its own records need.
+//! - Compaction has removed the batch, and a bit has flipped in the leader's `leader-epoch-checkpoint`. No batch can
+//!   reveal that the start of a leader epoch has moved within a gap (`crates/storage/src/lib.rs`).
 
 use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
+    event::{
+        ClusterEvent, DiskChange,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
     invariants::{Invariant, Reliance},
-    ledger::{Exemption, Ledger},
+    ledger::{Batch, Exemption, Ledger},
 };
 use broker::event::ReplicaEvent;
 use metadata::record::ConfigResource;
@@ -34,6 +39,8 @@ pub struct NoTruncationOfCommitted {
     cleaned: BTreeSet<TopicPartition>,
     /// For each partition, the end of the last offset range in which any replica has cleaned or lost records.
     changed_below: BTreeMap<TopicPartition, Offset>,
+    /// The paths of the files without records in which a bit has flipped, by broker.
+    flipped: BTreeSet<(BrokerId, String)>,
 }
 
 impl NoTruncationOfCommitted {
@@ -59,6 +66,17 @@ impl NoTruncationOfCommitted {
             && (is_behind || self.repairing.contains(&(broker, partition)))
             && to <= replica.log_start_offset
             && is_ineligible(ledger, broker, partition)
+    }
+
+    /// Returns whether a replica that is not electable may truncate a batch that compaction has removed, because its
+    /// leader's checkpoint has a wrong start of a leader epoch.
+    fn follows_flipped_epoch(&self, ledger: &Ledger, broker: BrokerId, tp: TopicPartition, batch: &Batch) -> bool {
+        let leader = ledger.image.partition(tp).and_then(|state| state.leader);
+        let path =
+            ledger.image.topic(tp.topic_id).map(|it| format!("{}-{}/leader-epoch-checkpoint", it.name, tp.partition));
+        leader.zip(path).is_some_and(|file| self.flipped.contains(&file))
+            && ledger.is_compacted_away(tp, batch)
+            && is_ineligible(ledger, broker, tp)
     }
 
     fn record_change(&mut self, partition: TopicPartition, to: Offset) {
@@ -97,7 +115,7 @@ impl Invariant for NoTruncationOfCommitted {
     }
 
     fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG | EventKinds::REPLICA
+        EventKinds::LOG | EventKinds::REPLICA | EventKinds::SIMULATOR
     }
 
     fn precheck_kinds(&self) -> EventKinds {
@@ -123,6 +141,8 @@ impl Invariant for NoTruncationOfCommitted {
             if kept.is_some_and(|kept| kept.crc == batch.crc && kept.leader_epoch == batch.leader_epoch)
                 && !((is_repair || self.is_stale_follower(ledger, observed.broker, *partition, batch.base_offset))
                     && ledger.exempt(Exemption::RefetchedRecords))
+                && !(self.follows_flipped_epoch(ledger, observed.broker, *partition, batch)
+                    && ledger.exempt(Exemption::FlippedEpochStart))
             {
                 return Err(format!(
                     "{partition}: broker {} truncates its log to {to}, but offset {} is committed",
@@ -135,6 +155,9 @@ impl Invariant for NoTruncationOfCommitted {
 
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
+            AnyEvent::Simulator(ClusterEvent::DiskChanged { broker, change: DiskChange::FileCorrupted(path) }) => {
+                self.flipped.insert((BrokerId(*broker), path.clone()));
+            }
             AnyEvent::Log(LogEvent::Cleaned { partition, to, .. }) => {
                 self.record_change(*partition, *to);
                 self.cleaned.insert(*partition);
@@ -275,5 +298,23 @@ mod tests {
         assert!(stale_truncation(&[1, 2], 2, 3).is_err());
         assert!(stale_truncation(&[2], 3, 3).is_err());
         assert!(stale_truncation(&[2], 3, 2).is_err());
+    }
+
+    #[test]
+    fn check_allows_truncation_of_compacted_batch_only_if_epoch_checkpoint_of_leader_has_flipped_bit() {
+        let passes = |broker, removed, isr: &[i32]| {
+            let fixture = (0..2).fold(Fixture::new(NoTruncationOfCommitted::default()).cluster(), |fixture, at| {
+                fixture.append(1, at, 0, 7, AppendOrigin::Leader).append(3, at, 0, 7, AppendOrigin::Follower)
+            });
+            let at = Offset(removed);
+            let batch = storage::event::CleanedBatch { base_offset: at, last_offset: at, crc: None, removed: vec![at] };
+            let cleaned =
+                LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(2), batches: vec![batch] };
+            let change = DiskChange::FileCorrupted("orders-0/leader-epoch-checkpoint".into());
+            let fixture = fixture.high_watermark(1, 0, 2, &[1, 2, 3], &[1, 2, 3]).log(1, cleaned).record(in_sync(isr));
+            fixture.inject(ClusterEvent::DiskChanged { broker, change }).truncate(3, 2, 1).verdict.is_ok()
+        };
+        assert!(passes(1, 1, &[1, 2]));
+        assert!(!passes(2, 1, &[1, 2]) && !passes(1, 0, &[1, 2]) && !passes(1, 1, &[1, 2, 3]));
     }
 }
