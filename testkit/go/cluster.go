@@ -3,6 +3,7 @@ package gregortest
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,8 +21,8 @@ import (
 	"time"
 )
 
-// Options describe a cluster. Tests with equal options share one. Under `gregor test -- go test`, the options of that
-// command apply instead.
+// Options describe a cluster. Tests with equal options share one. Under `gregor test -- go test`, the cluster of that
+// command is used instead: the test fails if it contradicts an option, and Properties only cause a warning.
 type Options struct {
 	Nodes      int               // The default is 3.
 	Racks      []string          // The racks over which the nodes are spread.
@@ -34,11 +35,7 @@ func (o Options) arguments() []string {
 	if o.Nodes == 0 {
 		o.Nodes = 3
 	}
-	var options []string
-	for key, value := range o.Properties {
-		options = append(options, "-o"+key+"="+value)
-	}
-	slices.Sort(options)
+	options := o.overrides()
 	if len(o.Racks) > 0 {
 		options = append(options, "--racks", strings.Join(o.Racks, ","))
 	}
@@ -51,12 +48,45 @@ func (o Options) arguments() []string {
 	return append([]string{"test", "--serve", "-n", strconv.Itoa(o.Nodes)}, options...)
 }
 
+func (o Options) overrides() (options []string) {
+	for key, value := range o.Properties {
+		options = append(options, "-o"+key+"="+value)
+	}
+	slices.Sort(options)
+	return options
+}
+
+// unmet returns the options of `gregor test` with which a cluster was not started.
+func (o Options) unmet(c *Cluster) (options []string) {
+	// The variable lacks the brokers that tests have added.
+	count := 1 + strings.Count(cmp.Or(os.Getenv("GREGOR_BOOTSTRAP"), c.BootstrapServers), ",")
+	if o.Nodes != 0 && o.Nodes != count {
+		options = append(options, "-n", strconv.Itoa(o.Nodes))
+	}
+	brokers := slices.DeleteFunc(slices.Clone(c.Nodes), func(node Node) bool { return node.Address == "" })
+	for index, broker := range brokers {
+		if len(o.Racks) > 0 && index < count && broker.Rack != o.Racks[index%len(o.Racks)] {
+			options = append(options, "--racks", strings.Join(o.Racks, ","))
+			break
+		}
+	}
+	if o.TLS && !strings.HasSuffix(c.SecurityProtocol, "SSL") {
+		options = append(options, "--tls")
+	}
+	properties, _ := os.ReadFile(c.ClientProperties)
+	if o.SASL != "" && !strings.Contains(string(properties), "sasl.mechanism="+strings.ToUpper(o.SASL)) {
+		options = append(options, "--sasl", o.SASL)
+	}
+	return options
+}
+
 // Cluster holds the addresses of a cluster and the state of its nodes.
 type Cluster struct {
 	BootstrapServers string            `json:"bootstrap_servers"` // Comma-separated.
 	HTTP             string            `json:"http"`              // The URL of the control API.
 	Directory        string            `json:"directory"`         // The nodes' data and logs.
 	Environment      map[string]string `json:"environment"`       // Variables for a service in another process.
+	SecurityProtocol string            `json:"security_protocol"` // Such as "PLAINTEXT" or "SASL_SSL".
 	// With TLS or SASL, the paths of files of key=value lines, for Java clients and for librdkafka.
 	ClientProperties     string `json:"client_properties"`
 	LibrdkafkaProperties string `json:"librdkafka_properties"`
@@ -89,17 +119,35 @@ var (
 func clusterFor(options Options) *sharedCluster {
 	clustersMutex.Lock()
 	defer clustersMutex.Unlock()
-	key := strings.Join(options.arguments(), "\x00")
+	address, key := os.Getenv("GREGOR_HTTP"), strings.Join(options.arguments(), "\x00")
+	if address != "" {
+		// Any number of nodes then suits the default.
+		key += "\x00" + strconv.Itoa(options.Nodes)
+	}
 	if clusters[key] == nil {
 		cluster := &sharedCluster{}
-		if address := os.Getenv("GREGOR_HTTP"); address == "" {
+		if address == "" {
 			cluster.err = cluster.start(options.arguments())
-		} else if err := send(address, "GET", "/v1/cluster", nil, nil, &cluster.Cluster); err != nil {
-			cluster.err = fmt.Errorf("cannot attach to the cluster in GREGOR_HTTP: %w", err)
+		} else {
+			cluster.err = cluster.attach(address, options)
 		}
 		clusters[key] = cluster
 	}
 	return clusters[key]
+}
+
+func (c *sharedCluster) attach(address string, options Options) error {
+	if err := send(address, "GET", "/v1/cluster", nil, nil, &c.Cluster); err != nil {
+		return fmt.Errorf("cannot attach to the cluster in GREGOR_HTTP: %w", err)
+	}
+	advice := func(words []string) string { return "pass `" + strings.Join(words, " ") + "` to `gregor test`" }
+	if unmet := options.unmet(&c.Cluster); len(unmet) > 0 {
+		return errors.New("the cluster in GREGOR_HTTP contradicts the options: " + advice(unmet))
+	}
+	if overrides := options.overrides(); len(overrides) > 0 {
+		fmt.Fprintln(os.Stderr, "gregor: properties do not change the cluster in GREGOR_HTTP:", advice(overrides))
+	}
+	return nil
 }
 
 func (c *sharedCluster) start(arguments []string) error {
@@ -123,6 +171,7 @@ func (c *sharedCluster) start(arguments []string) error {
 	if err := command.Start(); err != nil {
 		return fmt.Errorf("cannot run %s: set GREGOR to the path of gregor, or add it to PATH (%w)", program, err)
 	}
+	defer time.AfterFunc(2*time.Minute, func() { _ = command.Process.Kill() }).Stop()
 	line, _ := bufio.NewReader(stdout).ReadBytes('\n')
 	if json.Unmarshal(line, &c.Cluster) != nil {
 		stdin.Close()
@@ -140,8 +189,9 @@ func (c *Cluster) lock(test string) (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
-	warning := time.AfterFunc(time.Minute, func() {
-		fmt.Fprintf(os.Stderr, "gregor: %s waits for the cluster; does a test call t.Parallel after New?\n", test)
+	warning := time.AfterFunc(10*time.Second, func() {
+		fmt.Fprintf(os.Stderr, "gregor: %s is waiting for another test to release the cluster (it holds UDP port %d); "+
+			"if this does not end, a test may call t.Parallel after New\n", test, port+1)
 	})
 	defer warning.Stop()
 	for {
@@ -154,7 +204,7 @@ func (c *Cluster) lock(test string) (io.Closer, error) {
 }
 
 // Unlike http.DefaultTransport, this transport ignores the proxy variables.
-var httpClient = http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+var transport = &http.Transport{DisableKeepAlives: true}
 
 // send calls the control API. It omits empty parameters, and body and result may be nil.
 func send(address, method, path string, parameters map[string]string, body, result any) error {
@@ -175,7 +225,10 @@ func send(address, method, path string, parameters map[string]string, body, resu
 		return err
 	}
 	request.Header.Set("Content-Type", "application/json")
-	response, err := httpClient.Do(request)
+	// The API has timeouts of its own, which are shorter.
+	wait, _ := strconv.Atoi(parameters["timeout_ms"])
+	client := http.Client{Transport: transport, Timeout: 5*time.Minute + time.Duration(wait)*time.Millisecond}
+	response, err := client.Do(request)
 	if err != nil {
 		return err
 	}

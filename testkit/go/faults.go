@@ -1,6 +1,7 @@
 package gregortest
 
 import (
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -31,11 +32,12 @@ const Always = -1
 
 // RequestFault describes a fault of the requests that match all its filters. It has either Error or Action.
 type RequestFault struct {
-	API       string `json:"api"` // Such as "Produce". Required.
-	Topic     string `json:"topic,omitempty"`
-	Partition *int   `json:"partition,omitempty"` // Needs Topic.
-	Group     string `json:"group,omitempty"`
-	ClientID  string `json:"client_id,omitempty"`
+	API             string `json:"api"` // Such as "Produce". Required.
+	Topic           string `json:"topic,omitempty"`
+	Partition       *int   `json:"partition,omitempty"` // Needs Topic.
+	Group           string `json:"group,omitempty"`
+	ClientID        string `json:"client_id,omitempty"`
+	TransactionalID string `json:"transactional_id,omitempty"`
 
 	Error    string        `json:"error,omitempty"` // The error in the response, such as "NOT_LEADER_OR_FOLLOWER".
 	Action   Action        `json:"action,omitempty"`
@@ -84,7 +86,9 @@ func (k *Kafka) removeFaults(method, path string) {
 		if fault, ok := k.faults.LoadAndDelete(status.ID); ok {
 			fault.(*Fault).removed.Store(&status)
 		}
-		if status.Fired == 0 {
+		if status.Fired == 0 && slices.ContainsFunc(k.earlier, func(f faultStatus) bool { return f.ID == status.ID }) {
+			k.t.Errorf("gregor: a fault that predates this test never fired: %s", status.Description)
+		} else if status.Fired == 0 {
 			k.t.Errorf("gregor: a fault never fired: %s", status.Description)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -32,7 +33,8 @@ type Kafka struct {
 	t         testing.TB
 	http      string
 	needsHeal atomic.Bool
-	faults    sync.Map // The faults that have not been removed: *Fault by id.
+	faults    sync.Map      // The faults that have not been removed: *Fault by id.
+	earlier   []faultStatus // The faults that existed when the test began.
 }
 
 // holders maps the URL of each cluster to the name of the test that holds it.
@@ -70,12 +72,16 @@ func NewWith(t testing.TB, options Options) *Kafka {
 		defer holders.Delete(cluster.HTTP)
 		k.finish()
 	})
+	k.call("DELETE", "/v1/requests", nil, nil, nil)
+	var list struct{ Faults []faultStatus }
+	k.call("GET", "/v1/faults", nil, nil, &list)
+	k.earlier = list.Faults
 	return k
 }
 
 func (k *Kafka) finish() {
 	k.t.Helper()
-	if k.needsHeal.Load() {
+	if k.needsHeal.Load() || slices.ContainsFunc(k.Cluster().Nodes, func(n Node) bool { return n.State != "running" }) {
 		if err := send(k.http, "POST", "/v1/heal", nil, nil, nil); err != nil {
 			k.t.Errorf("gregor: %v", err)
 		}
@@ -196,35 +202,38 @@ func (k *Kafka) Abort(transactionalID string) {
 
 // RequestFilter selects requests. An empty field matches all.
 type RequestFilter struct {
-	API      string // Such as "Produce".
-	Topic    string
-	Group    string
-	ClientID string
-	Last     int // The maximum number of requests. The default is 100.
+	API             string // Such as "Produce".
+	Topic           string
+	Group           string
+	ClientID        string
+	TransactionalID string
+	Last            int // The maximum number of requests. The default is 100.
 }
 
 // Request is a request that a client has sent.
 type Request struct {
-	TimeMs   int64            `json:"time_ms"` // Since the Unix epoch.
-	Node     int              `json:"node"`
-	API      string           `json:"api"`
-	Version  int              `json:"version"`
-	ClientID string           `json:"client_id"`
-	Topics   map[string][]int `json:"topics"` // The partitions of each topic.
-	Groups   []string         `json:"groups"`
-	Fault    *int             `json:"fault"`  // The id of the fault that the request got.
-	Errors   []string         `json:"errors"` // The errors in the response that the client got.
+	TimeMs          int64            `json:"time_ms"` // Since the Unix epoch.
+	Node            int              `json:"node"`
+	API             string           `json:"api"`
+	Version         int              `json:"version"`
+	ClientID        string           `json:"client_id"`
+	Topics          map[string][]int `json:"topics"` // The partitions of each topic.
+	Groups          []string         `json:"groups"`
+	TransactionalID string           `json:"transactional_id"`
+	Fault           *int             `json:"fault"`  // The id of the fault that the request got.
+	Errors          []string         `json:"errors"` // The errors in the response that the client got.
 }
 
-// Requests returns the latest requests of clients, oldest first, including those of earlier tests.
+// Requests returns the latest requests of clients since the test began, oldest first.
 func (k *Kafka) Requests(filter RequestFilter) []Request {
 	k.t.Helper()
 	parameters := map[string]string{
-		"api":       filter.API,
-		"topic":     filter.Topic,
-		"group":     filter.Group,
-		"client_id": filter.ClientID,
-		"last":      nonzero(filter.Last),
+		"api":              filter.API,
+		"topic":            filter.Topic,
+		"group":            filter.Group,
+		"client_id":        filter.ClientID,
+		"transactional_id": filter.TransactionalID,
+		"last":             nonzero(filter.Last),
 	}
 	var list struct{ Requests []Request }
 	k.call("GET", "/v1/requests", parameters, nil, &list)

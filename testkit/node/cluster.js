@@ -8,7 +8,7 @@ const fs = require('node:fs')
 const http = require('node:http')
 const path = require('node:path')
 // A test may replace the global timers with fake ones.
-const { setTimeout } = require('node:timers')
+const { clearTimeout, setTimeout } = require('node:timers')
 
 class GregorError extends Error {
   name = 'GregorError'
@@ -35,6 +35,8 @@ async function send(address, method, route, { query = {}, body } = {}) {
   try {
     // Unlike the global agent and fetch, a new agent never uses a proxy.
     const request = http.request(url, { method, agent: false, headers: { 'content-type': 'application/json' } })
+    // The API has timeouts of its own, which are shorter.
+    request.setTimeout(300_000 + (query.timeoutMs ?? 0), () => request.destroy(new Error('it did not respond')))
     response = await new Promise((resolve, reject) =>
       request.on('response', resolve).on('error', reject).end(body && JSON.stringify(snakeCase(body))))
     for await (const chunk of response.setEncoding('utf8')) text += chunk
@@ -60,6 +62,7 @@ function start(args) {
   const child = childProcess.spawn(program, args)
   let stdout = ''
   let stderr = ''
+  const timer = setTimeout(() => child.kill('SIGKILL'), 120_000)
   return new Promise((resolve, reject) => {
     child.on('error', cause => {
       const advice = 'set GREGOR to the path of gregor, or add it to PATH'
@@ -80,22 +83,45 @@ function start(args) {
         child.stdin.end()
       }
     })
-  })
+  }).finally(() => clearTimeout(timer))
 }
 
 // Jest loads this module again for each test file, but shares Node's own modules between the files of a process.
 const clusters = (childProcess[Symbol.for('gregor-testkit.clusters')] ??= new Map())
 
+/** Returns the cluster at an address, unless it contradicts an option. */
+async function attach(address, { nodes, racks, tls, sasl }, overrides) {
+  const cluster = await send(address, 'GET', '/v1/cluster')
+  // The variable lacks the brokers that tests have added.
+  const count = (process.env.GREGOR_BOOTSTRAP || cluster.bootstrapServers).split(',').length
+  const brokers = cluster.nodes.filter(node => node.address).slice(0, count)
+  const properties = cluster.clientProperties ? fs.readFileSync(cluster.clientProperties, 'utf8') : ''
+  const unmet = [
+    nodes !== undefined && nodes !== count && `-n ${nodes}`,
+    racks.length > 0 && brokers.some(({ rack }, index) => rack !== racks[index % racks.length]) && `--racks ${racks}`,
+    tls && !cluster.securityProtocol.endsWith('SSL') && '--tls',
+    sasl && !properties.includes(`sasl.mechanism=${sasl.toUpperCase()}`) && `--sasl ${sasl}`,
+  ].filter(Boolean)
+  const advice = words => `pass \`${words.join(' ')}\` to \`gregor test\``
+  if (unmet.length > 0) throw new GregorError(`the cluster in GREGOR_HTTP contradicts the options: ${advice(unmet)}`)
+  if (overrides.length > 0) {
+    process.stderr.write(`gregor: properties do not change the cluster in GREGOR_HTTP: ${advice(overrides)}\n`)
+  }
+  return cluster
+}
+
 /** Returns the cluster in GREGOR_HTTP, or else this process's cluster with these options. */
-function clusterFor({ nodes = 3, racks = [], properties = {}, tls, sasl }) {
-  if (process.env.GREGOR_HTTP) return send(process.env.GREGOR_HTTP, 'GET', '/v1/cluster')
-  const args = ['test', '--serve', '-n', String(nodes)]
+function clusterFor({ nodes, racks = [], properties = {}, tls, sasl }) {
+  const address = process.env.GREGOR_HTTP
+  const overrides = Object.keys(properties).sort().flatMap(key => ['-o', `${key}=${properties[key]}`])
+  const args = ['test', '--serve', '-n', String(nodes ?? 3), ...overrides]
   if (racks.length > 0) args.push('--racks', racks.join(','))
-  for (const key of Object.keys(properties).sort()) args.push('-o', `${key}=${properties[key]}`)
   if (tls) args.push('--tls')
   if (sasl) args.push('--sasl', sasl)
-  const key = JSON.stringify(args)
-  if (!clusters.has(key)) clusters.set(key, start(args))
+  const key = JSON.stringify(address ? [address, nodes, args] : args)
+  if (!clusters.has(key)) {
+    clusters.set(key, address ? attach(address, { nodes, racks, tls, sasl }, overrides) : start(args))
+  }
   return clusters.get(key)
 }
 
@@ -105,18 +131,22 @@ function clusterFor({ nodes = 3, racks = [], properties = {}, tls, sasl }) {
  * is killed.
  */
 async function lock(cluster, signal) {
-  for (;;) {
+  const port = Number(new URL(cluster.http).port) + 1
+  for (let waitedMs = 0; ; waitedMs += 10) {
     signal?.throwIfAborted()
     const socket = dgram.createSocket('udp4')
     try {
       const bound = once(socket, 'listening')
-      socket.bind({ address: '127.0.0.1', port: Number(new URL(cluster.http).port) + 1, exclusive: true })
+      socket.bind({ address: '127.0.0.1', port, exclusive: true })
       await bound
       socket.unref()
       return () => socket.close()
     } catch (error) {
       socket.close()
       if (error.code !== 'EADDRINUSE') throw error
+    }
+    if (waitedMs === 10_000) {
+      process.stderr.write(`gregor: waiting for another test to release the cluster (it holds UDP port ${port})\n`)
     }
     await new Promise(resolve => setTimeout(resolve, 10))
   }

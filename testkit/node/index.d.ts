@@ -20,7 +20,10 @@ export function withKafka<Args extends unknown[] = []>(
 
 export type KafkaTest<Args extends unknown[]> = (kafka: TestCluster, ...args: Args) => unknown
 
-/** Tests that describe the same cluster share one. Under `gregor test -- npm test`, that command describes it. */
+/**
+ * Tests that describe the same cluster share one. Under `gregor test -- npm test`, that command's cluster is used
+ * instead: the test fails if it contradicts an option, and `properties` only cause a warning.
+ */
 export interface ClusterOptions {
   /** The default is 3. */
   nodes?: number
@@ -85,7 +88,7 @@ export interface TestCluster {
   expire(group: string, options?: { member?: string }): Promise<string[]>
   /** Aborts the open transaction of a transactional id and fences its producer, as a timeout would. */
   abort(transactionalId: string): Promise<void>
-  /** Returns the latest requests of clients, oldest first, including those of earlier tests. */
+  /** Returns the latest requests of clients since the test began, oldest first. */
   requests(filter?: RequestFilter): Promise<ClientRequest[]>
   /** Ends every fault, starts the nodes that are down, and waits until every replica is in its ISR. */
   heal(): Promise<void>
@@ -124,6 +127,7 @@ export type RequestFault = FaultEffect & {
   partition?: number
   group?: string
   clientId?: string
+  transactionalId?: string
   /** Whether the fault fires before or after the request has taken effect. The default is `before`. */
   when?: 'before' | 'after'
   /** How often the fault fires; `Infinity` for no limit. The default is once. */
@@ -158,6 +162,7 @@ export interface RequestFilter {
   topic?: string
   group?: string
   clientId?: string
+  transactionalId?: string
   /** The maximum number of requests. The default is 100. */
   last?: number
 }
@@ -172,6 +177,7 @@ export interface ClientRequest {
   /** The partitions of each topic. */
   topics: Record<string, number[]>
   groups: string[]
+  transactionalId?: string | null
   /** The id of the fault that the request got. */
   fault?: number | null
   /** The errors in the response that the client got. */
@@ -190,6 +196,7 @@ export interface ClusterDescription {
   clientProperties: string | null
   /** With TLS or SASL, the path of a file of `key=value` lines for librdkafka. */
   librdkafkaProperties: string | null
+  securityProtocol: 'PLAINTEXT' | 'SSL' | 'SASL_PLAINTEXT' | 'SASL_SSL'
   nodes: NodeDescription[]
 }
 

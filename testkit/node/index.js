@@ -1,15 +1,21 @@
 'use strict'
 // index.d.ts documents the API.
 
+const { AsyncLocalStorage } = require('node:async_hooks')
 const { randomBytes } = require('node:crypto')
 const { clearTimeout, setTimeout } = require('node:timers')
 const { GregorError, camelCase, clusterFor, lock, send } = require('./cluster')
+
+/** The leases of the test that is running, and of the tests around it. */
+const enclosing = new AsyncLocalStorage()
 
 /** One test's use of a cluster. */
 class Lease {
   needsHeal = false
   ended = false
-  /** The descriptions of the faults that never fired. */
+  /** The ids of the faults that existed when the test began. */
+  earlier = []
+  /** The statuses of the faults that never fired. */
   unfired = []
   /** The last status of each removed fault, by id. */
   removed = new Map()
@@ -24,10 +30,15 @@ class Lease {
     return send(this.cluster.http, method, route, content)
   }
 
+  async begin() {
+    await this.call('DELETE', '/v1/requests')
+    this.earlier = (await this.call('GET', '/v1/faults')).faults.map(status => status.id)
+  }
+
   recordRemoval({ faults }) {
     for (const status of faults) {
       this.removed.set(status.id, status)
-      if (status.fired === 0) this.unfired.push(status.description)
+      if (status.fired === 0) this.unfired.push(status)
     }
   }
 
@@ -37,9 +48,14 @@ class Lease {
     const lines = []
     const attempt = (method, route, use) =>
       send(this.cluster.http, method, route).then(use, error => lines.push(error.message))
+    await attempt('GET', '/v1/cluster', ({ nodes }) => {
+      this.needsHeal ||= nodes.some(node => node.state !== 'running')
+    })
     if (this.needsHeal) await attempt('POST', '/v1/heal')
     await attempt('DELETE', '/v1/faults', list => this.recordRemoval(list))
-    lines.push(...this.unfired.map(description => `a fault never fired: ${description}`))
+    for (const { id, description } of this.unfired) {
+      lines.push(`a fault ${this.earlier.includes(id) ? 'that predates this test ' : ''}never fired: ${description}`)
+    }
     if (failed || lines.length > 0) {
       await attempt('POST', '/v1/logs', ({ directory }) => lines.push(`the cluster's logs are in ${directory}`))
     }
@@ -180,10 +196,17 @@ function withKafka(first, second) {
   return async (...args) => {
     const signal = args[0]?.signal?.throwIfAborted ? args[0].signal : undefined
     const cluster = await clusterFor(options)
+    const outer = (enclosing.getStore() ?? []).filter(lease => !lease.ended)
+    if (outer.some(lease => lease.cluster.http === cluster.http)) {
+      throw new GregorError('this test already holds the cluster: use withKafka once, in the test or in each subtest')
+    }
     const unlock = await lock(cluster, signal)
     const lease = new Lease(cluster)
     try {
-      await runUntilTimeout(() => test(new TestCluster(lease), ...args), signal, timeoutMs)
+      await lease.begin()
+      signal?.throwIfAborted()
+      const run = () => enclosing.run([...outer, lease], test, new TestCluster(lease), ...args)
+      await runUntilTimeout(run, signal, timeoutMs)
     } catch (error) {
       // The error stays as it is, because runners build their reports from its type and fields.
       for (const line of await lease.finish(true).finally(unlock)) process.stderr.write(`gregor: ${line}\n`)

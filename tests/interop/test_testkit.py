@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import textwrap
@@ -95,6 +96,10 @@ class PythonExample(Example):
             "AssertionError: an order is stored twice"),
         Bug("member_is_expired", "shop.py", "self.charged.add(order)", "",
             "AssertionError: an order is charged twice"),
+        Bug("transaction_fails", "shop.py",
+            "self.producer.send_offsets_to_transaction(offsets, self.consumer.consumer_group_metadata(), 30)",
+            "self.consumer.commit(offsets=offsets, asynchronous=False)",
+            "AssertionError: an order is not shipped exactly once"),
         Bug("response_is_lost", "test_shop.py", *NEVER_FIRED),
     ]
 
@@ -289,16 +294,21 @@ def test_runs_side_by_side_do_not_disturb_each_other(start_pytest):
 
 def test_killed_test_process_leaves_no_node_and_no_data(start_pytest):
     process = start_pytest("""
-        import sys
+        import os, sys
 
         def test(gregor):
             gregor.pause(1)
             gregor.restart(2)
+            if (child := os.fork()) == 0:
+                sys.stdin.read()
+                os._exit(0)
+            print("child", child, flush=True)
             print("directory", gregor.directory, flush=True)
             sys.stdin.read()
     """)
+    forked = psutil.Process(int(read_until(process, "child")))
     directory = Path(read_until(process, "directory"))
-    descendants = psutil.Process(process.pid).children(recursive=True)
+    descendants = [child for child in psutil.Process(process.pid).children(recursive=True) if child != forked]
     assert len(descendants) >= 4 and directory.exists()
     process.kill()
     process.wait()
@@ -313,6 +323,8 @@ def test_killed_test_process_leaves_no_node_and_no_data(start_pytest):
             break
     assert running() == []
     assert not directory.exists()
+    assert forked.status() != psutil.STATUS_ZOMBIE
+    process.stdin.close()
 
 
 def test_failed_test_names_logs_and_leaves_healthy_cluster(start_pytest):
@@ -333,6 +345,90 @@ def test_failed_test_names_logs_and_leaves_healthy_cluster(start_pytest):
     assert re.search("a fault never fired: .*Fetch", output)
     directories = re.findall("^gregor's logs are in (.*)", output, re.MULTILINE)
     assert len(directories) == 2 and all(any(Path(directory).iterdir()) for directory in directories)
+
+
+def test_nothing_carries_over_to_next_test(start_pytest):
+    process = start_pytest("""
+        import multiprocessing, signal
+        import gregor_testkit, pytest
+        from confluent_kafka import Producer
+
+        @pytest.fixture(scope="session")
+        def gregor_cluster():
+            with gregor_testkit.start(nodes=1) as cluster:
+                cluster.fault("DeleteRecords", action="close")
+                yield cluster
+
+        def test_innocent(gregor):
+            pass
+
+        def test_leaves_requests_a_child_and_a_dead_node(gregor):
+            producer = Producer(gregor.client_config() | {"transactional.id": "import"})
+            producer.init_transactions(30)
+            assert gregor.requests(transactional_id="import")[0].transactional_id == "import"
+            assert gregor.requests(transactional_id="other") == []
+            del producer
+            multiprocessing.get_context("fork").Process(target=signal.pause, daemon=True).start()
+            gregor_testkit.Cluster(gregor.url).kill(1)
+
+        def test_next(gregor):
+            assert gregor.requests("InitProducerId") == [] and gregor.nodes()[0].state == "running"
+            with pytest.raises(gregor_testkit.GregorError, match="already holds the cluster"), gregor.test():
+                pass
+    """)
+    output = finish(process, "1 failed, 2 passed")
+    assert re.search("a fault that predates this test never fired: .*DeleteRecords", output)
+
+
+def test_wait_for_cluster_is_explained_despite_capture(start_pytest):
+    process = start_pytest("""
+        import signal, socket
+        import gregor_testkit, pytest
+
+        @pytest.fixture(scope="session")
+        def gregor_cluster():
+            gregor_testkit._cluster._NOTICE_DELAY = 0
+            with gregor_testkit.start(nodes=1) as cluster, socket.socket(type=socket.SOCK_DGRAM) as lock:
+                lock.bind(("127.0.0.1", int(cluster.url.split(":")[-1]) + 1))
+                signal.signal(signal.SIGUSR1, lambda *_: lock.close())
+                signal.alarm(120)
+                yield cluster
+
+        def test(gregor):
+            pass
+    """, "--capture=fd")
+    read_until(process, "gregor: waiting for another test to release the cluster")
+    process.send_signal(signal.SIGUSR1)
+    finish(process, "1 passed")
+
+
+def test_options_are_checked_under_gregor_test(start_pytest, gregor):
+    source = """
+        import gregor_testkit, pytest
+
+        def test(gregor):
+            gregor.add_broker(rack="b")
+            with pytest.warns(match="pass `-o num.partitions=7` to `gregor test`"):
+                gregor_testkit.start(1, racks=["a"], sasl="scram", properties={"num.partitions": 7})
+            with pytest.raises(gregor_testkit.GregorError, match="pass `-n 2 --racks b --tls --sasl plain` to"):
+                gregor_testkit.start(2, racks=["b"], tls=True, sasl="plain")
+    """
+    wrapper = [gregor, "test", "-n", "1", "--racks", "a", "--sasl", "scram", "--"]
+    finish(start_pytest(source, wrapper=wrapper), "1 passed")
+
+
+def test_cluster_that_stays_silent_times_out(start_pytest, work):
+    program = work / "silent"
+    program.write_text("#!/bin/sh\nexec cat\n")
+    program.chmod(0o755)
+    source = """
+        import gregor_testkit
+        gregor_testkit._process.PROCESS_TIMEOUT = 0.1
+
+        def test(gregor):
+            pass
+    """
+    assert "was not ready after 0.1 s" in finish(start_pytest(source, GREGOR=str(program)), "1 error")
 
 
 def test_processes_under_gregor_test_share_its_secure_cluster_in_turn(start_pytest, gregor):

@@ -2,11 +2,14 @@
 
 import re
 import shutil
+import socket
 import subprocess
 from pathlib import Path
 
+import gregor_testkit
 import psutil
 import pytest
+from confluent_kafka import Producer
 
 from test_testkit import GoExample, NodeExample, RustExample
 
@@ -50,6 +53,47 @@ def assert_kill_leaves_nothing(example, command):
     assert not directory.exists()
 
 
+def check_used_cluster(example, gregor, check, failing):
+    """Attaches the library to a cluster in which another process has left requests, a fault and a dead node."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("GREGOR", str(gregor))
+        patch.delenv("GREGOR_HTTP", raising=False)
+        cluster = gregor_testkit.start(1, racks=["a"], sasl="scram")
+    with cluster, socket.socket(type=socket.SOCK_DGRAM) as lock:
+        attached = ["env", *(f"{name}={value}" for name, value in cluster.environment.items())]
+        with check("options that the cluster contradicts fail the test"):
+            output = example.fail(*attached, *failing("demanding"))
+            assert "pass `-n 2 --racks b --tls --sasl plain` to `gregor test`" in output, output
+
+        producer = Producer(cluster.client_config())
+        producer.produce(cluster.topic("orders"), "first")
+        assert producer.flush(30) == 0 and cluster.requests("Produce")
+        del producer
+        cluster.fault("DeleteRecords", action="close")
+        cluster.kill(cluster.add_broker(rack="b"))
+        lock.bind(("127.0.0.1", int(cluster.url.split(":")[-1]) + 1))
+        output = ""
+        with subprocess.Popen(
+            ["timeout", "300", *attached, *failing("innocent")], cwd=example.directory, env=example.environment,
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+        ) as runner:
+            for line in runner.stdout:
+                output += line
+                if "waiting for another test to release the cluster" in line:
+                    lock.close()
+        with check("a long wait for the cluster is explained"):
+            assert lock.fileno() == -1, output
+        with check("properties that have no effect cause a warning"):
+            assert re.search("pass `-o ?num.partitions=7` to `gregor test`", output), output
+        with check("a test sees no earlier requests"):
+            assert "requests: 0" in output, output
+        with check("a fault that predates a test is reported as such"):
+            assert runner.returncode != 0
+            assert re.search("a fault that predates this test never fired: .*DeleteRecords", output), output
+        with check("a node that the test did not kill is started again"):
+            assert [node.state for node in cluster.nodes()] == ["running", "running"]
+
+
 def check_library(example, gregor, check, api, failing):
     """`api` is the command that calls every function, and `failing(name)` the command of a test that must fail."""
     with check("every function works"):
@@ -68,6 +112,7 @@ def check_library(example, gregor, check, api, failing):
         example.run(gregor, "test", "-n", 3, "--", "env", "GREGOR=/missing/gregor", *example.command())
     with check("kill -9 of the test process leaves nothing"):
         assert_kill_leaves_nothing(example, failing("killed"))
+    check_used_cluster(example, gregor, check, failing)
 
 
 def test_go_library(gregor, work, downloads, check):

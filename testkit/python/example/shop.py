@@ -1,4 +1,4 @@
-"""The service under test. `Checkout` writes orders to a topic, and `Billing` charges for each of them once."""
+"""The service under test. `Checkout` stores orders, `Billing` charges for them, and `Shipping` ships them."""
 
 import logging
 import threading
@@ -77,6 +77,38 @@ class Billing(Worker):
             self.consumer.commit(message, asynchronous=False)
         except KafkaException as error:
             log.warning("commit failed, so order %s may arrive again: %s", order, error)
+
+    def close(self):
+        self.consumer.close()
+
+
+class Shipping(Worker):
+    """Writes a shipment for each order, in a transaction. `name` is its group id and its transactional id."""
+
+    def __init__(self, config, orders, shipments, name):
+        self.config, self.orders, self.shipments, self.name = config, orders, shipments, name
+        self.connect()
+
+    def connect(self):
+        self.producer = Producer(self.config | {"transactional.id": self.name})
+        self.producer.init_transactions(30)
+        settings = {"group.id": self.name, "auto.offset.reset": "earliest", "enable.auto.commit": False}
+        self.consumer = Consumer(self.config | settings)
+        self.consumer.subscribe([self.orders])
+
+    def step(self):
+        if (message := self.consumer.poll(0.1)) is None or message.error():
+            return
+        offsets = self.consumer.position(self.consumer.assignment())
+        try:
+            self.producer.begin_transaction()
+            self.producer.produce(self.shipments, message.value())
+            self.producer.send_offsets_to_transaction(offsets, self.consumer.consumer_group_metadata(), 30)
+            self.producer.commit_transaction(30)
+        except KafkaException as error:
+            log.warning("the transaction failed, so shipping resumes at its committed offsets: %s", error)
+            self.close()
+            self.connect()
 
     def close(self):
         self.consumer.close()

@@ -1,7 +1,7 @@
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, TopicPartition
 
-from shop import Billing, Checkout
+from shop import Billing, Checkout, Shipping
 
 
 @pytest.fixture
@@ -52,13 +52,31 @@ def test_order_is_charged_once_when_member_is_expired(gregor, orders, checkout):
     assert charges == ["first"], "an order is charged twice"
 
 
+def test_order_is_shipped_once_when_transaction_fails(gregor, orders, checkout):
+    shipments, name = gregor.topic("shipments", partitions=1), gregor.group("shipping")
+    gregor.fault("EndTxn", transactional_id=name, error="PRODUCER_FENCED")
+
+    with Shipping(gregor.client_config(), orders, shipments, name):
+        checkout.place("first").result(30)
+        gregor.ready(topics=[orders], groups=[name], lag=0)
+        assert read(gregor, shipments) == ["first"], "an order is not shipped exactly once"
+
+    commits = gregor.requests("EndTxn", transactional_id=name)
+    assert commits[0].errors == ["PRODUCER_FENCED"] and commits[-1].errors == []
+
+
 def read(gregor, topic):
-    """Returns the values in partition 0."""
+    """Returns the committed values in partition 0, once its transactions have ended."""
     settings = {"group.id": gregor.group("reader"), "enable.auto.commit": False, "enable.partition.eof": True}
     with Consumer(gregor.client_config() | settings | {"fetch.wait.max.ms": 10}) as consumer:
-        consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
+        partition = TopicPartition(topic, 0, OFFSET_BEGINNING)
+        consumer.assign([partition])
         values = []
-        while (message := consumer.poll(30)) is not None and not message.error():
-            values.append(message.value().decode())
-        assert message is not None and message.error().code() == KafkaError._PARTITION_EOF
-        return values
+        while (message := consumer.poll(30)) is not None:
+            if not message.error():
+                values.append(message.value().decode())
+                continue
+            assert message.error().code() == KafkaError._PARTITION_EOF
+            if message.offset() >= consumer.get_watermark_offsets(partition, cached=True)[1]:
+                return values
+        pytest.fail(f"{topic} was not read to its end")

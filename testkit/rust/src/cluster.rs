@@ -3,19 +3,19 @@
 use crate::http::{self, Arguments};
 use serde::Deserialize;
 use std::{
-    collections::BTreeMap,
-    env,
-    io::{self, BufRead, BufReader, ErrorKind},
+    collections::{BTreeMap, BTreeSet},
+    env, fs,
+    io::{self, BufRead, BufReader, ErrorKind, Write},
     net::{Ipv4Addr, UdpSocket},
     path::PathBuf,
     process::{Child, Command, Stdio},
-    sync::{Mutex, PoisonError},
+    sync::{Mutex, PoisonError, mpsc},
     thread::{self, ThreadId},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
-/// Describes a cluster. Tests with equal options share one. Under `gregor test -- cargo test`, the options of that
-/// command apply instead.
+/// Describes a cluster. Tests with equal options share one. Under `gregor test -- cargo test`, the cluster of that
+/// command is used instead: the test fails if it contradicts an option, and `properties` only cause a warning.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ClusterOptions<'a> {
     /// The number of nodes. The default is 3.
@@ -39,6 +39,25 @@ impl ClusterOptions<'_> {
         arguments.extend(self.sasl.map(|mechanism| format!("--sasl={mechanism}")));
         arguments
     }
+
+    /// Returns the options of `gregor test` with which a cluster was not started.
+    fn unmet(&self, cluster: &Cluster) -> Vec<String> {
+        // The variable lacks the brokers that tests have added.
+        let count = variable("GREGOR_BOOTSTRAP").as_ref().unwrap_or(&cluster.bootstrap_servers).split(',').count();
+        let brokers = cluster.nodes.iter().filter(|node| node.address.is_some()).take(count);
+        let racks_differ =
+            brokers.zip(self.racks.iter().cycle()).any(|(node, rack)| node.rack.as_deref() != Some(rack));
+        let properties = cluster.client_properties.as_ref().and_then(|path| fs::read_to_string(path).ok());
+        let properties = properties.unwrap_or_default();
+        let lacks = |mechanism: &&str| !properties.contains(&format!("sasl.mechanism={}", mechanism.to_uppercase()));
+        let options = [
+            self.nodes.filter(|nodes| *nodes as usize != count).map(|nodes| format!("-n {nodes}")),
+            racks_differ.then(|| format!("--racks {}", self.racks.join(","))),
+            (self.tls && !cluster.security_protocol.ends_with("SSL")).then(|| "--tls".into()),
+            self.sasl.filter(lacks).map(|mechanism| format!("--sasl {mechanism}")),
+        ];
+        options.into_iter().flatten().collect()
+    }
 }
 
 /// The addresses of a cluster and the state of its nodes.
@@ -57,6 +76,8 @@ pub struct Cluster {
     pub client_properties: Option<PathBuf>,
     /// With TLS or SASL, a file of `key=value` lines for librdkafka.
     pub librdkafka_properties: Option<PathBuf>,
+    /// `PLAINTEXT`, `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`.
+    pub security_protocol: String,
     /// The brokers and the controllers.
     pub nodes: Vec<Node>,
 }
@@ -104,12 +125,36 @@ static CLUSTERS: Mutex<BTreeMap<Vec<String>, Started>> = Mutex::new(BTreeMap::ne
 
 /// Returns the cluster in `GREGOR_HTTP`, or else this process's cluster with these options.
 pub(crate) fn cluster_for(options: &ClusterOptions) -> Result<Cluster, String> {
-    if let Some(url) = env::var("GREGOR_HTTP").ok().filter(|url| !url.is_empty()) {
-        return http::send(&url, "GET", "/v1/cluster", Arguments::None);
+    if let Some(url) = variable("GREGOR_HTTP") {
+        return attach(&url, options);
     }
     let mut clusters = CLUSTERS.lock().unwrap_or_else(PoisonError::into_inner);
     let started = clusters.entry(options.arguments()).or_insert_with_key(|arguments| start(arguments));
     started.as_ref().map(|(cluster, _)| cluster.clone()).map_err(String::clone)
+}
+
+fn variable(name: &str) -> Option<String> {
+    env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// Prints a line at once. The test harness would hold back the output of `eprintln!`.
+fn notify(line: &str) {
+    writeln!(io::stderr(), "gregor: {line}").ok();
+}
+
+fn attach(url: &str, options: &ClusterOptions) -> Result<Cluster, String> {
+    static WARNED: Mutex<BTreeSet<Vec<String>>> = Mutex::new(BTreeSet::new());
+    let cluster = http::send(url, "GET", "/v1/cluster", Arguments::None)?;
+    let advice = |words: &[String]| format!("pass `{}` to `gregor test`", words.join(" "));
+    let unmet = options.unmet(&cluster);
+    if !unmet.is_empty() {
+        return Err(format!("the cluster in GREGOR_HTTP contradicts the options: {}", advice(&unmet)));
+    }
+    let overrides = Vec::from_iter(options.properties.iter().map(|(key, value)| format!("-o {key}={value}")));
+    if !overrides.is_empty() && WARNED.lock().unwrap_or_else(PoisonError::into_inner).insert(overrides.clone()) {
+        notify(&format!("properties do not change the cluster in GREGOR_HTTP: {}", advice(&overrides)));
+    }
+    Ok(cluster)
 }
 
 fn start(arguments: &[String]) -> Started {
@@ -124,8 +169,14 @@ fn start(arguments: &[String]) -> Started {
         .map_err(|error| format!("cannot run {name}: set GREGOR to the path of gregor, or add it to PATH ({error})"))?;
     let stderr = child.stderr.take().expect("stderr is a pipe");
     let stderr = thread::spawn(move || io::read_to_string(stderr).unwrap_or_default());
-    let stdout = BufReader::new(child.stdout.as_mut().expect("stdout is a pipe"));
-    let line = stdout.lines().next().and_then(Result::ok).unwrap_or_default();
+    let stdout = BufReader::new(child.stdout.take().expect("stdout is a pipe"));
+    let (sender, lines) = mpsc::channel();
+    thread::spawn(move || stdout.lines().map_while(Result::ok).for_each(|line| drop(sender.send(line))));
+    let line = lines.recv_timeout(Duration::from_secs(120));
+    if line == Err(mpsc::RecvTimeoutError::Timeout) {
+        child.kill().ok();
+    }
+    let line = line.unwrap_or_default();
     if let Ok(cluster) = serde_json::from_str(&line) {
         return Ok((cluster, child));
     }
@@ -152,6 +203,7 @@ impl ClusterLock {
         let port = cluster.http.rsplit(':').next().and_then(|port| port.parse().ok());
         let port = port.ok_or_else(|| format!("{} has no port", cluster.http))?;
         let this_thread = thread::current().id();
+        let mut notice_time = Some(Instant::now() + Duration::from_secs(10));
         loop {
             let mut holders = HOLDERS.lock().unwrap_or_else(PoisonError::into_inner);
             if holders.get(&port) == Some(&this_thread) {
@@ -164,6 +216,9 @@ impl ClusterLock {
                 }
                 Err(error) if error.kind() == ErrorKind::AddrInUse => drop(holders),
                 Err(error) => return Err(format!("cannot lock the cluster: {error}")),
+            }
+            if notice_time.take_if(|time| *time <= Instant::now()).is_some() {
+                notify(&format!("waiting for another test to release the cluster (it holds UDP port {})", port + 1));
             }
             thread::sleep(Duration::from_millis(10));
         }

@@ -57,6 +57,11 @@ impl RequestFault {
         self.with("client_id", client_id)
     }
 
+    /// Matches only the requests with a transactional id.
+    pub fn transactional_id(self, transactional_id: &str) -> Self {
+        self.with("transactional_id", transactional_id)
+    }
+
     /// Fires after the request has taken effect, and so affects only the response.
     pub fn after(self) -> Self {
         self.with("when", "after")

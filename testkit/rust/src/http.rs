@@ -5,6 +5,7 @@ use serde_json::Value;
 use std::{
     io::{self, Read, Write},
     net::TcpStream,
+    time::Duration,
 };
 
 /// Percent-encodes a path segment or the value of a parameter.
@@ -22,6 +23,9 @@ pub(crate) fn send<T: DeserializeOwned>(
     path: &str,
     arguments: Arguments,
 ) -> Result<T, String> {
+    // The API has timeouts of its own, which are shorter.
+    let wait_ms = if let Arguments::Query(fields) = &arguments { fields["timeout_ms"].as_u64() } else { None };
+    let timeout = Duration::from_secs(300) + Duration::from_millis(wait_ms.unwrap_or(0));
     let (query, body) = match arguments {
         Arguments::None => (String::new(), String::new()),
         Arguments::Query(fields) => (query(fields), String::new()),
@@ -34,7 +38,8 @@ pub(crate) fn send<T: DeserializeOwned>(
          Content-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    let response = exchange(host, &request).map_err(|error| format!("cannot reach the cluster at {url}: {error}"))?;
+    let response =
+        exchange(host, &request, timeout).map_err(|error| format!("cannot reach the cluster at {url}: {error}"))?;
     let (head, body) = response.split_once("\r\n\r\n").ok_or_else(|| format!("{method} {path} got no response"))?;
     let status = head.split(' ').nth(1).unwrap_or_default();
     if status != "200" {
@@ -67,8 +72,9 @@ fn query(fields: Value) -> String {
     query
 }
 
-fn exchange(host: &str, request: &str) -> io::Result<String> {
+fn exchange(host: &str, request: &str, timeout: Duration) -> io::Result<String> {
     let mut stream = TcpStream::connect(host)?;
+    stream.set_read_timeout(Some(timeout))?;
     stream.write_all(request.as_bytes())?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;

@@ -45,6 +45,8 @@ use std::{
 pub struct Kafka {
     cluster: Cluster,
     injected: Mutex<Injected>,
+    /// The faults that existed when the test began.
+    earlier: Vec<FaultStatus>,
     _lock: ClusterLock,
 }
 
@@ -94,6 +96,8 @@ pub struct RequestFilter<'a> {
     pub group: Option<&'a str>,
     /// The sender's `client.id`.
     pub client_id: Option<&'a str>,
+    /// The sender's transactional id.
+    pub transactional_id: Option<&'a str>,
     /// The maximum number of requests.
     pub last: Option<u32>,
 }
@@ -116,6 +120,8 @@ pub struct Request {
     pub topics: BTreeMap<String, Vec<i32>>,
     /// The groups that it names.
     pub groups: Vec<String>,
+    /// The transactional id that it names.
+    pub transactional_id: Option<String>,
     /// The id of the fault that it got.
     pub fault: Option<u64>,
     /// The errors in the response that the client got.
@@ -147,7 +153,11 @@ impl Kafka {
     #[must_use = "the test holds the cluster only while this value exists"]
     pub fn acquire_with(options: ClusterOptions) -> Self {
         let cluster = or_panic(cluster::cluster_for(&options));
-        Self { _lock: or_panic(ClusterLock::acquire(&cluster)), cluster, injected: Mutex::default() }
+        let lock = or_panic(ClusterLock::acquire(&cluster));
+        let mut kafka = Self { cluster, injected: Mutex::default(), earlier: Vec::new(), _lock: lock };
+        kafka.call::<Value>("DELETE", "/v1/requests", Arguments::None);
+        kafka.earlier = or_panic(kafka.field("GET", "/v1/faults", Arguments::None, "faults"));
+        kafka
     }
 
     fn injected(&self) -> MutexGuard<'_, Injected> {
@@ -303,7 +313,7 @@ impl Kafka {
         self.call::<Value>("POST", &format!("/v1/transactions/{}/abort", encode(transactional_id)), Arguments::None);
     }
 
-    /// Returns the latest requests of clients, oldest first, including those of earlier tests.
+    /// Returns the latest requests of clients since the test began, oldest first.
     #[track_caller]
     pub fn requests(&self, filter: RequestFilter) -> Vec<Request> {
         or_panic(self.field("GET", "/v1/requests", Arguments::Query(json!(filter)), "requests"))
@@ -331,12 +341,16 @@ impl Kafka {
 impl Drop for Kafka {
     fn drop(&mut self) {
         let mut problems = Vec::new();
-        if self.injected().needs_heal {
+        let nodes = self.field::<Vec<Node>>("GET", "/v1/cluster", Arguments::None, "nodes");
+        let all_run = nodes.is_ok_and(|nodes| nodes.iter().all(|node| node.state == NodeState::Running));
+        if self.injected().needs_heal || !all_run {
             problems.extend(http::send::<Value>(&self.cluster.http, "POST", "/v1/heal", Arguments::None).err());
         }
         problems.extend(self.remove_faults("DELETE", "/v1/faults").err());
         for fault in self.injected().removed.iter().filter(|fault| fault.fired == 0) {
-            problems.push(format!("a fault never fired: {}", fault.description));
+            let is_earlier = self.earlier.iter().any(|earlier| earlier.id == fault.id);
+            let subject = if is_earlier { "a fault that predates this test" } else { "a fault" };
+            problems.push(format!("{subject} never fired: {}", fault.description));
         }
         if problems.is_empty() && !thread::panicking() {
             return;

@@ -5,19 +5,29 @@ import dataclasses
 import errno
 import http.client
 import json
+import math
 import os
 import secrets
 import socket
+import sys
+import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+import warnings
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Literal
 from urllib.parse import quote, urlencode, urlsplit
 
-from ._process import GregorError, serve, stop
+from ._process import GregorError, closed_on_fork, serve, stop
 
 #: A node id, several ids, or a selector of scenarios, such as "leader of orders-0" or "active controller".
 Selector = int | str | Sequence[int]
+
+#: The seconds after which a test says that it waits for the cluster.
+_NOTICE_DELAY = 10
+#: The thread that has locked each cluster, by the port of the lock.
+_holders: dict[int, int] = {}
+os.register_at_fork(after_in_child=_holders.clear)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -43,6 +53,7 @@ class Request:
     client_id: str
     topics: dict[str, list[int]]
     groups: list[str]
+    transactional_id: str | None
     errors: list[str]
     fault: int | None
 
@@ -73,31 +84,54 @@ class Fault:
 
 
 def start(
-    nodes: int = 3,
+    nodes: int | None = None,
     *,
     racks: Sequence[str] = (),
     properties: Mapping[str, object] | None = None,
     tls: bool = False,
     sasl: Literal["scram", "plain"] | None = None,
 ) -> "Cluster":
-    """Starts a cluster, which stops with `Cluster.close` or with this process.
+    """Starts a cluster, by default of three nodes, which stops with `Cluster.close` or with this process.
 
-    Under `gregor test -- COMMAND`, which sets GREGOR_HTTP, it returns that cluster instead and ignores the arguments.
+    Under `gregor test -- COMMAND`, which sets GREGOR_HTTP, it returns that cluster instead. It then fails if the
+    cluster contradicts an argument, and warns that `properties` have no effect.
     """
+    overrides = [word for key, value in (properties or {}).items() for word in ("-o", f"{key}={_text(value)}")]
     if url := os.environ.get("GREGOR_HTTP"):
-        return Cluster(url)
-    arguments = ["-n", str(nodes)]
+        cluster = Cluster(url)
+        if unmet := " ".join(_unmet_options(cluster, nodes, racks, tls, sasl)):
+            raise GregorError(f"the cluster in GREGOR_HTTP contradicts the options: pass `{unmet}` to `gregor test`")
+        if overrides:
+            advice = f"pass `{' '.join(overrides)}` to `gregor test`"
+            warnings.warn(f"properties do not change the cluster in GREGOR_HTTP: {advice}", stacklevel=2)
+        return cluster
+    arguments = ["-n", str(3 if nodes is None else nodes)]
     arguments += ["--racks", _text(racks)] if racks else []
     arguments += ["--tls"] if tls else []
     arguments += ["--sasl", sasl] if sasl else []
-    for key, value in (properties or {}).items():
-        arguments += ["-o", f"{key}={_text(value)}"]
-    process, description = serve(arguments)
+    process, description = serve(arguments + overrides)
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(stop, process)
         cluster = Cluster(description["http"])
         cluster._cleanup = cleanup.pop_all()
     return cluster
+
+
+def _unmet_options(
+    cluster: "Cluster", nodes: int | None, racks: Sequence[str], tls: bool, sasl: str | None
+) -> Iterator[str]:
+    """Yields the options of `gregor test` with which a cluster was not started."""
+    # The variable lacks the brokers that tests have added.
+    count = len((os.environ.get("GREGOR_BOOTSTRAP") or cluster.bootstrap_servers).split(","))
+    brokers = [node for node in cluster.nodes() if node.address][:count]
+    if nodes not in (None, count):
+        yield f"-n {nodes}"
+    if racks and any(broker.rack != racks[index % len(racks)] for index, broker in enumerate(brokers)):
+        yield f"--racks {_text(racks)}"
+    if tls and not cluster._description["security_protocol"].endswith("SSL"):
+        yield "--tls"
+    if sasl and not cluster.client_config().get("sasl.mechanism", "").startswith(sasl.upper()):
+        yield f"--sasl {sasl}"
 
 
 class Cluster:
@@ -108,6 +142,7 @@ class Cluster:
         self._cleanup = contextlib.ExitStack()
         self._needs_heal = False
         self._reset_faults: list[dict[str, Any]] = []
+        self._earlier_faults: set[int] = set()
         self._description = self._call("GET", "/v1/cluster")
         self.bootstrap_servers: str = self._description["bootstrap_servers"]
         #: The nodes' data and logs, which are removed when the cluster stops.
@@ -222,6 +257,7 @@ class Cluster:
         partition: int | None = None,
         group: str | None = None,
         client_id: str | None = None,
+        transactional_id: str | None = None,
         times: int = 1,
         skip: int = 0,
     ) -> Fault:
@@ -231,8 +267,9 @@ class Cluster:
         """
         self._needs_heal = True
         effect = {"error": error, "action": action, "ms": ms, "when": when, "times": times, "skip": skip}
-        filters = {"api": api, "topic": topic, "partition": partition, "group": group, "client_id": client_id}
-        return Fault(self, self._call("POST", "/v1/faults", effect | filters))
+        filters = {"api": api, "topic": topic, "partition": partition, "group": group}
+        sender = {"client_id": client_id, "transactional_id": transactional_id}
+        return Fault(self, self._call("POST", "/v1/faults", effect | filters | sender))
 
     def expire(self, group: str, *, member: str | None = None) -> list[str]:
         """Removes all members from a group, as a session timeout would, and returns their ids.
@@ -252,10 +289,12 @@ class Cluster:
         topic: str | None = None,
         group: str | None = None,
         client_id: str | None = None,
+        transactional_id: str | None = None,
         last: int = 100,
     ) -> list[Request]:
-        """Returns the latest requests of clients that match every filter, oldest first."""
-        found = self._call("GET", "/v1/requests", api=api, topic=topic, group=group, client_id=client_id, last=last)
+        """Returns the latest requests of clients since the test began that match every filter, oldest first."""
+        sender = {"client_id": client_id, "transactional_id": transactional_id}
+        found = self._call("GET", "/v1/requests", None, api=api, topic=topic, group=group, **sender, last=last)
         return [_record(Request, request) for request in found["requests"]]
 
     def heal(self) -> None:
@@ -275,7 +314,7 @@ class Cluster:
     @contextlib.contextmanager
     def test(self) -> Iterator["Cluster"]:
         """Encloses one test, without pytest. It does what the fixture `gregor` does."""
-        with self._exclusive():
+        with self._begin_test(lambda notice: print(notice, file=sys.stderr)):
             try:
                 try:
                     yield self
@@ -288,30 +327,27 @@ class Cluster:
                 raise
 
     @contextlib.contextmanager
-    def _exclusive(self) -> Iterator[None]:
-        """Waits until no other thread or process runs a test on this cluster, because faults affect all its clients.
-
-        The lock is the UDP port after the control API's port, as in the libraries of other languages.
-        """
-        with socket.socket(type=socket.SOCK_DGRAM) as lock:
-            while True:
-                try:
-                    lock.bind(("127.0.0.1", (urlsplit(self.url).port or 80) + 1))
-                    break
-                except OSError as error:
-                    if error.errno != errno.EADDRINUSE:
-                        raise
-                time.sleep(0.01)
+    def _begin_test(self, notify: Callable[[str], None]) -> Iterator[None]:
+        """Holds the cluster for a test, and sets apart what has happened before it."""
+        with _lock((urlsplit(self.url).port or 80) + 1, notify):
+            self._call("DELETE", "/v1/requests")
+            faults = self._reset_faults + self._call("GET", "/v1/faults")["faults"]
+            self._earlier_faults = {fault["id"] for fault in faults}
             yield
 
     def _end_faults(self) -> str:
         """Heals the cluster and removes the request faults. Returns a line for each that never fired."""
         try:
-            if self._needs_heal:
+            if self._needs_heal or any(node.state != "running" for node in self.nodes()):
                 self.heal()
         finally:
             faults, self._reset_faults = self._reset_faults + self._call("DELETE", "/v1/faults")["faults"], []
-        return "\n".join(f"a fault never fired: {fault['description']}" for fault in faults if not fault["fired"])
+        return "\n".join(
+            f"a fault {'that predates this test ' if fault['id'] in self._earlier_faults else ''}never fired: "
+            + fault["description"]
+            for fault in faults
+            if not fault["fired"]
+        )
 
     def _logs_note(self) -> str:
         try:
@@ -342,6 +378,35 @@ class Cluster:
         if response.status != 200:
             raise GregorError(f"{method} {path}: {result.get('error')}", response.status)
         return result
+
+
+@contextlib.contextmanager
+def _lock(port: int, notify: Callable[[str], None]) -> Iterator[None]:
+    """Waits until no other thread or process runs a test on a cluster, because faults affect all its clients.
+
+    The lock is the UDP port after the control API's port, as in the libraries of other languages.
+    """
+    if _holders.get(port) == threading.get_ident():
+        raise GregorError("this test already holds the cluster: use the fixture `gregor` or `Cluster.test` once")
+    with socket.socket(type=socket.SOCK_DGRAM) as lock:
+        closed_on_fork.add(lock)
+        notice_time = time.monotonic() + _NOTICE_DELAY
+        while True:
+            try:
+                lock.bind(("127.0.0.1", port))
+                break
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:
+                    raise
+            if time.monotonic() >= notice_time:
+                notify(f"gregor: waiting for another test to release the cluster (it holds UDP port {port})")
+                notice_time = math.inf
+            time.sleep(0.01)
+        _holders[port] = threading.get_ident()
+        try:
+            yield
+        finally:
+            _holders.pop(port, None)
 
 
 def _unique(prefix: str) -> str:

@@ -1,13 +1,30 @@
 """Finds the program, and runs `gregor test --serve`."""
 
+import contextlib
 import json
 import os
+import selectors
 import shutil
 import subprocess
 import tempfile
+import weakref
 from importlib import metadata
 from pathlib import Path
 from typing import Any
+
+#: The seconds that a cluster has to start, and to stop.
+PROCESS_TIMEOUT = 120
+
+#: A forked child must not keep these open: a cluster would outlive this process, or stay locked after its test.
+closed_on_fork: "weakref.WeakSet[Any]" = weakref.WeakSet()
+
+
+def _close_in_child() -> None:
+    for file in list(closed_on_fork):
+        file.close()
+
+
+os.register_at_fork(after_in_child=_close_in_child)
 
 
 class GregorError(Exception):
@@ -50,22 +67,29 @@ def serve(arguments: list[str]) -> tuple[subprocess.Popen[bytes], dict[str, Any]
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors, start_new_session=True
         )
         assert process.stdout
+        closed_on_fork.add(process.stdin)
         try:
-            return process, json.loads(process.stdout.readline())
+            with selectors.DefaultSelector() as selector:
+                selector.register(process.stdout, selectors.EVENT_READ)
+                is_readable = bool(selector.select(PROCESS_TIMEOUT))
+            return process, json.loads(process.stdout.readline() if is_readable else "")
         except BaseException as error:
             stop(process)
             if not isinstance(error, ValueError):
                 raise
         errors.seek(0)
         message = errors.read().decode(errors="replace").strip()
-        raise GregorError(f"`{' '.join(command)}` exited with {process.returncode}: {message}")
+        outcome = f"exited with {process.returncode}" if is_readable else f"was not ready after {PROCESS_TIMEOUT} s"
+        raise GregorError(f"`{' '.join(command)}` {outcome}: {message}")
 
 
 def stop(process: subprocess.Popen[bytes]) -> None:
     """Stops a cluster, and waits until its nodes and its data are gone."""
-    try:
-        process.communicate(timeout=10)
-    except subprocess.TimeoutExpired:
-        # A forked child of this process holds stdin open.
-        process.terminate()
-        process.wait()
+    assert process.stdin and process.stdout
+    # Closing stdin is not enough if native code has forked this process.
+    with process.stdout:
+        for end, timeout in (process.stdin.close, 10), (process.terminate, PROCESS_TIMEOUT), (process.kill, None):
+            end()
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.wait(timeout)
+                return

@@ -1,5 +1,7 @@
 """The fixtures `gregor` and `gregor_cluster`. pytest loads this module when the package is installed."""
 
+import contextlib
+import sys
 from collections.abc import Generator, Iterator
 
 import pytest
@@ -25,7 +27,14 @@ def gregor_cluster() -> Iterator[Cluster]:
 @pytest.fixture
 def gregor(gregor_cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Cluster]:
     """The cluster, for one test. Afterwards it is healed, and a request fault that never fired fails the test."""
-    with gregor_cluster._exclusive():
+
+    def notify(notice: str) -> None:
+        # Captured output would appear only after the wait.
+        capture = request.config.pluginmanager.getplugin("capturemanager")
+        with capture.global_and_fixture_disabled() if capture else contextlib.nullcontext():
+            print(notice, file=sys.stderr, flush=True)
+
+    with gregor_cluster._begin_test(notify):
         request.node.stash[_CLUSTER] = gregor_cluster
         yield gregor_cluster
         del request.node.stash[_CLUSTER]

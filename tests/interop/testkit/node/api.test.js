@@ -90,9 +90,11 @@ test('groups', withKafka(async (kafka, t) => {
 test('transactions', withKafka(async (kafka, t) => {
   const [topic, transactionalId] = [await kafka.topic('orders'), kafka.group('import')]
   const producer = await connected(t, client(kafka).producer({ transactionalId, idempotent: true }))
+  await kafka.inject({ api: 'Produce', transactionalId, action: 'delay', ms: 1 })
   const transaction = await producer.transaction()
   await transaction.send({ topic, messages: [{ value: 'order' }] })
   assert.equal((await kafka.select('transaction coordinator', { transactionalId })).length, 1)
+  assert.equal((await kafka.requests({ transactionalId }))[0].transactionalId, transactionalId)
   await kafka.abort(transactionalId)
   await assert.rejects(transaction.commit())
 }))
@@ -114,6 +116,10 @@ test('a test that times out loses the cluster', async () => {
   const runner = new AbortController()
   await assert.rejects(withKafka(() => new Promise(() => runner.abort()))({ signal: runner.signal }), /aborted/)
 })
+
+test('taking the cluster twice fails', withKafka(async () => {
+  await assert.rejects(withKafka(() => {})(), /already holds the cluster/)
+}))
 
 describe('concurrent tests take turns', { concurrency: true }, () => {
   let holders = 0

@@ -10,6 +10,13 @@ test('refused', withKafka(kafka => kafka.inject({ api: 'Produce', error: 'NO_SUC
 
 test('misconfigured', withKafka({ properties: { 'num.partitions': 'many' } }, () => {}))
 
+test('demanding', withKafka({ nodes: 2, racks: ['b'], tls: true, sasl: 'plain' }, () => {}))
+
+const options = { nodes: 1, racks: ['a'], sasl: 'scram', properties: { 'num.partitions': 7 } }
+test('innocent', withKafka(options, async kafka => {
+  console.log(`requests: ${(await kafka.requests({ api: 'Produce' })).length}`)
+}))
+
 test('killed', withKafka(async kafka => {
   await kafka.pause(1)
   console.log(`holding ${process.pid} ${(await kafka.cluster()).directory}`)

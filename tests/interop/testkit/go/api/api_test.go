@@ -119,10 +119,18 @@ func TestGroups(t *testing.T) {
 func TestTransactions(t *testing.T) {
 	kafka := gregortest.New(t)
 	topic, id := kafka.Topic("orders"), kafka.Group("import")
+	equal(t, len(kafka.Requests(gregortest.RequestFilter{API: "Produce"})), 0)
+	fault := gregortest.RequestFault{API: "Produce", TransactionalID: id, Action: gregortest.Delay, Duration: 1}
+	kafka.Inject(fault)
+	fault.TransactionalID = "other"
+	other := kafka.Inject(fault)
 	client := connect(t, kafka, kgo.TransactionalID(id))
 	equal(t, client.BeginTransaction(), nil)
 	equal(t, produce(t, client, topic, 0), nil)
 	equal(t, len(kafka.Select(gregortest.TransactionCoordinator(id))), 1)
+	equal(t, produce(t, client, topic, 0), nil)
+	equal(t, other.Remove(), 0)
+	equal(t, kafka.Requests(gregortest.RequestFilter{TransactionalID: id})[0].TransactionalID, id)
 	kafka.Abort(id)
 	equal(t, client.EndTransaction(t.Context(), kgo.TryCommit) != nil, true)
 }

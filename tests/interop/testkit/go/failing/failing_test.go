@@ -22,6 +22,17 @@ func Test_misconfigured(t *testing.T) {
 	gregortest.NewWith(t, gregortest.Options{Properties: map[string]string{"num.partitions": "many"}})
 }
 
+func Test_demanding(t *testing.T) {
+	gregortest.NewWith(t, gregortest.Options{Nodes: 2, Racks: []string{"b"}, TLS: true, SASL: "plain"})
+}
+
+func Test_innocent(t *testing.T) {
+	kafka := gregortest.NewWith(t, gregortest.Options{
+		Nodes: 1, Racks: []string{"a"}, SASL: "scram", Properties: map[string]string{"num.partitions": "7"},
+	})
+	fmt.Println("requests:", len(kafka.Requests(gregortest.RequestFilter{API: "Produce"})))
+}
+
 func Test_killed(t *testing.T) {
 	kafka := gregortest.New(t)
 	kafka.Pause(gregortest.NodeID(1))

@@ -119,10 +119,15 @@ async fn groups() {
 fn transactions() {
     let kafka = Kafka::acquire();
     let (topic, id) = (kafka.topic("orders"), kafka.group("import"));
-    let written = kafka.inject(RequestFault::delay("Produce", Duration::from_millis(1)).topic(&topic).after());
+    let delay = RequestFault::delay("Produce", Duration::from_millis(1)).after();
+    let other = kafka.inject(delay.clone().transactional_id("other"));
+    let written = kafka.inject(delay.transactional_id(&id));
     let mut producer = Client::start(&kafka, &["produce", &topic, "--transactional-id", &id]);
     writeln!(producer.0.stdin.as_ref().unwrap(), "order").unwrap();
     written.wait();
+    assert_eq!(other.remove(), 0);
+    let requests = kafka.requests(RequestFilter { transactional_id: Some(&id), ..Default::default() });
+    assert_eq!(requests[0].transactional_id.as_ref(), Some(&id));
     assert_eq!(kafka.select(Selector::transaction_coordinator(&id)).len(), 1);
     kafka.abort(&id);
     assert!(!producer.0.wait().unwrap().success());

@@ -1,6 +1,6 @@
 //! The tests that must not pass.
 
-use gregor_testkit::{ClusterOptions, Kafka, RequestFault};
+use gregor_testkit::{ClusterOptions, Kafka, RequestFault, RequestFilter};
 use std::{process, thread, time::Duration};
 
 #[test]
@@ -16,6 +16,20 @@ fn refused() {
 #[test]
 fn misconfigured() {
     drop(Kafka::acquire_with(ClusterOptions { properties: &[("num.partitions", "many")], ..Default::default() }));
+}
+
+#[test]
+fn demanding() {
+    let options = ClusterOptions { nodes: Some(2), racks: &["b"], properties: &[], tls: true, sasl: Some("plain") };
+    drop(Kafka::acquire_with(options));
+}
+
+#[test]
+fn innocent() {
+    let properties = &[("num.partitions", "7")];
+    let options = ClusterOptions { nodes: Some(1), racks: &["a"], properties, tls: false, sasl: Some("scram") };
+    let kafka = Kafka::acquire_with(options);
+    println!("requests: {}", kafka.requests(RequestFilter { api: Some("Produce"), ..Default::default() }).len());
 }
 
 #[test]

@@ -13,6 +13,7 @@ import gregor.junit.ClusterOptions;
 import gregor.junit.Gregor;
 import gregor.junit.GregorExtension;
 import gregor.junit.RequestFault;
+import gregor.junit.RequestFilter;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -83,10 +84,10 @@ class ShopTest {
         checkout.place("first").get(30, SECONDS);
         gregor.ready(topics(orders).groups(group).noLag());
 
-        assertThat(gregor.requests("SyncGroup"))
-                .filteredOn(request -> request.groups().contains(group))
-                .as("the member joins again")
-                .hasSizeGreaterThan(1);
+        assertThat(gregor.requests(RequestFilter.all().group(group)))
+                .as("the member is rejected, and then joins again")
+                .map(request -> request.errors().contains("UNKNOWN_MEMBER_ID") ? "rejected" : request.api())
+                .containsSubsequence("rejected", "SyncGroup");
         verify(payments, description("an order is charged twice")).charge("first");
     }
 

@@ -1,13 +1,7 @@
 package gregor.junit;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import java.io.IOException;
 import java.io.InputStream;
-import java.net.BindException;
-import java.net.DatagramSocket;
-import java.net.InetSocketAddress;
-import java.net.SocketException;
 import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
@@ -34,9 +28,20 @@ public final class Gregor implements AutoCloseable {
      */
     public record Node(int id, String roles, String state, String rack, String address, Long pid) {}
 
-    /** A request of a client, with the errors in its response, and the id of the fault that it got or null. */
+    /**
+     * A request of a client, with the errors in its response. Its transactional id, and the id of the fault that it
+     * got, may be null.
+     */
     public record Request(Instant time, int node, String api, int version, String clientId,
-            Map<String, List<Integer>> topics, List<String> groups, List<String> errors, Integer fault) {}
+            Map<String, List<Integer>> topics, List<String> groups, String transactionalId, List<String> errors,
+            Integer fault) {}
+
+    /** The code of a test, for {@link #test}. */
+    @FunctionalInterface
+    public interface TestBody<E extends Exception> {
+        /** Runs the test. */
+        void run() throws E;
+    }
 
     /** A request fault that {@link #inject} injected. */
     public final class Fault {
@@ -63,7 +68,7 @@ public final class Gregor implements AutoCloseable {
 
         /** Waits until the fault has fired this many times. */
         public void await(int times, Duration timeout) {
-            call("GET", "/v1/faults/" + id + "?fired=" + times + "&timeout_ms=" + timeout.toMillis());
+            waitFor("/v1/faults/" + id, Fields.NONE.with("fired", times).with("timeout_ms", timeout.toMillis()));
         }
 
         /** Removes the fault, and returns how often it fired. It no longer fails the test if it never fired. */
@@ -72,48 +77,63 @@ public final class Gregor implements AutoCloseable {
         }
     }
 
+    /** How long a cluster may take to start, and to stop. */
+    private static final Duration PROCESS_TIMEOUT = Duration.ofMinutes(2);
+    /** How long a call may take beyond the timeout that it names. The API's own timeouts are shorter. */
+    private static final Duration CALL_TIMEOUT = Duration.ofMinutes(5);
+
     private final HttpClient http =
             HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).proxy(HttpClient.Builder.NO_PROXY).build();
     private final List<Json> resetFaults = new CopyOnWriteArrayList<>();
     private final String url;
     private final Process process;
+    private final Duration callTimeout;
     private final Json description;
     private volatile boolean needsHeal;
 
-    private Gregor(String url, Process process) {
+    Gregor(String url, Process process, Duration callTimeout) {
         this.url = url;
         this.process = process;
+        this.callTimeout = callTimeout;
         this.description = call("GET", "/v1/cluster");
     }
 
     /**
      * Starts a cluster, which stops with {@link #close} or with the JVM. Under {@code gregor test -- COMMAND}, which
-     * sets {@code GREGOR_HTTP}, it returns that cluster instead and ignores the options.
+     * sets {@code GREGOR_HTTP}, it returns that cluster instead. It then fails if the cluster contradicts an option,
+     * and warns that properties have no effect.
      */
     public static Gregor start(ClusterOptions options) {
         String url = Program.variable("GREGOR_HTTP");
         try {
-            return url == null ? serve(options) : new Gregor(url, null);
+            return url == null ? serve(options) : attach(url, options);
         } catch (IOException | InterruptedException error) {
             throw new GregorException("gregor did not start", error);
         }
     }
 
+    static Gregor attach(String url, ClusterOptions options) {
+        Gregor gregor = new Gregor(url, null, CALL_TIMEOUT);
+        options.check(gregor, gregor.description.get("security_protocol").text());
+        return gregor;
+    }
+
     private static Gregor serve(ClusterOptions options) throws IOException, InterruptedException {
         List<String> command = new ArrayList<>(List.of(Program.find().toString(), "test", "--serve"));
-        command.addAll(options.arguments);
+        command.addAll(options.serveArguments());
         Path errors = Files.createTempFile("gregor", ".log");
         try {
             // The cluster stops when its stdin closes, which happens even if this JVM is killed.
             Process process = new ProcessBuilder(command).redirectError(errors.toFile()).start();
             try {
-                String line = process.inputReader(UTF_8).readLine();
+                String line = Program.firstLine(process, PROCESS_TIMEOUT);
                 if (line == null) {
-                    String failure = "`" + String.join(" ", command) + "` exited with " + process.waitFor();
+                    int code = Program.stop(process, PROCESS_TIMEOUT);
+                    String failure = "`" + String.join(" ", command) + "` exited with " + code;
                     throw new GregorException(failure + ": " + Files.readString(errors).strip(), 0);
                 }
-                return new Gregor(Json.parse(line).get("http").text(), process);
-            } catch (IOException | RuntimeException error) {
+                return new Gregor(Json.parse(line).get("http").text(), process, CALL_TIMEOUT);
+            } catch (IOException | InterruptedException | RuntimeException error) {
                 process.destroy();
                 throw error;
             }
@@ -127,11 +147,31 @@ public final class Gregor implements AutoCloseable {
     public void close() {
         try {
             if (process != null) {
-                process.getOutputStream().close();
-                process.waitFor();
+                Program.stop(process, PROCESS_TIMEOUT);
             }
         } catch (IOException | InterruptedException error) {
             throw new GregorException("gregor did not stop", error);
+        }
+    }
+
+    /**
+     * Runs one test without JUnit, as {@link GregorExtension} does: it waits for other tests, heals the cluster
+     * afterwards, and throws an {@link AssertionError} if a request fault never fired.
+     */
+    public <E extends Exception> void test(TestBody<E> body) throws E {
+        try (Lease lease = new Lease(this)) {
+            try {
+                body.run();
+            } catch (Throwable failure) {
+                try {
+                    lease.endFaults(true);
+                } catch (AssertionError | GregorException other) {
+                    failure.addSuppressed(other);
+                }
+                System.err.println(lease.logsNote());
+                throw failure;
+            }
+            lease.endFaults(true);
         }
     }
 
@@ -183,7 +223,7 @@ public final class Gregor implements AutoCloseable {
 
     /** Waits for a state of topics and groups. After a fault, it returns only when the failover is complete. */
     public void ready(Readiness readiness) {
-        call("GET", "/v1/ready" + readiness.fields.query());
+        waitFor("/v1/ready", readiness.fields);
     }
 
     /** Returns the nodes and their states. */
@@ -254,15 +294,20 @@ public final class Gregor implements AutoCloseable {
         call("POST", "/v1/transactions/" + Fields.encode(transactionalId) + "/abort");
     }
 
-    /** Returns the last 1,000 requests of an API, such as {@code "Produce"}, oldest first. */
+    /** Returns the last 1,000 requests of an API, such as {@code "Produce"}, since the test began, oldest first. */
     public List<Request> requests(String api) {
-        Json found = call("GET", "/v1/requests" + Fields.NONE.with("api", api).with("last", 1000).query());
+        return requests(RequestFilter.all().api(api));
+    }
+
+    /** As {@link #requests(String)}, with every filter. */
+    public List<Request> requests(RequestFilter filter) {
+        Json found = call("GET", "/v1/requests" + filter.fields.query());
         return found.get("requests").list(request -> new Request(
                 Instant.ofEpochMilli(request.get("time_ms").number()), request.get("node").integer(),
                 request.get("api").text(), request.get("version").integer(), request.get("client_id").text(),
                 request.get("topics").map(partitions -> partitions.list(Json::integer)),
-                request.get("groups").list(Json::text), request.get("errors").list(Json::text),
-                request.get("fault").integer()));
+                request.get("groups").list(Json::text), request.get("transactional_id").text(),
+                request.get("errors").list(Json::text), request.get("fault").integer()));
     }
 
     /** Ends every fault, and waits until every replica is back in its ISR. */
@@ -282,35 +327,30 @@ public final class Gregor implements AutoCloseable {
         return Path.of(call("POST", "/v1/logs").get("directory").text());
     }
 
-    /** Heals the cluster and removes the request faults. Returns the descriptions of those that never fired. */
-    List<String> endFaults() {
+    /** Forgets the requests so far, and returns the ids of the request faults that exist already. */
+    List<Integer> beginTest() {
+        call("DELETE", "/v1/requests");
+        List<Json> faults = new ArrayList<>(resetFaults);
+        faults.addAll(call("GET", "/v1/faults").get("faults").list(fault -> fault));
+        return faults.stream().map(fault -> fault.get("id").integer()).toList();
+    }
+
+    /** Heals the cluster, and removes and returns the request faults. */
+    List<Json> endFaults() {
         List<Json> faults = new ArrayList<>(resetFaults);
         resetFaults.clear();
         try {
-            if (needsHeal) {
+            if (needsHeal || nodes().stream().anyMatch(node -> !node.state().equals("running"))) {
                 heal();
             }
         } finally {
             faults.addAll(call("DELETE", "/v1/faults").get("faults").list(fault -> fault));
         }
-        return faults.stream()
-                .filter(fault -> fault.get("fired").integer() == 0)
-                .map(fault -> fault.get("description").text())
-                .toList();
+        return faults;
     }
 
-    /**
-     * Waits until no other thread or process runs a test on this cluster. The lock is the UDP port after the control
-     * API's port, as in the libraries of other languages.
-     */
-    DatagramSocket lock() throws SocketException, InterruptedException {
-        while (true) {
-            try {
-                return new DatagramSocket(new InetSocketAddress("127.0.0.1", URI.create(url).getPort() + 1));
-            } catch (BindException taken) {
-                Thread.sleep(10);
-            }
-        }
+    int lockPort() {
+        return URI.create(url).getPort() + 1;
     }
 
     /** Returns the directory of the nodes' data and logs, which is removed when the cluster stops. */
@@ -347,10 +387,20 @@ public final class Gregor implements AutoCloseable {
     }
 
     private Json call(String method, String path, Fields body) {
+        return call(method, path, body, callTimeout);
+    }
+
+    private void waitFor(String path, Fields query) {
+        long waitMs = (Long) query.values().getOrDefault("timeout_ms", 0L);
+        call("GET", path + query.query(), null, callTimeout.plusMillis(waitMs));
+    }
+
+    private Json call(String method, String path, Fields body, Duration timeout) {
         String content = body == null ? "" : Json.format(body.values());
         HttpRequest request = HttpRequest.newBuilder(URI.create(url).resolve(path))
                 .header("Content-Type", "application/json")
                 .method(method, BodyPublishers.ofString(content))
+                .timeout(timeout)
                 .build();
         try {
             HttpResponse<String> response = http.send(request, BodyHandlers.ofString());

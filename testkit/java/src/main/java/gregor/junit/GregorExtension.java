@@ -1,12 +1,11 @@
 package gregor.junit;
 
-import java.net.DatagramSocket;
-import java.net.SocketException;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import org.junit.jupiter.api.extension.AfterEachCallback;
+import org.junit.jupiter.api.extension.AfterTestExecutionCallback;
 import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
@@ -21,11 +20,11 @@ import org.opentest4j.TestAbortedException;
  * Gives tests a cluster, as a parameter of type {@link Gregor} and in Spring Boot's {@code spring.kafka} properties.
  *
  * <p>All tests with the same options share one cluster, which stops with the JVM. They run one at a time, because a
- * fault affects every client. After each test the cluster is healed, and a request fault that never fired fails the
- * test.
+ * fault affects every client. After each test, and before its {@code @AfterEach} methods, the cluster is healed, and a
+ * request fault that never fired fails the test.
  */
 public final class GregorExtension implements BeforeAllCallback, TestInstancePreConstructCallback, BeforeEachCallback,
-        AfterEachCallback, ParameterResolver {
+        AfterTestExecutionCallback, AfterEachCallback, ParameterResolver {
     private static final Namespace NAMESPACE = Namespace.create(GregorExtension.class);
     // No shutdown hook stops these clusters, because Spring's own hook needs them to close its clients.
     private static final Map<List<String>, Gregor> CLUSTERS = new ConcurrentHashMap<>();
@@ -33,9 +32,9 @@ public final class GregorExtension implements BeforeAllCallback, TestInstancePre
 
     private final ClusterOptions options;
 
-    /** Uses three nodes. This is the constructor for {@code @ExtendWith}. */
+    /** Uses {@link ClusterOptions#defaults}. This is the constructor for {@code @ExtendWith}. */
     public GregorExtension() {
-        this(ClusterOptions.nodes(3));
+        this(ClusterOptions.defaults());
     }
 
     /** Uses a cluster with these options. This is the constructor for a static {@code @RegisterExtension} field. */
@@ -45,7 +44,7 @@ public final class GregorExtension implements BeforeAllCallback, TestInstancePre
 
     /** Returns the cluster, and starts it if necessary. Use it where JUnit does not resolve parameters. */
     public Gregor cluster() {
-        List<String> key = Program.variable("GREGOR_HTTP") == null ? options.arguments : List.of();
+        List<String> key = Program.variable("GREGOR_HTTP") == null ? options.serveArguments() : options.arguments;
         return CLUSTERS.computeIfAbsent(key, unused -> Gregor.start(options));
     }
 
@@ -61,31 +60,35 @@ public final class GregorExtension implements BeforeAllCallback, TestInstancePre
     }
 
     @Override
-    public void beforeEach(ExtensionContext context) throws SocketException, InterruptedException {
-        context.getStore(NAMESPACE).put(this, cluster().lock());
+    public void beforeEach(ExtensionContext context) {
+        context.getStore(NAMESPACE).put(this, new Lease(cluster()));
     }
 
+    /** Ends the faults early, so that {@code @AfterEach} methods close their clients on a healthy cluster. */
+    @Override
+    public void afterTestExecution(ExtensionContext context) {
+        context.getStore(NAMESPACE).get(this, Lease.class).endFaults(!isAborted(context));
+    }
+
+    /** The methods around the test may have injected faults too. */
     @Override
     public void afterEach(ExtensionContext context) {
-        DatagramSocket lock = context.getStore(NAMESPACE).remove(this, DatagramSocket.class);
-        if (lock == null) {
+        Lease lease = context.getStore(NAMESPACE).remove(this, Lease.class);
+        if (lease == null) {
             return;
         }
-        Throwable failure = context.getExecutionException().orElse(null);
-        try (lock) {
-            List<String> unfired = cluster().endFaults();
-            if (failure instanceof TestAbortedException) {
-                return;
+        boolean hasFailed = context.getExecutionException().isPresent() && !isAborted(context);
+        try (lease) {
+            try {
+                lease.endFaults(!isAborted(context));
+            } catch (GregorException error) {
+                hasFailed = true;
+                throw error;
+            } finally {
+                if (hasFailed) {
+                    System.err.println(context.getDisplayName() + " failed: " + lease.logsNote());
+                }
             }
-            if (!unfired.isEmpty()) {
-                throw new AssertionError("a fault never fired: " + String.join("; ", unfired) + "\n" + logsNote());
-            }
-            if (failure != null) {
-                System.err.println(context.getDisplayName() + " failed: " + logsNote());
-            }
-        } catch (GregorException error) {
-            System.err.println(context.getDisplayName() + " failed: " + logsNote());
-            throw error;
         }
     }
 
@@ -99,12 +102,8 @@ public final class GregorExtension implements BeforeAllCallback, TestInstancePre
         return cluster();
     }
 
-    private String logsNote() {
-        try {
-            return "gregor's logs are in " + cluster().saveLogs();
-        } catch (GregorException error) {
-            return "gregor's logs were not saved: " + error.getMessage();
-        }
+    private static boolean isAborted(ExtensionContext context) {
+        return context.getExecutionException().orElse(null) instanceof TestAbortedException;
     }
 
     /** Sets system properties, which take precedence over application.properties and need no class of Spring. */

@@ -5,20 +5,27 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
 import java.net.URL;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.StandardCopyOption;
 import java.nio.file.attribute.PosixFilePermissions;
+import java.time.Duration;
 import java.util.Arrays;
 import java.util.Optional;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.stream.Stream;
 import java.util.zip.CRC32;
 import java.util.zip.CheckedInputStream;
 
-/** Finds gregor: $GREGOR, or the program in this jar, or the one on the PATH. */
+/** Finds gregor, and waits for its process. */
 final class Program {
     private Program() {}
 
+    /** Returns $GREGOR, or the program in this jar, or the one on the PATH. */
     static Path find() throws IOException {
         String name = variable("GREGOR");
         if (name != null) {
@@ -32,6 +39,31 @@ final class Program {
         }
         return which("gregor").orElseThrow(() -> new GregorException(
                 "gregor was not found: set GREGOR to its path, or add its directory to the PATH", 0));
+    }
+
+    /** Returns the first line that a process prints, or null if it ends first. */
+    static String firstLine(Process process, Duration timeout) throws IOException, InterruptedException {
+        FutureTask<String> line = new FutureTask<>(process.inputReader(StandardCharsets.UTF_8)::readLine);
+        Thread reader = new Thread(line, "gregor-start");
+        reader.setDaemon(true);
+        reader.start();
+        try {
+            return line.get(timeout.toMillis(), TimeUnit.MILLISECONDS);
+        } catch (ExecutionException error) {
+            throw new IOException(error.getCause());
+        } catch (TimeoutException error) {
+            throw new IOException("it was not ready after " + timeout.toSeconds() + " s", error);
+        }
+    }
+
+    /** Closes the stdin of a process, and returns its exit code. Kills it and fails if it does not end in time. */
+    static int stop(Process process, Duration timeout) throws IOException, InterruptedException {
+        process.getOutputStream().close();
+        if (!process.waitFor(timeout.toMillis(), TimeUnit.MILLISECONDS)) {
+            process.destroyForcibly();
+            throw new IOException("it was killed after " + timeout.toSeconds() + " s");
+        }
+        return process.exitValue();
     }
 
     /** Returns an environment variable, or null if it is unset or empty. */

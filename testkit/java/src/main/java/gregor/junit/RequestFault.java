@@ -58,6 +58,11 @@ public final class RequestFault {
         return with("client_id", clientId);
     }
 
+    /** Matches only requests with this transactional id. */
+    public RequestFault transactionalId(String transactionalId) {
+        return with("transactional_id", transactionalId);
+    }
+
     /** Fires this many times. */
     public RequestFault times(int times) {
         return with("times", times);

@@ -5,16 +5,108 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.io.PipedInputStream;
+import java.io.PipedOutputStream;
+import java.io.PrintStream;
+import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.function.Function;
+import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.ExtendWith;
 
+@Timeout(300)
 @ExtendWith(GregorExtension.class)
 class GregorTest {
+    @AfterEach
+    void clusterIsHealedAlready(Gregor gregor) {
+        assertTrue(gregor.nodes().stream().allMatch(node -> node.state().equals("running")));
+    }
+
+    @Test
+    void nodeThatWasKilledOtherwiseIsHealed(Gregor gregor) {
+        Gregor.attach(gregor.environment().get("GREGOR_HTTP"), ClusterOptions.defaults()).kill(Selector.node(1));
+    }
+
+    @Test
+    void takingClusterTwiceFails(Gregor gregor) {
+        String message = assertThrows(GregorException.class, () -> gregor.test(() -> {})).getMessage();
+        assertTrue(message.contains("already holds the cluster"), message);
+    }
+
+    @Test
+    void attachFailsIfClusterContradictsOptions(Gregor gregor) {
+        String url = gregor.environment().get("GREGOR_HTTP");
+        Gregor.attach(url, ClusterOptions.nodes(3));
+        ClusterOptions other = ClusterOptions.nodes(1).racks("a").tls().sasl(ClusterOptions.Sasl.PLAIN);
+        String message = assertThrows(GregorException.class, () -> Gregor.attach(url, other)).getMessage();
+        assertTrue(message.contains("pass `-n 1 --racks a --tls --sasl plain` to `gregor test`"), message);
+    }
+
+    @Test
+    void testWithoutJunitSeesOnlyItsRequestsAndReportsFaults() throws Exception {
+        try (Gregor gregor = Gregor.start(ClusterOptions.nodes(1))) {
+            RequestFilter filter = RequestFilter.all().api("EndTxn").transactionalId("import");
+            gregor.test(() -> {
+                gregor.inject(RequestFault.delay("EndTxn", Duration.ofMillis(1)).transactionalId("import"));
+                var produce = new ProcessBuilder(
+                        Program.find().toString(), "produce", gregor.topic("orders"), "--transactional-id", "import");
+                produce.environment().putAll(gregor.environment());
+                Process producer = produce.start();
+                producer.getOutputStream().write("order\n".getBytes());
+                assertEquals(0, Program.stop(producer, Duration.ofMinutes(1)));
+                assertEquals("import", gregor.requests(filter).get(0).transactionalId());
+                assertEquals(List.of(), gregor.requests(filter.transactionalId("other")));
+            });
+            gregor.inject(RequestFault.close("Fetch"));
+            String message = assertThrows(AssertionError.class, () -> gregor.test(() -> {
+                assertEquals(List.of(), gregor.requests(filter));
+                gregor.inject(RequestFault.close("Produce"));
+            })).getMessage();
+            String expected = "a fault that predates this test never fired: .*Fetch.*\na fault never fired: .*\n.*";
+            assertTrue(message.matches(expected), message);
+        }
+    }
+
+    @Test
+    void longWaitAndIgnoredPropertiesAreReported(Gregor gregor) throws Exception {
+        PrintStream stderr = System.err;
+        PipedInputStream printed = new PipedInputStream();
+        BufferedReader lines = new BufferedReader(new InputStreamReader(printed));
+        System.setErr(new PrintStream(new PipedOutputStream(printed), true));
+        Thread other = new Thread(() -> assertThrows(GregorException.class, () -> new Lease(gregor, Duration.ZERO)));
+        try {
+            Gregor.attach(gregor.environment().get("GREGOR_HTTP"), ClusterOptions.defaults().property("a", 1));
+            assertTrue(lines.readLine().contains("pass `-o a=1` to `gregor test`"));
+            other.start();
+            assertTrue(lines.readLine().contains("waiting for another test"));
+        } finally {
+            System.setErr(stderr);
+            other.interrupt();
+            other.join();
+        }
+    }
+
+    @Test
+    void silentProcessAndSilentApiTimeOut() throws Exception {
+        Duration timeout = Duration.ofMillis(10);
+        Process process = new ProcessBuilder("sleep", "600").start();
+        assertThrows(IOException.class, () -> Program.firstLine(process, timeout));
+        assertThrows(IOException.class, () -> Program.stop(process, timeout));
+        process.waitFor();
+        try (ServerSocket silent = new ServerSocket(0)) {
+            String url = "http://localhost:" + silent.getLocalPort();
+            assertThrows(GregorException.class, () -> new Gregor(url, null, timeout));
+        }
+    }
+
     @Test
     void extensionSetsSpringsBootstrapServers(Gregor gregor) {
         assertEquals(gregor.bootstrapServers(), System.getProperty("spring.kafka.bootstrap-servers"));
@@ -45,7 +137,7 @@ class GregorTest {
         gregor.inject(RequestFault.error("Produce", "NOT_ENOUGH_REPLICAS").partition(topic, 0).skip(1).times(2));
         gregor.reset();
         assertEquals(0, gregor.inject(RequestFault.drop("OffsetCommit").group("g").clientId("c")).fired());
-        assertEquals(2, gregor.endFaults().size());
+        assertEquals(2, gregor.endFaults().stream().filter(fault -> fault.get("fired").integer() == 0).count());
     }
 
     @Test
