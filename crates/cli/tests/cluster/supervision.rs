@@ -1,5 +1,7 @@
 //! `gregor cluster start` and its siblings, `gregor test`, and the control API.
 
+#![allow(clippy::unwrap_used, reason = "only tests call these functions")]
+
 use super::{TestCluster, free_ports};
 use serde_json::Value;
 use std::{

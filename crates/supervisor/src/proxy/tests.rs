@@ -59,7 +59,8 @@ impl Fixture {
         Self { proxy, node, listeners, _guards: (ports, stop) }
     }
 
-    /// Returns the peer's end and the node's end of a new connection to one of the listeners.
+    /// Returns the peer's end and the node's end of a new connection to one of the listeners. None may have closed
+    /// before, because the proxy then probes the listeners.
     async fn connect(&self, listener: usize) -> (End, End) {
         let peer = Stream::connect(&self.address(listener)).await.unwrap();
         (End(peer, BytesMut::new()), End(self.listeners[listener].accept().await.unwrap().0, BytesMut::new()))
@@ -175,8 +176,8 @@ fn fault_skips_other_clients_and_supervisor() {
         let fixture = Fixture::new().await;
         fixture.add(json!({"api": "Heartbeat", "action": "close", "client_id": "other"}));
         fixture.add(json!({"api": "Heartbeat", "error": "REBALANCE_IN_PROGRESS", "skip": 1}));
+        let (mut client, mut node) = fixture.connect(0).await;
         for (client_id, code) in [(crate::CLIENT_ID, 0), ("app", 0), ("app", 27), ("app", 0)] {
-            let (mut client, mut node) = fixture.connect(0).await;
             client.request(client_id, 4, &HeartbeatRequest::default()).await;
             if code == 0 {
                 node.received::<HeartbeatRequest>().await;
@@ -246,6 +247,7 @@ fn fault_after_write_ignores_error_of_other_partition_and_acks_0_keeps_rest() {
         node.respond::<ProduceRequest>(9, &response).await;
         assert_eq!(client.frame().await, None);
 
+        let fixture = Fixture::new().await;
         let (mut client, mut node) = fixture.connect(0).await;
         fixture.add(json!({"api": "Produce", "topic": "orders", "partition": 0, "error": "CORRUPT_MESSAGE"}));
         client.request("app", 9, &produce(&[0, 1]).with_acks(0)).await;

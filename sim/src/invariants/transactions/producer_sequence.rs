@@ -187,18 +187,21 @@ mod tests {
 
     #[test]
     fn check_allows_epoch_to_start_again_only_if_producer_may_expire_and_has_lost_state() {
-        let passes = |may_expire: bool, kept, (epoch, sequence)| {
+        let verdict = |may_expire: bool, kept, (epoch, sequence)| {
             let mut fixture = Fixture::new(ProducerSequence::default()).cluster();
             fixture.ledger.server_properties.extend(may_expire.then(|| "producer.id.expiration.ms".to_owned()));
             let fixture = fixture.data(producer(1, 1)).marker(producer(1, 1), TransactionResult::Abort);
-            let fixture = fixture.truncate(1, 2, kept).elect_uncleanly(1, 0, kept);
+            let fixture = fixture.commit_batch(orders(), producer(1, 1), Sequence(1), BatchKind::Transactional);
+            let fixture = fixture.truncate(1, 3, kept).elect_uncleanly(1, 0, kept);
             let again =
                 fixture.commit_batch(orders(), producer(1, epoch), Sequence(sequence), BatchKind::Transactional);
-            again.verdict.is_ok()
+            again.verdict
         };
         for start in [(0, 0), (1, 0)] {
-            assert!(passes(true, 1, start) && !passes(false, 1, start) && !passes(true, 2, start), "{start:?}");
+            assert_eq!(verdict(true, 2, start), Ok(()), "{start:?}");
+            assert!(verdict(false, 2, start).is_err(), "{start:?}");
+            assert!(verdict(true, 3, start).is_err(), "{start:?}");
         }
-        assert!(!passes(true, 1, (0, 3)) && !passes(true, 1, (1, 3)));
+        assert!(verdict(true, 2, (0, 3)).is_err() && verdict(true, 2, (1, 3)).is_err());
     }
 }
