@@ -105,6 +105,10 @@ fn commands_name_cause_without_waiting_when_no_broker_listens() {
         finish(command(folder.path(), "topic list").env_remove("GREGOR_CLUSTER_DIR").current_dir(folder.path()))
             .fails(1, &format!("{refused}; start a cluster with `gregor cluster start`"));
         run("topic list -b localhost").fails(1, refused);
+    } else {
+        // Unlike `eprintln!`, this shows although the test passes.
+        let notice = b"port 9092 is in use: skipped the checks of the default address\n";
+        std::io::Write::write_all(&mut std::io::stderr(), notice).unwrap();
     }
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = silent.local_addr().unwrap();
