@@ -4,7 +4,7 @@
 //! the client listeners it ends TLS and reads every request. While a node's own port refuses connections, the proxy
 //! closes its port too, because a controller fences a broker at once only if the connection is refused.
 //!
-//! It uses nothing but `runtime`, so it can also run in a simulation.
+//! Its sockets, tasks and timers are those of `runtime`.
 
 mod clients;
 mod faults;
