@@ -8,7 +8,7 @@ mod properties;
 pub use lock::DirectoryLock;
 pub use nodes::{LocalNode, ProcessRoles};
 pub use processes::NodeState;
-pub(crate) use processes::kill_all_in;
+pub(crate) use processes::{kill_all_in, kill_in};
 pub use properties::{check_property, is_managed_key};
 
 use crate::{
@@ -114,6 +114,7 @@ impl LocalCluster {
         let before = std::mem::replace(&mut cluster.folder, folder.canonicalize().map_err(files::at(folder))?);
         if before != cluster.folder && before.is_absolute() {
             check_path(&cluster.folder)?;
+            cluster.check_shares_nothing_with(&before)?;
             cluster.update_paths(&before)?;
             cluster.security().prepare(&cluster.bootstrap().join(","))?;
             cluster.save()?;
@@ -130,7 +131,8 @@ impl LocalCluster {
         // The nodes of a cluster that was deleted while it ran would write into the new one.
         let are_gone =
             || async { Ok(if kill_all_in(&folder) { Err("an old node still runs".into()) } else { Ok(()) }) };
-        if kill_all_in(&folder) {
+        let is_refused = plan.spec.nodes().iter().any(|id| folder.join(format!("node-{id}")).exists());
+        if !is_refused && kill_all_in(&folder) {
             wait_until(Duration::from_secs(10), are_gone).await?;
             // A process loses its command line before it closes its sockets.
             time::sleep(detached::CHECK_INTERVAL * 2).await;

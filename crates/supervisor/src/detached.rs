@@ -3,14 +3,18 @@
 //! Every supervisor holds a lock on `supervisor.json` in the cluster's directory, which has its address. So there is at
 //! most one, and the file of a dead one misleads nobody.
 
-use crate::{ControlClient, LocalCluster, Supervisor, SupervisorError, cluster::kill_all_in, files, wait_until};
+use crate::{
+    ControlClient, LocalCluster, Supervisor, SupervisorError,
+    cluster::{kill_all_in, kill_in},
+    files, wait_until,
+};
 use runtime::{task, time};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use std::{
     fs::File,
     io::Write,
-    os::unix::process::CommandExt,
+    os::unix::{fs::MetadataExt, process::CommandExt},
     path::Path,
     process::{Command, Stdio},
     time::Duration,
@@ -83,28 +87,41 @@ pub async fn ensure_running(cluster: &LocalCluster) -> Result<ControlClient, Sup
     wait_until(START_TIMEOUT, check).await.map(ControlClient::new)
 }
 
-/// Supervises the cluster in `folder` until the process is terminated. If someone deletes the directory, it kills the
-/// nodes, which no command could find any more, and returns.
+/// Supervises the cluster in `folder` until the process is terminated. If someone deletes or replaces the directory, it
+/// kills the nodes, which no command could find any more and which would write into the new one, and returns.
 ///
 /// # Errors
 /// The cluster has another supervisor, or a port of the proxy is in use.
 pub async fn run(folder: &Path) -> Result<(), SupervisorError> {
     let supervisor = Supervisor::start(LocalCluster::open(folder)?, true).await?;
     let cluster = supervisor.cluster();
+    // While this is open, no other directory gets its inode.
+    let directory = File::open(cluster.folder())?;
+    let identity = |found: std::fs::Metadata| (found.dev(), found.ino());
+    let own = identity(directory.metadata()?);
     let replaced = async {
-        // An error may be a lack of descriptors, or an edit of the file.
-        let is_other = |now: LocalCluster| now.cluster_id != cluster.cluster_id;
-        while !LocalCluster::open(cluster.folder()).is_ok_and(is_other) {
-            if matches!(cluster.folder().try_exists(), Ok(false)) {
-                kill_all_in(cluster.folder());
-                return;
+        let mut pids = Vec::new();
+        loop {
+            let current = supervisor.cluster();
+            let running = current.ids().into_iter().filter_map(|id| current.pid(id));
+            let running: Vec<u32> = running.map(|pid| pid.as_raw_nonzero().get().unsigned_abs()).collect();
+            // An error may be a lack of descriptors, or an edit of the file.
+            let is_other = |now: LocalCluster| now.cluster_id != cluster.cluster_id;
+            match cluster.folder().metadata().map(identity) {
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => break kill_all_in(cluster.folder()),
+                // The new cluster's nodes have the same command lines.
+                Ok(now) if now != own || LocalCluster::open(cluster.folder()).is_ok_and(is_other) => {
+                    break kill_in(cluster.folder(), |pid| pids.contains(&pid));
+                }
+                _ if running.is_empty() => {}
+                _ => pids = running,
             }
             time::sleep(CHECK_INTERVAL).await;
         }
     };
     runtime::select! {
         signal = task::termination_requested() => Ok(signal?),
-        () = replaced => Ok(()),
+        _ = replaced => Ok(()),
     }
 }
 

@@ -327,13 +327,24 @@ fn load_processes(which: ProcessesToUpdate<'_>) -> System {
 
 /// Kills the nodes of the cluster in `folder` without its files, which may be missing. Returns whether it found any.
 pub(crate) fn kill_all_in(folder: &Path) -> bool {
-    let is_config =
-        |path: &Path| path.ends_with("server.properties") && path.parent().and_then(Path::parent) == Some(folder);
-    // An editor may have the file in its command line too.
-    let is_node = |command: &[OsString]| match command {
-        [.., before, last] => (before == "--config" || before == "kafka.Kafka") && is_config(Path::new(last)),
-        _ => false,
-    };
+    kill_in(folder, |_| true)
+}
+
+/// Like [`kill_all_in`], for the nodes whose process id `is_selected`.
+pub(crate) fn kill_in(folder: &Path, is_selected: impl Fn(u32) -> bool) -> bool {
     let system = load_processes(ProcessesToUpdate::All);
-    system.processes().values().filter(|process| is_node(process.cmd()) && process.kill()).count() > 0
+    let nodes = system.processes().values().filter(|it| is_node_in(folder, it.cmd()) && is_selected(it.pid().as_u32()));
+    nodes.filter(|process| process.kill()).count() > 0
+}
+
+/// An editor, another command or someone's Kafka may have such a file in its command line too.
+pub(super) fn is_node_in(folder: &Path, command: &[OsString]) -> bool {
+    let config = match command {
+        [.., server, option, config] if server == "server" && option == "--config" => config,
+        [.., class, config] if class == "kafka.Kafka" => config,
+        _ => return false,
+    };
+    let inside = Path::new(config).strip_prefix(folder).ok().and_then(Path::to_str);
+    let id = inside.and_then(|path| path.strip_prefix("node-")?.strip_suffix("/server.properties"));
+    id.is_some_and(|id| id.parse::<u32>().is_ok())
 }

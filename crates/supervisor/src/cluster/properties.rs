@@ -103,6 +103,28 @@ impl LocalCluster {
         })
     }
 
+    /// Fails if the cluster is a copy of the one in `original`, and both have a log directory outside of theirs.
+    pub(super) fn check_shares_nothing_with(&self, original: &Path) -> Result<(), SupervisorError> {
+        let directories = |cluster: &Self, id| {
+            let properties = BTreeMap::from_iter(cluster.read_properties(id).unwrap_or_default());
+            let values = ["log.dirs", "log.dir", "metadata.log.dir"].into_iter().filter_map(|key| properties.get(key));
+            values.flat_map(|value| file::split_list(value)).map(PathBuf::from).collect::<Vec<_>>()
+        };
+        let other = Self { folder: original.to_owned(), ..Self::default() };
+        for id in self.ids() {
+            let mut outside = directories(self, id).into_iter().filter(|path| !path.starts_with(original));
+            if let Some(shared) = outside.find(|path| directories(&other, id).contains(path)) {
+                return Err(SupervisorError::conflict(format!(
+                    "the cluster in {} uses {} too: copy that directory, and name the copy in {}",
+                    original.display(),
+                    shared.display(),
+                    self.properties_file(id).display()
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// Replaces the paths into the directory from which the cluster was moved or copied.
     pub(super) fn update_paths(&self, before: &Path) -> Result<(), SupervisorError> {
         let [before, after] = [before, &self.folder].map(|folder| format!("{}/", folder.display()));

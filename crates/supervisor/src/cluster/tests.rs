@@ -108,6 +108,33 @@ fn paths_follow_moved_cluster_and_keep_directory_that_user_chose() {
 }
 
 #[test]
+fn copy_is_refused_while_it_shares_log_directory_with_original() {
+    let ((old, cluster), new) = (create(&plan(ClusterSpec::default())), tempfile::tempdir().unwrap());
+    cluster.set_properties(&[("log.dirs".to_owned(), "/large/disk".to_owned())].into()).unwrap();
+    let copy = new.path().join("copy");
+    for name in (1..=3).map(|id| format!("node-{id}/server.properties")).chain([STATE_FILE.to_owned()]) {
+        files::write(&copy.join(&name), &files::read_text(&old.path().join(&name)).unwrap()).unwrap();
+    }
+    assert!(LocalCluster::open(&copy).unwrap_err().message.contains("uses /large/disk too"));
+    drop(old);
+    assert!(LocalCluster::open(&copy).is_ok());
+}
+
+#[test]
+fn only_server_with_file_of_node_counts_as_node() {
+    for (command, is_node) in [
+        ("gregor server --config /c/node-1/server.properties", true),
+        ("java kafka.Kafka /c/node-101/server.properties", true),
+        ("java kafka.Kafka /c/config/server.properties", false),
+        ("gregor cluster start --config /c/node-1/server.properties", false),
+        ("gregor server --config /c2/node-1/server.properties", false),
+    ] {
+        let words: Vec<_> = command.split(' ').map(Into::into).collect();
+        assert_eq!(processes::is_node_in(Path::new("/c"), &words), is_node, "{command}");
+    }
+}
+
+#[test]
 fn property_is_rejected_when_it_is_managed_mistyped_or_invalid() {
     let error = |key, value| check_property(key, value).unwrap_err().message;
     assert_eq!(error("log.dirs", "/a"), "a local cluster chooses log.dirs for each node: omit it");
