@@ -9,15 +9,17 @@ mark_up_to_date() { cat "${@:2}" | sha256sum >"$GREGOR_INTEROP/$1.sum"; }
 
 set_up_java() {
   "$here/kafka/tool" TopicCommand --version >/dev/null || return
-  is_up_to_date java "$here"/java/*.java && return
+  local sources=("$here"/java/*.java "$here"/services/*.java)
+  is_up_to_date java "${sources[@]}" && return
   rm -rf "$GREGOR_INTEROP/java"
-  javac -d "$GREGOR_INTEROP/java" -cp "$GREGOR_INTEROP/kafka/*" "$here"/java/*.java &&
-    mark_up_to_date java "$here"/java/*.java
+  javac -d "$GREGOR_INTEROP/java" -cp "$GREGOR_INTEROP/kafka/*" "${sources[@]}" &&
+    mark_up_to_date java "${sources[@]}"
 }
 
 set_up_go() {
   go build -C "$here/go" -mod=readonly -o "$GREGOR_INTEROP/go/client" . &&
-    go build -C "$here/go" -mod=readonly -o "$GREGOR_INTEROP/go/security" ./security
+    go build -C "$here/go" -mod=readonly -o "$GREGOR_INTEROP/go/security" ./security &&
+    go build -C "$here/go" -mod=readonly -o "$GREGOR_INTEROP/go/relay" ../services/relay.go
 }
 
 set_up_node() {

@@ -1,0 +1,26 @@
+import java.util.Properties;
+import org.apache.kafka.common.serialization.Serdes;
+import org.apache.kafka.streams.KafkaStreams;
+import org.apache.kafka.streams.StreamsBuilder;
+import org.apache.kafka.streams.kstream.Consumed;
+import org.apache.kafka.streams.kstream.Produced;
+
+/** A Kafka Streams application with default settings: `StreamsRelay at_least_once | exactly_once_v2`. */
+public final class StreamsRelay {
+    private StreamsRelay() {}
+
+    public static void main(String[] args) {
+        var config = new Properties();
+        config.put("application.id", "service");
+        config.put("bootstrap.servers", System.getenv("KAFKA_BOOTSTRAP_SERVERS"));
+        config.put("state.dir", System.getenv("GREGOR_RUN_DIR") + "/state-" + System.getenv("GREGOR_INSTANCE"));
+        config.put("processing.guarantee", args[0]);
+        var builder = new StreamsBuilder();
+        builder.stream("in", Consumed.with(Serdes.String(), Serdes.String()))
+                .mapValues(value -> "done " + value)
+                .to("out", Produced.with(Serdes.String(), Serdes.String()));
+        var streams = new KafkaStreams(builder.build(), config);
+        Runtime.getRuntime().addShutdownHook(new Thread(streams::close));
+        streams.start();
+    }
+}
