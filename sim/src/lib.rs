@@ -6,6 +6,7 @@
 
 pub mod access;
 pub mod event;
+pub mod external;
 pub mod invariants;
 pub mod ledger;
 pub mod loading;

@@ -56,6 +56,7 @@ fn data(summary: &RunSummary, scenario: &Scenario, outcome: &RunOutcome) -> Valu
         "outcomes": outcomes(scenario, outcome),
         "findings": outcome.findings.iter().map(finding).collect::<Vec<_>>(),
         "omitted_steps": outcome.omitted_steps,
+        "explanation": outcome.service.as_ref().map(|service| &service.explanation),
         "records": {
             "acknowledged": times(&records.acknowledged), "consumed": times(&records.consumed),
             "lost": times(&records.lost),
@@ -80,6 +81,7 @@ fn settings(scenario: &Scenario, topic: &TopicSpec) -> Vec<String> {
         format!("{name}={}", value.map_or(default, String::as_str))
     };
     let producers = scenario.workloads.iter().filter(|load| load.kind.produces() && load.topic == topic.name);
+    let producers = producers.filter(|_| scenario.service().is_none());
     let acks: BTreeSet<&str> =
         producers.map(|load| load.properties.get("acks").map_or("all", String::as_str)).collect();
     let mut settings: Vec<String> = acks.into_iter().map(|acks| format!("acks={acks}")).collect();
@@ -139,11 +141,12 @@ fn host(scenario: &Scenario, id: i32, fetches: bool) -> Value {
     let number = (id - FIRST_CLIENT) as usize;
     let Some(index) = number.checked_sub(1) else { return lane("tool", "topic creation".into(), Vec::new()) };
     let Some(role) = scenario.clients().nth(index).map(|load| load.kind.role()) else {
-        return lane("tool", if fetches { "final read" } else { "operator" }.into(), Vec::new());
+        let reader = if scenario.service().is_some() { "output reader" } else { "final read" };
+        return lane("tool", if fetches { reader } else { "operator" }.into(), Vec::new());
     };
     let ordinal = scenario.clients().take(number).filter(|load| load.kind.role() == role).count();
     // Faults and selectors count through all clients.
-    lane("client", format!("{role} {ordinal}"), vec![Some(format!("client {number}"))])
+    lane("client", format!("{role} {ordinal}"), vec![scenario.service().is_none().then(|| format!("client {number}"))])
 }
 
 /// Returns a recording as `timeline.js` reads it. Frequent entries are arrays, to keep the file small.

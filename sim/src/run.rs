@@ -5,6 +5,7 @@
 
 use crate::{
     event::{Budget, ClusterEvent},
+    external::{ExternalService, ServiceResult},
     invariants::RunEnd,
     recording::{Recorder, Recording, RunPhase, logs},
     workloads::{self, ProgramUnderTest, RunningClients, SetupError},
@@ -27,6 +28,7 @@ use std::{
 };
 
 mod ending;
+mod external;
 mod findings;
 #[cfg(test)]
 mod history_edits;
@@ -48,7 +50,7 @@ const TICK_NS: u64 = 50_000_000;
 const STUCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The options of a run other than its scenario and seed.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct RunOptions {
     /// The mutant to enable.
     pub mutant: Option<String>,
@@ -60,6 +62,11 @@ pub struct RunOptions {
     pub canary: Option<String>,
     /// Whether to skip all invariants, to measure the cost of a run without them.
     pub unchecked: bool,
+    /// The user's service, without which a scenario with a `service` workload cannot run.
+    pub external: Option<Arc<dyn ExternalService>>,
+    /// What the nodes' wall clocks read at the start, in milliseconds since the Unix epoch. The default derives from the
+    /// seed.
+    pub start_date_ms: Option<i64>,
 }
 
 /// Runs a scenario with a seed, on a dedicated thread.
@@ -70,7 +77,7 @@ pub fn run(scenario: &Scenario, seed: u64, options: RunOptions) -> RunOutcome {
 /// Like [`run`], with a program under test. The program starts with the timeline and must finish successfully after the
 /// faults have ended.
 pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Option<ProgramUnderTest>) -> RunOutcome {
-    let unchecked = options.unchecked;
+    let (unchecked, external) = (options.unchecked, options.external);
     let scenario = scenario.clone();
     let recorder = options.record.then(Recording::recorder);
     let canary = options.canary.as_deref().and_then(simulation::canaries::find);
@@ -80,6 +87,7 @@ pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Op
         keep_lines: options.keep,
         buggify: scenario.stress,
         watchdog_timeout: STUCK_TIMEOUT,
+        start_date_ms: options.start_date_ms,
         ..simulation::SimOptions::default()
     };
     // A panic ends the run without a result, but its time must be on the same clock as all others.
@@ -88,7 +96,7 @@ pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Op
         let (recorder, began_at) = (recorder.clone(), began_at.clone());
         move || {
             canary.into_iter().for_each(simulation::canaries::inject);
-            play(scenario, recorder, (unchecked, began_at), service)
+            play(scenario, recorder, (unchecked, began_at), (service, external))
         }
     });
     let began_at = began_at.load(Ordering::Relaxed);
@@ -147,6 +155,8 @@ struct Runner {
     setup_error: Option<String>,
     /// The error that the program under test returned.
     program_error: Option<String>,
+    /// How the user's service was judged.
+    service_result: Option<ServiceResult>,
     /// The leader changes of the scenario's topics, and of all topics, before the simulator's own last faults.
     leader_changes: Option<(u64, u64)>,
     /// How long the cluster took to recover after the faults had ended.
@@ -159,14 +169,15 @@ async fn play(
     scenario: Scenario,
     recorder: Option<Recorder>,
     (unchecked, began_at): (bool, Arc<AtomicU64>),
-    service: Option<ProgramUnderTest>,
+    (service, external): (Option<ProgramUnderTest>, Option<Arc<dyn ExternalService>>),
 ) -> RunOutcome {
     let _logs = recorder.clone().map(logs::capture);
-    let cluster = SimCluster::new(&scenario, recorder);
+    let mut cluster = SimCluster::new(&scenario, recorder);
+    cluster.external = external;
     if unchecked {
         cluster.shared().borrow_mut().checker.disable_checks();
     }
-    if service.is_some() {
+    if service.is_some() || scenario.service().is_some() {
         cluster.shared().borrow_mut().checker.ledger.untagged_topics = None;
     }
     let mut runner = Runner {
@@ -178,16 +189,13 @@ async fn play(
         service,
         setup_error: None,
         program_error: None,
+        service_result: None,
         leader_changes: None,
         recovery_time: Duration::ZERO,
         offline: None,
     };
-    let end = match runner.set_up().await {
-        Ok(running) => {
-            runner.began_at = now_ns();
-            began_at.store(runner.began_at, Ordering::Relaxed);
-            runner.run_phases(running).await
-        }
+    let end = match runner.run_phases(&began_at).await {
+        Ok(end) => end,
         Err(SetupError::TimedOut(why)) => RunEnd { unsettled: Some(why.into()), drained: false },
         Err(SetupError::Rejected(why)) => {
             runner.setup_error = Some(why);
@@ -212,11 +220,21 @@ fn message_points() -> BTreeMap<String, u64> {
 }
 
 impl Runner {
-    /// Starts the nodes, creates the topics, and waits for the groups that are to exist when the timeline starts.
-    async fn set_up(&mut self) -> Result<RunningClients, SetupError> {
+    /// Starts the nodes and the clients, and plays the scenario. Stores the start of the timeline in `began_at`.
+    async fn run_phases(&mut self, began_at: &AtomicU64) -> Result<RunEnd, SetupError> {
         let limit = START_NS + self.allowance_ns();
         self.cluster.nodes().into_iter().for_each(|id| self.cluster.start(id));
         workloads::prepare(&mut self.cluster, &self.scenario, now_ns() + limit).await?;
+        if self.scenario.service().is_some() {
+            return Box::pin(self.run_with_service(began_at)).await;
+        }
+        let running = self.start_clients(limit).await?;
+        self.begin_timeline(began_at);
+        Ok(self.run_with_clients(running).await)
+    }
+
+    /// Starts the clients, and waits up to `limit` nanoseconds for the groups that exist when the timeline starts.
+    async fn start_clients(&mut self, limit: u64) -> Result<RunningClients, SetupError> {
         let running = workloads::start(&mut self.cluster, &self.scenario);
         runtime::select! {
             () = running.groups_ready() => Ok(running),
@@ -231,15 +249,18 @@ impl Runner {
         self.cluster.ledger().failover_allowance
     }
 
-    async fn run_phases(&mut self, mut running: RunningClients) -> RunEnd {
-        {
-            let shared = self.cluster.shared();
-            let shared = &mut *shared.borrow_mut();
-            shared.timeline.begin(self.began_at, &shared.checker.ledger);
-            if let Some(recorder) = &shared.recorder {
-                recorder.lock().phase(self.began_at, RunPhase::Timeline);
-            }
+    fn begin_timeline(&mut self, began_at: &AtomicU64) {
+        self.began_at = now_ns();
+        began_at.store(self.began_at, Ordering::Relaxed);
+        let shared = self.cluster.shared();
+        let shared = &mut *shared.borrow_mut();
+        shared.timeline.begin(self.began_at, &shared.checker.ledger);
+        if let Some(recorder) = &shared.recorder {
+            recorder.lock().phase(self.began_at, RunPhase::Timeline);
         }
+    }
+
+    async fn run_with_clients(&mut self, mut running: RunningClients) -> RunEnd {
         running.begin();
         if let Some(service) = self.service.take() {
             running.start_service(&mut self.cluster, service);

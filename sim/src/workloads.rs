@@ -398,6 +398,7 @@ impl ClientSpec {
             WorkloadKind::Acls => {
                 acls::run(cluster, &topic.name, tenants.as_deref().unwrap_or_default(), stopping).await
             }
+            WorkloadKind::Service => unreachable!("a service starts its own clients"),
             WorkloadKind::Quotas => quotas::run(cluster, workload, stopping).await,
             WorkloadKind::Reassign
             | WorkloadKind::Reconfigure

@@ -5,6 +5,7 @@
 
 use crate::{
     event::{ClusterEvent, FIRST_CLIENT},
+    external::ExternalService,
     ledger::Ledger,
     recording::Recorder,
     world::nodes::{CLIENT_PORT, NodeSetup, node_address},
@@ -112,6 +113,8 @@ pub struct SimCluster {
     /// The controllers that have been removed from `controller.quorum.voters`.
     removed_voters: BTreeSet<i32>,
     lost: BTreeSet<BrokerId>,
+    /// The user's service, whose messages the conditions of the timeline then count.
+    pub external: Option<Arc<dyn ExternalService>>,
 }
 
 impl SimCluster {

@@ -43,7 +43,9 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("node", &["protocol", "metadata", "storage", "controller", "broker", "runtime", "security"]),
-    ("supervisor", &["protocol", "metadata", "client", "scenario", "node", "runtime", "security"]),
+    ("proxy", &["protocol", "runtime"]),
+    ("service", &["protocol", "client", "history", "proxy", "scenario", "sim", "runtime"]),
+    ("supervisor", &["protocol", "metadata", "client", "proxy", "scenario", "node", "runtime", "security"]),
     (
         "sim",
         &[
@@ -120,6 +122,7 @@ const SIM_LAYERS: &[(&str, u32)] = &[
     ("invariants", 4),
     ("ledger", 3),
     ("operations", 2),
+    ("external", 0),
     ("event", 1),
     ("access", 0),
 ];

@@ -1,10 +1,10 @@
 //! Pure. Conditions on the cluster state that a timeline step can wait for: `high_watermark(orders-0) >= 400`,
 //! `leader_epoch(orders-0) >= 3`, `isr(orders-0) <= 2`, `transaction_records(PrepareCommit) changes`,
-//! `requests(EndTxn) >= 3`.
+//! `requests(EndTxn) >= 3`, `requests(Produce) has 7`.
 
 use crate::{error::unknown, selector::parse_partition};
 use client::PartitionName;
-use protocol::api::{API_TABLE, ApiKey, Plane};
+use protocol::api::{self, API_TABLE, ApiKey, Plane};
 use transactions::metadata::TransactionState;
 
 /// The value that a condition tests.
@@ -26,6 +26,13 @@ pub enum Measure {
     Requests(ApiKey),
     /// The number of responses of this API that clients have received.
     Responses(ApiKey),
+    /// The number of a service's Produce requests or Fetch responses that carry one of its input records.
+    Carrying {
+        /// Produce or Fetch.
+        api: ApiKey,
+        /// The number in the record's id.
+        record: u32,
+    },
 }
 
 impl Measure {
@@ -34,12 +41,17 @@ impl Measure {
         match self {
             Self::HighWatermark(tp) | Self::LeaderEpoch(tp) | Self::Isr(tp) | Self::PartitionEpoch(tp) => Some(tp),
             Self::TransactionRecords(_) | Self::NextProducerIds | Self::Requests(_) | Self::Responses(_) => None,
+            Self::Carrying { .. } => None,
         }
     }
 
     /// Returns the API whose messages the value counts.
     pub fn api(&self) -> Option<ApiKey> {
-        if let Self::Requests(api) | Self::Responses(api) = self { Some(*api) } else { None }
+        if let Self::Requests(api) | Self::Responses(api) | Self::Carrying { api, .. } = self {
+            Some(*api)
+        } else {
+            None
+        }
     }
 
     fn parse(name: &str, argument: &str) -> Result<Self, String> {
@@ -114,6 +126,15 @@ impl StepCondition {
             [what, "changes"] => (what, Comparison::Changes),
             [what, ">=", least] => (what, Comparison::AtLeast(bound(least)?)),
             [what, "<=", most] => (what, Comparison::AtMost(bound(most)?)),
+            [what, "has", record] => {
+                let api = match what {
+                    "requests(Produce)" => api::PRODUCE,
+                    "responses(Fetch)" => api::FETCH,
+                    _ => return Err("only requests(Produce) and responses(Fetch) carry records: write one".into()),
+                };
+                let measure = Measure::Carrying { api, record: record.parse().map_err(|_| invalid())? };
+                return Ok(Self { measure, comparison: Comparison::AtLeast(1), first: None });
+            }
             _ => return Err(invalid()),
         };
         let (name, argument) = what.strip_suffix(')').and_then(|what| what.split_once('(')).ok_or_else(invalid)?;

@@ -65,7 +65,7 @@ impl ScenarioError {
                 unknown("value", word, valid.iter().copied())
             }
             ["topic"] if original.starts_with("missing field") => {
-                "'topic' is missing: a scenario needs a [[topic]], and each workload needs topic = \"NAME\"".into()
+                "'topic' is missing: a scenario needs a [[topic]]".into()
             }
             [key] if original.starts_with("missing field") => format!("the key '{key}' is missing"),
             _ => original.clone(),

@@ -1,6 +1,6 @@
 //! Pure. The `[expect]` table: the outcomes with which a run passes.
 
-use crate::{InvalidValue, Scenario, TimeSpan, WorkloadKind, error::unknown};
+use crate::{DeliverySemantics, InvalidValue, Scenario, TimeSpan, WorkloadKind, error::unknown};
 use history::outcomes::{OutcomeName, Outcomes};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
@@ -155,7 +155,8 @@ pub struct Expect {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader_changes: Option<Expectation<false>>,
     /// The time within which the cluster must recover after the faults have ended. The default follows from the
-    /// cluster's timeouts.
+    /// cluster's timeouts. With a service, it is how long the service may make no progress, and how long a missing output
+    /// is waited for; the defaults are 35 s and 3 s.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settles_within: Option<TimeSpan>,
 }
@@ -220,6 +221,15 @@ impl Scenario {
     /// Returns whether the scenario has the clients that an outcome depends on.
     pub fn measures(&self, name: OutcomeName) -> bool {
         use WorkloadKind::{Consume, Group, Produce, Transact};
+        if let Some(service) = self.service() {
+            let has_outputs = !service.output.is_empty() || !service.effects.is_empty();
+            return match name {
+                OutcomeName::Lost | OutcomeName::Duplicated => has_outputs,
+                OutcomeName::Reordered => service.ordered,
+                OutcomeName::Reprocessed => !service.topic.is_empty(),
+                _ => false,
+            };
+        }
         let written = |topic: &String| {
             let mut producers = self.workloads.iter().filter(|load| load.kind.produces());
             producers.any(|load| load.topics().any(|written| written == topic))
@@ -236,8 +246,11 @@ impl Scenario {
     /// Returns the values of an outcome with which a run passes: the stated ones, or else the default.
     pub fn expectation(&self, name: OutcomeName) -> Bounds {
         use OutcomeName::{Acknowledged, Duplicated, Lost, Offline, Reordered, Skipped};
+        let promise = self.service().map(|service| service.delivers);
         self.expect.get(name).unwrap_or_else(|| match name {
-            _ if self.generated.is_some() || !self.measures(name) => Bounds::ANY,
+            _ if (self.generated.is_some() && promise.is_none()) || !self.measures(name) => Bounds::ANY,
+            Lost if promise == Some(DeliverySemantics::AtMostOnce) => Bounds::ANY,
+            Duplicated if promise == Some(DeliverySemantics::AtLeastOnce) => Bounds::ANY,
             // Without an acknowledged record, no other expectation could be missed.
             Acknowledged => Bounds { min: Some(1), max: None },
             Lost | Duplicated | Reordered | Skipped | Offline => Bounds::exactly(0),
@@ -260,6 +273,9 @@ impl Scenario {
         let Some(name) = OutcomeName::ALL.into_iter().filter(is_stated).find(|name| !self.measures(*name)) else {
             return Ok(());
         };
+        if self.service().is_some() {
+            return Err(InvalidValue::at(&[name.key()], format!("'{}' is not measured for this service", name.key())));
+        }
         let needs = match name {
             OutcomeName::Skipped | OutcomeName::Reprocessed | OutcomeName::ReadOutage => {
                 "a \"group\" workload and a \"produce\" workload on one topic"

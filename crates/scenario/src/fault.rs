@@ -125,10 +125,12 @@ pub struct FaultSpec {
     pub parameter: Option<(Parameter, i64)>,
     /// Whether the step's `duration` or `until` ends the fault. Other faults end by themselves, or never.
     pub has_duration: bool,
+    /// Whether only a `service` workload can get the fault.
+    pub needs_service: bool,
 }
 
 const fn fault(name: &'static str, target: TargetKind, description: &'static str) -> FaultSpec {
-    FaultSpec { name, description, target, parameter: None, has_duration: true }
+    FaultSpec { name, description, target, parameter: None, has_duration: true, needs_service: false }
 }
 
 impl FaultSpec {
@@ -138,6 +140,10 @@ impl FaultSpec {
 
     const fn without_duration(self) -> Self {
         Self { has_duration: false, ..self }
+    }
+
+    const fn of_service(self) -> Self {
+        Self { needs_service: true, ..self }
     }
 
     /// Returns the description, followed by the parameter and its default.
@@ -199,6 +205,20 @@ pub const ALL: &[FaultSpec] = &[
     fault("client-exit", Client, "a client's process is killed for good, and its connections close")
         .with(Pick, 1)
         .without_duration(),
+    fault("client-restart", Client, "an instance of a service gets SIGTERM, and starts again later").of_service(),
+    fault(
+        "lose-response",
+        Messages,
+        "a service's next request succeeds, but its connection closes before the response",
+    )
+    .without_duration()
+    .of_service(),
+    fault("reject-request", Messages, "a service's next request has no effect, and gets the step's error")
+        .without_duration()
+        .of_service(),
+    fault("aborted-input", Cluster, "a transaction writes to a service's input topics, and is aborted")
+        .without_duration()
+        .of_service(),
     fault("disk-replaced", Broker, "the node loses power and its data disks; it restarts with empty ones"),
     fault("disk-slow", Node, "some syncs, and a tenth as many reads, take seconds").with(Rate, 100),
     fault("disk-stall", Node, "every sync on the node blocks"),

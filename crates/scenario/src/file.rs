@@ -74,6 +74,10 @@ pub fn load(text: &str, context: &FileContext<'_>) -> Result<ScenarioFile, Scena
     for (index, workload) in scenario.workloads.iter_mut().enumerate() {
         let (owner, path) = (workload.kind.property_owner(), ["workload", &index.to_string()]);
         loader.merge(owner, &path, workload.config.take(), &mut workload.properties)?;
+        if let Some(samples) = workload.samples.take() {
+            let invalid = |message| loader.locate(InvalidValue::at(&[path[0], path[1], "samples"], message));
+            workload.values.extend(sample_lines(&samples, (context.read)(&samples)).map_err(invalid)?);
+        }
     }
     for name in scenario.topics.iter().flat_map(|topic| topic.properties.keys()).filter(|name| is_not_modelled(name)) {
         loader.unused.entry((context.name.to_owned(), NOT_MODELLED)).or_default().insert(name.clone());
@@ -85,6 +89,18 @@ pub fn load(text: &str, context: &FileContext<'_>) -> Result<ScenarioFile, Scena
         format!("{file}: {reason} {}", keys.into_iter().collect::<Vec<_>>().join(", "))
     };
     Ok(ScenarioFile { variants, notes: loader.unused.into_iter().map(note).collect() })
+}
+
+/// Returns the values in a file of samples, given its path and the result of reading it.
+///
+/// # Errors
+/// It could not be read, is not UTF-8, or has no value.
+pub fn sample_lines(path: &str, text: Result<String, String>) -> Result<Vec<String>, String> {
+    let lines: Vec<String> = text?.lines().filter(|line| !line.trim().is_empty()).map(str::to_owned).collect();
+    if lines.is_empty() || lines.iter().any(|line| line.contains(char::REPLACEMENT_CHARACTER)) {
+        return Err(format!("{path} is empty or not UTF-8: write one value in each line"));
+    }
+    Ok(lines)
 }
 
 struct Loader<'a> {

@@ -21,6 +21,7 @@ mod quantity;
 mod removal;
 pub mod schema;
 mod selector;
+mod service;
 pub mod standard;
 mod time_span;
 mod timeline;
@@ -32,11 +33,12 @@ pub use clients::ClientOptions;
 pub use cluster::{ClusterSpec, Defaults, FIRST_CONTROLLER, OPEN_PROPERTY, VERSION_LIMIT};
 pub use error::{InvalidValue, ScenarioError};
 pub use expect::{Bounds, Expect, Expectation, MissedExpectation};
-pub use file::{FileContext, ScenarioFile, Variant, load};
+pub use file::{FileContext, ScenarioFile, Variant, load, sample_lines};
 pub use matrix::Matrix;
 pub use operation::AdminOperation;
 pub use properties::PropertyMap;
 pub use selector::{ClusterView, NodeSelector, PartitionView};
+pub use service::{EFFECTS, OutputCounts, json_pointer};
 pub use time_span::TimeSpan;
 pub use timeline::{ClientSplit, TimelineStep};
 pub use topic::TopicSpec;
@@ -59,7 +61,8 @@ pub struct Scenario {
     /// For gregor's own tests: the mutants that this scenario must catch.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pins: Vec<String>,
-    /// The length of the timeline. Afterwards all faults end, the cluster recovers, and all records are read.
+    /// The length of the timeline. Afterwards all faults end, the cluster recovers, and all records are read. With a
+    /// service it is an upper bound: the timeline ends once no step is left that could happen.
     pub duration: TimeSpan,
     /// For gregor's own tests: nodes make rare but legal choices, one more node is killed after the recovery, and an
     /// operator requests unclean elections for partitions that stay offline.

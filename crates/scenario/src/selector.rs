@@ -36,6 +36,8 @@ pub enum NodeSelector {
     TransactionCoordinator,
     /// `client 2`, counted from 1 through all workloads.
     Client(i32),
+    /// `service 2`: an instance of the service, counted from 1.
+    Service(i32),
 }
 
 /// The current state of a partition.
@@ -91,6 +93,7 @@ impl NodeSelector {
         let parsed = match words[..] {
             ["rack", name] => Some(Self::Rack(name.into())),
             ["client", number] => number.parse().ok().map(Self::Client),
+            ["service", number] => number.parse().ok().map(Self::Service),
             ["leader", "of", tp] => parse_partition(tp).map(Self::Leader),
             ["follower", "of", tp] => parse_partition(tp).map(Self::Follower),
             ["replica", number, "of", tp] => {
@@ -105,7 +108,8 @@ impl NodeSelector {
                 _ => "orders-0".to_owned(),
             };
             let of_partition = ["leader", "follower", "replica 2"].map(|role| format!("{role} of {tp}"));
-            let forms = ["1", "rack a", "client 1"].into_iter().chain(of_partition.iter().map(String::as_str));
+            let forms =
+                ["1", "rack a", "client 1", "service 1"].into_iter().chain(of_partition.iter().map(String::as_str));
             unknown("selector", text, forms.chain(ROLES.map(|(name, _)| name)))
         })
     }
@@ -159,6 +163,7 @@ impl NodeSelector {
                 one(replica, format!("{tp} has no replica {number}"))
             }
             Self::Client(number) => Err(format!("client {number} is not a node")),
+            Self::Service(number) => Err(format!("service {number} is not a node")),
         }
     }
 }
@@ -173,7 +178,13 @@ impl Scenario {
         let clients = self.clients().count();
         let replicas = |tp: &PartitionName| self.topic(&tp.topic).map(|topic| self.replicas(topic) as usize);
         selector.partition().map_or(Ok(()), |tp| self.check_partition(tp))?;
+        let instances = self.service().map_or(0, |service| service.clients);
         match selector {
+            NodeSelector::Service(number) if !(1..=instances).contains(number) => Err(format!(
+                "service {number} does not exist: the workload of kind \"service\" has {instances} clients"
+            )),
+            NodeSelector::Client(_) if instances > 0 => Err("only the service can be struck: write 'service 1'".into()),
+            NodeSelector::GroupCoordinator | NodeSelector::TransactionCoordinator if instances > 0 => Ok(None),
             NodeSelector::Client(number) if !(1..=clients).contains(&(*number as usize)) => {
                 Err(format!("client {number} does not exist: the workloads have {clients} clients, counted from 1"))
             }

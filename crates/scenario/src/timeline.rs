@@ -24,7 +24,8 @@ pub struct TimelineStep {
     /// The condition that triggers the step when it first holds, not before `at`: `high_watermark(orders-0) >= 400`,
     /// `isr(orders-0) <= 2`, `leader_epoch(orders-0) changes`, `transaction_records(PrepareCommit) changes`,
     /// `requests(EndTxn) >= 3`, `responses(JoinGroup) changes`. With the last two, a client fault without `node` hits
-    /// the client that sent or received the latest such message.
+    /// the client that sent or received the latest such message. With a service they count only its messages, and the
+    /// step happens before the message arrives; `requests(Produce) has 7` waits for the output of the record `gr-000007`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub when: Option<String>,
     /// The time between `when` first holding and the step.
@@ -39,7 +40,7 @@ pub struct TimelineStep {
     pub fault: Option<String>,
     /// The target of the fault: `2`, `[1, 2]`, `all`, `all brokers`, `all controllers`, `rack a`,
     /// `leader of orders-0`, `follower of orders-0`, `replica 2 of orders-0`, `active controller`,
-    /// `majority of controllers`, `group coordinator`, `transaction coordinator`, or `client 1`.
+    /// `majority of controllers`, `group coordinator`, `transaction coordinator`, `client 1`, or `service 1`.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
     #[schemars(with = "Option<Scalar>")]
     pub node: Option<String>,
@@ -57,9 +58,12 @@ pub struct TimelineStep {
     /// For `isolate`: which clients reach the isolated nodes.
     #[serde(skip_serializing_if = "is_default")]
     pub clients: ClientSplit,
-    /// For the faults that delay messages: their API, such as `Produce`.
+    /// For the faults of messages: their API, such as `Produce`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub api: Option<String>,
+    /// For `reject-request`: the name of the error. For Produce, the default is `NOT_ENOUGH_REPLICAS`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
     /// The delay of a link or of messages, or each node's downtime in a rolling restart, such as `"200ms"`.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
     pub delay: Option<String>,
@@ -195,7 +199,7 @@ impl TimelineStep {
         }
         let needs_api = self.fault_spec().is_some_and(|spec| spec.target == TargetKind::Messages);
         match &self.api {
-            None if needs_api => fail("fault", "this fault delays the messages of one API: write api = \"Produce\""),
+            None if needs_api => fail("fault", "this fault affects the messages of one API: write api = \"Produce\""),
             Some(_) if !needs_api => fail("api", "'api' has no effect on this step: remove it"),
             Some(name) if self.api_key().is_none() => {
                 fail("api", &unknown("API", name, API_TABLE.iter().map(|api| api.name)))
@@ -239,6 +243,7 @@ impl Scenario {
     /// Checks a step. A generated step may have a target or a time that never comes, because it is optional.
     pub(crate) fn check_step(&self, step: &TimelineStep) -> Result<(), InvalidValue> {
         step.check_syntax()?;
+        self.check_step_of_service(step)?;
         let is_scripted = self.generated.is_none();
         let at = |key| move |message: String| InvalidValue::at(&[key], message);
         for (key, text) in [("when", &step.when), ("until", &step.until)] {
@@ -257,7 +262,7 @@ impl Scenario {
             let selector = NodeSelector::parse(text).map_err(at(key))?;
             let target = step.fault_spec().filter(|_| key == "node").map_or(TargetKind::Node, |spec| spec.target);
             let takes_client = matches!(target, TargetKind::Client | TargetKind::Messages);
-            if matches!(selector, NodeSelector::Client(_)) && !takes_client {
+            if matches!(selector, NodeSelector::Client(_) | NodeSelector::Service(_)) && !takes_client {
                 return Err(at(key)("this step cannot target a client: write 'client-kill' or 'client-pause'".into()));
             }
             if is_scripted {
@@ -278,7 +283,7 @@ impl Scenario {
         let voters = self.cluster.initial_voters();
         let selects_any = |is_valid: &dyn Fn(&i32) -> bool| nodes.as_ref().is_none_or(|ids| ids.iter().any(is_valid));
         match target {
-            TargetKind::Client if !matches!(selector, NodeSelector::Client(_)) => {
+            TargetKind::Client if !matches!(selector, NodeSelector::Client(_) | NodeSelector::Service(_)) => {
                 Err("this fault targets a client: write node = \"client 1\"".into())
             }
             TargetKind::Broker if !selects_any(&|id| *id <= self.cluster.brokers) => {
@@ -310,6 +315,7 @@ impl Scenario {
         let selects_all = selected.flatten().is_some_and(|ids| ids.len() == nodes);
         match spec.name {
             "rolling-restart" => Ok(()),
+            _ if self.strikes_service(step) => Ok(()),
             _ if step.node.is_none() && !matches!(spec.target, TargetKind::Client | TargetKind::Cluster) => {
                 let topic = &self.topics[0].name;
                 fail("fault", &format!("'{}' needs a target: write node = \"leader of {topic}-0\"", spec.name))

@@ -1,7 +1,7 @@
 //! Pure. The workloads of a scenario: sets of clients with the same behaviour.
 
 use crate::{
-    ClientOptions, Defaults, InvalidValue, PropertyMap, Scenario, TransactionSpec,
+    ClientOptions, Defaults, InvalidValue, OutputCounts, PropertyMap, Scenario, TransactionSpec,
     error::unknown,
     is_default, is_one, one,
     properties::{KeyUse, PropertyOwner},
@@ -9,6 +9,7 @@ use crate::{
 use client::consumer::GroupProtocol;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 const CLIENTS_MAX: i32 = 200;
 const RATE_PER_S: u32 = 20;
@@ -48,9 +49,10 @@ const IGNORED_WITHOUT_GROUP: [&str; 11] = [
 pub struct Workload {
     /// The behaviour of the clients.
     pub kind: WorkloadKind,
-    /// The topic that the clients use.
+    /// The topic that the clients use. Only a service that reads no topic omits it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub topic: String,
-    /// The number of clients. The default is 1.
+    /// The number of clients, or of a service's instances. The default is 1.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub clients: i32,
     /// The records per second that each producer sends. The default is 20.
@@ -59,13 +61,15 @@ pub struct Workload {
     /// Whether a producer waits for the result of each record before it sends the next.
     #[serde(default, skip_serializing_if = "is_default")]
     pub waits: bool,
-    /// The number of records after which a producer stops. The default is no limit.
+    /// The number of records after which a producer stops. The default is no limit; for a service's input it is 24,
+    /// or the number of samples.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<u64>,
-    /// The number of distinct record keys. With keys, some records are tombstones. By default records have no keys.
+    /// The number of distinct record keys. With keys, some records are tombstones, except in a service's input. By
+    /// default records have no keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<u32>,
-    /// Whether group members commit offsets after or before they process the records.
+    /// Whether group members commit offsets after or before they process the records, or what a service promises.
     #[serde(default, skip_serializing_if = "is_default")]
     pub delivers: DeliverySemantics,
     /// Whether group members keep leaving, crashing, stalling and rejoining, and vary how they commit. By default they
@@ -87,6 +91,57 @@ pub struct Workload {
     /// The transactions of `transact` and `pipeline` clients.
     #[serde(default, skip_serializing_if = "is_default")]
     pub transactions: TransactionSpec,
+    /// For a service's input: the value of each record. `{id}` becomes an id such as `gr-000007`, and `{number}` a
+    /// numeric one. The default is `"{id}"`. Each record also has its id in the header `gregor-id`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+    /// For a service's input: several values, which the records take in turn.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub values: Vec<String>,
+    /// For a service's input: the path of a file whose lines are the `values`, relative to the scenario file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub samples: Option<String>,
+    /// For a service's input: the field of each JSON value that gets the record's id, such as `order.id`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id_field: Option<String>,
+    /// For a service's input: the field of each JSON value that is the record's key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_field: Option<String>,
+    /// For a service's input: whether a few records are sent whenever the service has fetched the previous ones. This
+    /// replaces `rate_per_s`, and makes failures repeat more often.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lockstep: bool,
+    /// The service's program and its arguments, run in the working directory. It gets `KAFKA_BOOTSTRAP_SERVERS`,
+    /// `GREGOR_INSTANCE` and `GREGOR_RUN_DIR`, and without a `topic` the file `GREGOR_INPUT` with one value in each line.
+    /// `{bootstrap}`, `{instance}` and `{input}` expand in arguments.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub command: Vec<String>,
+    /// The topics that the service writes. Their committed records are searched for the ids of the input.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub output: Vec<String>,
+    /// Whether the service promises that the outputs of one key are in the order of its inputs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ordered: bool,
+    /// Whether the service promises no duplicate of an input that it has received only once.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub no_retry_duplicates: bool,
+    /// Whether the group members and transactions of a killed or paused instance last until their timeouts. By default
+    /// gregor ends them at once.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub waits_for_timeouts: bool,
+    /// A command that resets the service's external state before each run. Such runs never overlap.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub setup: Vec<String>,
+    /// A command that prints one line for each side effect of the service. The lines are judged like output records.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub effects: Vec<String>,
+    /// A command that must exit with 0 once the service has finished. It reads the committed input as JSON lines.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub check: Vec<String>,
+    /// How many outputs each input has, by topic or for `"(effects)"`: `{ invoices = 1 }`, or a table with a number for
+    /// each id. By default a run without faults measures this first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expected: Option<BTreeMap<String, OutputCounts>>,
 }
 
 fn default_rate() -> u32 {
@@ -115,6 +170,21 @@ impl Workload {
             config: None,
             properties: PropertyMap::new(),
             transactions: TransactionSpec::default(),
+            value: None,
+            values: Vec::new(),
+            samples: None,
+            id_field: None,
+            key_field: None,
+            lockstep: false,
+            command: Vec::new(),
+            output: Vec::new(),
+            ordered: false,
+            no_retry_duplicates: false,
+            waits_for_timeouts: false,
+            setup: Vec::new(),
+            effects: Vec::new(),
+            check: Vec::new(),
+            expected: None,
         }
     }
 
@@ -136,20 +206,35 @@ impl Workload {
     }
 
     /// Returns a key that is set although this kind of client ignores it.
-    fn unused_key(&self) -> Option<&'static str> {
-        use WorkloadKind::{Commit, Group, Inspect, Produce, Quotas, Recreate, Tenant, Transact};
+    fn unused_key(&self, has_service: bool) -> Option<&'static str> {
+        use WorkloadKind::{Commit, Group, Inspect, Produce, Quotas, Recreate, Service, Tenant, Transact};
+        let (is_input, is_service) = (has_service && self.describes_input(), self.kind == Service);
         let paced = [Produce, Transact, Recreate, Tenant, Quotas, Commit, Inspect];
         let is = |kinds: &[WorkloadKind]| kinds.contains(&self.kind);
         let unused = [
-            ("rate_per_s", self.rate_per_s != RATE_PER_S && !is(&paced)),
+            ("rate_per_s", self.rate_per_s != RATE_PER_S && (self.lockstep || !is(&paced))),
             ("waits", self.waits && !is(&[Produce])),
-            ("records", self.records.is_some() && !is(&[Produce, Transact])),
-            ("keys", self.keys.is_some() && !self.kind.produces()),
-            ("delivers", !is_default(&self.delivers) && !is(&[Group])),
+            ("records", self.records.is_some() && !is(&[Produce, Transact]) && !is_input),
+            ("keys", self.keys.is_some() && (self.key_field.is_some() || !self.kind.produces())),
+            ("delivers", !is_default(&self.delivers) && !is(&[Group, Service])),
             ("churn", self.churn && !is(&[Group])),
             ("pattern", self.pattern.is_some() && !is(&[Group])),
             ("mixed_protocols", self.mixed_protocols && !self.kind.joins_group()),
             ("transactions", !is_default(&self.transactions) && !self.is_transactional()),
+            ("value", self.value.is_some() && !is_input),
+            ("values", !self.values.is_empty() && !is_input),
+            ("id_field", self.id_field.is_some() && !is_input),
+            ("key_field", self.key_field.is_some() && (is_service || !is_input)),
+            ("lockstep", self.lockstep && (is_service || !is_input)),
+            ("command", !self.command.is_empty() && !is_service),
+            ("output", !self.output.is_empty() && !is_service),
+            ("ordered", self.ordered && !is_service),
+            ("no_retry_duplicates", self.no_retry_duplicates && !is_service),
+            ("waits_for_timeouts", self.waits_for_timeouts && !is_service),
+            ("setup", !self.setup.is_empty() && !is_service),
+            ("effects", !self.effects.is_empty() && !is_service),
+            ("check", !self.check.is_empty() && !is_service),
+            ("expected", self.expected.is_some() && !is_service),
         ];
         unused.into_iter().find(|(_, is_unused)| *is_unused).map(|(key, _)| key)
     }
@@ -171,6 +256,8 @@ pub enum WorkloadKind {
     Transact,
     /// Consumes as a group member, and writes each record's output and the group's offsets in one transaction.
     Pipeline,
+    /// Your own program, as real processes. The `produce` workloads write its input.
+    Service,
     /// Uses raw connections: sends malformed or incomplete requests and leaves responses unread.
     Raw,
     /// Repeatedly deletes and recreates the topic, and produces to it while it exists.
@@ -202,7 +289,7 @@ impl WorkloadKind {
     pub fn is_operator(self) -> bool {
         match self {
             Self::Produce | Self::Consume | Self::Reread | Self::Group | Self::Raw => false,
-            Self::Transact | Self::Pipeline => false,
+            Self::Transact | Self::Pipeline | Self::Service => false,
             Self::Tenant | Self::Acls | Self::Quotas => true,
             Self::Commit | Self::Inspect => true,
             Self::Recreate | Self::Reassign | Self::Reconfigure | Self::DeleteRecords | Self::Grow | Self::Throttle => {
@@ -232,6 +319,7 @@ impl WorkloadKind {
             Self::Produce | Self::Transact => "producer",
             Self::Consume | Self::Reread | Self::Group => "consumer",
             Self::Pipeline => "pipeline",
+            Self::Service => "service",
             Self::Raw => "raw client",
             Self::Tenant => "tenant",
             _ => "admin",
@@ -249,7 +337,7 @@ impl WorkloadKind {
     }
 }
 
-/// The delivery semantics of a group's members.
+/// The delivery semantics of a group's members, or of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum DeliverySemantics {
@@ -258,13 +346,18 @@ pub enum DeliverySemantics {
     AtLeastOnce,
     /// Members commit before processing, and skip the records whose commit was not acknowledged.
     AtMostOnce,
+    /// Only for a service: each input has its outputs once.
+    ExactlyOnce,
 }
 
 impl Scenario {
     pub(crate) fn check_workload(&self, workload: &Workload) -> Result<(), InvalidValue> {
         use WorkloadKind::{Acls, Quotas, Tenant};
         let fail = |key, message: String| Err(InvalidValue::at(&[key], message));
-        if let Some(name) = workload.topics().find(|name| self.topic(name).is_none()) {
+        if workload.topic.is_empty() && workload.kind != WorkloadKind::Service {
+            return fail("kind", "'topic' is missing: each workload needs topic = \"NAME\"".into());
+        }
+        if let Some(name) = workload.topics().find(|name| !name.is_empty() && self.topic(name).is_none()) {
             return fail("topic", unknown("topic", name, self.topics.iter().map(|topic| topic.name.as_str())));
         }
         if !(1..=CLIENTS_MAX).contains(&workload.clients) {
@@ -280,13 +373,19 @@ impl Scenario {
             let reason = error.to_string();
             return fail("pattern", format!("invalid pattern: {}", reason.lines().last().unwrap_or_default()));
         }
+        if workload.kind == WorkloadKind::Group && workload.delivers == DeliverySemantics::ExactlyOnce {
+            return fail("delivers", "a group has no transactions: write kind = \"pipeline\"".into());
+        }
+        if self.service().is_some() {
+            self.check_beside_service(workload)?;
+        }
         let options = workload.options(self.cluster.defaults);
         options.check(workload.is_transactional()).map_err(|invalid| invalid.within("properties"))?;
         self.check_transactions(workload).or_else(|message| fail("transactions", message))?;
         if self.generated.is_some() {
             return Ok(());
         }
-        if let Some(key) = workload.unused_key() {
+        if let Some(key) = workload.unused_key(self.service().is_some()) {
             return fail(key, format!("'{key}' has no effect on this kind of workload: remove it"));
         }
         let writes_keyless = workload.kind == WorkloadKind::Produce && workload.keys.is_none();

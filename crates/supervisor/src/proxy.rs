@@ -10,16 +10,14 @@ mod clients;
 mod faults;
 mod links;
 mod log;
-mod message;
 mod nodes;
-mod rejection;
-mod subjects;
 
 pub use faults::{FaultStatus, RequestFault, RequestFaults};
 pub use links::{CLIENTS, Link, LinkFault, NetworkFaults, links};
 pub use log::{RecordedRequest, RequestFilter, RequestLog};
 
 use crate::{LocalNode, SupervisorError};
+use proxy::subjects::TopicNames;
 use runtime::{
     net::{Listener, Stream},
     sync::{Lock, Shutdown, mpsc, oneshot},
@@ -28,7 +26,6 @@ use runtime::{
 };
 use security::ListenerSecurity;
 use std::{sync::Arc, time::Duration};
-use subjects::TopicNames;
 
 /// How often the port of a node that is down is tried.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);

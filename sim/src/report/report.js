@@ -63,6 +63,11 @@ function addRows(list, rows) {
 const unbroken = (text) => text.replace(/(\d) s\b/g, "$1\u00a0s").replace(/(roker) (\d)/g, "$1\u00a0$2");
 const findingRow = (term, { summary, cause }) => [term, element("strong", "", summary), " " + unbroken(cause)];
 
+const explanationRow = ({ heading, lines, is_verbatim }) => [
+  heading,
+  is_verbatim ? element("pre", "", lines.join("\n")) : unbroken(lines.join(" ")),
+];
+
 function settingsRow() {
   const topics = Object.keys(run.topics);
   const topic = topics.find((name) => name === focus?.partition?.replace(/-\d+$/, "")) ?? topics[0];
@@ -93,7 +98,7 @@ function renderVerdict() {
     rows.push(["Injected bug", sentence(mutant.about ?? "not described in this build"), name]);
   }
   byId("headline").textContent = headline;
-  addRows(byId("cause"), [...rows, settingsRow()]);
+  addRows(byId("cause"), run.explanation && !isViolation ? run.explanation.map(explanationRow) : [...rows, settingsRow()]);
 }
 
 function renderOutcomes() {

@@ -1,6 +1,7 @@
 //! Pure. The summary of a run, written to `run.json` in the run's directory.
 
 use crate::{
+    external::ServiceSummary,
     run::{Finding, RunFailure, RunOutcome},
     search::token::{CODE_VERSION, ReplayToken, SimJob},
 };
@@ -48,6 +49,9 @@ pub struct RunSummary {
     pub faults: BTreeMap<String, u64>,
     /// The hit count of each coverage point that was reached.
     pub reached: BTreeMap<String, u64>,
+    /// What the user's service did, if the scenario has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<ServiceSummary>,
 }
 
 impl RunSummary {
@@ -72,6 +76,7 @@ impl RunSummary {
             history: outcome.history.clone(),
             faults: outcome.faults.clone(),
             reached: outcome.reached.clone(),
+            service: outcome.service.clone(),
         }
     }
 }

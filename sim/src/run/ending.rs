@@ -103,7 +103,7 @@ impl Runner {
     }
 
     /// Waits until the cluster has recovered, and returns how long that took.
-    async fn await_recovery(&mut self, operator_delay: u64) -> Result<Duration, AbortReason> {
+    pub(super) async fn await_recovery(&mut self, operator_delay: u64) -> Result<Duration, AbortReason> {
         let settles_within = self.scenario.settles_within().as_nanos() as u64;
         let (began_at, mut operator_acted) = (now_ns(), false);
         let mut elects_at = (operator_delay > 0).then_some(began_at + operator_delay);

@@ -2,7 +2,7 @@
 //!
 //! All times in seconds count from the start of the timeline, as the times in a scenario file do.
 
-use crate::recording::RecordingEntry;
+use crate::{external::ServiceSummary, recording::RecordingEntry};
 use history::outcomes::{OutcomeName, Outcomes};
 use scenario::MissedExpectation;
 use serde::{Deserialize, Serialize};
@@ -57,6 +57,8 @@ pub struct RunOutcome {
     /// The events in the range `RunOptions::keep`, as text. The second word of a line is its time since the start of
     /// the first node.
     pub kept: Vec<String>,
+    /// What the user's service did, if the scenario has one.
+    pub service: Option<ServiceSummary>,
     /// The recording, if one was requested.
     #[serde(skip)]
     pub recorded: Vec<RecordingEntry>,
@@ -106,7 +108,7 @@ pub enum FailureKind {
     Scenario,
     /// The clients experienced something that the scenario does not allow.
     Expectation,
-    /// The program under test returned an error.
+    /// The program under test returned an error, or the user's service broke its promise.
     Service,
 }
 
@@ -117,6 +119,7 @@ pub struct RunFailure {
     pub kind: FailureKind,
     /// What two runs that fail in the same way have in common: the name of the violated invariant; `panic`,
     /// `deadlock`, `time-limit` or `stuck`; `setup` or `step`; the key of the first missed expectation; or `service`.
+    /// A user's service fails with `lost`, `duplicated`, `reordered`, `aborted_read`, `check` or `stalled`.
     pub name: String,
     /// A description of the failure.
     pub what: String,
@@ -144,8 +147,12 @@ impl RunOutcome {
         };
         match kind {
             FailureKind::Violation => format!("Bug in gregor: {name} at {at_seconds:.1} s: {what}."),
+            FailureKind::Scenario if name == crate::external::UNUSABLE => {
+                format!("The service cannot be tested: {what}.")
+            }
             FailureKind::Scenario => format!("The scenario did not run as written: {what}."),
             FailureKind::Expectation => format!("This configuration misses an expectation: {what}."),
+            FailureKind::Service if self.service.is_some() => format!("The service failed: {what}."),
             FailureKind::Service => format!("The program under test failed: {what}."),
         }
     }

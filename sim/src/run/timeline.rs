@@ -3,10 +3,11 @@
 use super::{Runner, TICK_NS};
 use crate::{
     event::ClusterEvent,
+    external::ServiceProgress,
     workloads,
     world::{
         SimCluster,
-        faults::{self, EndResult, Fault, FaultTarget, rolling_restart},
+        faults::{self, EndResult, Fault, FaultTarget, rolling_restart, service::ServiceFault},
     },
 };
 use client::PartitionName;
@@ -53,7 +54,7 @@ pub(super) struct StepState {
 }
 
 impl StepState {
-    fn omit(&mut self, step: usize, reason: impl Into<String>) {
+    pub fn omit(&mut self, step: usize, reason: impl Into<String>) {
         self.omitted.push(OmittedStep { step, at: now_ns(), reason: reason.into() });
     }
 
@@ -90,6 +91,8 @@ impl Runner {
     /// Executes the timeline until it ends or an invariant is violated.
     pub(super) async fn run_timeline(&mut self) {
         let (violated, ended, changed) = (self.cluster.violated(), self.cluster.exited(), self.cluster.changed());
+        let service = self.cluster.external.clone();
+        let of_service = service.as_ref().map(|service| service.changed()).unwrap_or_default();
         let mut steps: Vec<PendingStep> = self.scenario.timeline.iter().map(PendingStep::new).collect();
         let ends_at = self.began_at + self.scenario.duration.nanos();
         loop {
@@ -108,7 +111,7 @@ impl Runner {
             if self.has_violation() {
                 return;
             }
-            if now >= ends_at {
+            if now >= ends_at || service.as_ref().is_some_and(|service| self.is_over(&steps, service.progress())) {
                 return self.omit_unfinished(&steps);
             }
             let active = &self.steps.active;
@@ -128,7 +131,23 @@ impl Runner {
                 () = violated.notified() => {}
                 () = ended.notified() => {}
                 () = changed.notified(), if waits_for_change => {}
+                () = of_service.notified() => {}
                 () = sleep_until_ns(next) => {}
+            }
+        }
+    }
+
+    /// Returns whether the timeline of a service has nothing left that could happen.
+    fn is_over(&self, steps: &[PendingStep], progress: ServiceProgress) -> bool {
+        let is_timed = |pending: &PendingStep| pending.next_at.is_some() && !pending.was_due;
+        let mut pending = steps.iter().filter(|pending| pending.next_at.is_some() || pending.condition.is_some());
+        match progress {
+            ServiceProgress::Ended => true,
+            ServiceProgress::Starting | ServiceProgress::Busy => {
+                pending.next().is_none() && self.steps.active.is_empty()
+            }
+            ServiceProgress::Idle => {
+                !pending.any(is_timed) && self.steps.active.iter().all(|active| active.ends_at.is_none())
             }
         }
     }
@@ -174,6 +193,10 @@ impl Runner {
             nodes.retain(|id| down.contains(id) && !self.cluster.is_lost(*id));
             nodes.iter().for_each(|id| self.cluster.start(*id));
             return if nodes.is_empty() { Err("none of its nodes is down".into()) } else { Ok(()) };
+        }
+        if self.scenario.strikes_service(step) {
+            let (name, fault) = (step.fault_spec().expect("the step has a fault").name, ServiceFault::new(number));
+            return Ok(self.activate((number, step), name, Box::new(fault))?);
         }
         let mut nodes = self.targets(step)?;
         let is_scripted = self.scenario.generated.is_none();
@@ -232,11 +255,25 @@ impl Runner {
         let kind = step.fault.as_deref().and_then(faults::find).expect("the scenario was validated");
         let mut fault = (kind.create)(target);
         fault.take_other_nodes(other_nodes);
+        self.activate((number, step), kind.name, fault)
+    }
+
+    fn activate(
+        &mut self,
+        (number, step): (usize, &TimelineStep),
+        kind: &'static str,
+        mut fault: Box<dyn Fault>,
+    ) -> Result<(), &'static str> {
         let what = fault.begin(&mut self.cluster)?;
+        if let Some(service) = &self.cluster.external {
+            service.note_fault(&what);
+        }
         let (id, impairs) = (self.cluster.next_fault_id(), fault.impairs(&self.cluster));
-        observe::emit(|| ClusterEvent::FaultBegan { id, kind: kind.name, what, impairs });
-        // A rolling restart does its work in `Fault::end`.
-        let duration = if kind.name == rolling_restart::KIND.name { Some(TimeSpan::millis(1)) } else { step.duration };
+        observe::emit(|| ClusterEvent::FaultBegan { id, kind, what, impairs });
+        // A rolling restart does its work in `Fault::end`. A service's timeline must not wait for a fault without end.
+        let is_brief = kind == rolling_restart::KIND.name
+            || (self.cluster.external.is_some() && step.fault_spec().is_some_and(|spec| !spec.has_duration));
+        let duration = if is_brief { Some(TimeSpan::millis(1)) } else { step.duration };
         let ends_at = duration.map(|duration| now_ns() + duration.nanos());
         let mut until = parse_condition(step.until.as_ref());
         if let Some(condition) = &mut until {
@@ -244,7 +281,7 @@ impl Runner {
             // poll.
             holds(condition, &self.cluster);
         }
-        self.steps.active.push(ActiveFault { step: number, id, kind: kind.name, ends_at, until, fault });
+        self.steps.active.push(ActiveFault { step: number, id, kind, ends_at, until, fault });
         Ok(())
     }
 

@@ -15,6 +15,9 @@ impl Runner {
         shared.borrow_mut().checker.end(end);
         let omitted = self.steps.take_omitted();
         let mut outcome = self.judge(&shared.borrow(), &omitted);
+        if let Some(result) = self.service_result.take() {
+            result.complete(&self.scenario, &mut outcome);
+        }
         let timeline = &mut shared.borrow_mut().timeline;
         match &outcome.failure {
             Some(failure) => timeline.log(now_ns(), "FAILED", &failure.name),
@@ -71,7 +74,8 @@ impl Runner {
         let (ledger, scenario) = (&shared.checker.ledger, &self.scenario);
         let (own_changes, leader_changes) = self.leader_changes.unwrap_or_else(|| self.count_leader_changes());
         let measured = self.measure(shared, own_changes);
-        let is_complete = shared.checker.violation.is_none() && self.setup_error.is_none();
+        let is_complete =
+            shared.checker.violation.is_none() && self.setup_error.is_none() && scenario.service().is_none();
         let missed = if is_complete { scenario.missed_expectations(&measured.outcomes) } else { Vec::new() };
         let is_optional =
             |omitted: &&OmittedStep| scenario.generated.is_some() || scenario.timeline[omitted.step].optional;

@@ -132,6 +132,8 @@ pub struct ProcessOptions<'a> {
     pub canary: Option<&'a str>,
     /// The run directory that receives the recording of the run.
     pub folder: Option<&'a Path>,
+    /// Whether a run with a service is replayed, and gets its directory, even if it passes.
+    pub records: bool,
 }
 
 struct RunningJob {
@@ -368,9 +370,11 @@ fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &Repo
     if options.second && job.source == SWARM {
         command.current_dir("/");
     }
-    if options.second {
-        // Record only the second run, which also verifies that recording does not change the trace.
+    if options.second || options.records {
+        // Recording only the second run also verifies that it does not change the trace.
         command.arg("--record");
+    }
+    if options.second {
         command.env_clear().env("TZ", "Asia/Kathmandu").env("HOME", "/nowhere").env("PADDING", "x".repeat(4_000));
     }
     let child = command.env("RUST_BACKTRACE", "0").args(["--", &job.source]).spawn()?;

@@ -7,7 +7,7 @@
 //! steps that it wins. One seed in eight instead varies a built-in scenario (`sim/src/search/swarm/variation.rs`).
 
 use crate::world::faults::{self, FaultKind, hold};
-use draws::KeyedRng;
+pub use draws::KeyedRng;
 use scenario::{
     Budget, ClientSplit, ClusterSpec, Defaults, DeliverySemantics, Generated, PropertyMap, Scenario, TimeSpan,
     TimelineStep, TopicSpec, Workload, WorkloadKind, fault::Parameter,

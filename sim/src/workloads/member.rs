@@ -338,7 +338,7 @@ impl MemberProcess {
     /// all records unless the commit is acknowledged, and with churn occasionally crashes partway through them.
     async fn count_to_process(&self, read: usize, healed: &Shutdown) -> usize {
         match self.delivers {
-            DeliverySemantics::AtLeastOnce => read,
+            DeliverySemantics::AtLeastOnce | DeliverySemantics::ExactlyOnce => read,
             DeliverySemantics::AtMostOnce if read == 0 || !self.commit(self.commits).await => 0,
             DeliverySemantics::AtMostOnce
                 if self.events.has_churn && !healed.is_requested() && rand::range(0..CRASHES_EVERY) == 0 =>

@@ -43,6 +43,11 @@ impl WorkloadClient {
         Self { program: Box::new(program), pending, may_be_killed, departure: None }
     }
 
+    /// Creates a client that no fault of the simulator kills.
+    pub fn unkillable(program: impl Fn() -> ClientProgram + Send + 'static) -> Self {
+        Self::new(false, PendingOperations::default(), program)
+    }
+
     /// Returns the program for a new process of this client.
     pub fn start(&self) -> ClientProgram {
         (self.program)()

@@ -47,6 +47,7 @@ mod quorum;
 mod reset;
 mod restart;
 pub mod rolling_restart;
+pub mod service;
 mod slow_cpu;
 mod slow_link;
 mod sync_fails;
@@ -192,10 +193,10 @@ mod tests {
 
     #[test]
     fn every_fault_of_scenario_files_has_one_implementation_with_its_parameter() {
-        let named: BTreeMap<_, _> =
-            scenario::fault::ALL.iter().map(|spec| (spec.name, spec.parameter.is_some())).collect();
+        let specs = || scenario::fault::ALL.iter().filter(|spec| !spec.needs_service);
+        let named: BTreeMap<_, _> = specs().map(|spec| (spec.name, spec.parameter.is_some())).collect();
         let built: BTreeMap<_, _> = all().iter().map(|kind| (kind.name, kind.strength.is_some())).collect();
-        assert_eq!((named.len(), built.len()), (scenario::fault::ALL.len(), all().len()));
+        assert_eq!((named.len(), built.len()), (specs().count(), all().len()));
         assert_eq!(named, built);
     }
 }

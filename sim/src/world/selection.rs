@@ -24,7 +24,8 @@ impl SimCluster {
         let partition = state(selector.partition().and_then(|name| ledger.resolve_name(name))).map(|state| {
             PartitionView { leader: state.leader.map(|id| id.0), replicas: ids(&state.replicas), isr: ids(&state.isr) }
         });
-        let of_group = state(self.first_group.as_deref().and_then(|group| ledger.offsets_partition(group)));
+        let group = self.external.as_ref().map_or_else(|| self.first_group.clone(), |service| service.group());
+        let of_group = state(group.as_deref().and_then(|group| ledger.offsets_partition(group)));
         let view = ClusterView {
             partition,
             active_controller: shared.timeline.active_controller(),
@@ -36,6 +37,9 @@ impl SimCluster {
 
     /// Returns the current value of what a condition tests, or `None` if its partition does not exist.
     pub fn measure(&self, measure: &Measure) -> Option<i64> {
+        if let Some(service) = self.external.as_ref().filter(|_| measure.api().is_some()) {
+            return Some(service.count(measure) as i64);
+        }
         let ledger = self.ledger();
         let state = |name: &PartitionName| ledger.image.partition(ledger.resolve_name(name)?);
         let transactions = || ledger.image.topic_by_name(protocol::transaction::TRANSACTION_STATE_TOPIC);
@@ -50,6 +54,7 @@ impl SimCluster {
             Measure::TransactionRecords(state) => transactions().map(|_| ledger.transactions.count(*state) as i64)?,
             Measure::NextProducerIds => transactions().map(|_| ledger.transactions.next_producer_ids as i64)?,
             Measure::Requests(_) | Measure::Responses(_) => self.messages(measure).count as i64,
+            Measure::Carrying { .. } => return None,
         })
     }
 

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 mod subcommands;
 
 #[cfg(feature = "simulation")]
-pub use subcommands::results;
+pub use subcommands::{results, services};
 
 /// Simulate whole clusters deterministically: see what failures cost, run scenarios in CI, search for bugs
 #[derive(clap::Args)]

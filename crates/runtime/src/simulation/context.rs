@@ -103,7 +103,7 @@ impl Simulation {
             system_now: Cell::new(0),
             system_clock: madsim::time::TimeHandle::current(),
             // This runs inside madsim's context but outside any node, so the date derives from the seed.
-            wall_base: crate::time::wall_now(),
+            wall_base: options.start_date_ms.unwrap_or_else(crate::time::wall_now),
             current: Cell::default(),
             nodes: RefCell::default(),
             executor: RefCell::default(),

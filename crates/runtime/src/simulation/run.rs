@@ -25,7 +25,7 @@ use std::{
     time::Duration,
 };
 
-/// The options of a simulation run. Only `buggify` and `mutant` affect the events in it.
+/// The options of a simulation run. Only `buggify`, `mutant` and `start_date_ms` affect the events in it.
 #[derive(Clone, Debug)]
 pub struct SimOptions {
     /// The zero-based range of events whose text is kept, used to find where two runs first diverge.
@@ -40,6 +40,9 @@ pub struct SimOptions {
     pub watchdog_timeout: Duration,
     /// The maximum duration of the run in virtual time.
     pub time_limit: Option<Duration>,
+    /// What the nodes' wall clocks read at the start, in milliseconds since the Unix epoch. The default derives from the
+    /// seed.
+    pub start_date_ms: Option<i64>,
 }
 
 impl Default for SimOptions {
@@ -52,6 +55,7 @@ impl Default for SimOptions {
             observe_network: false,
             watchdog_timeout: Duration::from_secs(60),
             time_limit: Some(Duration::from_secs(86_400)),
+            start_date_ms: None,
         }
     }
 }

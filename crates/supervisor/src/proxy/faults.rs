@@ -1,16 +1,17 @@
 //! Request faults: what a test asks for, whether it can work, and which request gets it.
 
-use super::{
-    RANK, RecordedRequest,
-    rejection::{self, Rejection, Selection},
-    subjects::{self, GROUPS, PARTITION_LISTS, TRANSACTIONAL_ID},
-};
+use super::{RANK, RecordedRequest};
 use crate::{SupervisorError, error::unknown};
 use protocol::{
     api::{API_TABLE, Api, Plane},
     error_code::ErrorCode,
 };
-use runtime::sync::{Lock, Shutdown, ShutdownTrigger, shutdown};
+use proxy::{
+    Effect, FiredFault, When,
+    rejection::{self, Rejection, Selection},
+    subjects::{self, GROUPS, PARTITION_LISTS, TRANSACTIONAL_ID},
+};
+use runtime::sync::{Lock, ShutdownTrigger, shutdown};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -59,30 +60,6 @@ enum Action {
     Drop,
     Delay,
     Close,
-}
-
-/// Whether a fault strikes the request, or the response to a request that has succeeded.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum When {
-    #[default]
-    Before,
-    After,
-}
-
-#[derive(Clone, Debug)]
-pub(super) enum Effect {
-    Error(Rejection),
-    Drop,
-    Delay(Duration),
-    Close,
-}
-
-/// A fault that one request has got.
-pub(super) struct FiredFault {
-    pub(super) effect: Effect,
-    /// Requested when the fault is removed or healed, which ends a delay and a silence.
-    pub(super) ended: Shutdown,
 }
 
 /// A fault and its count, as the control API reports it.

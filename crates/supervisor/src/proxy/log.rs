@@ -1,7 +1,8 @@
 //! The latest requests of clients. Each API has its own queue, so that polls and heartbeats displace nothing else.
 
-use super::{RANK, faults::find_api, subjects::Subjects};
+use super::{RANK, faults::find_api};
 use crate::SupervisorError;
+use proxy::subjects::Subjects;
 use runtime::sync::Lock;
 use serde::{Deserialize, Serialize, Serializer};
 use std::{

@@ -12,11 +12,12 @@ mod nodes;
 mod phases;
 mod timeline;
 mod with_command;
+mod with_service;
 
 pub use with_command::{load_for_test, play_during};
 
 use crate::{
-    commands::sim::results,
+    commands::sim::{results, services},
     output::{CliError, OutputFormat, print_json},
 };
 use judgement::HistoryRecorder;
@@ -43,8 +44,8 @@ const TICK: Duration = Duration::from_millis(20);
 #[command(
     after_help = "Examples:\n  gregor cluster run isr/leader-power-loss\n  gregor cluster run my.toml\n  gregor \
          cluster run my.toml --kafka kafka_2.13-4.3.1\n\nThe nodes use a temporary directory instead of --dir. It is \
-         removed at the end, unless the run fails.\nDisk, clock and client faults are available only in the \
-         simulator: use gregor sim run."
+         removed at the end, unless the run fails.\nDisk and clock faults, and those of gregor's own clients, are \
+         available only in the simulator: use gregor sim run."
 )]
 pub struct ClusterRunArgs {
     /// Name of a built-in scenario, or path to a scenario file
@@ -99,14 +100,36 @@ impl ClusterRunArgs {
             let program = kafka.as_ref().map_or("gregor".into(), |kafka| format!("Apache Kafka {}", kafka.version));
             let variant = name.as_ref().map(|name| format!(" for {name}")).unwrap_or_default();
             eprintln!("starting {} of {program}{variant}", results::counted(scenario.cluster.nodes().len(), "node"));
-            results.push((name, Box::pin(self.run_variant(scenario, kafka.clone(), &history)).await?));
+            results.push((name, Box::pin(self.run_after_baseline(scenario, kafka.clone(), &history)).await?));
         }
         match self.output {
             OutputFormat::Table => self.print_table(&results),
             OutputFormat::Json => self.print_document(&results)?,
         }
         let has_passed = results.iter().all(|(_, outcome)| outcome.failure.is_none());
-        Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+        let failure = if results.iter().any(|(_, outcome)| services::is_unusable(outcome)) { 2 } else { 1 };
+        Ok(ExitCode::from(if has_passed { 0 } else { failure }))
+    }
+
+    /// Runs a scenario, after a run without faults on another cluster if its service needs one.
+    async fn run_after_baseline(
+        &self,
+        mut scenario: Scenario,
+        kafka: Option<KafkaInstallation>,
+        history: &HistoryRecorder,
+    ) -> Result<RunOutcome, CliError> {
+        if scenario.service().is_some() && kafka.is_none() {
+            scenario = service::with_short_waits(&scenario);
+        }
+        if services::needs_baseline(&scenario) {
+            let mut measured = self.run_variant(services::without_faults(&scenario), kafka.clone(), history).await?;
+            if measured.failure.is_some() {
+                services::blame_baseline(&mut measured);
+                return Ok(measured);
+            }
+            services::expect_outputs_of(&mut scenario, &measured);
+        }
+        self.run_variant(scenario, kafka, history).await
     }
 
     /// Runs a scenario in a temporary directory. The nodes are killed however the run ends.
@@ -124,7 +147,8 @@ impl ClusterRunArgs {
         let nodes = Nodes::new(&cluster.supervisor);
         let result = runtime::select! {
             () = signals.received() => Err(CliError::new("the run was interrupted")),
-            played = phases::play(&scenario, &nodes, self.output) => {
+            judged = Box::pin(with_service::play(&scenario, &nodes, self.output)), if scenario.service().is_some() => judged,
+            played = phases::play(&scenario, &nodes, self.output), if scenario.service().is_none() => {
                 played.map(|played| judgement::judge(&scenario, &history.take(), played))
             }
         };
@@ -147,6 +171,7 @@ impl ClusterRunArgs {
         for (variant, outcome) in all {
             let prefix = variant.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
             print!("{}", results::wrap(&format!("{prefix}{}", self.verdict(outcome)), ""));
+            print!("{}", results::service_explanation(outcome.service.as_ref(), ""));
         }
     }
 
@@ -161,6 +186,7 @@ impl ClusterRunArgs {
                 "outcomes": outcome.outcomes,
                 "omitted_steps": outcome.omitted_steps,
                 "verdict": self.verdict(outcome),
+                "explanation": outcome.service.as_ref().map(|summary| &summary.explanation),
             })
         };
         print_json(&serde_json::json!({ "results": all.iter().map(result).collect::<Vec<_>>() }))
@@ -169,6 +195,7 @@ impl ClusterRunArgs {
     /// Returns the result in one sentence, which does not blame or credit gregor's server for what Kafka did.
     fn verdict(&self, outcome: &RunOutcome) -> String {
         match &outcome.failure {
+            None if outcome.service.is_some() => "Passed: the service kept its promise.".into(),
             None => "Passed: the client history violates no invariant, and every outcome is as expected.".into(),
             Some(failure) if failure.kind == FailureKind::Violation && self.kafka.is_some() => {
                 format!("Kafka or gregor's client violated {}: {}.", failure.name, failure.what)

@@ -8,6 +8,7 @@ use super::{
     junit, parallel, results,
     runner::{self, RunCounter},
     selection::SelectedScenario,
+    services,
 };
 use crate::output::{self, CliError, OutputFormat, Progress};
 use runtime::{task::block_on_real, time};
@@ -22,7 +23,7 @@ use sim::{
 use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
 
 /// The exit code when fewer runs finished than were requested.
-const EXIT_TOO_FEW_RUNS: u8 = 7;
+pub const EXIT_TOO_FEW_RUNS: u8 = 7;
 /// The exit code with which `git bisect run` skips a commit.
 const EXIT_BISECT_SKIP: u8 = 125;
 /// The maximum number of failed runs that get a directory. Further ones rarely add information.
@@ -35,7 +36,8 @@ const RAREST_SHOWN: usize = 5;
 /// The options that `gregor sim run` and `gregor sim sweep` share.
 #[derive(clap::Args)]
 pub struct BatchArgs {
-    /// Check determinism: execute each run twice in different process environments, and compare the trace hashes
+    /// Check determinism: execute each run twice in different process environments, and compare the trace hashes. With a
+    /// service, the second execution is a replay
     #[arg(long)]
     pub twice: bool,
     /// Number of parallel processes (default: the number of CPU cores)
@@ -78,7 +80,36 @@ pub struct BatchSpec<'a> {
     pub problems: Vec<String>,
 }
 
+/// The files that get the results of a batch.
+pub struct ResultFiles {
+    junit: Option<OutputFile>,
+    summary: Option<OutputFile>,
+}
+
+impl ResultFiles {
+    /// Writes the results.
+    pub fn write(self, report: &BatchReport<'_>) -> Result<(), CliError> {
+        self.junit.map(|file| file.write(&junit::xml(report))).transpose()?;
+        self.summary.map(|file| file.write(&report.markdown())).transpose().map(drop)
+    }
+}
+
 impl BatchArgs {
+    /// Opens the files for the results.
+    pub fn open_files(&self) -> Result<ResultFiles, CliError> {
+        let junit = self.junit.as_deref().map(OutputFile::replace).transpose()?;
+        Ok(ResultFiles { junit, summary: self.summary.as_deref().map(OutputFile::append).transpose()? })
+    }
+
+    /// Prints a result in the chosen format.
+    pub fn print_result(&self, text: &str, document: &serde_json::Value) -> Result<(), CliError> {
+        if self.output == OutputFormat::Json {
+            return output::print_json(document);
+        }
+        print!("{text}");
+        Ok(())
+    }
+
     /// With `--bisect`, maps every result other than pass or fail to the exit code that skips the commit.
     pub fn map_for_bisect(&self, result: Result<u8, CliError>) -> Result<ExitCode, CliError> {
         Ok(ExitCode::from(match result {
@@ -100,10 +131,42 @@ impl BatchArgs {
         }
     }
 
-    /// Runs the jobs, reports the results, and returns the exit code.
-    pub fn run_jobs(&self, spec: &BatchSpec<'_>, jobs: impl Iterator<Item = SimJob> + 'static) -> Result<u8, CliError> {
+    /// Runs the jobs, and then those `with_services`. Reports the results, and returns the exit code.
+    pub fn run_jobs(
+        &self,
+        spec: &BatchSpec<'_>,
+        jobs: impl Iterator<Item = SimJob> + 'static,
+        with_services: Vec<SimJob>,
+    ) -> Result<u8, CliError> {
         let plan = JobPlan { twice: self.twice, deadline: spec.deadline, ..JobPlan::new(jobs, parallel(self.jobs)) };
-        self.run_and_report(spec, |on_result| Ok(block_on_real(driver::execute(plan, |_, done| on_result(done)))?))
+        self.run_and_report(spec, |on_result| {
+            let mut all = block_on_real(driver::execute(plan, |_, done| on_result(done)))?;
+            all.extend(block_on_real(self.run_services(with_services, on_result))?);
+            Ok(all)
+        })
+    }
+
+    /// Runs one job at a time, because a service may have a fixed port or a database. The first run of each job that
+    /// fails gets a directory.
+    async fn run_services(
+        &self,
+        jobs: Vec<SimJob>,
+        on_result: &mut dyn FnMut(&JobResult),
+    ) -> Result<Vec<JobResult>, CliError> {
+        folder::remove_superseded(&self.out, jobs.iter())?;
+        let mut all: Vec<JobResult> = Vec::new();
+        for job in jobs {
+            let earlier = || all.iter().filter(|done| done.job.source == job.source);
+            if earlier().any(|done| services::is_unusable(&done.outcome)) {
+                continue;
+            }
+            let has_folder = earlier().any(|done| done.job == job && done.has_failed());
+            let path = (!has_folder).then(|| folder::free_path(&self.out, &job, |_| false));
+            let done = services::run_in_child(job, path.as_deref(), self.twice).await?;
+            on_result(&done);
+            all.push(done);
+        }
+        Ok(all)
     }
 
     /// Like [`Self::run_jobs`], but `execute` runs the jobs and reports each result through its callback.
@@ -112,8 +175,7 @@ impl BatchArgs {
         spec: &BatchSpec<'_>,
         execute: impl FnOnce(&mut dyn FnMut(&JobResult)) -> Result<Vec<JobResult>, CliError>,
     ) -> Result<u8, CliError> {
-        let junit = self.junit.as_deref().map(OutputFile::replace).transpose()?;
-        let summary = self.summary.as_deref().map(OutputFile::append).transpose()?;
+        let files = self.open_files()?;
         let started_at = time::now();
         let counter = RunCounter::start(spec.command, spec.total, spec.deadline);
         let mut progress = driver::JobProgress::default();
@@ -140,12 +202,12 @@ impl BatchArgs {
         let misses_coverage =
             count >= coverage::MIN_RUNS && coverage.as_ref().is_some_and(|it| !it.missing().is_empty());
         report.problems = spec.problems.clone();
-        report
-            .problems
-            .extend((count < required).then(|| format!("the time limit expired after {count} of {required} runs")));
+        report.problems.extend(
+            (count < required && spec.deadline.is_some())
+                .then(|| format!("the time limit expired after {count} of {required} runs")),
+        );
         report.problems.extend(misses_coverage.then(|| "the search missed a coverage point".into()));
-        junit.map(|file| file.write(&junit::xml(&report))).transpose()?;
-        summary.map(|file| file.write(&report.markdown())).transpose()?;
+        files.write(&report)?;
         self.print(&report, coverage.as_ref())?;
         report.problems.iter().for_each(|problem| self.print_status(problem));
         Ok(match exit_code(&report.runs) {
@@ -179,7 +241,8 @@ impl BatchArgs {
     /// Removes the directories that these runs supersede, and reruns failed jobs in processes that write theirs. For a
     /// nondeterministic job, also finds the first event that differs.
     fn record_failures(&self, report: &mut BatchReport<'_>) -> Result<(), CliError> {
-        report.earlier_folders = folder::remove_superseded(&self.out, report.runs.iter().map(|run| &run.done.job))?;
+        let rerun = report.runs.iter().filter(|run| !run.has_service()).map(|run| &run.done.job);
+        report.earlier_folders = folder::remove_superseded(&self.out, rerun)?;
         let mut folders = BTreeMap::<SimJob, PathBuf>::new();
         for job in worth_recording(report) {
             let path = folder::free_path(&self.out, job, |path| folders.values().any(|taken| taken == path));
@@ -223,7 +286,9 @@ impl BatchArgs {
 /// Returns the jobs that get a run directory. Each distinct failure gets one before any gets a second.
 fn worth_recording<'a>(report: &'a BatchReport<'_>) -> Vec<&'a SimJob> {
     let mut ranked = Vec::new();
-    for runs in report.failures().into_iter().filter(|runs| runs[0].status() != results::ERROR) {
+    for runs in
+        report.failures().into_iter().filter(|runs| runs[0].status() != results::ERROR && !runs[0].has_service())
+    {
         let is_bug = runs[0].done.outcome.failure.as_ref().is_none_or(|failure| failure.kind == FailureKind::Violation);
         let most = if is_bug { FOLDERS_MAX } else { FOLDERS_PER_EXPECTATION_MAX };
         ranked.extend(runs.into_iter().take(most).map(|run| &run.done.job).enumerate());
@@ -232,8 +297,11 @@ fn worth_recording<'a>(report: &'a BatchReport<'_>) -> Vec<&'a SimJob> {
     ranked.into_iter().take(FOLDERS_MAX).map(|(_, job)| job).collect()
 }
 
-fn exit_code(runs: &[FinishedRun<'_>]) -> u8 {
-    if runs.iter().any(|run| driver::process_failure(&run.done.outcome).is_some()) {
+/// Returns the exit code that the runs themselves give.
+pub fn exit_code(runs: &[FinishedRun<'_>]) -> u8 {
+    if runs.iter().any(|run| services::is_unusable(&run.done.outcome)) {
+        CliError::usage("").code
+    } else if runs.iter().any(|run| driver::process_failure(&run.done.outcome).is_some()) {
         EXIT_INTERNAL_ERROR
     } else if runs.iter().any(|run| run.done.other_hash.is_some()) {
         EXIT_NOT_DETERMINISTIC

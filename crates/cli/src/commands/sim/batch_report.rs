@@ -7,6 +7,7 @@ use super::{
 };
 use serde_json::{Value, json};
 use sim::{
+    external::ServiceSummary,
     scenario::fault,
     search::{
         driver::JobResult,
@@ -54,6 +55,11 @@ impl FinishedRun<'_> {
         results::describe_run(self.name(), self.variant(), self.done.job.seed)
     }
 
+    /// Returns whether the run is one of a user's service, which only its recording can repeat.
+    pub fn has_service(&self) -> bool {
+        self.selected.is_some_and(|selected| selected.scenario.service().is_some())
+    }
+
     /// Returns the word at the end of the run's row.
     pub fn status(&self) -> &'static str {
         if self.done.other_hash.is_some() { results::BUG } else { results::status(self.done.outcome.failure.as_ref()) }
@@ -70,24 +76,26 @@ impl FinishedRun<'_> {
     pub fn explanation(&self) -> Vec<String> {
         let outcome = &self.done.outcome;
         let missed = outcome.findings.iter().filter(|one| outcome.missed.iter().any(|miss| miss.name == one.outcome));
+        // A service has its own explanation.
+        let missed = missed.filter(|_| !self.has_service());
         [self.verdict()].into_iter().chain(missed.map(results::paragraph)).collect()
     }
 
     /// Returns the argument of `gregor sim replay`.
-    fn replay(&self) -> String {
-        let token = || ReplayToken::of(&self.done.job).to_string();
-        self.folder.as_ref().map_or_else(token, |path| path.display().to_string())
+    fn replay(&self) -> Option<String> {
+        let token = || (!self.has_service()).then(|| ReplayToken::of(&self.done.job).to_string());
+        self.folder.as_ref().map(|path| path.display().to_string()).or_else(token)
     }
 
-    /// Returns the command that replays the run.
-    pub fn replay_command(&self) -> String {
-        format!("gregor sim replay {}", folder::quoted(&self.replay()))
+    /// Returns the command that replays the run. A run with a service needs its directory for that.
+    pub fn replay_command(&self) -> Option<String> {
+        Some(format!("gregor sim replay {}", folder::quoted(&self.replay()?)))
     }
 
     /// Returns the run as an element of `results`.
     fn result(&self) -> Value {
         let JobResult { job, outcome, .. } = &self.done;
-        json!({
+        let mut result = json!({
             "scenario": self.name(),
             "title": self.selected.map(|selected| &selected.scenario.title),
             "seed": job.seed,
@@ -105,7 +113,12 @@ impl FinishedRun<'_> {
             "exemptions": outcome.exemptions,
             "hash": outcome.hash,
             "replay": self.replay(),
-        })
+        });
+        if let Some(ServiceSummary { explanation, warnings, inconclusive, .. }) = &outcome.service {
+            result["service"] =
+                json!({ "explanation": explanation, "warnings": warnings, "inconclusive": inconclusive });
+        }
+        result
     }
 
     /// Returns the run as an element of `failures`.
@@ -122,7 +135,7 @@ impl FinishedRun<'_> {
             "at_seconds": failure.map(|failure| failure.at_seconds),
             "after_faults": failure.map(|failure| failure.after_faults),
             "is_deterministic": other_hash.is_none(),
-            "replay": ReplayToken::of(job).to_string(),
+            "replay": if self.has_service() { self.replay() } else { Some(ReplayToken::of(job).to_string()) },
             "folder": self.folder.as_ref().map(|path| path.display().to_string()),
         })
     }
@@ -147,7 +160,10 @@ impl<'a> BatchReport<'a> {
     pub fn new(command: &'static str, scenarios: &'a [SelectedScenario], mut all: Vec<JobResult>) -> Self {
         let index = |done: &JobResult| scenarios.iter().position(|selected| selected.source == done.job.source);
         all.sort_by_cached_key(|done| (index(done), done.job.seed, done.job.source.clone()));
-        let run = |done| FinishedRun { selected: index(&done).map(|index| &scenarios[index]), done, folder: None };
+        let run = |done: JobResult| {
+            let folder = done.outcome.service.as_ref().and_then(|summary| summary.folder.clone());
+            FinishedRun { selected: index(&done).map(|index| &scenarios[index]), done, folder }
+        };
         Self {
             command,
             runs: all.into_iter().map(run).collect(),
@@ -284,11 +300,17 @@ impl<'a> BatchReport<'a> {
         for runs in self.failures() {
             text += &format!("\n{} {}\n", runs[0].status(), describe_runs(&runs));
             text.extend(runs[0].explanation().iter().map(|paragraph| wrap(paragraph, "  ")));
-            text += &format!("  replay: {}\n", runs[0].replay_command());
+            text += &results::service_explanation(runs[0].done.outcome.service.as_ref(), "  ");
+            text.extend(runs[0].replay_command().map(|command| format!("  replay: {command}\n")));
             let report = |path: &PathBuf| format!("  report: {}\n", path.join(folder::REPORT).display());
             text.extend(runs[0].folder.as_ref().map(report));
         }
         text.push('\n');
+        for runs in self.variants().filter(|runs| runs[0].has_service()) {
+            text += &format!("{}: failed {} of {}\n", runs[0].name(), failed(runs), runs.len());
+            let warning = runs.iter().find_map(|run| run.done.outcome.service.as_ref()?.warnings.first());
+            text.extend(warning.map(|warning| wrap(&format!("Warning: {warning}."), "")));
+        }
         let misses_outage = |done: &JobResult| done.outcome.missed.iter().any(|missed| missed.name.is_time());
         text.extend((self.is_sweep() && self.count(misses_outage) > 0).then(|| wrap(OUTAGES_IN_SWEEP, "")));
         text.extend(self.omissions().iter().map(|sentence| wrap(sentence, "")));
@@ -326,7 +348,9 @@ impl<'a> BatchReport<'a> {
         for runs in self.failures() {
             text += &format!("#### {} {}\n\n", runs[0].status(), escape_markdown(&describe_runs(&runs)));
             text.extend(runs[0].explanation().iter().map(|paragraph| escape_markdown(paragraph) + "\n\n"));
-            text += &format!("Replay: `{}`\n\n", runs[0].replay_command());
+            let of_service = results::service_explanation(runs[0].done.outcome.service.as_ref(), "    ");
+            text.extend((!of_service.is_empty()).then(|| of_service + "\n"));
+            text.extend(runs[0].replay_command().map(|command| format!("Replay: `{command}`\n\n")));
         }
         text.extend(self.omissions().iter().map(|sentence| escape_markdown(sentence) + "\n\n"));
         text
@@ -360,7 +384,9 @@ fn failed(runs: &[FinishedRun<'_>]) -> usize {
 
 /// Names the first of some runs of one variant, and lists the seeds of the others.
 fn describe_runs(runs: &[&FinishedRun<'_>]) -> String {
-    let others: Vec<_> = runs[1..].iter().map(|run| results::seed_text(run.name(), run.done.job.seed)).collect();
+    let mut seeds: Vec<_> = runs.iter().map(|run| results::seed_text(run.name(), run.done.job.seed)).collect();
+    seeds.dedup();
+    let others = seeds.split_off(1);
     match others.len() {
         0 => runs[0].describe(),
         1 => format!("{} (also seed {})", runs[0].describe(), listed(others)),

@@ -32,6 +32,10 @@ pub const RUNS: &str = "gregor-runs";
 pub const REPORT: &str = "report.html";
 /// The name of the scenario in a run directory.
 pub const SCENARIO: &str = "scenario.toml";
+/// The name of the file with everything that a service has sent.
+pub const RECORDING: &str = "recording.bin";
+/// The start of the names of the files with what the instances of a service have printed.
+pub const SERVICE_LOG: &str = "service-";
 /// Stands for the directory of a file that is not below the working directory.
 const ELSEWHERE: &str = ".../";
 const RUN: &str = "run.json";
@@ -92,9 +96,13 @@ fn name(job: &SimJob) -> String {
 
 /// Returns a path in `parent` for a job's run directory, which neither exists nor is `is_taken`.
 pub fn free_path(parent: &Path, job: &SimJob, is_taken: impl Fn(&Path) -> bool) -> PathBuf {
-    let name = name(job);
+    unused_path(parent, &name(job), is_taken)
+}
+
+/// Like [`free_path`], for a directory with this name or a numbered form of it.
+pub fn unused_path(parent: &Path, name: &str, is_taken: impl Fn(&Path) -> bool) -> PathBuf {
     let numbered = (2_u32..).map(|number| format!("{name}.{number}"));
-    let mut paths = [name.clone()].into_iter().chain(numbered).map(|name| parent.join(name));
+    let mut paths = [name.to_owned()].into_iter().chain(numbered).map(|name| parent.join(name));
     paths.find(|path| !path.exists() && !is_taken(path)).expect("the numbers do not end")
 }
 
@@ -115,7 +123,7 @@ pub fn remove_superseded<'a>(parent: &Path, jobs: impl Iterator<Item = &'a SimJo
             && entry.name.starts_with(&format!("{}-", stem(&summary.source)))
             && !summary.source.contains(ELSEWHERE)
             && !is_edited(&path, &summary)
-            && disk.list(&entry.name)?.iter().all(|file| FILES.contains(&file.name.as_str()));
+            && disk.list(&entry.name)?.iter().all(|file| is_own_file(&file.name));
         if is_untouched && runs.contains(&(summary.source.clone(), summary.seed, summary.mutant)) {
             disk.remove_directory(&entry.name)?;
         } else if summary.source != SWARM && runs.iter().any(|(source, ..)| *source == summary.source) {
@@ -127,6 +135,11 @@ pub fn remove_superseded<'a>(parent: &Path, jobs: impl Iterator<Item = &'a SimJo
 
 /// The files of a run directory. The summary is written last, so a directory that has one is complete.
 const FILES: [&str; 5] = [SCENARIO, TIMELINE, EVENT_LOG, REPORT, RUN];
+
+fn is_own_file(name: &str) -> bool {
+    let instance = name.strip_prefix(SERVICE_LOG).and_then(|rest| rest.strip_suffix(".log"));
+    FILES.contains(&name) || name == RECORDING || instance.is_some_and(|number| number.parse::<u8>().is_ok())
+}
 
 /// Returns a file of the user's that writing a run directory at `path` would replace.
 pub fn file_at_risk(path: &Path) -> Option<PathBuf> {

@@ -42,18 +42,27 @@ fn test_case(run: &FinishedRun<'_>) -> TestCase {
     case
 }
 
+fn inconclusive(run: &FinishedRun<'_>) -> Option<TestCaseStatus> {
+    let (why, mut status) = (run.done.outcome.service.as_ref()?.inconclusive.as_ref()?, TestCaseStatus::skipped());
+    status.set_message(why.as_str());
+    Some(status)
+}
+
 fn status(run: &FinishedRun<'_>) -> TestCaseStatus {
     let (kind, name) = match &run.done.outcome.failure {
         _ if run.done.other_hash.is_some() => (NonSuccessKind::Failure, "not deterministic".into()),
-        None => return TestCaseStatus::success(),
+        None => return inconclusive(run).unwrap_or_else(TestCaseStatus::success),
         Some(failure) => match failure.kind {
             FailureKind::Violation => (NonSuccessKind::Failure, format!("violation: {}", failure.name)),
             FailureKind::Expectation => (NonSuccessKind::Failure, format!("expectation: {}", failure.name)),
-            FailureKind::Scenario | FailureKind::Service => (NonSuccessKind::Error, failure.name.clone()),
+            FailureKind::Service => (NonSuccessKind::Failure, format!("service: {}", failure.name)),
+            FailureKind::Scenario => (NonSuccessKind::Error, failure.name.clone()),
         },
     };
     let (explanation, events) = (run.explanation().join("\n"), run.done.outcome.event_log.join("\n"));
-    let description = format!("{explanation}\nreplay: {}\n\n{events}", run.replay_command());
+    let of_service = results::service_explanation(run.done.outcome.service.as_ref(), "");
+    let replay = run.replay_command().map_or(String::new(), |command| format!("replay: {command}\n"));
+    let description = format!("{explanation}\n{of_service}{replay}\n{events}");
     let mut status = TestCaseStatus::non_success(kind);
     status.set_type(name).set_message(run.verdict()).set_description(description);
     status

@@ -1,11 +1,11 @@
 //! `gregor sim replay`, and the arguments with which it, `shrink` and `pin` name one run.
 
-use super::{EXIT_NOT_DETERMINISTIC, folder, results, seed_number, selection::ScenarioSelection};
+use super::{EXIT_NOT_DETERMINISTIC, folder, results, seed_number, selection::ScenarioSelection, services};
 use crate::output::{CliError, Progress};
 use sim::{
     mutants,
     report::summary::RunSummary,
-    run::RunOptions,
+    run::{RunFailure, RunOptions},
     scenario::{TimeSpan, Variant},
     search::{
         driver,
@@ -40,6 +40,8 @@ pub struct LocatedRun {
     pub source: String,
     /// The trace hash that a run directory has recorded.
     recorded_hash: Option<String>,
+    /// The failure that a run directory has recorded.
+    pub recorded_failure: Option<RunFailure>,
     /// Whether the code or the scenario has changed since the run.
     has_changed: bool,
 }
@@ -91,7 +93,8 @@ impl LocatedRun {
     fn of(job: SimJob) -> Result<Self, CliError> {
         job.mutant.as_deref().map(mutants::resolve).transpose().map_err(CliError::usage)?;
         let variant = driver::variant(&job).map_err(CliError::usage)?;
-        Ok(Self { source: folder::portable_source(&job), job, variant, recorded_hash: None, has_changed: false })
+        let source = folder::portable_source(&job);
+        Ok(Self { source, job, variant, recorded_hash: None, recorded_failure: None, has_changed: false })
     }
 
     /// Names the run in words: its scenario, variant and seed.
@@ -111,6 +114,7 @@ fn from_directory(path: &Path) -> Result<(LocatedRun, String), CliError> {
         eprintln!("warning: {} was edited after the run: it may differ", file.display());
     }
     (run.source, run.variant.name, run.recorded_hash) = (summary.source, summary.variant, Some(summary.hash));
+    run.recorded_failure = summary.failure;
     Ok((run, summary.code_version))
 }
 
@@ -158,11 +162,15 @@ impl ReplayArgs {
         if let Some(file) = self.out.as_deref().and_then(folder::file_at_risk) {
             return Err(CliError::usage(format!("--out would overwrite {}: write another directory", file.display())));
         }
+        let recording = run.variant.scenario.service().map(|_| services::read_recording(&self.run.run)).transpose()?;
         let progress = Progress::start("replay");
         progress.set(format!("simulating {} of {}", run.variant.scenario.duration, run.source));
         let keep = self.trace.then_some(0..u64::MAX);
         let options = RunOptions { keep, record: self.out.is_some(), ..RunOptions::default() };
-        let outcome = driver::run_in_process(&run.job, &run.variant.scenario, options);
+        let outcome = match recording.clone() {
+            Some(recording) => service::replay(&run.variant.scenario, run.job.seed, recording, options),
+            None => driver::run_in_process(&run.job, &run.variant.scenario, options),
+        };
         drop(progress);
         let trace = outcome.kept.iter().filter_map(|line| on_timeline_clock(line, outcome.setup_seconds, self.at));
         trace.for_each(|line| println!("{line}"));
@@ -180,6 +188,7 @@ impl ReplayArgs {
         };
         println!("\n{} events, hash {}{comparison}", outcome.events, outcome.hash);
         if let Some(path) = &self.out {
+            recording.iter().try_for_each(|recording| services::write_recording(path, recording))?;
             folder::record(path, &run.source, (&run.job, &run.variant), &outcome)?;
             println!("report: {}", path.join(folder::REPORT).display());
         }

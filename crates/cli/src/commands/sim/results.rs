@@ -2,6 +2,7 @@
 
 use history::outcomes::{OutcomeName, Outcomes};
 use sim::{
+    external::ServiceSummary,
     report::summary::RunSummary,
     run::{FailureKind, Finding, RunFailure, RunOutcome},
     search::{driver, token::SWARM},
@@ -86,8 +87,29 @@ pub fn heading(run: &RunSummary) -> String {
 /// Formats the outcomes, the verdict and all findings of one run.
 pub fn single_run(run: &RunSummary) -> String {
     let row = (seed_text(&run.source, run.seed), run.outcomes, status(run.failure.as_ref()));
-    let findings: String = run.findings.iter().map(|finding| wrap(&paragraph(finding), "  ")).collect();
+    let findings: String = match &run.service {
+        Some(summary) => service_explanation(Some(summary), "  "),
+        None => run.findings.iter().map(|finding| wrap(&paragraph(finding), "  ")).collect(),
+    };
     format!("{}\n{}{findings}", outcomes_table("SEED", &[row]), wrap(&run.verdict, ""))
+}
+
+/// Formats the explanation of a service's failure, with the headings in a column. Each line starts with `indent`.
+pub fn service_explanation(summary: Option<&ServiceSummary>, indent: &str) -> String {
+    /// Room for `Likely cause`.
+    const HEADING_WIDTH: usize = 14;
+    let mut text = String::new();
+    for paragraph in summary.iter().flat_map(|summary| &summary.explanation) {
+        if paragraph.is_verbatim {
+            text += &format!("{indent}{}\n", paragraph.heading);
+            text.extend(paragraph.lines.iter().map(|line| format!("{indent}  {line}\n")));
+            continue;
+        }
+        let lines = lines_within(&paragraph.lines.join(" "), WIDTH - indent.len() - HEADING_WIDTH);
+        let headings = std::iter::once(paragraph.heading.as_str()).chain(std::iter::repeat(""));
+        text.extend(headings.zip(lines).map(|(heading, line)| format!("{indent}{heading:<HEADING_WIDTH$}{line}\n")));
+    }
+    text
 }
 
 /// Returns the worst value of each outcome: the fewest acknowledged records, and the highest value of the others.

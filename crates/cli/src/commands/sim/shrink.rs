@@ -5,6 +5,7 @@ use super::{
     replay::{LocatedRun, RunLocator},
     results,
     runner::ScenarioRunner,
+    services,
 };
 use crate::output::{CliError, Progress, table};
 use runtime::{task::block_on_real, time};
@@ -115,6 +116,12 @@ impl ShrinkArgs {
         if loading::read_text(&self.out).is_ok_and(|text| !text.starts_with(&format!("title = \"{MINIMIZED}"))) {
             return Err(CliError::usage(format!("{} exists: give --out another file", self.out.display())));
         }
+        let limit = Duration::from_secs(60 * u64::from(self.minutes));
+        if scenario.service().is_some() {
+            let known = run.recorded_failure.clone().filter(|failure| failure.kind == FailureKind::Service);
+            let (titled, known) = ((scenario, format!("{MINIMIZED} {}", run.describe())), known.map(|it| it.name));
+            return services::shrink::minimize(titled, known, &self.out, time::now() + limit).await;
+        }
         let progress = Progress::start("shrink");
         progress.set("repeating the run");
         let first = runner.run(std::slice::from_ref(&scenario), |_| {}).await?.remove(0);
@@ -125,7 +132,7 @@ impl ShrinkArgs {
         };
         let (fails, minutes) = (results::describe_failure(failure), results::counted(self.minutes as usize, "minute"));
         progress.suspend(|| println!("Searching for up to {minutes} for a smaller scenario that also {fails}."));
-        let deadline = time::now() + Duration::from_secs(60 * u64::from(self.minutes));
+        let deadline = time::now() + limit;
         let search = Minimization { runner, job, failure, deadline, progress };
         let mut shrinker = shrink::Shrinker::new(scenario.clone());
         let is_complete = search.reduce(&mut shrinker).await?;

@@ -46,6 +46,8 @@ mod runner;
 mod selection;
 #[path = "selftest.rs"]
 mod selftest;
+#[path = "services.rs"]
+pub mod services;
 #[path = "shrink.rs"]
 mod shrink;
 #[path = "sweep.rs"]
@@ -67,8 +69,8 @@ pub enum SimCommand {
     Init(init::InitArgs),
     /// Run scenarios, and compare what their clients experience with the expectations
     Run(sweep::SimRunArgs),
-    /// Run random faults over a scenario's cluster and workloads, or over random ones
-    Sweep(sweep::SweepArgs),
+    /// Search for faults that break your own service, or run random faults over a scenario or a random cluster
+    Sweep(Box<sweep::SweepArgs>),
     /// Repeat one run, and print its event log and its outcomes
     Replay(replay::ReplayArgs),
     /// Print the event log and the outcomes in a run directory, optionally for one node or partition
@@ -98,6 +100,9 @@ pub enum SimCommand {
     },
     #[command(hide = true)]
     One(SingleRunArgs),
+    /// Internal: kill the processes of a service once standard input ends
+    #[command(hide = true)]
+    Watchdog { directory: PathBuf },
 }
 
 /// Internal: execute one run in this process, and write its outcome to a file.
@@ -156,6 +161,7 @@ impl SimCommand {
             Self::Selftest(selftest) => selftest.run(),
             Self::Bench { output } => bench::run(output),
             Self::One(one) => one.run(),
+            Self::Watchdog { directory } => Ok(service::run_watchdog(&directory).map(|()| ExitCode::SUCCESS)?),
         }
     }
 }
@@ -174,11 +180,16 @@ impl SingleRunArgs {
         let record = self.record || self.folder.is_some();
         let options = RunOptions { keep, record, canary: self.canary, ..RunOptions::default() };
         let variant = driver::variant(&job).map_err(CliError::usage)?;
-        let mut outcome = driver::run_in_process(&job, &variant.scenario, options);
+        let mut outcome = if variant.scenario.service().is_some() {
+            services::run_here(&job, variant, self.folder.as_deref(), self.record)?
+        } else {
+            let outcome = driver::run_in_process(&job, &variant.scenario, options);
+            if let Some(path) = &self.folder {
+                folder::record(path, &folder::portable_source(&job), (&job, &variant), &outcome)?;
+            }
+            outcome
+        };
         outcome.cpu_seconds = cpu_seconds();
-        if let Some(path) = &self.folder {
-            folder::record(path, &folder::portable_source(&job), (&job, &variant), &outcome)?;
-        }
         runtime::task::block_on_real(folder::write(&self.report, &serde_json::to_vec(&outcome)?))?;
         // Exit directly, so that a stuck thread or leaked tasks of the run end with the process.
         std::process::exit(0)

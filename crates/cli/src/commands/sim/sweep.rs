@@ -4,11 +4,12 @@ use super::{
     batch::{BatchArgs, BatchSpec},
     folder, guided, hexadecimal, parallel, runner, seed_number,
     selection::{ScenarioSelection, SelectedScenario},
+    services::{self, arguments::ServiceArgs, sweep::SearchLimits},
 };
 use crate::output::CliError;
 use runtime::{task::block_on_real, time};
 use sim::{
-    scenario::TimeSpan,
+    scenario::{Scenario, TimeSpan},
     search::{
         driver::{JobPlan, JobResult},
         repin,
@@ -42,6 +43,9 @@ pub struct SimRunArgs {
     /// Run each scenario with seeds 1 to SEEDS instead of its own seeds
     #[arg(long, value_parser = seed_count)]
     seeds: Option<u64>,
+    /// Run each scenario with a service this many times, and print how often it fails
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    repeat: Option<u16>,
     /// Only check that each scenario still catches its pinned mutants
     #[arg(long, conflicts_with_all = ["junit", "summary", "output", "twice", "hashes"])]
     pins_only: bool,
@@ -51,8 +55,10 @@ pub struct SimRunArgs {
 
 /// The arguments of `gregor sim sweep`.
 #[derive(clap::Args)]
-#[command(after_help = "Examples:\n  gregor sim sweep orders.toml\n  gregor sim sweep orders.toml --for 10m --junit \
-                        junit.xml\n  gregor sim sweep --seeds 500 --twice\n  gregor sim sweep --seeds 8000 \
+#[command(after_help = "Examples:\n  gregor sim sweep --input-topic orders --output-topic invoices -- python \
+                        billing.py\n  gregor sim sweep --input-topic orders --output-topic invoices --delivers \
+                        exactly-once --instances 2 -- java -jar billing.jar\n  gregor sim sweep orders.toml\n  gregor \
+                        sim sweep orders.toml --for 10m --junit junit.xml\n  gregor sim sweep --seeds 500 --twice\n  gregor sim sweep --seeds 8000 \
                         --shard 3/8")]
 pub struct SweepArgs {
     /// Scenarios whose cluster, workloads and expectations to keep, with random faults instead of their timelines
@@ -62,7 +68,8 @@ pub struct SweepArgs {
     /// Number of seeds to run (default: 20 with a scenario, 100 without, or unlimited with --for)
     #[arg(long, value_parser = seed_count)]
     seeds: Option<u64>,
-    /// Time limit; with --seeds, exit with code 7 if it expires before all seeds have run
+    /// Time limit (default: none, or 5m for a service). With --seeds and no service, exit with code 7 if it expires
+    /// before all seeds have run
     #[arg(long = "for", value_name = "TIME", value_parser = TimeSpan::parse)]
     time_limit: Option<TimeSpan>,
     /// First seed. Without a scenario it is hexadecimal, as in a replay token
@@ -82,6 +89,8 @@ pub struct SweepArgs {
     round: u64,
     #[command(flatten)]
     batch: BatchArgs,
+    #[command(flatten)]
+    service: ServiceArgs,
 }
 
 fn seed_count(text: &str) -> Result<u64, String> {
@@ -128,19 +137,26 @@ impl SimRunArgs {
             return Err(CliError::usage("none of these scenarios pins a mutant: remove --pins-only"));
         }
         selection.print_notes();
-        let mut jobs = Vec::new();
+        let (mut jobs, mut with_services) = (Vec::new(), Vec::new());
         for selected in scenarios {
             let job = |seed| SimJob { source: selected.source.clone(), seed, mutant: None };
-            jobs.extend(self.seeds_of(selected).into_iter().map(job));
+            let own = self.seeds_of(selected).into_iter().map(job);
+            match selected.scenario.service() {
+                Some(_) => with_services.extend(own.flat_map(|job| vec![job; self.repeat.unwrap_or(1).into()])),
+                None => jobs.extend(own),
+            }
         }
-        let total = Some(jobs.len());
+        if self.repeat.is_some() && with_services.is_empty() {
+            return Err(CliError::usage("without a service, a seed always gives the same run: write --seeds"));
+        }
+        let total = Some(jobs.len() + with_services.len());
         let problems = self.check_pins(scenarios)?;
         if self.pins_only {
             problems.iter().for_each(|problem| self.batch.print_status(problem));
             return Ok(u8::from(!problems.is_empty()));
         }
         let spec = BatchSpec { command: "run", scenarios, total, deadline: None, checks_coverage: false, problems };
-        self.batch.run_jobs(&spec, jobs.into_iter())
+        self.batch.run_jobs(&spec, jobs.into_iter(), with_services)
     }
 
     /// Runs each scenario with each of its pinned mutants, and prints the failure that catches it. Describes each pin
@@ -189,8 +205,24 @@ impl SweepArgs {
     }
 
     fn search(&self) -> Result<u8, CliError> {
+        if !self.service.command.is_empty() {
+            return self.search_service(&self.service.name(), self.service.scenario()?);
+        }
         let is_generated = self.names.is_empty();
         let selection = if is_generated { ScenarioSelection::default() } else { self.load_scenarios()? };
+        if let Some(selected) = selection.scenarios.iter().find(|selected| selected.scenario.service().is_some()) {
+            if selection.scenarios.len() > 1 || self.mutant.is_some() || self.shard.is_some() {
+                return Err(CliError::usage(
+                    "a service is searched alone: name one file, without [matrix], --mutant or --shard",
+                ));
+            }
+            return self.search_service(&selected.name, selected.scenario.clone());
+        }
+        if self.service.has_search_option() {
+            return Err(CliError::usage(
+                "--aborted-input, --keep-going and --keep-runs need a service: write -- COMMAND",
+            ));
+        }
         let scenarios = &selection.scenarios[..];
         let mut sources: Vec<String> = scenarios.iter().map(|selected| selected.source.clone()).collect();
         sources.extend(is_generated.then(|| SWARM.into()));
@@ -218,13 +250,20 @@ impl SweepArgs {
             let job = |source: &String| SimJob { source: source.clone(), seed: from + index, mutant: mutant.clone() };
             sources.iter().map(job).collect::<Vec<_>>()
         });
-        self.batch.run_jobs(&spec, jobs)
+        self.batch.run_jobs(&spec, jobs, Vec::new())
+    }
+
+    fn search_service(&self, name: &str, scenario: Scenario) -> Result<u8, CliError> {
+        let from = seed_number(&self.from).map_err(|message| CliError::usage(format!("invalid --from: {message}")))?;
+        let limits = SearchLimits { from, seeds: self.seeds, time: self.time_limit.map(|limit| limit.0) };
+        services::sweep::run((name, scenario), (&self.service, &self.batch), &limits)
     }
 
     fn load_scenarios(&self) -> Result<ScenarioSelection, CliError> {
         let mut selection = ScenarioSelection::load(&self.names, true)?;
         let note = "a sweep does not use the scenario's own timeline or seeds: each seed gives other random faults";
-        selection.notes.push(note.into());
+        let is_searched = |one: &SelectedScenario| one.scenario.service().is_some() && one.scenario.timeline.is_empty();
+        selection.notes.extend((!selection.scenarios.iter().all(is_searched)).then(|| note.into()));
         selection.print_notes();
         Ok(selection)
     }

@@ -62,11 +62,12 @@ impl TimelinePlayer {
     }
 
     /// Waits until a fault that starts now must end: by its `duration`, its `until` or the end of the timeline.
-    async fn hold(&self, step: &TimelineStep) {
+    pub(super) async fn hold(&self, step: &TimelineStep) {
         let ends_at = step.duration.map_or(self.ends_at(), |duration| self.ends_at().min(time::now() + duration.0));
-        match &step.until {
-            Some(condition) => time::timeout_at(ends_at, self.holds(condition)).await.unwrap_or_default(),
-            None => time::sleep_until(ends_at).await,
+        runtime::select! {
+            () = time::sleep_until(ends_at) => {}
+            () = self.holds(step.until.as_deref().unwrap_or_default()), if step.until.is_some() => {}
+            () = self.ended(), if step.duration.is_none() => {}
         }
     }
 

@@ -19,7 +19,9 @@ pub fn check(scenario: &Scenario, is_kafka: bool) -> Result<Vec<String>, String>
         (scenario.generated.is_some(), "the fault budget of a generated timeline"),
     ];
     let of_cluster = of_cluster.into_iter().find_map(|(is_set, what)| is_set.then(|| what.to_owned()));
-    if let Some(what) = of_cluster.or_else(|| scenario.timeline.iter().find_map(unsupported_part)) {
+    if let Some(what) =
+        of_cluster.or_else(|| scenario.timeline.iter().find_map(|step| unsupported_part(scenario, step)))
+    {
         return Err(format!("{what} is not supported on real processes: use `gregor sim run`"));
     }
     if is_kafka {
@@ -39,8 +41,9 @@ pub fn check(scenario: &Scenario, is_kafka: bool) -> Result<Vec<String>, String>
 }
 
 /// Names the part of a step that needs the simulator.
-fn unsupported_part(step: &TimelineStep) -> Option<String> {
-    if let Some(fault) = step.fault.as_deref().filter(|fault| !SUPPORTED_FAULTS.contains(fault)) {
+fn unsupported_part(scenario: &Scenario, step: &TimelineStep) -> Option<String> {
+    let is_supported = |fault: &&str| SUPPORTED_FAULTS.contains(fault) || scenario.strikes_service(step);
+    if let Some(fault) = step.fault.as_deref().filter(|fault| !is_supported(fault)) {
         return Some(format!("the fault '{fault}'"));
     }
     if step.clients == ClientSplit::Half {
@@ -50,7 +53,8 @@ fn unsupported_part(step: &TimelineStep) -> Option<String> {
     let is_hidden_role = |text: &&String| NodeSelector::parse(text) == Ok(NodeSelector::TransactionCoordinator);
     let is_hidden_measure = |text: &&String| {
         let measure = StepCondition::parse(text).map(|condition| condition.measure);
-        !matches!(measure, Ok(Measure::HighWatermark(_) | Measure::LeaderEpoch(_) | Measure::Isr(_)))
+        let is_of_service = scenario.service().is_some() && measure.as_ref().is_ok_and(|it| it.api().is_some());
+        !is_of_service && !matches!(measure, Ok(Measure::HighWatermark(_) | Measure::LeaderEpoch(_) | Measure::Isr(_)))
     };
     let selector = [&step.node, &step.other, &step.restart].into_iter().flatten().find(is_hidden_role);
     let condition = [&step.when, &step.until].into_iter().flatten().find(is_hidden_measure);

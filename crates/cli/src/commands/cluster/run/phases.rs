@@ -17,7 +17,7 @@ use sim::{
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 /// The time for each phase outside the timeline. It allows for slow hosts and for the start of several JVMs.
-const PHASE_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const PHASE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// What a run did, apart from its client history.
 #[derive(Debug, Default)]
@@ -39,9 +39,15 @@ pub struct PlayedRun {
 }
 
 /// Runs the workload clients as tasks of this process, and ends them on drop.
-struct LocalClients {
+pub(super) struct LocalClients {
     bootstrap: Vec<String>,
     tasks: Vec<task::JoinHandle<()>>,
+}
+
+impl LocalClients {
+    pub(super) fn new(nodes: &Nodes) -> Self {
+        Self { bootstrap: nodes.cluster.bootstrap(), tasks: Vec::new() }
+    }
 }
 
 impl ClientHosts for LocalClients {
@@ -67,7 +73,7 @@ impl Drop for LocalClients {
 pub async fn play(scenario: &Scenario, nodes: &Nodes, format: OutputFormat) -> Result<PlayedRun, CliError> {
     let (_polls_until_dropped, shutdown) = sync::shutdown();
     let monitor = ClusterMonitor::start(&nodes.cluster, &shutdown)?;
-    let mut clients = LocalClients { bootstrap: nodes.cluster.bootstrap(), tasks: Vec::new() };
+    let mut clients = LocalClients::new(nodes);
     let running = set_up(scenario, nodes, &monitor, &mut clients).await.map_err(CliError::new)?;
     let leader_changes = || monitor.observed().leader_changes(|topic| scenario.topic(topic).is_some());
     let changes_in_setup = leader_changes();
@@ -138,7 +144,7 @@ async fn settle(player: &TimelinePlayer, running: RunningClients, played: &mut P
 }
 
 /// Waits until every broker lists all brokers, and every partition has a leader and a full ISR.
-async fn wait_until_healthy(
+pub(super) async fn wait_until_healthy(
     scenario: &Scenario,
     nodes: &Nodes,
     monitor: &ClusterMonitor,

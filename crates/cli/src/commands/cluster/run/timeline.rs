@@ -1,8 +1,12 @@
 //! Plays a timeline on real processes. Each step, and each repetition of one, is a task, so none delays another.
 
 use super::{EventLog, TICK, monitor::ClusterMonitor, nodes::Nodes};
-use runtime::{sync::Lock, task, time};
+use runtime::{
+    sync::{self, Lock, ShutdownTrigger},
+    task, time,
+};
 use sim::{
+    external::ExternalService,
     operations,
     scenario::{AdminOperation, ClusterView, NodeSelector, Scenario, TimelineStep, condition::StepCondition},
 };
@@ -27,6 +31,16 @@ pub struct TimelineResult {
     begun: BTreeSet<usize>,
 }
 
+impl TimelineResult {
+    /// Records that a step did not happen, and returns that as a sentence.
+    pub fn omit(&mut self, index: usize, step: &TimelineStep, reason: &str) -> String {
+        let line = failure(index, step, reason);
+        self.begun.insert(index);
+        if step.optional { &mut self.omitted_steps } else { &mut self.failed_steps }.push(line.clone());
+        line
+    }
+}
+
 /// Executes the steps of one run.
 pub struct TimelinePlayer {
     pub(super) scenario: Scenario,
@@ -34,12 +48,32 @@ pub struct TimelinePlayer {
     pub(super) monitor: ClusterMonitor,
     pub(super) log: EventLog,
     result: Lock<TimelineResult>,
+    /// The user's service, whose messages the conditions then count.
+    service: Option<Arc<dyn ExternalService>>,
+    /// Requested when no further condition will hold.
+    over: ShutdownTrigger,
 }
 
 impl TimelinePlayer {
     /// Creates a player whose timeline starts at the time zero of `log`.
     pub fn new(scenario: Scenario, nodes: Nodes, monitor: ClusterMonitor, log: EventLog) -> Self {
-        Self { scenario, nodes, monitor, log, result: Lock::new(RANK, TimelineResult::default()) }
+        let result = Lock::new(RANK, TimelineResult::default());
+        Self { scenario, nodes, monitor, log, result, service: None, over: sync::shutdown().0 }
+    }
+
+    /// Lets the steps watch and strike a user's service.
+    pub fn with_service(self, service: Arc<dyn ExternalService>) -> Self {
+        Self { service: Some(service), ..self }
+    }
+
+    /// Ends the timeline early for all steps and faults that wait for a condition or for its end.
+    pub fn stop_waiting(&self) {
+        self.over.request();
+    }
+
+    /// Waits until the timeline ends.
+    pub(super) async fn ended(&self) {
+        time::timeout_at(self.ends_at(), self.over.listener().requested()).await.unwrap_or_default();
     }
 
     /// Returns the time at which the timeline ends, and with it every fault.
@@ -77,7 +111,7 @@ impl TimelinePlayer {
             self.result.lock().begun.insert(index);
             let player = self.clone();
             repetitions.push(task::spawn("timeline-action", async move {
-                if let Err(reason) = player.execute(&player.scenario.timeline[index]).await {
+                if let Err(reason) = player.execute(index).await {
                     player.record_failure(index, &reason);
                 }
             }));
@@ -93,7 +127,10 @@ impl TimelinePlayer {
         let at = self.log.began_at + step.at.unwrap_or_default().0;
         let Some(condition) = &step.when else { return Ok(at) };
         time::sleep_until(at).await;
-        time::timeout_at(self.ends_at(), self.holds(condition)).await.map_err(|_| "its condition never held")?;
+        runtime::select! {
+            () = self.holds(condition) => {}
+            () = self.ended() => return Err("its condition never held"),
+        }
         let due = time::now() + step.after.unwrap_or_default().0;
         if due < self.ends_at() { Ok(due) } else { Err("the timeline ended before its time") }
     }
@@ -102,7 +139,10 @@ impl TimelinePlayer {
     pub(super) async fn holds(&self, condition: &str) {
         let mut condition = StepCondition::parse(condition).expect("the scenario was validated");
         loop {
-            let value = self.monitor.observed().measure(&condition.measure);
+            let value = match self.service.as_ref().filter(|_| condition.measure.api().is_some()) {
+                Some(service) => Some(service.count(&condition.measure) as i64),
+                None => self.monitor.observed().measure(&condition.measure),
+            };
             if condition.holds(value) {
                 return;
             }
@@ -110,7 +150,17 @@ impl TimelinePlayer {
         }
     }
 
-    async fn execute(&self, step: &TimelineStep) -> Result<(), String> {
+    async fn execute(&self, index: usize) -> Result<(), String> {
+        let step = &self.scenario.timeline[index];
+        if let Some(service) = self.service.as_ref().filter(|_| self.scenario.strikes_service(step)) {
+            let (fault, spec) = (service.begin_fault(index)?, step.fault_spec().expect("the step has a fault"));
+            self.announce(spec.name, 1, &fault.description);
+            if spec.has_duration {
+                self.hold(step).await;
+            }
+            service.end_fault(&fault);
+            return Ok(());
+        }
         if let Some(text) = &step.operation {
             self.log.print("OPERATOR", text);
             let cluster = self.nodes.client()?;
@@ -142,23 +192,25 @@ impl TimelinePlayer {
         }
         let observed = self.monitor.observed();
         view.partition = selector.partition().and_then(|tp| observed.partition(tp)).cloned();
-        view.group_coordinator = self.scenario.first_group().and_then(|group| observed.group_coordinator(&group));
+        let group = self.service.as_ref().map_or_else(|| self.scenario.first_group(), |service| service.group());
+        view.group_coordinator = group.and_then(|group| observed.group_coordinator(&group));
         selector.resolve(&self.scenario.cluster, &view)
     }
 
     /// Counts and prints the start of a fault on these nodes.
     pub(super) fn record_fault(&self, name: &str, nodes: &[i32], detail: &str) {
-        *self.result.lock().faults.entry(name.to_owned()).or_default() += nodes.len() as u64;
-        self.log.print("FAULT", &format!("{name} {}{detail}", crate::output::comma_list(nodes)));
+        self.announce(name, nodes.len(), &format!("{name} {}{detail}", crate::output::comma_list(nodes)));
+    }
+
+    fn announce(&self, name: &str, count: usize, description: &str) {
+        *self.result.lock().faults.entry(name.to_owned()).or_default() += count as u64;
+        self.service.iter().for_each(|service| service.note_fault(description));
+        self.log.print("FAULT", description);
     }
 
     fn record_failure(&self, index: usize, reason: &str) {
-        let step = &self.scenario.timeline[index];
-        let line = failure(index, step, reason);
+        let line = self.result.lock().omit(index, &self.scenario.timeline[index], reason);
         self.log.print("OMITTED", &line);
-        let mut result = self.result.lock();
-        result.begun.insert(index);
-        if step.optional { result.omitted_steps.push(line) } else { result.failed_steps.push(line) }
     }
 }
 

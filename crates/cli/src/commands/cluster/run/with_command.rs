@@ -16,6 +16,9 @@ pub fn load_for_test(source: &str) -> Result<Scenario, CliError> {
     let Ok([Variant { scenario, .. }]) = <[Variant; 1]>::try_from(variants) else {
         return Err(CliError::usage(format!("{source}: a command runs once: remove the table [matrix]")));
     };
+    if scenario.service().is_some() {
+        return Err(CliError::usage(format!("{source} names its own service: write `gregor cluster run {source}`")));
+    }
     notes.extend(limits::check(&scenario, false).map_err(|message| CliError::usage(format!("{source}: {message}")))?);
     if !scenario.workloads.is_empty() || scenario.expect != Default::default() {
         notes.push("the command replaces the workloads, and its exit code replaces the expectations".into());

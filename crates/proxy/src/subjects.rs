@@ -1,35 +1,36 @@
 //! Pure. The topics, partitions and groups that a message is about, found by the names that Kafka's schemas give to
 //! their fields.
 
-use super::message::{Struct, Value};
+use crate::message::{Struct, Value};
 use protocol::guard::schema::{Field, FieldType};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
 /// The arrays with a struct for each topic, and the fields of such a struct.
-pub(super) const TOPIC_LISTS: &[&str] =
+pub(crate) const TOPIC_LISTS: &[&str] =
     &["topics", "topic_data", "v3_and_below_topics", "responses", "results", "results_by_topic_v3_and_below"];
-pub(super) const TOPIC_NAME: &[&str] = &["name", "topic"];
-pub(super) const TOPIC_ID: &[&str] = &["topic_id"];
+pub(crate) const TOPIC_NAME: &[&str] = &["name", "topic"];
+pub(crate) const TOPIC_ID: &[&str] = &["topic_id"];
 /// The array of DeleteTopics, which has only the names.
-pub(super) const TOPIC_NAME_LISTS: &[&str] = &["topic_names"];
+pub(crate) const TOPIC_NAME_LISTS: &[&str] = &["topic_names"];
 /// The arrays in a topic's struct with a number or a struct for each partition, and the field of such a struct.
-pub(super) const PARTITION_LISTS: &[&str] =
+pub const PARTITION_LISTS: &[&str] =
     &["partitions", "partition_data", "partition_indexes", "partition_responses", "results_by_partition"];
-pub(super) const PARTITION_INDEX: &[&str] = &["index", "partition", "partition_index"];
+pub(crate) const PARTITION_INDEX: &[&str] = &["index", "partition", "partition_index"];
 /// The fields with a group id, or with an array of them. Those of FindCoordinator may also have transactional ids.
-pub(super) const GROUPS: &[&str] = &["group_id", "groups", "group_ids", "groups_names", "key", "coordinator_keys"];
-pub(super) const TRANSACTIONAL_ID: &[&str] = &["transactional_id", "v3_and_below_transactional_id"];
+pub const GROUPS: &[&str] = &["group_id", "groups", "group_ids", "groups_names", "key", "coordinator_keys"];
+/// The fields with a transactional id.
+pub const TRANSACTIONAL_ID: &[&str] = &["transactional_id", "v3_and_below_transactional_id"];
 
 /// After this many topics the names are learned anew.
 const TOPIC_NAMES_MAX: usize = 100_000;
 
 /// The names of topic ids. A client learns an id from a Metadata response, so the proxy has seen it too.
 #[derive(Default)]
-pub(super) struct TopicNames(BTreeMap<Vec<u8>, String>);
+pub struct TopicNames(BTreeMap<Vec<u8>, String>);
 
 impl TopicNames {
-    pub(super) fn learn(&mut self, metadata_response: &Struct) {
+    pub(crate) fn learn(&mut self, metadata_response: &Struct) {
         if self.0.len() > TOPIC_NAMES_MAX {
             self.0.clear();
         }
@@ -43,7 +44,7 @@ impl TopicNames {
     }
 
     /// Returns the name of the topic that an element of a topic list is about.
-    pub(super) fn of<'a>(&'a self, element: &'a Value) -> Option<&'a str> {
+    pub fn of<'a>(&'a self, element: &'a Value) -> Option<&'a str> {
         let Value::Struct(topic) = element else { return element.text() };
         let by_id = || match topic.get(TOPIC_ID)? {
             Value::Bytes(id) => self.0.get(&id[..]).map(String::as_str),
@@ -65,7 +66,7 @@ pub struct Subjects {
 }
 
 impl Subjects {
-    pub(super) fn of(request: &Struct, names: &TopicNames) -> Self {
+    pub(crate) fn of(request: &Struct, names: &TopicNames) -> Self {
         let transactional_id = request.get(TRANSACTIONAL_ID).and_then(Value::text).map(str::to_owned);
         let mut subjects = Self { transactional_id, ..Self::default() };
         subjects.collect(request, names);
@@ -94,6 +95,19 @@ impl Subjects {
     }
 }
 
+/// Returns the topic, the index and the struct of each partition in a message whose topics are at its top.
+pub fn partition_structs<'a>(message: &'a Struct, names: &TopicNames) -> Vec<(String, i32, &'a Struct)> {
+    let mut found = Vec::new();
+    for element in message.get(TOPIC_LISTS).map(Value::elements).unwrap_or_default() {
+        let (Value::Struct(topic), Some(name)) = (element, names.of(element)) else { continue };
+        for partition in structs(topic.get(PARTITION_LISTS)) {
+            let index = partition.get(PARTITION_INDEX).and_then(Value::number);
+            found.extend(index.map(|index| (name.to_owned(), index as i32, partition)));
+        }
+    }
+    found
+}
+
 /// Returns the elements of an array that are structs.
 fn structs(list: Option<&Value>) -> impl Iterator<Item = &Struct> {
     let elements = list.map(Value::elements).unwrap_or_default().iter();
@@ -101,29 +115,29 @@ fn structs(list: Option<&Value>) -> impl Iterator<Item = &Struct> {
 }
 
 /// Returns the partitions in an element of a topic list.
-pub(super) fn partitions(topic: &Value) -> impl Iterator<Item = i32> {
+pub(crate) fn partitions(topic: &Value) -> impl Iterator<Item = i32> {
     let list = if let Value::Struct(topic) = topic { topic.get(PARTITION_LISTS) } else { None };
     list.map(Value::elements).unwrap_or_default().iter().filter_map(partition_index)
 }
 
 /// Returns the index of an element of a partition list.
-pub(super) fn partition_index(element: &Value) -> Option<i32> {
+pub(crate) fn partition_index(element: &Value) -> Option<i32> {
     let index = if let Value::Struct(partition) = element { partition.get(PARTITION_INDEX)? } else { element };
     index.number()?.try_into().ok()
 }
 
 /// Returns the fields of the structs in an array; none for another field.
-pub(super) fn element_fields(field: &Field) -> &'static [Field] {
+pub(crate) fn element_fields(field: &Field) -> &'static [Field] {
     if let FieldType::Structs(fields) = field.kind { fields } else { &[] }
 }
 
 /// Returns whether a schema has a field with one of these names, at any depth.
-pub(super) fn has_field(fields: &[Field], names: &[&str]) -> bool {
+pub fn has_field(fields: &[Field], names: &[&str]) -> bool {
     fields.iter().any(|field| names.contains(&field.name) || has_field(element_fields(field), names))
 }
 
 /// Returns the fields of the topics' structs in a schema.
-pub(super) fn topic_fields(fields: &[Field]) -> Option<&'static [Field]> {
+pub fn topic_fields(fields: &[Field]) -> Option<&'static [Field]> {
     let is_topic = |inner: &&[Field]| inner.iter().any(|field| TOPIC_NAME.contains(&field.name));
     fields.iter().find_map(|field| {
         let inner = element_fields(field);

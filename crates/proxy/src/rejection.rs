@@ -4,7 +4,7 @@
 //! A request that must not take effect is answered by the proxy, or forwarded without the selected partitions. One
 //! that only reads is forwarded whole, and its response is edited.
 
-use super::{
+use crate::{
     message::{Format, Struct, Value},
     subjects::{
         self, GROUPS, PARTITION_INDEX, PARTITION_LISTS, TOPIC_ID, TOPIC_LISTS, TOPIC_NAME, TOPIC_NAME_LISTS,
@@ -34,17 +34,22 @@ const RESULT_KEYS: [&str; 9] = [
 
 /// The part of a request that a fault is about.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Selection {
-    pub(super) topic: Option<String>,
-    pub(super) partition: Option<i32>,
-    pub(super) group: Option<String>,
+pub struct Selection {
+    /// The topic, or `None` for all.
+    pub topic: Option<String>,
+    /// The partition of that topic, or `None` for all.
+    pub partition: Option<i32>,
+    /// The group, or `None` for all.
+    pub group: Option<String>,
 }
 
 /// An error, and the part of a request that gets it.
 #[derive(Clone, Debug)]
-pub(super) struct Rejection {
-    pub(super) code: ErrorCode,
-    pub(super) selection: Selection,
+pub struct Rejection {
+    /// The error.
+    pub code: ErrorCode,
+    /// The part that gets it.
+    pub selection: Selection,
 }
 
 /// A function of a struct that has an error code, and of the fields of its schema.
@@ -52,13 +57,13 @@ type ResultVisitor<'a> = dyn FnMut(&'static [Field], &mut Struct) + 'a;
 
 /// Returns whether the requests of an API change nothing that a client could notice. The exception is a Metadata
 /// request that names topics, which may create them.
-pub(super) fn only_reads(api: &Api) -> bool {
+pub fn only_reads(api: &Api) -> bool {
     let others = [api::FETCH, api::METADATA, api::OFFSET_FETCH, api::FIND_COORDINATOR, api::OFFSET_FOR_LEADER_EPOCH];
     api.name.contains("Describe") || api.name.starts_with("List") || others.contains(&api.key)
 }
 
 /// Returns whether the proxy can respond with an error to a request that it has not forwarded.
-pub(super) fn can_withhold(api: &Api, selects_topic: bool) -> bool {
+pub fn can_withhold(api: &Api, selects_topic: bool) -> bool {
     let has_topic_list = |fields: &[Field]| {
         fields.iter().any(|field| TOPIC_LISTS.contains(&field.name)) && subjects::topic_fields(fields).is_some()
     };
@@ -67,13 +72,13 @@ pub(super) fn can_withhold(api: &Api, selects_topic: bool) -> bool {
 }
 
 /// Returns whether a response has error codes for single topics or partitions.
-pub(super) fn has_topic_errors(api: &Api) -> bool {
+pub fn has_topic_errors(api: &Api) -> bool {
     subjects::topic_fields(api.response.fields).is_some_and(|fields| subjects::has_field(fields, ERROR_CODE))
 }
 
 impl Selection {
     /// Returns whether a broker's response shows that some of the selected part has taken effect.
-    pub(super) fn has_succeeded(&self, mut response: Struct, names: &TopicNames) -> bool {
+    pub fn has_succeeded(&self, mut response: Struct, names: &TopicNames) -> bool {
         let code = |result: &Struct| result.get(ERROR_CODE).and_then(Value::number).unwrap_or(0);
         let mut codes = Vec::new();
         self.visit(&mut response, names, self.topic.is_none(), &mut |_, result| codes.push(code(result)));
@@ -115,7 +120,7 @@ impl Selection {
 
 impl Rejection {
     /// Replaces the selected results in a broker's response. Returns false if it has none.
-    pub(super) fn edit(&self, api: &Api, format: Format, response: &mut Struct, names: &TopicNames) -> bool {
+    pub fn edit(&self, api: &Api, format: Format, response: &mut Struct, names: &TopicNames) -> bool {
         let mut is_edited = self.is_for_whole(api) && self.fail(format, format.schema.fields, response);
         if !is_edited {
             let mut fail = |fields, result: &mut Struct| is_edited |= self.fail(format, fields, result);
@@ -151,13 +156,13 @@ impl Rejection {
     }
 
     /// Returns the response to a whole request, if one error code says it all.
-    pub(super) fn whole_response(&self, api: &Api, format: Format) -> Option<Struct> {
+    pub fn whole_response(&self, api: &Api, format: Format) -> Option<Struct> {
         let mut response = format.blank(format.schema.fields);
         (self.is_for_whole(api) && self.fail(format, format.schema.fields, &mut response)).then_some(response)
     }
 
     /// Removes the selected topics or partitions from a request. Returns them, and whether anything is left to forward.
-    pub(super) fn withhold(&self, request: &mut Struct, names: &TopicNames) -> (Vec<Value>, bool) {
+    pub fn withhold(&self, request: &mut Struct, names: &TopicNames) -> (Vec<Value>, bool) {
         let lists = [TOPIC_LISTS, TOPIC_NAME_LISTS].concat();
         let Some(Value::List(topics)) = request.get_mut(&lists) else { return (Vec::new(), false) };
         let mut withheld = Vec::new();
@@ -182,7 +187,7 @@ impl Rejection {
     }
 
     /// Adds the results for what [`Self::withhold`] has returned.
-    pub(super) fn add_results(&self, format: Format, response: &mut Struct, withheld: &[Value], names: &TopicNames) {
+    pub fn add_results(&self, format: Format, response: &mut Struct, withheld: &[Value], names: &TopicNames) {
         let list = response.fields.iter_mut().find(|(field, _)| TOPIC_LISTS.contains(&field.name));
         let Some((field, Value::List(results))) = list else { return };
         for topic in withheld {

@@ -3,75 +3,155 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use protocol::{
+    error_code::ErrorCode,
+    frame::RequestHead,
     guard::{
         self, MessageLimits,
         schema::{Field, FieldType, Schema},
     },
     record_batch::varint,
 };
+use std::collections::BTreeSet;
 
 /// The value of a field, or an element of an array.
 #[derive(Clone, Debug)]
-pub(super) enum Value {
+pub enum Value {
+    /// A null string, array or struct.
     Null,
     /// An integer or a boolean.
     Number(i64),
     /// A string, a byte array, a UUID or a floating-point number.
     Bytes(Bytes),
+    /// An array.
     List(Vec<Value>),
+    /// A nested struct.
     Struct(Struct),
 }
 
 /// A message, or a struct in one.
 #[derive(Clone, Debug)]
-pub(super) struct Struct {
+pub struct Struct {
     /// The untagged fields that the version has, in wire order.
-    pub(super) fields: Vec<(&'static Field, Value)>,
+    pub fields: Vec<(&'static Field, Value)>,
     /// The encoded tagged fields with their count; empty if there are none.
     tags: Bytes,
 }
 
 /// One version of a message.
 #[derive(Clone, Copy)]
-pub(super) struct Format {
-    pub(super) schema: &'static Schema,
-    pub(super) version: i16,
+pub struct Format {
+    /// The fields of all versions.
+    pub schema: &'static Schema,
+    /// The API version.
+    pub version: i16,
 }
 
 impl Value {
-    pub(super) fn text(&self) -> Option<&str> {
+    /// Returns the value of a string.
+    pub fn text(&self) -> Option<&str> {
         if let Self::Bytes(bytes) = self { std::str::from_utf8(bytes).ok() } else { None }
     }
 
-    pub(super) fn number(&self) -> Option<i64> {
+    /// Returns the value of an integer or a boolean.
+    pub fn number(&self) -> Option<i64> {
         if let Self::Number(number) = self { Some(*number) } else { None }
     }
 
     /// Returns the elements of an array, and none for any other value.
-    pub(super) fn elements(&self) -> &[Self] {
+    pub fn elements(&self) -> &[Self] {
         if let Self::List(elements) = self { elements } else { &[] }
     }
 }
 
 impl Struct {
     /// Returns the first field that has one of these names.
-    pub(super) fn get(&self, names: &[&str]) -> Option<&Value> {
+    pub fn get(&self, names: &[&str]) -> Option<&Value> {
         self.fields.iter().find(|(field, _)| names.contains(&field.name)).map(|(_, value)| value)
     }
 
-    pub(super) fn get_mut(&mut self, names: &[&str]) -> Option<&mut Value> {
+    /// Like [`Self::get`], to change the value.
+    pub fn get_mut(&mut self, names: &[&str]) -> Option<&mut Value> {
         self.fields.iter_mut().find(|(field, _)| names.contains(&field.name)).map(|(_, value)| value)
     }
 
     /// Sets the first field that has one of these names, if there is one.
-    pub(super) fn set(&mut self, names: &[&str], value: Value) {
+    pub fn set(&mut self, names: &[&str], value: Value) {
         if let Some(slot) = self.get_mut(names) {
             *slot = value;
         }
     }
 }
 
+fn has_tagged_header(head: &RequestHead) -> bool {
+    head.api.response_header_version(head.api_version) > 0
+}
+
+/// Returns the frame of the response to a request without its header.
+pub fn response_body(head: &RequestHead, frame: &Bytes) -> Option<Bytes> {
+    let mut body = frame.get(4..)?;
+    if has_tagged_header(head) {
+        guard::skip_tagged_fields(&mut body, &MessageLimits::RESPONSE).ok()?;
+    }
+    Some(frame.slice_ref(body))
+}
+
+/// Returns the errors in the response to a request, each once.
+pub fn response_errors(head: &RequestHead, frame: &Bytes) -> Vec<ErrorCode> {
+    let mut codes = BTreeSet::new();
+    let body = response_body(head, frame).unwrap_or_default();
+    // The client reports a malformed response.
+    let _ = guard::visit_error_codes(head.api.response, head.api_version, &body, &mut |code| {
+        codes.insert(ErrorCode::from_wire(code));
+    });
+    codes.into_iter().filter(|code| !code.is_none()).collect()
+}
+
 impl Format {
+    /// Returns the format of a request's body.
+    pub fn of_request(head: &RequestHead) -> Self {
+        Self { schema: head.api.request, version: head.api_version }
+    }
+
+    /// Returns the format of the response to a request.
+    pub fn of_response(head: &RequestHead) -> Self {
+        Self { schema: head.api.response, version: head.api_version }
+    }
+
+    /// Decodes the frame of the response to a request. Returns `None` if it is malformed.
+    pub fn decode_response(self, head: &RequestHead, frame: &Bytes) -> Option<Struct> {
+        self.decode(response_body(head, frame)?, MessageLimits::RESPONSE)
+    }
+
+    /// Returns the frame of the response to a request, without the length prefix.
+    pub fn encode_response(self, head: &RequestHead, response: &Struct) -> Bytes {
+        let mut header = head.correlation_id.to_be_bytes().to_vec();
+        header.extend(has_tagged_header(head).then_some(0));
+        self.encode(&header, response).slice(4..)
+    }
+
+    /// Passes each known tagged field at the top of a message to `edit`, which returns whether it has changed it.
+    /// Returns whether any has changed, or `None` if there is no such field or one is malformed.
+    pub(crate) fn edit_tagged(self, message: &mut Struct, edit: &dyn Fn(&mut Value) -> bool) -> Option<bool> {
+        let (mut rest, mut edited, mut is_changed) = (&message.tags[..], BytesMut::new(), false);
+        let count = varint::take_unsigned(&mut rest)?;
+        varint::put_unsigned(&mut edited, count);
+        for _ in 0..count {
+            let (tag, length) = (varint::take_unsigned(&mut rest)?, varint::take_unsigned(&mut rest)?);
+            let mut bytes = BytesMut::from(rest.split_off(..length as usize)?);
+            if let Some(field) = self.schema.fields.iter().find(|field| field.tag == Some(tag)) {
+                let mut elements_left = MessageLimits::RESPONSE.total_elements_max;
+                let mut value = self.decode_value(field.kind, &mut bytes.split().freeze(), &mut elements_left)?;
+                is_changed |= edit(&mut value);
+                self.encode_value(field.kind, &value, &mut bytes);
+            }
+            varint::put_unsigned(&mut edited, tag);
+            varint::put_unsigned(&mut edited, bytes.len() as u32);
+            edited.put_slice(&bytes);
+        }
+        message.tags = edited.freeze();
+        Some(is_changed)
+    }
+
     fn is_flexible(self) -> bool {
         self.version >= self.schema.flexible_since
     }
@@ -82,7 +162,7 @@ impl Format {
 
     /// Returns `None` if the message is malformed, or has more array elements than `limits` allow. Like a broker, it
     /// ignores trailing bytes.
-    pub(super) fn decode(self, mut bytes: Bytes, limits: MessageLimits) -> Option<Struct> {
+    pub fn decode(self, mut bytes: Bytes, limits: MessageLimits) -> Option<Struct> {
         self.decode_struct(self.schema.fields, &mut bytes, &mut { limits.total_elements_max })
     }
 
@@ -137,7 +217,7 @@ impl Format {
     }
 
     /// Returns a whole frame: the length, the `header`, and the message.
-    pub(super) fn encode(self, header: &[u8], message: &Struct) -> Bytes {
+    pub fn encode(self, header: &[u8], message: &Struct) -> Bytes {
         let mut frame = BytesMut::zeroed(4);
         frame.put_slice(header);
         self.encode_struct(message, &mut frame);
@@ -191,7 +271,7 @@ impl Format {
 
     /// Returns a struct with the values that Kafka's error responses have: -1 for an offset, an id or an epoch, zero
     /// for a duration, and nothing for the rest.
-    pub(super) fn blank(self, fields: &'static [Field]) -> Struct {
+    pub fn blank(self, fields: &'static [Field]) -> Struct {
         let value = |field: &Field| match field.kind {
             FieldType::String | FieldType::Struct(_) if self.version >= field.nullable_since => Value::Null,
             FieldType::String | FieldType::Bytes => Value::Bytes(Bytes::new()),
@@ -209,7 +289,7 @@ impl Format {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::*;
     use protocol::api::API_TABLE;
 
     /// Gives each array two elements, and each string and nullable struct a value.

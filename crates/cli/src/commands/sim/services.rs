@@ -1,0 +1,149 @@
+//! Runs with a user's service. Each has its own process and takes real time, and only its recording repeats it exactly.
+
+#[path = "services/arguments.rs"]
+pub mod arguments;
+#[path = "services/shrink.rs"]
+pub mod shrink;
+#[path = "services/sweep.rs"]
+pub mod sweep;
+#[path = "services/sweep_report.rs"]
+mod sweep_report;
+
+use super::folder;
+use crate::output::CliError;
+use runtime::{disk::Disk, task::block_on_real};
+use service::Recording;
+use sim::{
+    external::UNUSABLE,
+    run::{FailureKind, RunFailure, RunOptions, RunOutcome},
+    scenario::{Scenario, Variant},
+    search::{
+        driver::{self, JobResult, ProcessOptions},
+        token::SimJob,
+    },
+};
+use std::{cell::Cell, path::Path};
+use tempfile::TempDir;
+
+/// Returns whether a scenario has a service and faults, but does not say which outputs to expect.
+pub fn needs_baseline(scenario: &Scenario) -> bool {
+    !scenario.timeline.is_empty() && scenario.service().is_some_and(|service| service.expected.is_none())
+}
+
+/// Returns the scenario of the run that measures what a service does without faults.
+pub fn without_faults(scenario: &Scenario) -> Scenario {
+    let mut scenario = Scenario { timeline: Vec::new(), ..scenario.clone() };
+    scenario.service_mut().into_iter().for_each(|service| service.expected = None);
+    scenario
+}
+
+/// Makes a scenario expect the outputs of a run without faults, unless it states its own.
+pub fn expect_outputs_of(scenario: &mut Scenario, measured: &RunOutcome) {
+    let expected = measured.service.as_ref().map(|summary| service::expected_outputs(scenario, &summary.counts));
+    if let Some(service) = scenario.service_mut().filter(|service| service.expected.is_none()) {
+        service.expected = expected;
+    }
+}
+
+/// Turns the failure of a run without faults into the reason why the service cannot be tested.
+pub fn blame_baseline(outcome: &mut RunOutcome) {
+    if let Some(failure) = outcome.failure.as_mut().filter(|failure| failure.kind == FailureKind::Service) {
+        let what = format!("it fails without any fault: {}", failure.what);
+        *failure = RunFailure { kind: FailureKind::Scenario, name: UNUSABLE.into(), what, ..failure.clone() };
+    }
+}
+
+/// Returns whether a run has shown that its service does not start, or does not work without faults.
+pub fn is_unusable(outcome: &RunOutcome) -> bool {
+    outcome.failure.as_ref().is_some_and(|failure| failure.name == UNUSABLE)
+}
+
+/// Runs a service in this process, after a run without faults if its scenario needs one. A run that fails, or any if
+/// it `records`, is then replayed, and written to `folder`.
+pub fn run_here(
+    job: &SimJob,
+    mut variant: Variant,
+    folder: Option<&Path>,
+    records: bool,
+) -> Result<RunOutcome, CliError> {
+    let scenario = &mut variant.scenario;
+    if needs_baseline(scenario) {
+        let (mut measured, _) = block_on_real(service::run_live(&without_faults(scenario), job.seed))?;
+        if measured.failure.is_some() {
+            blame_baseline(&mut measured);
+            return Ok(measured);
+        }
+        expect_outputs_of(scenario, &measured);
+    }
+    let (mut outcome, recording) = block_on_real(service::run_live(scenario, job.seed))?;
+    if is_unusable(&outcome) || !(records || (outcome.failure.is_some() && folder.is_some())) {
+        return Ok(outcome);
+    }
+    let options = RunOptions { record: folder.is_some(), ..RunOptions::default() };
+    let replayed = service::replay(scenario, job.seed, recording.clone(), options);
+    outcome.recorded = replayed.recorded;
+    if let Some(path) = folder {
+        write_recording(path, &recording)?;
+        folder::record(path, &folder::portable_source(job), (job, &variant), &outcome)?;
+    }
+    let summary = outcome.service.get_or_insert_default();
+    (summary.replay_hash, summary.folder) = (Some(replayed.hash), folder.map(Path::to_owned));
+    Ok(outcome)
+}
+
+/// Adds a recording, and what each instance has printed, to a run directory.
+pub fn write_recording(path: &Path, recording: &Recording) -> Result<(), CliError> {
+    block_on_real(async {
+        for (instance, output) in (1..).zip(&recording.output) {
+            folder::write(&path.join(format!("{}{instance}.log", folder::SERVICE_LOG)), output.as_bytes()).await?;
+        }
+        folder::write(&path.join(folder::RECORDING), &recording.to_bytes()).await
+    })
+}
+
+/// Reads the recording of the run that `run` names.
+pub fn read_recording(run: &str) -> Result<Recording, CliError> {
+    if !folder::is_run(Path::new(run)) {
+        let message = format!("only a run directory has the recording of a service: write `gregor sim run {run}`");
+        return Err(CliError::usage(message));
+    }
+    let bytes = Disk::real_unchecked(Path::new(run)).read(folder::RECORDING).ok();
+    let missing =
+        || CliError::usage(format!("{run}/{} is missing, damaged or from another version", folder::RECORDING));
+    bytes.and_then(|bytes| Recording::from_bytes(&bytes)).ok_or_else(missing)
+}
+
+/// Runs a job with a service in a child process. Dropping the future ends the run and all its processes.
+pub async fn run_in_child(job: SimJob, folder: Option<&Path>, records: bool) -> Result<JobResult, CliError> {
+    let outcome = driver::rerun(&job, ProcessOptions { folder, records, ..ProcessOptions::default() }).await?;
+    let replay_hash = outcome.service.as_ref().and_then(|summary| summary.replay_hash.clone());
+    Ok(JobResult { job, other_hash: replay_hash.filter(|hash| *hash != outcome.hash), outcome })
+}
+
+/// Runs scenarios with a service that exist only in memory.
+struct ServiceRunner {
+    /// The stem of their files.
+    name: String,
+    scratch: TempDir,
+    started: Cell<usize>,
+}
+
+impl ServiceRunner {
+    fn new(name: &str) -> Result<Self, CliError> {
+        Ok(Self { name: name.to_owned(), scratch: TempDir::with_prefix("gregor-scenarios-")?, started: Cell::new(0) })
+    }
+
+    async fn run(&self, scenario: &Scenario, folder: Option<&Path>, records: bool) -> Result<JobResult, CliError> {
+        let number = self.started.replace(self.started.get() + 1);
+        let path = self.scratch.path().join(format!("{number}/{}.toml", self.name));
+        folder::write(&path, scenario.to_toml().as_bytes()).await?;
+        let job =
+            SimJob { source: path.to_string_lossy().into_owned(), seed: scenario.seeds_or_default()[0], mutant: None };
+        run_in_child(job, folder, records).await
+    }
+}
+
+/// Returns the name of a run's failure.
+fn failure_name(outcome: &RunOutcome) -> Option<&str> {
+    outcome.failure.as_ref().map(|failure| failure.name.as_str())
+}

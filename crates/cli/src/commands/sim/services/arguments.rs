@@ -1,0 +1,177 @@
+//! The options of `gregor sim sweep` that describe a service, and the scenario that they stand for.
+
+use crate::{commands::sim::subcommands::folder, output::CliError};
+use sim::{
+    loading,
+    scenario::{self, DeliverySemantics, Expect, Scenario, TimeSpan, TopicSpec, Workload, WorkloadKind},
+};
+use std::path::{Path, PathBuf};
+
+/// The number of records for each partition of an input, which gives six batches.
+const RECORDS_PER_PARTITION: u64 = 12;
+const PARTITIONS_MIN: i32 = 2;
+const DURATION_MS: u64 = 64_000;
+
+/// A service on the command line.
+#[derive(clap::Args)]
+#[command(next_help_heading = "Testing your own service")]
+pub struct ServiceArgs {
+    /// Topic that the service reads; gregor writes its records (repeatable). Without one, the input is in the file
+    /// $GREGOR_INPUT and on standard input, and exit code 0 means that the service has finished
+    #[arg(long, value_name = "TOPIC", requires = "command")]
+    input_topic: Vec<String>,
+    /// Topic that the service writes; gregor searches its committed records for the ids of the input (repeatable)
+    #[arg(long, value_name = "TOPIC", requires = "command")]
+    output_topic: Vec<String>,
+    /// What the service promises: at-least-once (the default), at-most-once or exactly-once
+    #[arg(long, value_name = "PROMISE", requires = "command", value_parser = promise)]
+    delivers: Option<DeliverySemantics>,
+    /// The service promises that the outputs of one key are in the order of its inputs
+    #[arg(long, requires = "command")]
+    ordered: bool,
+    /// The service promises no duplicate of an input that it has received only once
+    #[arg(long, requires = "command")]
+    no_retry_duplicates: bool,
+    /// Number of instances; from 2, the search includes rebalances and zombies. Each gets $GREGOR_INSTANCE
+    #[arg(long, value_name = "N", requires = "command", value_parser = clap::value_parser!(i32).range(1..=8))]
+    instances: Option<i32>,
+    /// Number of partitions of each topic (default: 2, or one for each instance)
+    #[arg(long, value_name = "N", requires = "command", value_parser = clap::value_parser!(i32).range(1..=100))]
+    partitions: Option<i32>,
+    /// Number of records of each input (default: 12 for each partition, or one for each sample if that is more)
+    #[arg(long, value_name = "N", requires = "command")]
+    records: Option<u64>,
+    /// Value of each input record; {id} becomes an id such as gr-000007, and {number} a numeric one (default: {id})
+    #[arg(long, value_name = "TEMPLATE", requires = "command")]
+    value: Option<String>,
+    /// File with your own input, one value in each line
+    #[arg(long, value_name = "FILE", requires = "command", conflicts_with = "value")]
+    samples: Option<PathBuf>,
+    /// Field of each JSON value that gets the record's id, such as order.id
+    #[arg(long, value_name = "FIELD", requires = "command")]
+    id_field: Option<String>,
+    /// Field of each JSON value that is the record's key (default: one key for each partition)
+    #[arg(long, value_name = "FIELD", requires = "command")]
+    key_field: Option<String>,
+    /// Shell command that resets the service's external state before each run; runs then do not overlap
+    #[arg(long, value_name = "COMMAND", requires = "command")]
+    setup: Option<String>,
+    /// Shell command that prints one line for each side effect of the service; the lines are judged like outputs
+    #[arg(long, value_name = "COMMAND", requires = "command")]
+    effects: Option<String>,
+    /// Shell command that must exit with 0 once the service has finished; it reads the input as JSON lines
+    #[arg(long, value_name = "COMMAND", requires = "command")]
+    check: Option<String>,
+    /// How long the service may make no progress (default: 35s), and an output may follow its commit (default: 3s)
+    #[arg(long, value_name = "TIME", requires = "command", value_parser = TimeSpan::parse)]
+    settles_within: Option<TimeSpan>,
+    /// Also abort transactions on the input, which the service must not process (default: only for exactly-once)
+    #[arg(long)]
+    pub aborted_input: bool,
+    /// Go on after the first failure
+    #[arg(long)]
+    pub keep_going: bool,
+    /// Write a run directory for each run, not only for those that fail
+    #[arg(long)]
+    pub keep_runs: bool,
+    /// The service and its arguments. It must connect to $KAFKA_BOOTSTRAP_SERVERS, or to {bootstrap} in an argument
+    #[arg(last = true, value_name = "COMMAND", conflicts_with_all = ["names", "guided", "mutant", "shard"])]
+    pub command: Vec<String>,
+}
+
+fn promise(text: &str) -> Result<DeliverySemantics, String> {
+    let all = [DeliverySemantics::AtLeastOnce, DeliverySemantics::AtMostOnce, DeliverySemantics::ExactlyOnce];
+    all.into_iter().find(|one| one.name() == text).ok_or("write at-least-once, at-most-once or exactly-once".into())
+}
+
+fn in_shell(command: &Option<String>) -> Vec<String> {
+    command.iter().flat_map(|command| ["sh".into(), "-c".into(), command.clone()]).collect()
+}
+
+impl ServiceArgs {
+    /// Returns whether an option is given that only the search of a service has.
+    pub fn has_search_option(&self) -> bool {
+        self.aborted_input || self.keep_going || self.keep_runs
+    }
+
+    /// Returns a name for the service: that of its script or archive, or else of its program.
+    pub fn name(&self) -> String {
+        let is_file = |word: &&String| Path::new(word).extension().is_some() && Path::new(word).is_file();
+        let word = self.command.iter().skip(1).find(is_file).unwrap_or(&self.command[0]);
+        let stem = Path::new(word).file_stem().unwrap_or("service".as_ref()).to_string_lossy();
+        stem.chars()
+            .take(40)
+            .map(|symbol| if symbol.is_alphanumeric() || symbol == '_' { symbol } else { '-' })
+            .collect()
+    }
+
+    /// Returns the valid scenario, without a timeline.
+    pub fn scenario(&self) -> Result<Scenario, CliError> {
+        if self.output_topic.is_empty() && self.effects.is_none() && self.check.is_none() {
+            return Err(CliError::usage(
+                "nothing shows what the service does: write --output-topic, --effects or --check",
+            ));
+        }
+        if let Some(name) = self.output_topic.iter().find(|name| self.input_topic.contains(name)) {
+            return Err(CliError::usage(format!(
+                "'{name}' is both an input and an output: name another --output-topic"
+            )));
+        }
+        let instances = self.instances.unwrap_or(1);
+        let partitions = self.partitions.unwrap_or(instances.max(PARTITIONS_MIN));
+        let input = self.input(partitions)?;
+        let keys = self.key_field.is_none().then_some(partitions as u32);
+        let written = |topic: &String| Workload { topic: topic.clone(), keys, lockstep: true, ..input.clone() };
+        let mut workloads: Vec<Workload> = self.input_topic.iter().map(written).collect();
+        let service = Workload {
+            kind: WorkloadKind::Service,
+            clients: instances,
+            delivers: self.delivers.unwrap_or_default(),
+            command: self.command.clone(),
+            output: self.output_topic.clone(),
+            ordered: self.ordered,
+            no_retry_duplicates: self.no_retry_duplicates,
+            setup: in_shell(&self.setup),
+            effects: in_shell(&self.effects),
+            check: in_shell(&self.check),
+            ..self.input_topic.first().map_or(input, |topic| Workload::new(WorkloadKind::Service, topic))
+        };
+        let command: Vec<String> = self.command.iter().map(|word| folder::quoted(word)).collect();
+        let title = format!("{} delivers {}", command.join(" "), service.delivers.name().replace('-', " "));
+        workloads.push(service);
+        let scenario = Scenario {
+            title,
+            duration: TimeSpan::millis(DURATION_MS),
+            topics: self
+                .input_topic
+                .iter()
+                .chain(&self.output_topic)
+                .map(|name| TopicSpec::new(name, partitions))
+                .collect(),
+            workloads,
+            expect: Expect { settles_within: self.settles_within, ..Expect::default() },
+            ..Scenario::default()
+        };
+        match scenario.check() {
+            _ if scenario.topics.is_empty() => {
+                Err(CliError::usage("the service needs a topic: write --input-topic or --output-topic"))
+            }
+            checked => checked.map(|()| scenario).map_err(|invalid| CliError::usage(invalid.message)),
+        }
+    }
+
+    /// Returns the workload that writes an input, without its topic.
+    fn input(&self, partitions: i32) -> Result<Workload, CliError> {
+        let lines = |path: &PathBuf| scenario::sample_lines(&path.to_string_lossy(), loading::read_text(path));
+        let values = self.samples.as_ref().map(lines).transpose().map_err(CliError::usage)?.unwrap_or_default();
+        let records = self.records.unwrap_or((RECORDS_PER_PARTITION * partitions as u64).max(values.len() as u64));
+        Ok(Workload {
+            records: Some(records),
+            value: self.value.clone(),
+            values: values.into_iter().take(records as usize).collect(),
+            id_field: self.id_field.clone(),
+            key_field: self.key_field.clone(),
+            ..Workload::new(WorkloadKind::Produce, "")
+        })
+    }
+}

@@ -1,0 +1,203 @@
+//! `gregor sim sweep` with a service: runs it without faults, and then with the faults that its requests suggest.
+
+use super::{
+    ServiceRunner,
+    arguments::ServiceArgs,
+    blame_baseline, expect_outputs_of, failure_name, is_unusable,
+    sweep_report::{self, SearchedRun, ServiceSearchReport},
+    without_faults,
+};
+use crate::{
+    commands::sim::subcommands::{batch::BatchArgs, folder, parallel, results},
+    output::{CliError, Progress},
+};
+use futures_util::{StreamExt, future::try_join_all, stream::FuturesUnordered};
+use runtime::{
+    task::{self, block_on_real},
+    time,
+};
+use service::search::{Plan, Planner, STALLED};
+use sim::{external::ServiceProfile, run::FailureKind, scenario::Scenario, search::driver::JobResult};
+use std::{
+    cell::{Cell, RefCell},
+    path::PathBuf,
+    time::Duration,
+};
+
+/// The time limit of a search that is given none. It leaves room for the last processes to end within five minutes.
+const TIME_LIMIT: Duration = Duration::from_secs(292);
+const SEEDS: u64 = 20;
+/// How often a failed run is repeated to measure its rate.
+const REPEATS: usize = 4;
+
+/// How long a search goes on.
+pub struct SearchLimits {
+    /// The first seed of the combinations.
+    pub from: u64,
+    /// The number of combinations.
+    pub seeds: Option<u64>,
+    /// The real time for everything.
+    pub time: Option<Duration>,
+}
+
+struct Search<'a> {
+    args: &'a ServiceArgs,
+    batch: &'a BatchArgs,
+    runner: ServiceRunner,
+    progress: Progress,
+    deadline: Option<time::Instant>,
+    jobs: Cell<usize>,
+    /// The number of runs that have started, except for repetitions.
+    numbered: Cell<usize>,
+    report: RefCell<ServiceSearchReport>,
+}
+
+/// Searches for the faults with which a scenario's service breaks its promise, and returns the exit code.
+pub fn run(
+    (name, scenario): (&str, Scenario),
+    (args, batch): (&ServiceArgs, &BatchArgs),
+    limits: &SearchLimits,
+) -> Result<u8, CliError> {
+    let has_setup = scenario.service().is_some_and(|service| !service.setup.is_empty());
+    if has_setup && batch.jobs > Some(1) {
+        return Err(CliError::usage("runs with a setup command share their state: remove --jobs"));
+    }
+    let (files, started_at) = (batch.open_files()?, time::now());
+    let time_limit = limits.time.or(limits.seeds.is_none().then_some(TIME_LIMIT));
+    batch.print_status(&scenario.title);
+    let search = Search {
+        args,
+        batch,
+        runner: ServiceRunner::new(name)?,
+        progress: Progress::start("sweep"),
+        deadline: time_limit.map(|limit| started_at + limit),
+        jobs: Cell::new(if has_setup { 1 } else { parallel(batch.jobs) }),
+        numbered: Cell::new(0),
+        report: RefCell::new(ServiceSearchReport::new(name, &scenario)),
+    };
+    let ending = block_on_real(async {
+        let signals = task::TerminationSignals::install()?;
+        runtime::select! {
+            () = signals.received() => Ok(sweep_report::Ending::Interrupted),
+            () = time::sleep_until(search.deadline.unwrap_or(started_at + Duration::MAX)) => Ok(sweep_report::Ending::TimeLimit),
+            ended = Box::pin(search.run(scenario, limits)) => ended,
+        }
+    })?;
+    drop(search.progress);
+    search.report.into_inner().finish(ending, started_at.elapsed(), (batch, files))
+}
+
+impl Search<'_> {
+    fn print(&self, line: &str) {
+        self.progress.suspend(|| self.batch.print_status(line));
+    }
+
+    async fn run(&self, scenario: Scenario, limits: &SearchLimits) -> Result<sweep_report::Ending, CliError> {
+        let Some((base, profile, run_time)) = self.measure(scenario).await? else {
+            return Ok(sweep_report::Ending::Failed);
+        };
+        let planner = Planner { base: &base, profile: &profile, aborts_input: self.args.aborted_input };
+        let (enumerated, seeds) = (planner.enumerate(), limits.seeds.or(limits.time.is_none().then_some(SEEDS)));
+        self.report.borrow_mut().plan(&planner, &enumerated, seeds);
+        self.print(&sweep_report::heading());
+        let combinations = (limits.from..).take(seeds.map_or(usize::MAX, |seeds| seeds as usize));
+        let combinations =
+            combinations.map(|seed| planner.combination(seed)).take_while(|plan| !plan.scenario.timeline.is_empty());
+        let ending = self.run_plans(enumerated.into_iter().chain(combinations), run_time).await?;
+        self.measure_rates().await?;
+        Ok(ending)
+    }
+
+    async fn run_numbered(&self, scenario: &Scenario, plan: Option<&Plan>) -> Result<SearchedRun, CliError> {
+        let number = self.numbered.replace(self.numbered.get() + 1) + 1;
+        let folder: Option<PathBuf> = (plan.is_some() || self.args.keep_runs || number == 1)
+            .then(|| folder::unused_path(&self.batch.out, &format!("{}-{number}", self.runner.name), |_| false));
+        let title = format!("{}: {}", scenario.title, plan.map_or("no fault", |plan| &plan.name));
+        let (scenario, started_at) = (Scenario { title, ..scenario.clone() }, time::now());
+        let done = self.runner.run(&scenario, folder.as_deref(), self.args.keep_runs || self.batch.twice).await?;
+        let folder = done.outcome.service.as_ref().and_then(|summary| summary.folder.clone());
+        Ok(SearchedRun::new(number, (scenario, plan), done, folder, started_at.elapsed()))
+    }
+
+    /// Runs the service without faults: once to measure it, and again to see that runs are alike and do not disturb
+    /// each other. Returns the scenario with the expected outputs, the requests and the time of a run, unless it failed.
+    async fn measure(&self, mut scenario: Scenario) -> Result<Option<(Scenario, ServiceProfile, Duration)>, CliError> {
+        self.progress.set("running the service without faults");
+        let mut first = self.run_numbered(&without_faults(&scenario), None).await?;
+        blame_baseline(&mut first.done.outcome);
+        let (measured, has_failed, run_time) = (first.done.outcome.clone(), first.done.has_failed(), first.took);
+        self.report.borrow_mut().runs.push(first);
+        let Some(summary) = measured.service.clone().filter(|_| !has_failed) else { return Ok(None) };
+        scenario.timeline.clear();
+        expect_outputs_of(&mut scenario, &measured);
+        self.print(results::wrap(&sweep_report::describe_baseline(&scenario, &summary, run_time), "").trim_end());
+        loop {
+            let controls = (0..self.jobs.get().min(2)).map(|_| self.run_numbered(&scenario, None));
+            let mut controls = try_join_all(controls).await?;
+            let differs = |run: &SearchedRun| {
+                run.done.has_failed() || run.done.outcome.service.as_ref().is_none_or(|it| it.counts != summary.counts)
+            };
+            let Some(index) = controls.iter().position(differs) else {
+                self.report.borrow_mut().runs.append(&mut controls);
+                return Ok(Some((scenario, summary.profile, run_time)));
+            };
+            if self.jobs.replace(1) == 1 {
+                let mut control = controls.swap_remove(index);
+                sweep_report::blame_difference(&mut control.done.outcome, &summary);
+                self.report.borrow_mut().runs.push(control);
+                return Ok(None);
+            }
+            self.print("Two runs at once did not give the same result, perhaps because of a port or a file: trying one at a time.");
+        }
+    }
+
+    /// Runs the plans until one shows a failure other than a stall, which may hide nothing and is often a library's.
+    async fn run_plans(
+        &self,
+        mut plans: impl Iterator<Item = Plan>,
+        run_time: Duration,
+    ) -> Result<sweep_report::Ending, CliError> {
+        let (mut running, mut ending) = (FuturesUnordered::new(), sweep_report::Ending::Complete);
+        loop {
+            while running.len() < self.jobs.get() && ending == sweep_report::Ending::Complete {
+                let Some(plan) = plans.next() else { break };
+                if self.deadline.is_some_and(|deadline| time::now() + run_time > deadline) {
+                    ending = sweep_report::Ending::TimeLimit;
+                    break;
+                }
+                self.progress.set(format!("run {}: {}", self.numbered.get() + running.len().min(1), plan.name));
+                running.push(Box::pin(async move { self.run_numbered(&plan.scenario, Some(&plan)).await }));
+            }
+            let Some(run) = running.next().await.transpose()? else { return Ok(ending) };
+            self.print(&run.row());
+            let is_decisive = run.is_failure() && failure_name(&run.done.outcome) != Some(STALLED);
+            self.report.borrow_mut().runs.push(run);
+            if is_decisive && !self.args.keep_going {
+                return Ok(sweep_report::Ending::Failed);
+            }
+        }
+    }
+
+    /// Repeats the first run of each kind of failure, and counts how often it fails in the same way.
+    async fn measure_rates(&self) -> Result<(), CliError> {
+        let failures = self.report.borrow().distinct_failures();
+        for index in failures {
+            let (scenario, failure) = {
+                let run = &self.report.borrow().runs[index];
+                (run.scenario.clone(), run.done.outcome.failure.clone())
+            };
+            let Some(failure) = failure.filter(|failure| failure.kind == FailureKind::Service) else { continue };
+            self.progress.set(format!("repeating the run that shows '{}'", failure.name));
+            // Each stall takes its timeout.
+            let count = if failure.name == STALLED { self.jobs.get().min(2) } else { REPEATS };
+            let repeats = futures_util::stream::iter(0..count).map(|_| self.runner.run(&scenario, None, false));
+            let mut repeats = repeats.buffer_unordered(self.jobs.get());
+            while let Some(JobResult { outcome, .. }) = repeats.next().await.transpose()? {
+                if !is_unusable(&outcome) {
+                    self.report.borrow_mut().runs[index].repeats.push(failure_name(&outcome) == Some(&failure.name));
+                }
+            }
+        }
+        Ok(())
+    }
+}

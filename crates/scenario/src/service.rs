@@ -1,0 +1,280 @@
+//! Pure. The rules for a scenario with a `service` workload: a user's own program, which runs as real processes.
+
+use crate::{
+    DeliverySemantics, InvalidValue, NodeSelector, Scenario, TimelineStep, Workload, WorkloadKind,
+    condition::{Measure, StepCondition},
+    error::unknown,
+    fault::TargetKind,
+};
+use protocol::{api, error_code::ErrorCode};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The name under which `expected` lists the lines that the `effects` command prints. No topic can have it.
+pub const EFFECTS: &str = "(effects)";
+
+const INSTANCES_MAX: i32 = 8;
+const RECORDS_MAX: u64 = 10_000;
+/// A record must fit into the default `max.request.size`.
+const VALUE_BYTES_MAX: usize = 1_000_000;
+
+/// How many outputs each input has in one topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "write a number for all inputs, or a table such as { gr-000001 = 2 }")]
+pub enum OutputCounts {
+    /// The same number for every input.
+    Each(u32),
+    /// The number for each id. An input that is not listed has none.
+    ById(BTreeMap<String, u32>),
+}
+
+impl TimelineStep {
+    /// Returns the error of `reject-request`.
+    pub fn error_code(&self) -> Option<ErrorCode> {
+        let Some(name) = &self.error else { return Some(ErrorCode::NotEnoughReplicas) };
+        ErrorCode::ALL.iter().copied().find(|code| code.name() == name && !code.is_none())
+    }
+
+    fn measures(&self) -> impl Iterator<Item = Measure> {
+        [&self.when, &self.until]
+            .into_iter()
+            .flatten()
+            .filter_map(|text| Some(StepCondition::parse(text).ok()?.measure))
+    }
+
+    fn selects_service(&self) -> bool {
+        matches!(self.node.as_deref().map(NodeSelector::parse), Some(Ok(NodeSelector::Service(_))))
+    }
+}
+
+impl Workload {
+    /// Returns whether the keys that describe a service's input apply to this workload.
+    pub(crate) fn describes_input(&self) -> bool {
+        self.kind == WorkloadKind::Produce || (self.kind == WorkloadKind::Service && self.topic.is_empty())
+    }
+
+    fn check_input(&self) -> Result<(), InvalidValue> {
+        let fail = |key, message: &str| Err(InvalidValue::at(&[key], message));
+        if self.records.unwrap_or(self.values.len().max(1) as u64).wrapping_sub(1) >= RECORDS_MAX {
+            return fail("records", &format!("a service's input has 1 to {RECORDS_MAX} records: write records = 24"));
+        }
+        if self.value.is_some() && !self.values.is_empty() {
+            return fail("value", "the samples already give the values: remove 'value'");
+        }
+        if self.keys == Some(0) {
+            return fail("keys", "write at least 1, or remove the key for records without keys");
+        }
+        let values = || self.value.iter().chain(&self.values);
+        if values().any(|value| value.len() > VALUE_BYTES_MAX) {
+            return fail("value", "a value is larger than 1 MB: shorten it");
+        }
+        for (key, field) in [("id_field", &self.id_field), ("key_field", &self.key_field)] {
+            let Some(field) = field else { continue };
+            if values().next().is_none() {
+                return fail(key, &format!("'{key}' needs JSON values: write samples = \"FILE\""));
+            }
+            let has_field = |value: &String| {
+                let json = serde_json::from_str::<serde_json::Value>(&value.replace("{number}", "0"));
+                json.is_ok_and(|json| json.pointer(&json_pointer(field)).is_some())
+            };
+            if let Some(index) = values().position(|value| !has_field(value)) {
+                let message = format!("sample {} is not JSON with the field '{field}'", index + 1);
+                return fail(key, &format!("{message}: name a field that all have, such as order.id"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Converts the name of a nested field, such as `order.id`, to a JSON Pointer (RFC 6901).
+pub fn json_pointer(field: &str) -> String {
+    field.split('.').map(|name| format!("/{}", name.replace('~', "~0").replace('/', "~1"))).collect()
+}
+
+impl Scenario {
+    /// Returns the `service` workload. A scenario has at most one.
+    pub fn service(&self) -> Option<&Workload> {
+        self.workloads.iter().find(|workload| workload.kind == WorkloadKind::Service)
+    }
+
+    /// Like [`Self::service`], to change it.
+    pub fn service_mut(&mut self) -> Option<&mut Workload> {
+        self.workloads.iter_mut().find(|workload| workload.kind == WorkloadKind::Service)
+    }
+
+    /// Returns whether a step's fault strikes the service or its input, and not the cluster.
+    pub fn strikes_service(&self, step: &TimelineStep) -> bool {
+        let Some(spec) = step.fault_spec().filter(|_| self.service().is_some()) else { return false };
+        let is_of_messages = spec.target == TargetKind::Messages && (step.node.is_none() || step.selects_service());
+        spec.needs_service || spec.target == TargetKind::Client || is_of_messages
+    }
+
+    /// Returns what the conditions of all steps test.
+    pub fn awaited_measures(&self) -> impl Iterator<Item = Measure> {
+        self.timeline.iter().flat_map(TimelineStep::measures)
+    }
+
+    /// Checks what is special about a workload if the scenario has a service.
+    pub(crate) fn check_beside_service(&self, workload: &Workload) -> Result<(), InvalidValue> {
+        let fail = |key, message: &str| Err(InvalidValue::at(&[key], message));
+        if workload.describes_input() {
+            workload.check_input()?;
+        }
+        match workload.kind {
+            WorkloadKind::Service => self.check_service(workload),
+            WorkloadKind::Produce if workload.clients > 1 => fail("clients", "one client writes an input: remove it"),
+            WorkloadKind::Produce if !workload.properties.is_empty() => {
+                fail("properties", "a service's input is always written with acks=all: remove the properties")
+            }
+            WorkloadKind::Produce if workload.waits => fail("waits", "for a service's input, write lockstep = true"),
+            WorkloadKind::Produce => Ok(()),
+            _ => fail("kind", "beside a service there can only be \"produce\" workloads: remove this one"),
+        }
+    }
+
+    fn check_service(&self, service: &Workload) -> Result<(), InvalidValue> {
+        let fail = |key, message: &str| Err(InvalidValue::at(&[key], message));
+        let is_written = |topic: &String| {
+            self.workloads.iter().any(|load| load.kind == WorkloadKind::Produce && load.topic == *topic)
+        };
+        if self.workloads.iter().filter(|workload| workload.kind == WorkloadKind::Service).count() > 1 {
+            return fail("kind", "a scenario has one service: start several programs from a script");
+        }
+        if self.cluster.secured {
+            return fail("kind", "a service connects without a login: remove secured = true from [cluster]");
+        }
+        if service.command.first().is_none_or(String::is_empty) {
+            return fail("command", "a service needs its program: write command = [\"python\", \"billing.py\"]");
+        }
+        if service.clients > INSTANCES_MAX {
+            return fail("clients", &format!("a service has at most {INSTANCES_MAX} instances"));
+        }
+        if !service.properties.is_empty() {
+            return fail("properties", "a service has its own configuration: remove the properties");
+        }
+        if service.topic.is_empty() && self.workloads.len() > 1 {
+            return fail("kind", "name the topic that the service reads: write topic = \"NAME\"");
+        }
+        if !service.topic.is_empty() && !is_written(&service.topic) {
+            return fail("topic", "nothing writes this topic: add a \"produce\" workload for it");
+        }
+        if let Some(name) = service.output.iter().find(|name| self.topic(name).is_none()) {
+            return fail("output", &unknown("topic", name, self.topics.iter().map(|topic| topic.name.as_str())));
+        }
+        if let Some(name) = service.output.iter().find(|name| is_written(name)) {
+            return fail("output", &format!("'{name}' is an input, so its records would count as outputs: remove it"));
+        }
+        if let Some(name) = service.output.iter().find(|name| self.removal_from(name).compacts) {
+            return fail("output", &format!("compaction of '{name}' would look like loss: remove its cleanup.policy"));
+        }
+        if service.output.is_empty() && service.effects.is_empty() && service.check.is_empty() {
+            return fail("kind", "nothing shows what the service does: write 'output', 'effects' or 'check'");
+        }
+        if service.ordered && service.output.is_empty() && service.effects.is_empty() {
+            return fail("ordered", "a check has no order: write 'output' or 'effects', or remove 'ordered'");
+        }
+        let is_observed =
+            |name: &&String| service.output.contains(name) || (*name == EFFECTS && !service.effects.is_empty());
+        match service.expected.iter().flat_map(BTreeMap::keys).find(|name| !is_observed(name)) {
+            Some(name) => fail("expected", &format!("'{name}' is not among the service's outputs: remove it")),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks the parts of a step that need a service, or that a service rules out.
+    pub(crate) fn check_step_of_service(&self, step: &TimelineStep) -> Result<(), InvalidValue> {
+        let fail = |key, message: &str| Err(InvalidValue::at(&[key], message));
+        let name = step.fault.as_deref().unwrap_or_default();
+        if step.error.is_some() && name != "reject-request" {
+            return fail("error", "'error' has no effect on this step: remove it");
+        }
+        let Some(service) = self.service() else {
+            let has_record = step.measures().any(|measure| matches!(measure, Measure::Carrying { .. }));
+            let needs_service = has_record || step.fault_spec().is_some_and(|spec| spec.needs_service);
+            let message = "this step needs a program under test: add a [[workload]] of kind \"service\"";
+            return if needs_service { fail("fault", message) } else { Ok(()) };
+        };
+        if step.error_code().is_none() {
+            let names = ErrorCode::ALL.iter().filter(|code| code.is_retriable()).map(|code| code.name());
+            return fail("error", &unknown("error", step.error.as_deref().unwrap_or_default(), names));
+        }
+        if !self.strikes_service(step) {
+            return Ok(());
+        }
+        match name {
+            _ if step.node.is_some() && !step.selects_service() => {
+                fail("node", "this fault strikes the service: write node = \"service 1\", or remove it")
+            }
+            "late-requests" => fail("fault", "a service's requests cannot arrive late: write 'hold-requests'"),
+            "client-loss" | "client-exit" if service.clients == 1 => {
+                fail("fault", "no instance would be left: raise 'clients', or write 'client-kill'")
+            }
+            "aborted-input" if service.topic.is_empty() => fail("fault", "the service has no input topic: remove it"),
+            "reject-request" if step.error.is_none() && step.api_key() != Some(api::PRODUCE) => {
+                fail("fault", "name the error for this API, such as error = \"NOT_COORDINATOR\"")
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl DeliverySemantics {
+    /// Returns the value as a file states it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::AtLeastOnce => "at-least-once",
+            Self::AtMostOnce => "at-most-once",
+            Self::ExactlyOnce => "exactly-once",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FILE: &str = r#"
+title = "t"
+duration = "30s"
+topic = [{ name = "in" }, { name = "out" }]
+timeline = [{ when = "requests(Produce) has 7", fault = "lose-response", api = "Produce" }]
+[[workload]]
+kind = "produce"
+topic = "in"
+value = '{"order": {"id": "x"}}'
+id_field = "order.id"
+[[workload]]
+kind = "service"
+topic = "in"
+command = ["billing"]
+output = ["out"]
+expected = { out = 1 }
+"#;
+
+    #[test]
+    fn scenario_with_service_survives_being_written() {
+        let scenario = Scenario::parse(FILE).unwrap();
+        assert!(scenario.strikes_service(&scenario.timeline[0]));
+        assert_eq!(Scenario::parse(&scenario.to_toml()).unwrap(), scenario);
+    }
+
+    #[test]
+    fn service_is_rejected_with_advice_when_it_could_not_be_judged() {
+        for (old, new, advice) in [
+            ("output = [\"out\"]", "output = [\"in\"]", "is an input"),
+            ("output = [\"out\"]", "", "write 'output', 'effects' or 'check'"),
+            ("command = [\"billing\"]", "", "needs its program"),
+            ("\"order.id\"", "\"id\"", "sample 1 is not JSON with the field 'id'"),
+            ("{ out = 1 }", "{ other = 1 }", "not among the service's outputs"),
+            ("\"lose-response\"", "\"lose-response\", node = \"service 2\"", "service 2 does not exist"),
+            ("\"lose-response\"", "\"lose-response\", node = 1", "strikes the service"),
+            ("\"lose-response\"", "\"reject-request\", error = \"NOT_LEADER\"", "unknown error"),
+            ("requests(Produce) has", "requests(EndTxn) has", "carry records"),
+            ("kind = \"produce\"", "kind = \"group\"", "only be \"produce\" workloads"),
+        ] {
+            let error = Scenario::parse(&FILE.replacen(old, new, 1)).unwrap_err().to_string();
+            assert!(error.contains(advice), "{new}: {error}");
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Pure. Explains a broken promise: which records, the requests around it, and the usual cause and cure.
+
+mod causes;
+mod listing;
+
+use crate::{
+    journal::{EntryKind, Journal},
+    oracle::{Breach, Comparison, Mismatch, Observation, inputs_in},
+};
+use history::outcomes::OutcomeName;
+use scenario::EFFECTS;
+use sim::{external::Paragraph, run::Finding};
+use std::{collections::BTreeSet, time::Duration};
+
+/// How many ids a sentence names.
+const IDS_MAX: usize = 4;
+/// How many of the last lines of a process's output are shown.
+const OUTPUT_LINES_MAX: usize = 12;
+const LINE_CHARS_MAX: usize = 300;
+
+/// What a run has shown.
+pub struct Evidence<'a> {
+    pub journal: &'a Journal,
+    pub observation: &'a Observation,
+    pub comparison: &'a Comparison,
+    /// The start of the timeline.
+    pub began_at: Duration,
+    pub now: Duration,
+}
+
+/// A broken promise in words.
+pub struct Explanation {
+    /// The failure as a clause: `2 records were lost`.
+    pub what: String,
+    pub paragraphs: Vec<Paragraph>,
+    pub finding: Option<Finding>,
+}
+
+pub fn counted(count: usize, one: &str, many: &str) -> String {
+    format!("{count} {}", if count == 1 { one } else { many })
+}
+
+/// Lists the first of some ids, and counts the rest.
+fn listed<'a>(ids: impl IntoIterator<Item = &'a String>) -> String {
+    let ids: Vec<&str> = ids.into_iter().map(String::as_str).collect::<BTreeSet<_>>().into_iter().collect();
+    match ids.split_at_checked(IDS_MAX) {
+        Some((first, rest @ [_, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
+        _ => ids.join(", "),
+    }
+}
+
+fn place(topic: &str) -> String {
+    if topic == EFFECTS { "the effects".into() } else { format!("'{topic}'") }
+}
+
+fn prose(heading: &str, text: impl Into<String>) -> Paragraph {
+    Paragraph { heading: heading.into(), lines: vec![text.into()], is_verbatim: false }
+}
+
+/// Returns the last lines of what a process has printed, unless there are none.
+pub fn output_paragraph(heading: String, output: &str) -> Option<Paragraph> {
+    let is_text = |line: &&str| !line.trim().is_empty();
+    let printable = |line: &str| {
+        let symbols = line.chars().map(|symbol| if symbol.is_control() { ' ' } else { symbol });
+        symbols.take(LINE_CHARS_MAX).collect::<String>()
+    };
+    let mut lines: Vec<String> = output.lines().rev().filter(is_text).take(OUTPUT_LINES_MAX).map(printable).collect();
+    lines.reverse();
+    lines.iter().any(|line| !line.starts_with("--- start ")).then_some(Paragraph { heading, lines, is_verbatim: true })
+}
+
+impl Evidence<'_> {
+    pub fn seconds(&self, at: Duration) -> f64 {
+        at.saturating_sub(self.began_at).as_secs_f64()
+    }
+
+    pub fn explain(&self, breach: Breach) -> Explanation {
+        let (what, records, id) = self.describe(breach);
+        let faults = self.journal.entries.iter().filter_map(|entry| match &entry.what {
+            EntryKind::Fault(description) => Some(format!("{description} at {:.2} s", self.seconds(entry.at))),
+            _ => None,
+        });
+        let faults: Vec<String> = faults.collect();
+        let (cause, cure) = self.cause(breach, id);
+        let mut paragraphs = vec![prose("Records", &records)];
+        paragraphs.push(match faults[..] {
+            [] => prose("Fault", "None."),
+            [_] => prose("Fault", faults.concat() + "."),
+            _ => prose("Faults", faults.join("; ") + "."),
+        });
+        paragraphs.push(Paragraph { heading: "Requests".into(), lines: self.listing(id), is_verbatim: true });
+        paragraphs.extend([prose("Likely cause", &cause), prose("Usual cure", cure)]);
+        if let Some((_, output)) = self.observation.tool_failure.as_ref().filter(|_| breach == Breach::Check) {
+            paragraphs.extend(output_paragraph("Its output".into(), output));
+        }
+        Explanation { what, paragraphs, finding: id.and_then(|id| self.finding(breach, id, (records, cause))) }
+    }
+
+    /// Returns the failure as a clause, the affected records as a sentence, and the id of the first of them.
+    fn describe(&self, breach: Breach) -> (String, String, Option<&str>) {
+        let Comparison { lost, duplicated, retried, reordered, aborted, .. } = self.comparison;
+        let (mismatches, one, many) = match breach {
+            Breach::Lost => (lost, "record was lost", "records were lost"),
+            Breach::Duplicated => (duplicated, "record was duplicated", "records were duplicated"),
+            Breach::Retried => {
+                (retried, "record was duplicated without redelivery", "records were duplicated without redelivery")
+            }
+            Breach::AbortedRead => (aborted, "aborted record was processed", "aborted records were processed"),
+            Breach::Reordered => {
+                let (first, count) = (&reordered[0], counted(reordered.len(), "output is", "outputs are"));
+                let (id, place, behind) = (&first.id, place(&first.topic), &first.behind);
+                let records = format!("In {place}, {id} comes after {behind}, although it is earlier in the input.");
+                return (format!("{count} out of order"), records, Some(id));
+            }
+            Breach::Check => {
+                let what = self.observation.tool_failure.as_ref().map(|(what, _)| what.clone()).unwrap_or_default();
+                return (
+                    what,
+                    format!("The input has {}.", counted(self.journal.ids.len(), "record", "records")),
+                    None,
+                );
+            }
+            Breach::Stalled => return self.describe_stall(),
+        };
+        let first = &mismatches[0];
+        let alike = |other: &&Mismatch| {
+            (&other.topic, other.expected, other.actual) == (&first.topic, first.expected, first.actual)
+        };
+        let alike: Vec<&String> = mismatches.iter().filter(alike).map(|mismatch| &mismatch.id).collect();
+        let (verb, outputs) =
+            (if alike.len() == 1 { "has" } else { "have" }, counted(first.actual as usize, "output", "outputs"));
+        let others = mismatches.iter().map(|mismatch| &mismatch.id).filter(|id| !alike.contains(id));
+        let others = Some(listed(others)).filter(|ids| !ids.is_empty()).map(|ids| format!(" Also affected: {ids}."));
+        let (ids, place, others) = (listed(alike), place(&first.topic), others.unwrap_or_default());
+        let records = format!("{ids} {verb} {outputs} in {place} instead of {}.{others}", first.expected);
+        (counted(inputs_in(mismatches), one, many), records, Some(&first.id))
+    }
+
+    fn describe_stall(&self) -> (String, String, Option<&str>) {
+        let (journal, waited) = (self.journal, (self.now - self.journal.progressed_at).as_secs());
+        let unprocessed = self.comparison.unprocessed.iter().map(|mismatch| &mismatch.id);
+        let undelivered = journal.ids.iter().filter(|id| journal.chances(id) == 0 && !journal.has_passed(id));
+        let waiting: BTreeSet<&String> = unprocessed.chain(undelivered).collect();
+        let records = match waiting.len() {
+            0 => "No input is known to be unprocessed, but the service does not come to rest.".to_owned(),
+            count => format!("{count} of {} remain unprocessed: {}.", journal.ids.len(), listed(waiting)),
+        };
+        (format!("it made no progress for {waited} s"), records, None)
+    }
+
+    fn finding(&self, breach: Breach, id: &str, (summary, cause): (String, String)) -> Option<Finding> {
+        let outcome = match breach {
+            Breach::Lost => OutcomeName::Lost,
+            Breach::Duplicated | Breach::Retried => OutcomeName::Duplicated,
+            Breach::Reordered => OutcomeName::Reordered,
+            Breach::AbortedRead | Breach::Check | Breach::Stalled => return None,
+        };
+        let input = self.journal.written.get(id)?;
+        let fault = self.journal.entries.iter().find(|it| matches!(it.what, EntryKind::Fault(_)) && it.at >= input.at);
+        let (from_seconds, at_seconds) = (self.seconds(input.at), self.seconds(fault.map_or(input.at, |it| it.at)));
+        Some(Finding {
+            outcome,
+            summary,
+            cause,
+            partition: input.tp().to_string(),
+            node: None,
+            from_seconds,
+            at_seconds,
+        })
+    }
+}

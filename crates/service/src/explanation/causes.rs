@@ -1,0 +1,236 @@
+//! Pure. The usual mistakes behind each broken promise, told apart by the requests that the service has sent.
+
+use super::{Evidence, counted};
+use crate::{
+    journal::{Entry, EntryKind, Exchange, ExchangeKind, Fate, Part},
+    oracle::Breach,
+};
+use protocol::api;
+use scenario::EFFECTS;
+
+/// The likely cause, and its usual cure.
+type Diagnosis = (String, &'static str);
+
+const COMMIT_LAST: &str = "Commit an offset only after its output is acknowledged: flush the producer or finish the \
+    write, and then commit. With automatic commits, either finish each record before the next poll, or store offsets \
+    yourself (enable.auto.offset.store=false, or enable.auto.commit=false).";
+const OFFSETS_IN_TRANSACTION: &str = "Send the offsets with sendOffsetsToTransaction and the consumer's group \
+    metadata, and set enable.auto.commit=false. After an abort, seek back to the committed offsets.";
+const IDEMPOTENCE: &str = "Set enable.idempotence=true, which needs acks=all, and let the producer retry by itself.";
+
+impl Evidence<'_> {
+    pub(super) fn cause(&self, breach: Breach, id: Option<&str>) -> Diagnosis {
+        let id = id.unwrap_or_default();
+        match breach {
+            Breach::Lost => self.why_write_was_lost(id).unwrap_or_else(|| self.why_input_was_skipped(id)),
+            Breach::Retried => self.why_retried(id),
+            Breach::Duplicated if self.comparison.retried.iter().any(|retried| retried.id == id) => {
+                self.why_retried(id)
+            }
+            Breach::Duplicated => self.why_reprocessed(id),
+            Breach::Reordered => self.why_reordered(id),
+            Breach::AbortedRead => (
+                "The service has processed a record whose transaction was aborted.".into(),
+                "Set isolation.level=read_committed. The Java client reads uncommitted records by default.",
+            ),
+            Breach::Check => self.why_check_failed(),
+            Breach::Stalled => self.why_stalled(),
+        }
+    }
+
+    fn has_sent(&self, is_match: impl Fn(&Exchange) -> bool) -> bool {
+        self.journal.exchanges().any(|(_, exchange)| is_match(exchange))
+    }
+
+    /// Returns the first commit that has passed an input.
+    fn commit_of(&self, id: &str) -> Option<&Entry> {
+        let input = self.journal.written.get(id)?;
+        let passes = |exchange: &Exchange| {
+            let passes =
+                |part: &Part| part.tp == input.tp() && part.offset > input.offset && exchange.has_accepted(part);
+            matches!(exchange.kind, ExchangeKind::Offsets { .. }) && exchange.parts.iter().any(passes)
+        };
+        self.journal.exchanges().find(|(_, exchange)| passes(exchange)).map(|(entry, _)| entry)
+    }
+
+    /// Explains the loss of an output that has reached a broker.
+    fn why_write_was_lost(&self, id: &str) -> Option<Diagnosis> {
+        let topic = &self.comparison.lost.first()?.topic;
+        let (entry, exchange, part) = self.journal.writes_of(id).rfind(|(.., part)| *part.tp.topic == **topic)?;
+        let ExchangeKind::Write { acks, is_transactional, .. } = exchange.kind else { return None };
+        Some(match part.error {
+            Some(error) if exchange.fate == Fate::Delivered => (
+                format!("The write of {id} failed with {}, and the service went on without it.", error.name()),
+                "Let the producer retry, and check the result of every send before you commit or go on.",
+            ),
+            _ if acks >= 0 && exchange.has_accepted(part) => (
+                format!("{id} was written with acks={acks}, and the leader failed before a follower had copied it."),
+                "Set acks=all, and give the topic min.insync.replicas=2.",
+            ),
+            _ if is_transactional && exchange.has_accepted(part) => (
+                format!("The transaction with the output of {id} was aborted, but its input was not processed again."),
+                OFFSETS_IN_TRANSACTION,
+            ),
+            _ if exchange.has_accepted(part) => (
+                format!(
+                    "The cluster had acknowledged {id}, and lost it: the faults exceeded what its replicas tolerate."
+                ),
+                "Use three replicas, min.insync.replicas=2 and no unclean leader election.",
+            ),
+            _ if self.journal.is_alive(entry.process) => (
+                format!("The write of {id} got no response, and the service went on without it."),
+                "Let the producer retry, and check the result of every send before you commit or go on.",
+            ),
+            _ => return None,
+        })
+    }
+
+    fn why_input_was_skipped(&self, id: &str) -> Diagnosis {
+        let Some(input) = self.journal.written.get(id) else {
+            return (
+                format!("The service counted {id} as sent before the broker had acknowledged it."),
+                "Wait for each acknowledgement, or flush, before you record progress or exit.",
+            );
+        };
+        let resets = |(entry, exchange): (&Entry, &Exchange)| {
+            let is_own = exchange.parts.iter().any(|part| part.tp == input.tp());
+            exchange.kind == ExchangeKind::ResetToEnd && is_own && entry.at > input.at
+        };
+        let commit = self.commit_of(id);
+        let is_rebalanced = |commit: &Entry| {
+            let own =
+                self.journal.exchanges().filter(|(entry, _)| entry.process == commit.process && entry.at > input.at);
+            own.into_iter().any(|(_, exchange)| exchange.api.key == api::JOIN_GROUP)
+        };
+        match commit.filter(|commit| self.received_by(id).contains(&commit.process)) {
+            None if self.journal.exchanges().any(resets) => (
+                format!(
+                    "The group had no committed offset for {}, so the service started again at its end.",
+                    input.tp()
+                ),
+                "Set auto.offset.reset=earliest. Kafka's default is latest.",
+            ),
+            None => (
+                format!("The service resumed {} after {id}, although it had not finished that record.", input.tp()),
+                "Store a position only together with the results up to it, or after them.",
+            ),
+            Some(commit) if is_rebalanced(commit) && self.journal.is_alive(commit.process) => (
+                format!("The service committed {id} around a rebalance, and never finished it."),
+                "When partitions are revoked, finish their records before you commit, or commit only what is finished.",
+            ),
+            Some(commit) if self.journal.is_alive(commit.process) => (
+                format!("The service committed {id} and kept running, but never wrote its output."),
+                "Do not swallow an error: retry the record, or exit without a commit. If the output is only slow, raise \
+                 settles_within.",
+            ),
+            Some(_) => (
+                format!(
+                    "The service committed the offset of {id} before its output was stored, and then its process ended."
+                ),
+                COMMIT_LAST,
+            ),
+        }
+    }
+
+    fn received_by(&self, id: &str) -> Vec<crate::journal::Process> {
+        let reads =
+            self.journal.exchanges().filter(|(_, it)| it.kind == ExchangeKind::Read && it.fate == Fate::Delivered);
+        reads.filter(|(_, exchange)| exchange.part_with(id).is_some()).map(|(entry, _)| entry.process).collect()
+    }
+
+    fn is_written_without_idempotence(&self, id: &str) -> bool {
+        self.journal.writes_of(id).any(|(_, it, _)| matches!(it.kind, ExchangeKind::Write { is_idempotent: false, .. }))
+    }
+
+    fn why_retried(&self, id: &str) -> Diagnosis {
+        if self.is_written_without_idempotence(id) {
+            let cause = format!("The producer retried a write of {id} that had succeeded, and is not idempotent.");
+            return (cause, IDEMPOTENCE);
+        }
+        (
+            format!(
+                "The service itself processed {id} again after an error, although the first attempt had taken effect."
+            ),
+            "After a timeout the result is unknown: repeat the commit, not the work, or make the work idempotent.",
+        )
+    }
+
+    fn why_reprocessed(&self, id: &str) -> Diagnosis {
+        let is_transactional = |it: &Exchange| matches!(it.kind, ExchangeKind::Write { is_transactional: true, .. });
+        let is_unfenced = |it: &Exchange| it.kind == ExchangeKind::Offsets { is_fenced: false };
+        let again = format!("The service processed {id} again, because its progress was not saved");
+        if self.comparison.duplicated.first().is_some_and(|first| first.topic == EFFECTS) {
+            (
+                format!("{again} when the effect took place. Kafka cannot undo an effect outside it."),
+                "Make the write idempotent, for example with a unique key on the record's id, or store the offset in \
+                 the same database transaction.",
+            )
+        } else if !self.has_sent(is_transactional) {
+            (
+                format!("{again} when the output was written. Without transactions, Kafka delivers at least once."),
+                "Write the output and the offsets in one transaction (in Kafka Streams: \
+                 processing.guarantee=exactly_once_v2), or let the readers of the output ignore duplicates.",
+            )
+        } else if !self.has_sent(|exchange| exchange.api.key == api::TXN_OFFSET_COMMIT) {
+            (format!("{again} when the transaction committed: the offsets are not part of it."), OFFSETS_IN_TRANSACTION)
+        } else if self.has_sent(|exchange| exchange.api.key == api::TXN_OFFSET_COMMIT && is_unfenced(exchange)) {
+            (
+                format!(
+                    "An instance committed {id} after it had lost the partition: its offsets name no group generation."
+                ),
+                "Pass the consumer's current group metadata to sendOffsetsToTransaction (KIP-447).",
+            )
+        } else {
+            (
+                format!("Two transactions with the output of {id} have committed."),
+                "Send the offset after the last processed record. Abort the open transaction when partitions are \
+                 revoked, and drop the records that you had fetched for them.",
+            )
+        }
+    }
+
+    fn why_reordered(&self, id: &str) -> Diagnosis {
+        let has_failed = self.journal.writes_of(id).any(|(_, exchange, part)| !exchange.has_accepted(part));
+        if has_failed && self.is_written_without_idempotence(id) {
+            return (format!("The write of {id} failed, and a later request overtook its retry."), IDEMPOTENCE);
+        }
+        (
+            format!("The service went on to later records while {id} was still in progress, or had failed."),
+            "Process the records of one key in turn, and stop at one that fails.",
+        )
+    }
+
+    fn why_check_failed(&self) -> Diagnosis {
+        let again = self.journal.deliveries.values().filter(|(_, count)| *count > 1).count();
+        match again {
+            0 => (
+                "No input was delivered twice, so some may have been committed before it was processed.".into(),
+                COMMIT_LAST,
+            ),
+            _ => (
+                format!("{} delivered again, and may have counted twice.", counted(again, "input was", "inputs were")),
+                "Make the update idempotent, or store the offset in the same transaction as the state.",
+            ),
+        }
+    }
+
+    fn why_stalled(&self) -> Diagnosis {
+        let is_recent = |entry: &&Entry| entry.at > self.journal.progressed_at;
+        let exits = self.journal.entries.iter().filter(is_recent).filter(|it| matches!(it.what, EntryKind::Exited(_)));
+        match exits.count() {
+            count @ 2.. => (
+                format!("The service has exited {count} times since its last progress."),
+                "See its output for the error, which may come from what the fault has left behind.",
+            ),
+            _ if self.observation.is_partial => (
+                "A transaction stays open, or an output partition cannot be read. The service or its client library may hang.".into(),
+                "Give each transactional call a timeout, and exit or abort when it expires.",
+            ),
+            _ => (
+                "The service is running, but it or its client library has not recovered from the fault.".into(),
+                "Give each blocking call a timeout, and exit on an error that you cannot handle, so that the service \
+                 is restarted. If it is only slow, raise settles_within.",
+            ),
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Pure. Lists the requests and faults that have decided the fate of one record.
+
+use super::{Evidence, listed};
+use crate::journal::{Entry, EntryKind, Exchange, ExchangeKind, Fate, Part, Process};
+use std::collections::BTreeSet;
+
+/// How many lines are shown from the start of a long listing, and from its end.
+const HEAD_LINES: usize = 12;
+const TAIL_LINES: usize = 6;
+
+impl Evidence<'_> {
+    /// Returns the lines about a record, or without one the last things that the service has done.
+    pub(super) fn listing(&self, id: Option<&str>) -> Vec<String> {
+        let since_start = self.journal.entries.iter().filter(|entry| entry.at >= self.began_at);
+        let Some(id) = id else {
+            let all: Vec<String> = since_start.map(|entry| self.line(entry, None)).collect();
+            return all[all.len().saturating_sub(HEAD_LINES)..].to_vec();
+        };
+        let mut lines: Vec<String> = self.concerning(id, since_start).map(|entry| self.line(entry, Some(id))).collect();
+        if lines.len() > HEAD_LINES + TAIL_LINES + 1 {
+            let omitted = HEAD_LINES..lines.len() - TAIL_LINES;
+            lines.splice(omitted.clone(), [format!("{:>9}  {} more", "...", omitted.len())]);
+        }
+        lines
+    }
+
+    fn concerning<'a>(&'a self, id: &'a str, all: impl Iterator<Item = &'a Entry>) -> impl Iterator<Item = &'a Entry> {
+        let input = self.journal.written.get(id);
+        // The processes that have the record and have not committed it, and those that have it in an open transaction.
+        let (mut holding, mut open) = (BTreeSet::<Process>::new(), BTreeSet::<Process>::new());
+        all.filter(move |entry| {
+            let exchange = match &entry.what {
+                EntryKind::Exchange(exchange) => exchange,
+                EntryKind::FetchesFrom(tp, _) => return input.is_some_and(|input| input.tp() == *tp),
+                _ => return true,
+            };
+            let is_own = |part: &&Part| input.is_some_and(|input| input.tp() == part.tp);
+            let passes =
+                exchange.parts.iter().find(is_own).filter(|part| Some(part.offset) > input.map(|it| it.offset));
+            let is_relevant = match exchange.kind {
+                ExchangeKind::Read | ExchangeKind::Write { .. } if exchange.part_with(id).is_none() => false,
+                ExchangeKind::Read => holding.insert(entry.process) | true,
+                ExchangeKind::Write { .. } | ExchangeKind::Membership => true,
+                ExchangeKind::Offsets { .. } => passes.is_some_and(|part| match exchange.has_accepted(part) {
+                    true => holding.remove(&entry.process),
+                    false => holding.contains(&entry.process),
+                }),
+                ExchangeKind::End { .. } if exchange.fate == Fate::Delivered => open.remove(&entry.process),
+                ExchangeKind::End { .. } => open.contains(&entry.process),
+                ExchangeKind::ResetToEnd => exchange.parts.iter().any(|part| is_own(&part)),
+            };
+            if is_relevant && matches!(exchange.kind, ExchangeKind::Write { .. } | ExchangeKind::Offsets { .. }) {
+                open.insert(entry.process);
+            }
+            is_relevant
+        })
+    }
+
+    fn line(&self, entry: &Entry, id: Option<&str>) -> String {
+        let (actor, text) = match &entry.what {
+            EntryKind::Fault(description) => (Some("FAULT"), description.clone()),
+            EntryKind::Note(description) => (Some("gregor"), description.clone()),
+            EntryKind::Started => (None, "starts".into()),
+            EntryKind::Exited(exit) => (None, exit.to_string()),
+            EntryKind::FetchesFrom(tp, offset) => (None, format!("fetches {tp} from offset {offset}")),
+            EntryKind::Exchange(exchange) => (None, self.describe_exchange(exchange, id)),
+        };
+        let actor = actor.map_or_else(|| format!("service {}", entry.process.instance), str::to_owned);
+        format!("{:>7.3} s  {actor:<9}  {text}", self.seconds(entry.at))
+    }
+
+    fn describe_exchange(&self, exchange: &Exchange, id: Option<&str>) -> String {
+        let own = id.and_then(|id| exchange.part_with(id));
+        let parts = own.map_or(&exchange.parts[..], std::slice::from_ref);
+        let each = |describe: &dyn Fn(&Part) -> String| parts.iter().map(describe).collect::<Vec<_>>().join("; ");
+        let request = match exchange.kind {
+            ExchangeKind::Read => {
+                let offset =
+                    id.and_then(|id| Some(format!(" ({id} has offset {})", self.journal.written.get(id)?.offset)));
+                format!(
+                    "returns {}{}",
+                    each(&|part| format!("{} from {}", listed(&part.ids), part.tp)),
+                    offset.unwrap_or_default()
+                )
+            }
+            ExchangeKind::Write { acks, .. } => {
+                let acks = if acks < 0 { String::new() } else { format!(" with acks={acks}") };
+                each(&|part| format!("{} to {}", listed(&part.ids), part.tp)) + &acks
+            }
+            ExchangeKind::Offsets { .. } => each(&|part| format!("{} at {}", part.tp, part.offset)),
+            ExchangeKind::End { commits } => if commits { "commits" } else { "aborts" }.into(),
+            ExchangeKind::ResetToEnd => format!("asks for the end of {}", each(&|part| part.tp.to_string())),
+            ExchangeKind::Membership => String::new(),
+        };
+        let error = own.map_or(exchange.error, |part| part.error);
+        let result = match (exchange.fate, error) {
+            (Fate::Held, _) => ": never reaches the broker".into(),
+            (Fate::Sent, _) => ": no response".into(),
+            (_, Some(error)) => format!(": {}", error.name()),
+            (Fate::Answered, None) if exchange.kind == ExchangeKind::Read => ", but the response never arrives".into(),
+            (Fate::Answered, None) => ": succeeds, but the response never arrives".into(),
+            (Fate::Delivered, None) if exchange.kind == ExchangeKind::Read => String::new(),
+            (Fate::Delivered, None) => ": ok".into(),
+        };
+        format!("{} {request}", exchange.api.name).trim_end().to_owned() + &result
+    }
+}

@@ -1,0 +1,296 @@
+//! Everything around a service that makes decisions: its input, its proxy, its restarts, its faults and its verdict.
+//!
+//! It consists of clients that use only `runtime`. In the simulator each has its own host, so faults of the network
+//! strike the service as they strike any client.
+
+mod connection;
+mod faults;
+mod feeder;
+mod instance;
+mod observer;
+mod reader;
+mod traffic;
+
+use crate::{
+    gateway::{EventSource, HostCommand, HostEvent, TOOLS, ToolResult},
+    host::HostLink,
+    input::{self, InputRecord},
+    journal::{EntryKind, Journal, Process},
+};
+use client::{Backoff, Cluster, ClusterOptions, PartitionName};
+use faults::{ArmedFault, Hold};
+use instance::{InstanceAction, InstanceState};
+use protocol::ids::PartitionIndex;
+use proxy::subjects::TopicNames;
+use runtime::{
+    sync::{AsyncMutex, Lock, Notify, mpsc, watch},
+    task, time,
+};
+use scenario::{Scenario, Workload, WorkloadKind, condition::Measure};
+use sim::{
+    external::{ExternalService, ServiceProgress, ServiceResult, StartedFault},
+    workloads::ClientHosts,
+    world::WorkloadClient,
+};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use traffic::Traffic;
+
+/// The rank of the state's lock. Only that of the topic names is acquired while it is held.
+const RANK: u8 = 5;
+
+/// The counterpart of a service in one run. A timeline drives it as an [`ExternalService`].
+pub struct Harness(Arc<Shared>);
+
+struct Shared {
+    scenario: Scenario,
+    service: Workload,
+    /// The port of each broker, for the tools and for each instance.
+    ports: Vec<Vec<u16>>,
+    commands: mpsc::UnboundedSender<HostCommand>,
+    state: Lock<State>,
+    /// Wakes the tasks that wait for the state.
+    updates: watch::Sender<()>,
+    /// Wakes the timeline.
+    changed: Arc<Notify>,
+    topic_names: Lock<TopicNames>,
+    /// Held by the message that the timeline is looking at.
+    gate: AsyncMutex<()>,
+    /// How long the timeline takes to react to a message.
+    reaction_time: Duration,
+    /// Has a clone for each request in flight that concerns the input.
+    in_flight: Arc<()>,
+}
+
+#[derive(Default)]
+struct State {
+    journal: Journal,
+    traffic: Traffic,
+    bootstrap: Vec<String>,
+    /// The tools, and then each instance.
+    instances: Vec<InstanceState>,
+    holds: Vec<Hold>,
+    armed: Vec<ArmedFault>,
+    last_fault: usize,
+    /// The aborted transactions that the timeline has asked for, and that are not written yet.
+    aborts_due: u32,
+    /// The host's events, until the observer takes them, and in a simulation their source.
+    incoming: Option<(mpsc::UnboundedReceiver<HostEvent>, Option<(EventSource, mpsc::UnboundedSender<HostEvent>)>)>,
+    tool_result: Option<ToolResult>,
+    /// Whether the instances may start.
+    is_set_up: bool,
+    began_at: Option<Duration>,
+    must_finish: bool,
+    /// Why the service cannot be tested, and what a command beside it has printed.
+    problem: Option<(String, String)>,
+    progress: ServiceProgress,
+    result: Option<ServiceResult>,
+}
+
+fn now() -> Duration {
+    Duration::from_nanos(time::now().as_nanos())
+}
+
+impl Harness {
+    /// Creates the harness for a run on real nodes. A message that a condition counts is held for `reaction_time`.
+    pub fn on_real_nodes(scenario: &Scenario, link: HostLink, reaction_time: Duration) -> Self {
+        Self::new(scenario, (link.ports, link.commands), (link.events, None), reaction_time)
+    }
+
+    /// Creates the harness for a simulated run, whose events come through the gateway.
+    pub(crate) fn simulated(
+        scenario: &Scenario,
+        host: (Vec<Vec<u16>>, mpsc::UnboundedSender<HostCommand>),
+        source: EventSource,
+    ) -> Self {
+        /// Longer than any scheduling latency of the simulator.
+        const REACTION_TIME: Duration = Duration::from_millis(1);
+        let (inside, events) = mpsc::unbounded_channel();
+        Self::new(scenario, host, (events, Some((source, inside))), REACTION_TIME)
+    }
+
+    fn new(
+        scenario: &Scenario,
+        (ports, commands): (Vec<Vec<u16>>, mpsc::UnboundedSender<HostCommand>),
+        incoming: (mpsc::UnboundedReceiver<HostEvent>, Option<(EventSource, mpsc::UnboundedSender<HostEvent>)>),
+        reaction_time: Duration,
+    ) -> Self {
+        let service = scenario.service().expect("the scenario has a service").clone();
+        let mut state = State { incoming: Some(incoming), traffic: Traffic::new(scenario), ..State::default() };
+        state.instances = ports.iter().map(|_| InstanceState::new()).collect();
+        state.journal.instances = (TOOLS + 1..ports.len()).map(|instance| (instance, Default::default())).collect();
+        state.journal.ids = input::generate(scenario).concat().into_iter().map(|record| record.id).collect();
+        for load in scenario.workloads.iter().filter(|load| load.kind == WorkloadKind::Produce) {
+            let indexes = 0..scenario.topic(&load.topic).expect("the scenario was validated").partitions;
+            let partitions = indexes.map(|index| PartitionName::new(&load.topic, PartitionIndex(index)));
+            state.journal.partitions.extend(partitions.map(|tp| (tp, Default::default())));
+        }
+        Self(Arc::new(Shared {
+            scenario: scenario.clone(),
+            service,
+            ports,
+            commands,
+            state: Lock::new(RANK, state),
+            updates: watch::channel(()).0,
+            changed: Arc::default(),
+            topic_names: Lock::new(RANK + 1, TopicNames::default()),
+            gate: AsyncMutex::new(()),
+            reaction_time,
+            in_flight: Arc::new(()),
+        }))
+    }
+
+    fn run<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        hosts: &mut dyn ClientHosts,
+        program: impl Fn(Arc<Shared>) -> F + Send + 'static,
+    ) {
+        let shared = self.0.clone();
+        hosts.run(WorkloadClient::unkillable(move || Box::pin(program(shared.clone()))));
+    }
+}
+
+impl ExternalService for Harness {
+    fn start(&self, hosts: &mut dyn ClientHosts) {
+        self.0.state.lock().bootstrap = hosts.bootstrap();
+        let mut inputs = input::generate(&self.0.scenario).into_iter();
+        for load in &self.0.scenario.workloads {
+            if load.kind == WorkloadKind::Service {
+                for instance in 1..=load.clients as usize {
+                    self.run(hosts, move |shared| instance::run(shared, instance));
+                }
+            } else {
+                let (load, records): (_, Vec<InputRecord>) = (load.clone(), inputs.next().unwrap_or_default());
+                self.run(hosts, move |shared| feeder::run(shared, load.clone(), records.clone()));
+            }
+        }
+        self.run(hosts, observer::run);
+    }
+
+    fn progress(&self) -> ServiceProgress {
+        self.0.state.lock().progress
+    }
+
+    fn changed(&self) -> Arc<Notify> {
+        self.0.changed.clone()
+    }
+
+    fn begin(&self) {
+        self.0.update(|state| {
+            state.began_at = Some(now());
+            state.journal.progress(now());
+        });
+    }
+
+    fn count(&self, measure: &Measure) -> u64 {
+        self.0.state.lock().traffic.count(measure)
+    }
+
+    fn group(&self) -> Option<String> {
+        self.0.state.lock().traffic.first_group.clone()
+    }
+
+    fn begin_fault(&self, step: usize) -> Result<StartedFault, &'static str> {
+        self.0.update(|state| self.0.begin_fault(state, step))
+    }
+
+    fn end_fault(&self, fault: &StartedFault) {
+        self.0.update(|state| self.0.end_fault(state, fault.id));
+    }
+
+    fn note_fault(&self, description: &str) {
+        self.0.update(|state| {
+            state.journal.add(now(), Process::default(), EntryKind::Fault(description.to_owned()));
+            state.disturb();
+        });
+    }
+
+    fn finish(&self) {
+        self.0.update(|state| {
+            state.must_finish = true;
+            state.journal.progressed_at = now();
+        });
+    }
+
+    fn take_result(&self) -> Option<ServiceResult> {
+        self.0.state.lock().result.take()
+    }
+}
+
+impl State {
+    /// Gives the service time to react to the start or the end of a fault.
+    fn disturb(&mut self) {
+        self.journal.progress(now());
+        if self.progress == ServiceProgress::Idle {
+            self.progress = ServiceProgress::Busy;
+        }
+    }
+
+    /// Ends the run, because the service cannot be tested.
+    fn give_up(&mut self, why: String) {
+        self.problem.get_or_insert((why, String::new()));
+    }
+}
+
+impl Shared {
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let result = change(&mut self.state.lock());
+        self.updates.send_replace(());
+        result
+    }
+
+    /// Waits until `check` returns a value.
+    async fn until<T>(&self, mut check: impl FnMut(&mut State) -> Option<T>) -> T {
+        let mut updates = self.updates.subscribe();
+        loop {
+            let checked = check(&mut self.state.lock());
+            match checked {
+                Some(value) => return value,
+                None => updates.changed().await.expect("the sender is in this struct"),
+            }
+        }
+    }
+
+    fn command(&self, command: HostCommand) {
+        // A replay has no host.
+        self.commands.send(command).ok();
+    }
+
+    fn client(&self) -> Cluster {
+        let reconnect_backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(200));
+        let bootstrap = self.state.lock().bootstrap.clone();
+        Cluster::new(ClusterOptions { reconnect_backoff, ..ClusterOptions::new(bootstrap) })
+    }
+
+    /// Starts the flow of events from the host, and with it the pacing of a simulation.
+    fn connect_to_host(self: &Arc<Self>) {
+        let (events, gateway) = self.state.lock().incoming.take().expect("the observer starts once");
+        if let Some((source, inside)) = gateway {
+            task::spawn("gateway", source.pump(inside));
+        }
+        task::spawn("host-events", self.clone().dispatch(events));
+    }
+
+    async fn dispatch(self: Arc<Self>, mut events: mpsc::UnboundedReceiver<HostEvent>) {
+        let mut connections = BTreeMap::new();
+        while let Some(event) = events.recv().await {
+            match event {
+                HostEvent::Opened { connection, instance, broker } => {
+                    let (requests, queue) = mpsc::unbounded_channel();
+                    connections.insert(connection, requests);
+                    let accepted = connection::Accepted { connection, instance, broker, requests: queue };
+                    self.update(|state| state.instances[instance].accepted.push(accepted));
+                }
+                // The proxy may have closed the connection.
+                HostEvent::Frame { connection, frame } => {
+                    drop(connections.get(&connection).map(|it| it.send(frame.into())))
+                }
+                HostEvent::Closed { connection } => drop(connections.remove(&connection)),
+                HostEvent::Exited { instance, exit } => {
+                    self.update(|state| state.instances[instance].actions.push_back(InstanceAction::Exited(exit)));
+                }
+                HostEvent::Ran(result) => self.update(|state| state.tool_result = Some(result)),
+                HostEvent::Failed(why) => self.update(|state| state.give_up(why)),
+            }
+        }
+    }
+}

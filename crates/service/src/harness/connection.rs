@@ -1,0 +1,204 @@
+//! The proxy for one connection of a service. It holds a message while the timeline looks at it, so that a step happens
+//! before the broker sees a request, or before the service sees a response.
+
+use super::{
+    Shared, now,
+    traffic::{Message, RequestNote},
+};
+use crate::{
+    gateway::{HostCommand, TOOLS},
+    host::LOOPBACK,
+    journal::{ExchangeKind, Fate, Process},
+};
+use bytes::Bytes;
+use protocol::{api, frame::RequestHead};
+use proxy::{
+    Direction, Effect, FiredFault, FrameSink, FrameSource, Interceptor, When,
+    message::{Format, Struct, response_errors},
+    rejection::Selection,
+    subjects::{Subjects, TopicNames},
+};
+use runtime::{
+    net::Stream,
+    sync::{Lock, Shutdown, mpsc},
+    task, time,
+};
+use std::sync::{Arc, OnceLock};
+
+/// A connection that the host has accepted.
+pub struct Accepted {
+    pub connection: u64,
+    pub instance: usize,
+    pub broker: i32,
+    pub requests: mpsc::UnboundedReceiver<Bytes>,
+}
+
+struct Requests(mpsc::UnboundedReceiver<Bytes>);
+
+impl FrameSource for Requests {
+    async fn next(&mut self) -> Option<Bytes> {
+        self.0.recv().await
+    }
+}
+
+struct Responses<'a>(&'a Shared, u64);
+
+impl FrameSink for Responses<'_> {
+    async fn put(&mut self, frame: &Bytes) -> Option<()> {
+        self.0.command(HostCommand::Send { connection: self.1, frame: frame.clone() });
+        Some(())
+    }
+}
+
+/// Proxies the connections of an instance, or of the tools, from the caller's host.
+pub async fn serve(shared: Arc<Shared>, instance: usize) {
+    loop {
+        let (accepted, process, severed) = shared
+            .until(|state| {
+                let own = &mut state.instances[instance];
+                Some((own.accepted.pop()?, state.journal.process_of(instance), own.severed.listener()))
+            })
+            .await;
+        task::spawn(
+            "proxy-connection",
+            proxy_one(ServiceConnection { shared: shared.clone(), process, severed }, accepted),
+        );
+    }
+}
+
+async fn proxy_one(own: ServiceConnection, Accepted { connection, instance, broker, requests }: Accepted) {
+    let address = own.shared.update(|state| {
+        state.journal.instances.entry(instance).and_modify(|status| status.has_connected = true);
+        state.bootstrap[broker as usize - 1].clone()
+    });
+    let forwarding = async {
+        if let Ok(stream) = Stream::connect(&address).await {
+            proxy::forward(&own, (Requests(requests), Responses(&own.shared, connection)), stream).await;
+        }
+    };
+    runtime::select! {
+        () = own.severed.requested() => {}
+        () = Box::pin(forwarding) => {}
+    }
+    own.shared.command(HostCommand::Close { connection });
+}
+
+struct ServiceConnection {
+    shared: Arc<Shared>,
+    process: Process,
+    /// Requested when the process is dead. What it has left in the proxy is then lost.
+    severed: Shutdown,
+}
+
+struct Note {
+    api: api::ApiKey,
+    request: RequestNote,
+    /// The same once the response has been read.
+    answered: OnceLock<RequestNote>,
+    _in_flight: Option<Arc<()>>,
+}
+
+impl ServiceConnection {
+    /// Counts a message, and holds it while the timeline reacts and while a fault says so.
+    async fn pass(&self, direction: Direction, api: api::ApiKey, entry: Option<usize>) {
+        let (shared, instance) = (&self.shared, self.process.instance);
+        let (has_begun, is_awaited) = {
+            let state = shared.state.lock();
+            (state.began_at.is_some(), state.traffic.is_awaited(direction, api))
+        };
+        // A consumer polls all the time, so only a response with records says anything.
+        if has_begun && (entry.is_some() || (direction, api) != (Direction::Response, api::FETCH)) {
+            let gate = if is_awaited { Some(shared.gate.lock().await) } else { None };
+            shared.update(|state| {
+                let exchange = entry.and_then(|entry| state.journal.exchange_mut(entry));
+                state.traffic.add(direction, api, instance, exchange.as_deref());
+            });
+            if gate.is_some() {
+                shared.changed.notify_one();
+                time::sleep(shared.reaction_time).await;
+            }
+        }
+        let hold = shared.state.lock().meet_hold(direction, api, instance);
+        if let Some((fault, delay)) = hold {
+            let ended = shared
+                .until(|state| state.holds.iter().all(|hold| hold.fault != fault || hold.has_ended).then_some(()));
+            time::timeout(delay, ended).await.ok();
+            // The message that has ended the hold may also be about to kill the process.
+            drop(shared.gate.lock().await);
+        }
+        shared.until(|state| state.instances[instance].paused_by.is_none().then_some(())).await;
+    }
+
+    fn read_response<'a>(&self, note: &'a Note, head: &RequestHead, frame: &Bytes) -> &'a RequestNote {
+        note.answered.get_or_init(|| {
+            let mut answered = note.request.clone();
+            let Some(body) = Format::of_response(head).decode_response(head, frame) else { return answered };
+            let error = response_errors(head, frame).first().copied();
+            self.shared.update(|state| {
+                let names = &self.shared.topic_names.lock();
+                let response = Message { at: now(), process: self.process, api: head.api, body: &body, names };
+                state.traffic.on_response(&mut state.journal, &mut answered, response, error);
+            });
+            answered
+        })
+    }
+}
+
+impl Interceptor for ServiceConnection {
+    /// `None` for a request of the tools, which is neither observed nor struck.
+    type Note = Option<Arc<Note>>;
+
+    fn topic_names(&self) -> &Lock<TopicNames> {
+        &self.shared.topic_names
+    }
+
+    async fn on_request(&self, head: &RequestHead, body: &Struct, _: Subjects) -> Self::Note {
+        if self.process.instance == TOOLS {
+            return None;
+        }
+        let request = self.shared.update(|state| {
+            let names = &self.shared.topic_names.lock();
+            let request = Message { at: now(), process: self.process, api: head.api, body, names };
+            state.traffic.on_request(&mut state.journal, request)
+        });
+        let in_flight = request.entry.map(|_| self.shared.in_flight.clone());
+        self.pass(Direction::Request, head.api_key, request.entry).await;
+        if let Some(entry) = request.entry {
+            self.shared.state.lock().journal.exchange_mut(entry).into_iter().for_each(|it| it.fate = Fate::Sent);
+        }
+        Some(Arc::new(Note { api: head.api_key, request, answered: OnceLock::new(), _in_flight: in_flight }))
+    }
+
+    async fn on_response(&self, note: &Self::Note, head: &RequestHead, frame: &Bytes) {
+        let Some(note) = note else { return };
+        let entry = self.read_response(note, head, frame).entry;
+        let _in_flight = entry.map(|_| self.shared.in_flight.clone());
+        self.pass(Direction::Response, head.api_key, entry).await;
+    }
+
+    fn fire(&self, note: &Self::Note, has_effect: &dyn Fn(When, &Effect, &Selection) -> bool) -> Option<FiredFault> {
+        let api = note.as_ref()?.api;
+        let effect = self.shared.state.lock().fire(api, self.process.instance, has_effect)?;
+        Some(FiredFault { effect, ended: self.severed.clone() })
+    }
+
+    fn on_delivery(&self, note: &Self::Note, head: &RequestHead, frame: Bytes) -> Bytes {
+        if let Some(entry) = note.as_ref().and_then(|note| self.read_response(note, head, &frame).entry) {
+            // A fault may have replaced the records with an error.
+            let error = response_errors(head, &frame).first().copied();
+            self.shared.update(|state| {
+                state.journal.active_at = now();
+                let Some(exchange) = state.journal.exchange_mut(entry) else { return };
+                (exchange.fate, exchange.error) = (Fate::Delivered, error);
+                if exchange.kind == ExchangeKind::Read {
+                    let parts = exchange.parts.clone();
+                    state.journal.deliver(now(), self.process, &parts);
+                }
+            });
+        }
+        let ports = &self.shared.ports[self.process.instance];
+        proxy::with_addresses(head, frame, LOOPBACK, &|id| {
+            ports.get(usize::try_from(id).ok()?.checked_sub(1)?).copied()
+        })
+    }
+}

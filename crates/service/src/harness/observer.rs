@@ -1,0 +1,263 @@
+//! Leads a service through a run: prepares the cluster, waits until the service reads its input, follows its progress,
+//! and judges it once it has come to rest.
+
+use super::{Shared, State, connection, feeder, now};
+use crate::{
+    explanation::{Evidence, counted, output_paragraph},
+    gateway::TOOLS,
+    oracle::{self, Breach, Comparison, Observation, QUIET_WHEN_COMPLETE, inputs_in},
+};
+use client::{Admin, Cluster};
+use runtime::{task, time};
+use sim::{
+    external::{ServiceProgress, ServiceResult, ServiceSummary, UNUSABLE},
+    run::{FailureKind, RecordTimes, RunFailure},
+};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How often the output is read again while the verdict waits for it.
+const REREAD_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a service may take to connect and to read its input, unless `settles_within` is longer.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub async fn run(shared: Arc<Shared>) {
+    let cluster = shared.client();
+    Box::pin(load_coordinators(&cluster)).await;
+    shared.connect_to_host();
+    task::spawn("proxy", connection::serve(shared.clone(), TOOLS));
+    task::spawn("aborted-input", feeder::abort_on_request(shared.clone()));
+    let result = runtime::select! {
+        (why, output) = shared.until(|state| state.problem.clone()) => unusable(why, &output),
+        result = Box::pin(lead(&shared, &cluster)) => result,
+    };
+    shared.update(|state| state.result = Some(result));
+    shared.report(ServiceProgress::Ended);
+    // The gateway must go on pacing the simulation until the run has taken the result.
+    std::future::pending().await
+}
+
+/// Makes the cluster create its internal topics now, or the service's client would back off for a second.
+async fn load_coordinators(cluster: &Cluster) {
+    let (admin, names) = (Admin::new(cluster.clone(), ADMIN_TIMEOUT), BTreeSet::from(["gregor".to_owned()]));
+    admin.list_group_offsets(&names).await;
+    admin.describe_transactions(&names).await;
+}
+
+fn unusable(why: String, output: &str) -> ServiceResult {
+    let explanation = output_paragraph("Its output".into(), output).into_iter().collect();
+    let failure = RunFailure { kind: FailureKind::Scenario, name: UNUSABLE.into(), what: why, ..RunFailure::default() };
+    let summary = ServiceSummary { explanation, ..ServiceSummary::default() };
+    ServiceResult { failure: Some(failure), summary, ..ServiceResult::default() }
+}
+
+async fn lead(shared: &Shared, cluster: &Cluster) -> ServiceResult {
+    if !shared.service.setup.is_empty()
+        && let Err((why, output)) = shared.run_tool("setup", &shared.service.setup, String::new()).await
+    {
+        return unusable(why, &output);
+    }
+    shared.update(|state| state.is_set_up = true);
+    let limit = START_TIMEOUT.max(shared.scenario.expect.settles_within.unwrap_or_default().0);
+    let deadline = now() + limit;
+    while !shared.state.lock().journal.is_ready(now()) {
+        if now() > deadline {
+            return unusable(shared.state.lock().why_not_ready(limit), "");
+        }
+        time::sleep(Duration::from_millis(1)).await;
+    }
+    shared.report(ServiceProgress::Busy);
+    shared.until(|state| state.began_at).await;
+    while !shared.state.lock().must_finish {
+        let has_committed = shared.quiet().is_some_and(|quiet| quiet >= QUIET_WHEN_COMPLETE)
+            && shared.state.lock().journal.has_passed_all();
+        shared.report(if has_committed || shared.has_stalled() {
+            ServiceProgress::Idle
+        } else {
+            ServiceProgress::Busy
+        });
+        time::sleep(POLL_INTERVAL).await;
+    }
+    settle(shared, cluster).await
+}
+
+/// Waits until the service's output is final, or the service has stalled, and judges it.
+async fn settle(shared: &Shared, cluster: &Cluster) -> ServiceResult {
+    // A service may make progress for ever by making up records.
+    let deadline = now() + shared.scenario.duration.0 + oracle::stall_timeout(&shared.scenario);
+    let (mut earlier, mut due) = (None, QUIET_WHEN_COMPLETE);
+    let mut active_at = shared.state.lock().journal.active_at;
+    loop {
+        let (has_stalled, quiet) = (shared.has_stalled() || now() > deadline, shared.quiet());
+        if std::mem::replace(&mut active_at, shared.state.lock().journal.active_at) != active_at {
+            due = QUIET_WHEN_COMPLETE;
+        }
+        if !has_stalled && quiet.is_none_or(|quiet| quiet < due) {
+            time::sleep(POLL_INTERVAL).await;
+            continue;
+        }
+        let observation = shared.observe(cluster).await;
+        let mut state = shared.state.lock();
+        let comparison = Comparison::new(&shared.scenario, &state.journal, &observation);
+        let outputs: u32 = comparison.counts.values().flat_map(|counts| counts.values()).sum();
+        let needed = comparison.quiet_needed(&shared.scenario, &state.journal, &observation);
+        // The proxy does not see side effects.
+        if earlier.replace(outputs).is_some_and(|earlier| earlier < outputs) && !shared.service.effects.is_empty() {
+            state.journal.progress(now());
+            if now() <= deadline {
+                continue;
+            }
+        }
+        let is_final =
+            state.journal.active_at == active_at && quiet.zip(needed).is_some_and(|(quiet, needed)| quiet >= needed);
+        if is_final || has_stalled {
+            let is_at_rest = quiet.is_some() && (needed.is_some() || comparison.unprocessed.is_empty());
+            return shared.judge(
+                &state,
+                (&observation, comparison),
+                is_at_rest && !observation.is_partial && now() <= deadline,
+            );
+        }
+        due = needed.unwrap_or(Duration::MAX).min(quiet.unwrap_or_default() + REREAD_INTERVAL);
+    }
+}
+
+impl State {
+    fn why_not_ready(&self, limit: Duration) -> String {
+        let (journal, seconds) = (&self.journal, limit.as_secs());
+        let unread: Vec<String> =
+            journal.partitions.iter().filter(|(_, it)| it.position.is_none()).map(|(tp, _)| tp.to_string()).collect();
+        match journal.instances.iter().find(|(_, status)| !status.has_connected) {
+            Some(_) if journal.instances.values().all(|status| !status.has_connected) => {
+                format!(
+                    "it did not connect within {seconds} s: let it use KAFKA_BOOTSTRAP_SERVERS, or write {{bootstrap}} in an argument"
+                )
+            }
+            Some((instance, _)) => {
+                format!("instance {instance} did not connect within {seconds} s: give each its own ports and files")
+            }
+            None if unread.is_empty() => format!("its group did not settle within {seconds} s"),
+            None => format!(
+                "it connected, but did not read {} within {seconds} s: name the topic that it reads as the input",
+                unread.join(", ")
+            ),
+        }
+    }
+}
+
+impl Shared {
+    fn report(&self, progress: ServiceProgress) {
+        if std::mem::replace(&mut self.state.lock().progress, progress) != progress {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Returns how long the service has been quiet, if it has received all input and awaits no response about it.
+    fn quiet(&self) -> Option<Duration> {
+        let state = self.state.lock();
+        let is_waiting = Arc::strong_count(&self.in_flight) > 1 || state.aborts_due > 0;
+        (state.journal.is_caught_up(now()) && !is_waiting).then(|| now().saturating_sub(state.journal.active_at))
+    }
+
+    fn has_stalled(&self) -> bool {
+        now().saturating_sub(self.state.lock().journal.progressed_at) >= oracle::stall_timeout(&self.scenario)
+    }
+
+    /// Returns the verdict. Unless the service `is_at_rest`, it has stalled.
+    fn judge(
+        &self,
+        state: &State,
+        (observation, mut comparison): (&Observation, Comparison),
+        is_at_rest: bool,
+    ) -> ServiceResult {
+        let (journal, scenario) = (&state.journal, &self.scenario);
+        if journal.partitions.is_empty() && !observation.is_partial {
+            // Without offsets, nothing tells a record that the service has dropped from one that it still has.
+            comparison.lost.append(&mut comparison.unprocessed);
+        }
+        let is_at_rest = is_at_rest || (journal.partitions.is_empty() && !comparison.lost.is_empty());
+        if self.service.expected.is_none() && is_at_rest && comparison.is_empty() && observation.tool_failure.is_none()
+        {
+            return unusable(self.why_empty(state, observation), "");
+        }
+        let other =
+            if !is_at_rest { Some(Breach::Stalled) } else { observation.tool_failure.as_ref().map(|_| Breach::Check) };
+        let breach = comparison.breach(scenario, journal).or(other);
+        let began_at = state.began_at.unwrap_or_default();
+        let evidence = Evidence { journal, observation, comparison: &comparison, began_at, now: now() };
+        let explanation = breach.map(|breach| evidence.explain(breach));
+        let failure = breach.zip(explanation.as_ref()).map(|(breach, explanation)| RunFailure {
+            kind: FailureKind::Service,
+            name: breach.name().into(),
+            what: explanation.what.clone(),
+            at_seconds: evidence.seconds(now()),
+            after_faults: 0,
+        });
+        let (paragraphs, finding) = explanation.map(|it| (it.paragraphs, it.finding)).unwrap_or_default();
+        ServiceResult {
+            failure,
+            outcomes: comparison.outcomes(scenario, journal),
+            findings: finding.into_iter().collect(),
+            record_times: record_times(&evidence),
+            steps_without_effect: state.steps_without_effect(),
+            summary: ServiceSummary {
+                explanation: paragraphs,
+                warnings: if breach.is_none() { self.warnings(&evidence) } else { Vec::new() },
+                profile: state.traffic.profile(),
+                counts: comparison.counts,
+                ..ServiceSummary::default()
+            },
+        }
+    }
+
+    fn why_empty(&self, state: &State, observation: &Observation) -> String {
+        let parts = state
+            .journal
+            .exchanges()
+            .filter(|(_, it)| it.api.key == protocol::api::PRODUCE)
+            .flat_map(|(_, it)| &it.parts);
+        let written: BTreeSet<&str> = parts.map(|part| &*part.tp.topic).collect();
+        match written.into_iter().find(|topic| !self.service.output.iter().any(|output| output == topic)) {
+            Some(topic) => format!("it writes the ids of its input to '{topic}': name that topic as the output"),
+            None if state.journal.instances.values().all(|status| !status.has_connected) => {
+                "it never connected: let it use KAFKA_BOOTSTRAP_SERVERS, or write {bootstrap} in an argument".into()
+            }
+            None if observation.outputs.is_empty() => {
+                "it has no output: check the output's name, and give it input that it accepts (--value or --samples)"
+                    .into()
+            }
+            None => {
+                "no output has the id of an input: put {id} in a field that it passes on (--value or --id-field)".into()
+            }
+        }
+    }
+
+    fn warnings(&self, Evidence { comparison, journal, .. }: &Evidence<'_>) -> Vec<String> {
+        let retried = counted(inputs_in(&comparison.retried), "record was", "records were");
+        let has_own_records = comparison.counts.values().flatten().any(|(id, _)| !journal.ids.contains(id));
+        let all = [
+            (
+                !comparison.retried.is_empty(),
+                format!("{retried} duplicated without redelivery, which idempotence would prevent"),
+            ),
+            (has_own_records && self.service.ordered, "the order of records without ids is not checked".into()),
+        ];
+        all.into_iter().filter_map(|(applies, warning)| applies.then_some(warning)).collect()
+    }
+}
+
+fn record_times(evidence: &Evidence<'_>) -> RecordTimes {
+    let Evidence { journal, comparison, .. } = evidence;
+    let seconds = |times: &mut dyn Iterator<Item = Duration>| {
+        let mut all: Vec<f64> = times.map(|at| evidence.seconds(at)).collect();
+        all.sort_by(f64::total_cmp);
+        all
+    };
+    let lost: BTreeSet<&String> = comparison.lost.iter().map(|lost| &lost.id).collect();
+    RecordTimes {
+        acknowledged: seconds(&mut journal.written.values().map(|input| input.at)),
+        consumed: seconds(&mut journal.deliveries.values().map(|(at, _)| *at)),
+        lost: seconds(&mut lost.into_iter().filter_map(|id| Some(journal.written.get(id)?.at))),
+    }
+}

@@ -1,0 +1,109 @@
+//! Observes what a service has done: reads its output topics, and runs the user's commands.
+
+use super::Shared;
+use crate::{
+    gateway::{Exit, HostCommand, ToolResult},
+    input,
+    oracle::{Observation, Output},
+};
+use client::{Cluster, Consumer, ConsumerOptions, IsolationLevel, PartitionIndex, PartitionName};
+use runtime::time;
+use scenario::EFFECTS;
+use serde_json::json;
+use std::{collections::BTreeSet, time::Duration};
+
+/// How long `setup`, `effects` or `check` may run.
+const TOOL_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a read of the output may make no progress.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+const FETCH_WAIT: Duration = Duration::from_millis(5);
+
+impl Shared {
+    /// Runs the command of the key `name`, and returns its standard output. The error says how it has failed, and has
+    /// what it has printed.
+    pub(super) async fn run_tool(
+        &self,
+        name: &str,
+        command: &[String],
+        stdin: String,
+    ) -> Result<String, (String, String)> {
+        self.command(HostCommand::Run { command: command.to_vec(), stdin });
+        let Ok(result) = time::timeout(TOOL_TIMEOUT, self.until(|state| state.tool_result.take())).await else {
+            self.update(|state| {
+                state.give_up(format!("its {name} command ran for {} s: let it exit", TOOL_TIMEOUT.as_secs()))
+            });
+            return std::future::pending().await;
+        };
+        let ToolResult { exit, stdout, stderr } = result;
+        if exit == Exit::Code(0) { Ok(stdout) } else { Err((format!("its {name} command {exit}"), stdout + &stderr)) }
+    }
+
+    /// Reads everything from the beginning, because a fault may have removed what an earlier read has seen.
+    pub(super) async fn observe(&self, cluster: &Cluster) -> Observation {
+        let mut observation = Observation::default();
+        observation.is_partial = Box::pin(self.read_topics(cluster, &mut observation.outputs)).await != Some(true);
+        if !self.service.effects.is_empty() {
+            match self.run_tool("effects", &self.service.effects, String::new()).await {
+                Ok(lines) => observation.outputs.extend(lines.lines().map(|line| self.effect(line))),
+                Err(failure) => (observation.tool_failure, observation.are_effects_unknown) = (Some(failure), true),
+            }
+        }
+        if !self.service.check.is_empty() && observation.tool_failure.is_none() {
+            let stdin = self.input_as_json();
+            observation.tool_failure = self.run_tool("check", &self.service.check, stdin).await.err();
+        }
+        observation
+    }
+
+    fn effect(&self, line: &str) -> Output {
+        let (mut ids, journal) = (BTreeSet::new(), &self.state.lock().journal);
+        input::scan(line.as_bytes(), &mut ids);
+        ids.retain(|id| journal.ids.contains(id) || journal.aborted.contains(id));
+        Output { topic: EFFECTS.into(), partition: 0, ids: ids.into_iter().collect() }
+    }
+
+    fn input_as_json(&self) -> String {
+        let journal = &self.state.lock().journal;
+        let line = |input::InputRecord { id, topic, partition, key, value }| {
+            let offset = journal.written.get(&id).map(|written| written.offset);
+            json!({ "id": id, "topic": topic, "partition": partition, "offset": offset, "key": key, "value": value })
+        };
+        input::generate(&self.scenario).concat().into_iter().map(|record| format!("{}\n", line(record))).collect()
+    }
+
+    /// Adds the committed records of the output topics. Returns whether no transaction is open in them, or `None` if
+    /// they cannot be read to their ends.
+    async fn read_topics(&self, cluster: &Cluster, outputs: &mut Vec<Output>) -> Option<bool> {
+        let mut partitions = Vec::new();
+        for name in &self.service.output {
+            let count = cluster.topic(name, READ_TIMEOUT).await.ok()?.partitions.len() as i32;
+            partitions.extend((0..count).map(|index| PartitionName::new(name, PartitionIndex(index))));
+        }
+        let consumer = |isolation_level| {
+            let options = ConsumerOptions { isolation_level, fetch_max_wait: FETCH_WAIT, ..ConsumerOptions::default() };
+            Consumer::new(cluster.clone(), ConsumerOptions { request_timeout: READ_TIMEOUT / 2, ..options })
+        };
+        let (committed, uncommitted) =
+            (consumer(IsolationLevel::ReadCommitted), consumer(IsolationLevel::ReadUncommitted));
+        let ends = committed.end_offsets(&partitions, READ_TIMEOUT).await.ok()?;
+        committed.assign(partitions.iter().cloned());
+        let is_unread =
+            |tp: &PartitionName| committed.position(tp).map(|position| position.offset) < ends.get(tp).copied();
+        let mut deadline = time::now() + READ_TIMEOUT;
+        while partitions.iter().any(is_unread) {
+            for record in committed.poll(FETCH_WAIT).await.ok()? {
+                let ids =
+                    self.state.lock().journal.ids_in(record.key.as_deref(), record.value.as_deref(), &record.headers);
+                outputs.push(Output { topic: record.topic.to_string(), partition: record.partition.0, ids });
+                deadline = time::now() + READ_TIMEOUT;
+            }
+            if time::now() > deadline {
+                return None;
+            }
+        }
+        let high_watermarks = uncommitted.end_offsets(&partitions, READ_TIMEOUT).await.ok()?;
+        // Records without ids, such as metrics, may arrive at any time.
+        let stable = committed.end_offsets(&partitions, READ_TIMEOUT).await.ok()?;
+        Some(high_watermarks.iter().all(|(tp, end)| stable.get(tp) >= Some(end)))
+    }
+}

@@ -1,0 +1,285 @@
+//! Pure. Reads a service's messages: counts them for the conditions of the timeline, and enters them in the journal.
+
+use crate::{
+    input::{self, ID_HEADER},
+    journal::{EntryKind, Exchange, ExchangeKind, Fate, Journal, Part, Process},
+};
+use client::PartitionName;
+use protocol::{
+    api::{self, Api, ApiKey},
+    error_code::ErrorCode,
+    ids::PartitionIndex,
+    record_batch::{self, BatchHeader, Record},
+};
+use proxy::{
+    Direction,
+    message::{Struct, Value},
+    subjects::{TRANSACTIONAL_ID, TopicNames, partition_structs},
+};
+use scenario::{Scenario, condition::Measure};
+use sim::external::ServiceProfile;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// The most bytes that a batch may decompress to.
+const BATCH_BYTES_MAX: usize = 64 << 20;
+/// The timestamp with which ListOffsets asks for the end of a partition.
+const LATEST: i64 = -1;
+/// The APIs whose responses the profile counts.
+const PROFILED: [ApiKey; 5] = [api::FETCH, api::PRODUCE, api::OFFSET_COMMIT, api::TXN_OFFSET_COMMIT, api::END_TXN];
+
+/// A message of a service, and who has sent or will receive it.
+#[derive(Clone, Copy)]
+pub struct Message<'a> {
+    pub at: Duration,
+    pub process: Process,
+    pub api: &'static Api,
+    pub body: &'a Struct,
+    pub names: &'a TopicNames,
+}
+
+/// What is remembered of a request until its response.
+#[derive(Clone, Debug, Default)]
+pub struct RequestNote {
+    /// Its index in the journal, if it concerns the input.
+    pub entry: Option<usize>,
+    group: Option<String>,
+    transactional_id: Option<String>,
+    /// Where a Fetch starts in each partition of the input.
+    fetch_offsets: BTreeMap<PartitionName, i64>,
+}
+
+#[derive(Default)]
+pub struct Traffic {
+    outputs: Vec<String>,
+    awaited: Vec<Measure>,
+    /// The number of requests (`true`) or responses of each API, and the instance of the latest.
+    counts: BTreeMap<(bool, ApiKey), (u64, usize)>,
+    carried: BTreeSet<(ApiKey, String)>,
+    /// The offsets in each open transaction that concerns the input.
+    open_transactions: BTreeMap<String, Vec<Part>>,
+    /// The groups and member ids of each instance.
+    pub members: BTreeMap<usize, BTreeSet<(String, String)>>,
+    /// The instance that has last initialized each transactional id.
+    pub producers: BTreeMap<String, usize>,
+    pub first_group: Option<String>,
+    profile: ServiceProfile,
+}
+
+fn text(body: &Struct, names: &[&str]) -> Option<String> {
+    body.get(names).and_then(Value::text).filter(|text| !text.is_empty()).map(str::to_owned)
+}
+
+fn number(body: &Struct, names: &[&str]) -> Option<i64> {
+    body.get(names).and_then(Value::number)
+}
+
+fn batches(partition: &Struct) -> Vec<(BatchHeader, Vec<Record>)> {
+    let Some(Value::Bytes(bytes)) = partition.get(&["records"]) else { return Vec::new() };
+    let decoded = |(header, batch)| (header, record_batch::records(batch, BATCH_BYTES_MAX).unwrap_or_default());
+    record_batch::batches(bytes).map_while(Result::ok).map(decoded).collect()
+}
+
+impl Message<'_> {
+    fn partitions(&self) -> impl Iterator<Item = (PartitionName, &Struct)> {
+        let all = partition_structs(self.body, self.names).into_iter();
+        all.map(|(topic, index, partition)| (PartitionName::new(&topic, PartitionIndex(index)), partition))
+    }
+
+    /// Returns the partitions of the input that have this field, each with its value as the offset.
+    fn input_parts(&self, journal: &Journal, field: &str) -> Vec<Part> {
+        let part =
+            |(tp, partition)| Some(Part { tp, ids: Vec::new(), offset: number(partition, &[field])?, error: None });
+        self.partitions().filter(|(tp, _)| journal.partitions.contains_key(tp)).filter_map(part).collect()
+    }
+}
+
+impl Traffic {
+    pub fn new(scenario: &Scenario) -> Self {
+        let outputs = scenario.service().map(|service| service.output.clone()).unwrap_or_default();
+        Self { outputs, awaited: scenario.awaited_measures().collect(), ..Self::default() }
+    }
+
+    fn key(measure: &Measure) -> Option<(bool, ApiKey)> {
+        let is_request = matches!(measure, Measure::Requests(_) | Measure::Carrying { api: api::PRODUCE, .. });
+        Some((is_request, measure.api()?))
+    }
+
+    pub fn count(&self, measure: &Measure) -> u64 {
+        match measure {
+            Measure::Carrying { api, record } => self.carried.contains(&(*api, input::id(*record))).into(),
+            _ => Self::key(measure).and_then(|key| self.counts.get(&key)).map_or(0, |(count, _)| *count),
+        }
+    }
+
+    /// Returns the instance of the latest message that a measure counts.
+    pub fn sender(&self, measure: &Measure) -> Option<usize> {
+        self.counts.get(&Self::key(measure)?).map(|(_, instance)| *instance)
+    }
+
+    pub fn is_awaited(&self, direction: Direction, api: ApiKey) -> bool {
+        self.awaited.iter().any(|measure| Self::key(measure) == Some((direction == Direction::Request, api)))
+    }
+
+    /// Counts a message, whose records are those of `exchange`.
+    pub fn add(&mut self, direction: Direction, api: ApiKey, instance: usize, exchange: Option<&Exchange>) {
+        let counted = self.counts.entry((direction == Direction::Request, api)).or_default();
+        *counted = (counted.0 + 1, instance);
+        let ids = exchange.into_iter().flat_map(|exchange| &exchange.parts).flat_map(|part| &part.ids);
+        self.carried.extend(ids.map(|id| (api, id.clone())));
+        if self.count(&Measure::Requests(api::PRODUCE)) < 2 {
+            let commits = [api::OFFSET_COMMIT, api::END_TXN].map(|api| self.count(&Measure::Responses(api)));
+            self.profile.commits_before_second_produce = commits[0].max(commits[1]);
+        }
+    }
+
+    pub fn profile(&self) -> ServiceProfile {
+        let responses = |key: ApiKey| Some((api::find(key)?.name.to_owned(), self.count(&Measure::Responses(key))));
+        ServiceProfile {
+            responses: PROFILED.into_iter().filter_map(responses).collect(),
+            produce_requests: self.count(&Measure::Requests(api::PRODUCE)),
+            joins_group: self.first_group.is_some(),
+            ..self.profile.clone()
+        }
+    }
+
+    pub fn on_request(&mut self, journal: &mut Journal, request: Message<'_>) -> RequestNote {
+        let Message { at, process, api, body, .. } = request;
+        let (group, transactional_id) = (text(body, &["group_id"]), text(body, TRANSACTIONAL_ID));
+        let mut note = RequestNote { group, transactional_id, ..RequestNote::default() };
+        self.note_member(&note, request);
+        let exchange = match api.key {
+            api::FETCH => {
+                for Part { tp, offset, .. } in request.input_parts(journal, "fetch_offset") {
+                    self.profile.reads_uncommitted |= number(body, &["isolation_level"]) != Some(1);
+                    journal.fetch(at, process, &tp, offset);
+                    note.fetch_offsets.insert(tp, offset);
+                }
+                None
+            }
+            api::PRODUCE => self.read_produce(journal, request),
+            api::OFFSET_COMMIT | api::TXN_OFFSET_COMMIT => {
+                let generation = number(body, &["generation_id", "generation_id_or_member_epoch"]);
+                let parts = request.input_parts(journal, "committed_offset");
+                let is_news = parts.iter().any(|part| part.offset != journal.partitions[&part.tp].committed);
+                is_news.then_some((ExchangeKind::Offsets { is_fenced: generation >= Some(0) }, parts))
+            }
+            api::END_TXN => {
+                let is_open = note.transactional_id.as_ref().is_some_and(|id| self.open_transactions.contains_key(id));
+                is_open.then(|| (ExchangeKind::End { commits: number(body, &["committed"]) == Some(1) }, Vec::new()))
+            }
+            api::LIST_OFFSETS => {
+                let mut parts = request.input_parts(journal, "timestamp");
+                // A process that fetches only watches its lag.
+                parts.retain(|part| part.offset == LATEST && journal.partitions[&part.tp].position.is_none());
+                (!parts.is_empty()).then_some((ExchangeKind::ResetToEnd, parts))
+            }
+            api::JOIN_GROUP | api::LEAVE_GROUP => {
+                journal.release(process.instance);
+                Some((ExchangeKind::Membership, Vec::new()))
+            }
+            _ => None,
+        };
+        if let Some((kind, parts)) = exchange {
+            if let Some(id) = &note.transactional_id {
+                self.open_transactions.entry(id.clone()).or_default();
+            }
+            let exchange = Exchange { api, parts, kind, fate: Fate::Held, error: None };
+            note.entry = Some(journal.add(at, process, EntryKind::Exchange(exchange)));
+        }
+        note
+    }
+
+    fn read_produce(&self, journal: &mut Journal, request: Message<'_>) -> Option<(ExchangeKind, Vec<Part>)> {
+        let (mut parts, mut first) = (Vec::new(), None);
+        for (tp, partition) in request.partitions() {
+            // Without input, any record is named by its value, which must not include logs and metrics.
+            if journal.partitions.is_empty() && !self.outputs.iter().any(|output| **output == *tp.topic) {
+                continue;
+            }
+            let mut ids = Vec::new();
+            for (header, records) in batches(partition) {
+                first.get_or_insert(header);
+                let ids_of = |it: &Record| journal.ids_in(it.key.as_deref(), it.value.as_deref(), &it.headers);
+                ids.extend(records.iter().flat_map(ids_of));
+            }
+            parts.extend((!ids.is_empty()).then_some(Part { tp, ids, offset: 0, error: None }));
+        }
+        journal.produce(request.at, &parts);
+        let (acks, header) = (number(request.body, &["acks"])?, first.filter(|_| !parts.is_empty())?);
+        let (is_idempotent, is_transactional) = (header.has_producer_id(), header.is_transactional());
+        Some((ExchangeKind::Write { acks, is_idempotent, is_transactional }, parts))
+    }
+
+    fn note_member(&mut self, note: &RequestNote, message: Message<'_>) {
+        let joins = [api::JOIN_GROUP, api::CONSUMER_GROUP_HEARTBEAT].contains(&message.api.key);
+        if let Some((group, member)) = note.group.clone().zip(text(message.body, &["member_id"])).filter(|_| joins) {
+            self.first_group.get_or_insert_with(|| group.clone());
+            self.members.entry(message.process.instance).or_default().insert((group, member));
+        }
+    }
+
+    /// Takes a response that a broker has sent, or that the proxy has made up. A Fetch that returns input gets an entry
+    /// in the journal.
+    pub fn on_response(
+        &mut self,
+        journal: &mut Journal,
+        note: &mut RequestNote,
+        response: Message<'_>,
+        error: Option<ErrorCode>,
+    ) {
+        let Message { at, process, api, .. } = response;
+        self.note_member(note, response);
+        match (api.key, &note.transactional_id) {
+            (api::FETCH, _) => note.entry = read_fetch(journal, note, response),
+            (api::SYNC_GROUP | api::CONSUMER_GROUP_HEARTBEAT, _) if error.is_none() => {
+                journal.instance(process.instance).joined_at.get_or_insert(at);
+            }
+            (api::INIT_PRODUCER_ID, Some(id)) if error.is_none() => {
+                self.producers.insert(id.clone(), process.instance);
+                self.open_transactions.remove(id);
+            }
+            _ => {}
+        }
+        let Some(exchange) = note.entry.and_then(|entry| journal.exchange_mut(entry)) else { return };
+        (exchange.fate, exchange.error) = (Fate::Answered, error);
+        for (tp, partition) in response.partitions() {
+            let code = number(partition, &["error_code"]).map(|code| ErrorCode::from_wire(code as i16));
+            exchange
+                .parts
+                .iter_mut()
+                .filter(|part| part.tp == tp)
+                .for_each(|part| part.error = code.filter(|it| !it.is_none()));
+        }
+        let accepted = exchange.parts.iter().filter(|part| part.error.is_none()).cloned().collect();
+        let committed: Vec<Part> = match (exchange.kind, &note.transactional_id) {
+            (ExchangeKind::Offsets { .. }, None) => accepted,
+            (ExchangeKind::Offsets { .. }, Some(id)) => {
+                return self.open_transactions.entry(id.clone()).or_default().extend(accepted);
+            }
+            (ExchangeKind::End { commits }, Some(id)) if error.is_none() => {
+                self.open_transactions.remove(id).filter(|_| commits).unwrap_or_default()
+            }
+            _ => return,
+        };
+        committed.iter().for_each(|part| journal.commit(at, &part.tp, part.offset));
+    }
+}
+
+fn read_fetch(journal: &mut Journal, note: &RequestNote, response: Message<'_>) -> Option<usize> {
+    let mut parts = Vec::new();
+    for (tp, partition) in response.partitions() {
+        let Some(from) = note.fetch_offsets.get(&tp) else { continue };
+        let batches = batches(partition);
+        let records = batches.iter().flat_map(|(_, records)| records).filter(|record| record.offset.0 >= *from);
+        let headers = records.flat_map(|record| &record.headers).filter(|header| header.key == ID_HEADER);
+        let ids: Vec<String> =
+            headers.map(|it| String::from_utf8_lossy(it.value.as_deref().unwrap_or_default()).into()).collect();
+        let offset = batches.last().filter(|_| !ids.is_empty()).map(|(header, _)| header.next_offset().0);
+        parts.extend(offset.map(|offset| Part { tp, ids, offset, error: None }));
+    }
+    let exchange = Exchange { api: response.api, parts, kind: ExchangeKind::Read, fate: Fate::Answered, error: None };
+    (!exchange.parts.is_empty()).then(|| journal.add(response.at, response.process, EntryKind::Exchange(exchange)))
+}

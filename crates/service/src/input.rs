@@ -1,0 +1,185 @@
+//! Pure. The input of a service, and the search for its ids in whatever the service writes.
+//!
+//! No schema is needed: an output belongs to each input whose id occurs in its key, its value or a header.
+
+use protocol::record_batch::{RecordHeader, murmur2, partition_for_key};
+use scenario::{Scenario, Workload, WorkloadKind, json_pointer};
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+/// The header in which each input has its id.
+pub const ID_HEADER: &str = "gregor-id";
+
+const PREFIX: &str = "gr-";
+const DIGITS: usize = 6;
+/// A numeric id is this followed by the digits, which fits into 32 bits and is no recent timestamp.
+const NUMERIC_PREFIX: &str = "1977";
+const RECORDS_DEFAULT: u64 = 24;
+/// The ids of aborted records follow this one.
+const ABORTED_BASE: u32 = 900_000;
+/// How much of a value names a record that has no id.
+const NAME_CHARS_MAX: usize = 48;
+
+/// One record of the input.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InputRecord {
+    pub id: String,
+    /// Empty if the service reads its input from a file.
+    pub topic: String,
+    pub partition: i32,
+    pub key: Option<String>,
+    pub value: String,
+}
+
+/// Returns the id with this number.
+pub fn id(number: u32) -> String {
+    format!("{PREFIX}{number:0DIGITS$}")
+}
+
+/// Returns the workloads that describe input, with the number of each one's first record.
+fn sources(scenario: &Scenario) -> impl Iterator<Item = (&Workload, u32)> {
+    let is_source = |load: &&Workload| load.kind == WorkloadKind::Produce || load.topic.is_empty();
+    scenario.workloads.iter().filter(is_source).scan(1, |next, load| {
+        let first = *next;
+        *next += record_count(load);
+        Some((load, first))
+    })
+}
+
+fn record_count(load: &Workload) -> u32 {
+    load.records.unwrap_or(if load.values.is_empty() { RECORDS_DEFAULT } else { load.values.len() as u64 }) as u32
+}
+
+/// Returns the number of input records in a scenario with a service.
+pub fn input_count(scenario: &Scenario) -> usize {
+    sources(scenario).map(|(load, _)| record_count(load) as usize).sum()
+}
+
+/// Returns the records of each workload that describes input, in the order in which they are sent.
+pub fn generate(scenario: &Scenario) -> Vec<Vec<InputRecord>> {
+    let of_source = |(load, first): (&Workload, u32)| {
+        let (partitions, count) = (partitions(scenario, load), record_count(load));
+        let keys = keys(load.keys.unwrap_or(0).min(count), partitions);
+        (0..count).map(|index| record(load, (index, first + index), &keys, partitions)).collect()
+    };
+    sources(scenario).map(of_source).collect()
+}
+
+/// Returns a record for each partition of the input topics, to be written in a transaction that is aborted. `earlier`
+/// such records exist.
+pub fn to_abort(scenario: &Scenario, earlier: u32) -> Vec<InputRecord> {
+    let mut records = Vec::new();
+    for (load, _) in sources(scenario) {
+        let partitions = partitions(scenario, load);
+        let keys = keys(load.keys.unwrap_or(0).min(partitions as u32), partitions);
+        for index in 0..partitions as u32 {
+            let number = ABORTED_BASE + earlier + records.len() as u32 + 1;
+            records.push(record(load, (index, number), &keys, partitions));
+        }
+    }
+    records
+}
+
+fn partitions(scenario: &Scenario, load: &Workload) -> i32 {
+    scenario.topic(&load.topic).map_or(1, |topic| topic.partitions)
+}
+
+/// Returns keys that Kafka's default partitioner sends to the partitions in turn.
+fn keys(count: u32, partitions: i32) -> Vec<String> {
+    let mut names = (1_u64..).map(|number| format!("key-{number}"));
+    let mut next = |index: u32| {
+        let is_in_turn = |name: &String| partition_for_key(name.as_bytes(), partitions).0 == index as i32 % partitions;
+        names.find(is_in_turn).expect("the names do not end")
+    };
+    (0..count).map(&mut next).collect()
+}
+
+fn record(load: &Workload, (index, number): (u32, u32), keys: &[String], partitions: i32) -> InputRecord {
+    let (id, numeric) = (id(number), format!("{NUMERIC_PREFIX}{number:0DIGITS$}"));
+    let in_turn = |all: &[String]| all.get(index as usize % all.len().max(1)).cloned();
+    let template = load.value.clone().or_else(|| in_turn(&load.values)).unwrap_or_else(|| "{id}".into());
+    let mut value = template.replace("{id}", &id).replace("{number}", &numeric);
+    let mut json: Value = serde_json::from_str(&value).unwrap_or_default();
+    if let Some(field) = load.id_field.as_ref().and_then(|name| json.pointer_mut(&json_pointer(name))) {
+        *field = if field.is_number() { numeric.parse().expect("digits are JSON") } else { id.clone().into() };
+        value = json.to_string();
+    }
+    let field = load.key_field.as_ref().and_then(|name| json.pointer(&json_pointer(name)));
+    let key = field.map(|field| field.as_str().map_or_else(|| field.to_string(), str::to_owned)).or(in_turn(keys));
+    let by_key = key.as_ref().map(|key| partition_for_key(key.as_bytes(), partitions).0);
+    InputRecord { id, topic: load.topic.clone(), partition: by_key.unwrap_or(index as i32 % partitions), key, value }
+}
+
+/// Adds everything in `bytes` that has the form of an id, in either case.
+pub fn scan(bytes: &[u8], found: &mut BTreeSet<String>) {
+    let mut start = 0;
+    for run in bytes.chunk_by(|one, other| one.is_ascii_digit() == other.is_ascii_digit()) {
+        let before = &bytes[start - start.min(PREFIX.len())..start];
+        let digits = match before.eq_ignore_ascii_case(PREFIX.as_bytes()) {
+            // The next field of a binary format may look like a further digit.
+            true => run.get(..DIGITS),
+            false => run.strip_prefix(NUMERIC_PREFIX.as_bytes()).filter(|digits| digits.len() == DIGITS),
+        };
+        found.extend(digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok()).map(id));
+        start += run.len();
+    }
+}
+
+/// Returns everything in a record that has the form of an id.
+pub fn scan_record(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader]) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    let parts = key.into_iter().chain(value).chain(headers.iter().filter_map(|header| header.value.as_deref()));
+    parts.for_each(|bytes| scan(bytes, &mut found));
+    found
+}
+
+/// Returns the name of a record that a service has made up by itself.
+pub fn name_of_value(value: &[u8]) -> String {
+    let text = String::from_utf8_lossy(value).escape_debug().to_string();
+    match text.char_indices().nth(NAME_CHARS_MAX).is_some() || str::from_utf8(value).is_err() {
+        true => format!("'{}..' ({:08x})", text.chars().take(NAME_CHARS_MAX).collect::<String>(), murmur2(value)),
+        false => format!("'{text}'"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use scenario::TopicSpec;
+
+    fn generated(load: Workload) -> Vec<InputRecord> {
+        generate(&Scenario { topics: vec![TopicSpec::new("in", 3)], workloads: vec![load], ..Scenario::default() })
+            .remove(0)
+    }
+
+    #[test]
+    fn scan_finds_both_forms_of_an_id_but_not_longer_numbers() {
+        let mut found = BTreeSet::new();
+        scan(b"GR-000007,{\"n\":1977000012} 19770000130 21977000014 gr-00015 gr-0000161", &mut found);
+        assert_eq!(Vec::from_iter(found), [id(7), id(12), id(16)]);
+    }
+
+    #[test]
+    fn keys_spread_evenly_and_agree_with_default_partitioner() {
+        for (index, record) in
+            generated(Workload { keys: Some(3), ..Workload::new(WorkloadKind::Produce, "in") }).iter().enumerate()
+        {
+            let by_key = partition_for_key(record.key.as_ref().unwrap().as_bytes(), 3).0;
+            assert_eq!((record.partition, by_key), (index as i32 % 3, index as i32 % 3));
+        }
+    }
+
+    #[test]
+    fn id_field_keeps_its_json_type() {
+        let records = generated(Workload {
+            values: vec![r#"{"order":{"id":5},"user":"ann"}"#.into(), r#"{"order":{"id":"x"},"user":7}"#.into()],
+            id_field: Some("order.id".into()),
+            key_field: Some("user".into()),
+            ..Workload::new(WorkloadKind::Produce, "in")
+        });
+        let got: Vec<_> = records.iter().map(|record| (record.key.as_deref().unwrap(), &*record.value)).collect();
+        let (first, second) =
+            (r#"{"order":{"id":1977000001},"user":"ann"}"#, r#"{"order":{"id":"gr-000002"},"user":7}"#);
+        assert_eq!(got, [("ann", first), ("7", second)]);
+    }
+}

@@ -1,0 +1,30 @@
+//! Tests a user's own Kafka program: runs it unmodified, injects faults at its requests, judges its output, and
+//! explains a failure.
+//!
+//! ```text
+//!  service ── real socket ──> host ── events ──> harness ── proxy ──> brokers, simulated or real
+//!  processes <── signals ──── host <─ commands ─ harness <── steps ── timeline
+//! ```
+//!
+//! The [`Host`] owns what cannot be simulated: processes, sockets and the wall clock. It decides nothing. The
+//! [`Harness`] writes the input, runs the proxy and judges the output, and uses only `runtime`. Inside the simulator,
+//! all that it learns from the host passes the `gateway`, which records it. A [`Recording`] therefore replays the
+//! cluster, the faults and the verdict exactly, without the service.
+
+mod explanation;
+mod gateway;
+mod harness;
+mod host;
+mod input;
+mod journal;
+mod oracle;
+mod run;
+pub mod search;
+pub mod shrink;
+
+pub use gateway::Recording;
+pub use harness::Harness;
+pub use host::{Host, HostLink, run_watchdog};
+pub use input::input_count;
+pub use oracle::expected_outputs;
+pub use run::{attach_output, replay, run_live, with_short_waits};

@@ -1,0 +1,257 @@
+//! Pure. Compares a service's output with its input, and decides how long a verdict must wait.
+//!
+//! A service may commit before it writes, or write long before it commits, so nothing shows that it has finished. A
+//! verdict therefore waits until the service has been quiet for a time that depends on what is at stake.
+
+use crate::{input, journal::Journal};
+use history::outcomes::{OutcomeName, Outcomes};
+use scenario::{OutputCounts, Scenario};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// How long a service that has committed everything, and whose output is complete, may still add to it.
+pub const QUIET_WHEN_COMPLETE: Duration = Duration::from_millis(250);
+/// The same while input is uncommitted, which it may be processing again.
+const QUIET_WHEN_UNCOMMITTED: Duration = Duration::from_millis(1_500);
+/// Longer than the default `auto.commit.interval.ms`, so that a run without faults sees the commits.
+const QUIET_WHEN_MEASURING: Duration = Duration::from_secs(6);
+/// How long an output may be missing although its input is committed.
+const QUIET_WHEN_MISSING: Duration = Duration::from_secs(3);
+/// The same if the service may retry a write. It exceeds librdkafka's `reconnect.backoff.max.ms`.
+const QUIET_WHEN_RETRYING: Duration = Duration::from_secs(12);
+/// Longer than the default `commit.interval.ms` of Kafka Streams.
+const STALL_TIMEOUT: Duration = Duration::from_secs(35);
+/// The default `transaction.timeout.ms`, which exceeds the session timeout, and the interval at which it is checked.
+const TIMEOUTS_OF_DEAD_PROCESS: Duration = Duration::from_secs(70);
+
+/// The number of outputs for each id, by topic.
+pub type CountsByTopic = BTreeMap<String, BTreeMap<String, u32>>;
+
+/// A committed record of an output topic, or a line that `effects` has printed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Output {
+    pub topic: String,
+    pub partition: i32,
+    pub ids: Vec<String>,
+}
+
+/// What a service has done, as far as anyone else can see.
+#[derive(Clone, Debug, Default)]
+pub struct Observation {
+    /// The outputs of each partition are in its order.
+    pub outputs: Vec<Output>,
+    /// Whether a transaction, or a partition that cannot be read, hides further outputs.
+    pub is_partial: bool,
+    /// Whether `effects` has failed, so that its lines are missing.
+    pub are_effects_unknown: bool,
+    /// How `effects` or `check` has failed, and what it has printed.
+    pub tool_failure: Option<(String, String)>,
+}
+
+/// An input with the wrong number of outputs in one topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mismatch {
+    pub id: String,
+    pub topic: String,
+    pub expected: u32,
+    pub actual: u32,
+}
+
+/// An output that comes after that of a later input.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Inversion {
+    pub id: String,
+    pub topic: String,
+    pub behind: String,
+}
+
+/// How an [`Observation`] differs from what the input should give.
+#[derive(Clone, Debug, Default)]
+pub struct Comparison {
+    pub counts: CountsByTopic,
+    /// Outputs that are missing for good.
+    pub lost: Vec<Mismatch>,
+    /// Outputs that are missing, but whose input the service has not passed.
+    pub unprocessed: Vec<Mismatch>,
+    pub duplicated: Vec<Mismatch>,
+    /// The duplicates that redelivery does not explain.
+    pub retried: Vec<Mismatch>,
+    pub reordered: Vec<Inversion>,
+    pub aborted: Vec<Mismatch>,
+}
+
+/// The promise that a service has broken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Breach {
+    Lost,
+    Duplicated,
+    Retried,
+    Reordered,
+    AbortedRead,
+    Check,
+    Stalled,
+}
+
+impl Breach {
+    /// Returns the name of the run's failure.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Lost => "lost",
+            Self::Duplicated | Self::Retried => "duplicated",
+            Self::Reordered => "reordered",
+            Self::AbortedRead => "aborted_read",
+            Self::Check => "check",
+            Self::Stalled => crate::search::STALLED,
+        }
+    }
+}
+
+/// Returns the value of a service's `expected` that the counts of a run without faults give.
+pub fn expected_outputs(scenario: &Scenario, counts: &CountsByTopic) -> BTreeMap<String, OutputCounts> {
+    let ids: Vec<String> = (1..=input::input_count(scenario) as u32).map(input::id).collect();
+    let condensed = |counts: &BTreeMap<String, u32>| match counts.values().next().copied() {
+        Some(first) if counts.keys().eq(&ids) && counts.values().all(|count| *count == first) => {
+            OutputCounts::Each(first)
+        }
+        _ => OutputCounts::ById(counts.clone()),
+    };
+    counts.iter().map(|(topic, counts)| (topic.clone(), condensed(counts))).collect()
+}
+
+/// Returns the number of different inputs among mismatches.
+pub fn inputs_in(mismatches: &[Mismatch]) -> usize {
+    mismatches.iter().map(|mismatch| &mismatch.id).collect::<BTreeSet<_>>().len()
+}
+
+/// Returns how long a service may make no progress.
+pub fn stall_timeout(scenario: &Scenario) -> Duration {
+    let waits = scenario.service().is_some_and(|service| service.waits_for_timeouts);
+    let default = STALL_TIMEOUT + if waits { TIMEOUTS_OF_DEAD_PROCESS } else { Duration::ZERO };
+    scenario.expect.settles_within.map_or(default, |limit| limit.0)
+}
+
+impl Comparison {
+    pub fn new(scenario: &Scenario, journal: &Journal, observation: &Observation) -> Self {
+        let service = scenario.service().expect("the scenario has a service");
+        let effects = (!service.effects.is_empty()).then(|| scenario::EFFECTS.to_owned());
+        let counts = service.output.iter().cloned().chain(effects).map(|topic| (topic, BTreeMap::new())).collect();
+        let mut comparison = Self { counts, ..Self::default() };
+        for Output { topic, ids, .. } in &observation.outputs {
+            for id in ids {
+                if journal.aborted.contains(id) {
+                    comparison.aborted.push(Mismatch { id: id.clone(), topic: topic.clone(), expected: 0, actual: 1 });
+                } else {
+                    *comparison.counts.entry(topic.clone()).or_default().entry(id.clone()).or_default() += 1;
+                }
+            }
+        }
+        let is_known = |topic: &String| topic != scenario::EFFECTS || !observation.are_effects_unknown;
+        for (topic, expected) in service.expected.iter().flatten().filter(|(topic, _)| is_known(topic)) {
+            comparison.compare_counts(journal, (topic, expected), observation.is_partial);
+        }
+        if service.ordered {
+            comparison.reordered = inversions(journal, &observation.outputs);
+        }
+        comparison
+    }
+
+    fn compare_counts(&mut self, journal: &Journal, (topic, expected): (&String, &OutputCounts), is_partial: bool) {
+        let expected = match expected {
+            OutputCounts::Each(count) => journal.ids.iter().map(|id| (id.clone(), *count)).collect(),
+            OutputCounts::ById(counts) => counts.clone(),
+        };
+        let actual = self.counts.get(topic).cloned().unwrap_or_default();
+        for id in expected.keys().chain(actual.keys()).collect::<BTreeSet<_>>() {
+            let [expected, actual] = [&expected, &actual].map(|counts| counts.get(id).copied().unwrap_or(0));
+            let mismatch = Mismatch { id: id.clone(), topic: topic.clone(), expected, actual };
+            if actual < expected && journal.has_passed(id) && !is_partial {
+                self.lost.push(mismatch);
+            } else if actual < expected {
+                self.unprocessed.push(mismatch);
+            } else if actual > expected.max(1) {
+                // An output that the run without faults has not shown, such as a dead letter, counts from its second copy.
+                self.retried.extend((actual > expected.max(1) * journal.chances(id)).then(|| mismatch.clone()));
+                self.duplicated.push(mismatch);
+            }
+        }
+    }
+
+    pub fn outcomes(&self, scenario: &Scenario, journal: &Journal) -> Outcomes {
+        let mut outcomes = Outcomes {
+            lost: Some(inputs_in(&self.lost) as u64),
+            duplicated: Some(self.duplicated.iter().map(|it| u64::from(it.actual - it.expected.max(1))).sum()),
+            reordered: Some(self.reordered.len() as u64),
+            reprocessed: Some(journal.deliveries.values().map(|(_, count)| u64::from(count - 1)).sum()),
+            ..Outcomes::default()
+        };
+        for name in OutcomeName::ALL.into_iter().filter(|name| !scenario.measures(*name)) {
+            outcomes.set(name, None);
+        }
+        outcomes
+    }
+
+    /// Returns the most serious promise that the records themselves break.
+    pub fn breach(&self, scenario: &Scenario, journal: &Journal) -> Option<Breach> {
+        let missed = scenario.missed_expectations(&self.outcomes(scenario, journal));
+        let misses = |name| missed.iter().any(|missed| missed.name == name);
+        let forbids_retries = scenario.service().is_some_and(|service| service.no_retry_duplicates);
+        let all = [
+            (misses(OutcomeName::Lost) && !self.lost.is_empty(), Breach::Lost),
+            (!self.aborted.is_empty(), Breach::AbortedRead),
+            (misses(OutcomeName::Duplicated) && !self.duplicated.is_empty(), Breach::Duplicated),
+            (forbids_retries && !self.retried.is_empty(), Breach::Retried),
+            (misses(OutcomeName::Reordered) && !self.reordered.is_empty(), Breach::Reordered),
+        ];
+        all.into_iter().find_map(|(is_broken, breach)| is_broken.then_some(breach))
+    }
+
+    /// Returns whether the service has outputs that could carry ids, but none does.
+    pub fn is_empty(&self) -> bool {
+        !self.counts.is_empty() && self.counts.values().all(BTreeMap::is_empty)
+    }
+
+    /// Returns how long a service that has received all input must have been quiet for this to be final, or `None` if
+    /// it is final only once the service has stalled.
+    pub fn quiet_needed(&self, scenario: &Scenario, journal: &Journal, observation: &Observation) -> Option<Duration> {
+        let is_measuring = scenario.service().is_some_and(|service| service.expected.is_none());
+        let when_missing = |default| Some(scenario.expect.settles_within.map_or(default, |limit| limit.0));
+        let has_output = |id: &String| self.counts.values().any(|counts| counts.contains_key(id));
+        let may_be_filtered = is_measuring && !self.counts.is_empty() && !journal.ids.iter().all(has_output);
+        let is_doubtful = observation.tool_failure.is_some() || (is_measuring && self.is_empty());
+        let has_passed_all = journal.has_passed_all();
+        if observation.is_partial || !self.unprocessed.is_empty() || (is_doubtful && !has_passed_all) {
+            None
+        } else if self.lost.iter().any(|lost| journal.may_retry(&lost.id)) {
+            when_missing(QUIET_WHEN_RETRYING)
+        } else if is_measuring && !has_passed_all {
+            when_missing(QUIET_WHEN_MEASURING).filter(|_| may_be_filtered).or(Some(QUIET_WHEN_MEASURING))
+        } else if is_doubtful || !self.lost.is_empty() || (may_be_filtered && !journal.partitions.is_empty()) {
+            when_missing(QUIET_WHEN_MISSING)
+        } else {
+            Some(if has_passed_all { QUIET_WHEN_COMPLETE } else { QUIET_WHEN_UNCOMMITTED })
+        }
+    }
+}
+
+/// Returns the first outputs that are behind that of a later input with the same key. Kafka keeps no order between
+/// partitions, so each is checked by itself. Inputs without keys are ordered by their partition.
+fn inversions(journal: &Journal, outputs: &[Output]) -> Vec<Inversion> {
+    let (mut seen, mut latest, mut found) = (BTreeSet::new(), BTreeMap::<_, &String>::new(), Vec::new());
+    for Output { topic, partition, ids } in outputs {
+        for id in ids.iter().filter(|id| journal.ids.contains(*id) && seen.insert((topic, *id))) {
+            let source = journal.written.get(id).map(|input| (input.tp(), &input.record.key));
+            let latest = latest.entry((topic, partition, source)).or_insert(id);
+            // Ids grow in the order of the input.
+            if id < *latest {
+                found.push(Inversion { id: id.clone(), topic: topic.clone(), behind: (*latest).clone() });
+            }
+            *latest = id.max(latest);
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,82 @@
+//! One simulated run with a service: live, or again from its recording.
+
+use crate::{
+    Harness, Host,
+    explanation::output_paragraph,
+    gateway::{EventSource, Pacer, Recording},
+};
+use runtime::{sync::mpsc, task, time};
+use scenario::{Defaults, Scenario};
+use sim::run::{self, RunOptions, RunOutcome};
+use std::{io, sync::Arc};
+
+/// The properties with which a real service waits seconds, not a minute, for a rebalance or a failover.
+const SHORT_WAITS: [(&str, &str); 9] = [
+    ("gregor.config.limits", "relaxed"),
+    ("broker.heartbeat.interval.ms", "400"),
+    ("broker.session.timeout.ms", "2000"),
+    ("replica.lag.time.max.ms", "2000"),
+    ("group.initial.rebalance.delay.ms", "0"),
+    ("group.consumer.heartbeat.interval.ms", "500"),
+    ("offsets.topic.num.partitions", "3"),
+    ("transaction.state.log.num.partitions", "3"),
+    // As in production, so that acks=all means two copies.
+    ("min.insync.replicas", "2"),
+];
+
+/// Returns the scenario as it runs. Unless it chooses other `defaults`, the server properties that it does not set have
+/// values with which a run takes seconds.
+pub fn with_short_waits(scenario: &Scenario) -> Scenario {
+    let (mut scenario, cluster) = (scenario.clone(), &scenario.cluster);
+    let names = cluster.property_names();
+    // A heartbeat interval must suit its session timeout, so a scenario that sets one gets neither.
+    let sets = |prefix| names.iter().any(|name| name.starts_with(prefix) && name.ends_with(".ms"));
+    let applies = |name: &str| match name {
+        _ if cluster.defaults != Defaults::Gregor || names.contains(name) => false,
+        "min.insync.replicas" => cluster.brokers >= 3,
+        _ => ["broker.", "group.consumer."].into_iter().all(|prefix| !name.starts_with(prefix) || !sets(prefix)),
+    };
+    for (name, value) in SHORT_WAITS.into_iter().filter(|(name, _)| applies(name)) {
+        scenario.cluster.properties.set(name, value);
+    }
+    scenario
+}
+
+/// Runs a scenario's service against the simulated cluster, in real time. No process is left when it returns.
+///
+/// # Errors
+/// The host has no free port, or its temporary directory cannot be written.
+pub async fn run_live(scenario: &Scenario, seed: u64) -> io::Result<(RunOutcome, Recording)> {
+    let (host, link) = Host::open(scenario).await?;
+    let (pacer, source) = Pacer::start(link.events)?;
+    let (start_date_ms, ports, scenario) = (time::wall_now(), link.ports.clone(), with_short_waits(scenario));
+    let harness = Harness::simulated(&scenario, (link.ports, link.commands), source);
+    let options =
+        RunOptions { external: Some(Arc::new(harness)), start_date_ms: Some(start_date_ms), ..RunOptions::default() };
+    let ran = task::blocking(move || run::run(&scenario, seed, options)).await;
+    let output = host.close().await;
+    let (mut outcome, (events, lag)) = (ran?, pacer.stop().await);
+    attach_output(&mut outcome, &output);
+    outcome.service.get_or_insert_default().lag_seconds = lag.as_secs_f64();
+    Ok((outcome, Recording { start_date_ms, ports, events, output }))
+}
+
+/// Repeats a run without its service, at full speed. The same build gives the same trace hash and the same verdict.
+pub fn replay(scenario: &Scenario, seed: u64, recording: Recording, options: RunOptions) -> RunOutcome {
+    let Recording { start_date_ms, ports, events, output } = recording;
+    let scenario = with_short_waits(scenario);
+    let harness = Harness::simulated(&scenario, (ports, mpsc::unbounded_channel().0), EventSource::Recorded(events));
+    let options = RunOptions { external: Some(Arc::new(harness)), start_date_ms: Some(start_date_ms), ..options };
+    let mut outcome = run::run(&scenario, seed, options);
+    attach_output(&mut outcome, &output);
+    outcome
+}
+
+/// Adds the end of what each instance has printed to the explanation of a failed run.
+pub fn attach_output(outcome: &mut RunOutcome, output: &[String]) {
+    let summary = outcome.service.get_or_insert_default();
+    for (instance, text) in (1..).zip(output).filter(|_| outcome.failure.is_some()) {
+        let heading = if output.len() == 1 { "Service output".into() } else { format!("Output of service {instance}") };
+        summary.explanation.extend(output_paragraph(heading, text));
+    }
+}

@@ -1,0 +1,109 @@
+//! Pure. Proposes smaller scenarios for a service that fails, and ones in which its failure may repeat more often.
+
+use crate::search::Planner;
+use scenario::{OutputCounts, Scenario, TimelineStep, WorkloadKind};
+use sim::external::ServiceProfile;
+
+/// An input is not shortened below this, because later requests must still exist.
+const RECORDS_MIN: u64 = 24;
+
+/// Returns a scenario as a user would write it: every step must happen, and the fault budget withholds none.
+pub fn scripted(scenario: &Scenario) -> Scenario {
+    let timeline = scenario.timeline.iter().map(|step| TimelineStep { optional: false, ..step.clone() }).collect();
+    Scenario { timeline, generated: None, ..scenario.clone() }
+}
+
+fn changed(base: &Scenario, change: impl FnOnce(&mut Scenario)) -> Option<Scenario> {
+    let mut candidate = base.clone();
+    change(&mut candidate);
+    (candidate != *base && candidate.check().is_ok()).then_some(candidate)
+}
+
+/// Returns valid scenarios that are smaller, the largest reduction first.
+pub fn smaller(base: &Scenario) -> Vec<Scenario> {
+    let steps = 0..base.timeline.len();
+    let alone = steps.clone().filter(|_| base.timeline.len() > 2);
+    let alone = alone.map(|index| changed(base, |one| one.timeline = vec![base.timeline[index].clone()]));
+    let without =
+        steps.filter(|_| base.timeline.len() > 1).map(|index| changed(base, |one| drop(one.timeline.remove(index))));
+    let simpler = [
+        changed(base, |one| one.service_mut().into_iter().for_each(|service| service.waits_for_timeouts = false)),
+        changed(base, |one| one.service_mut().into_iter().for_each(|service| service.clients = 1)),
+        changed(base, halve_input),
+    ];
+    simpler
+        .iter()
+        .take(1)
+        .cloned()
+        .chain(alone)
+        .chain(without)
+        .chain(simpler.iter().skip(1).cloned())
+        .flatten()
+        .collect()
+}
+
+fn halve_input(scenario: &mut Scenario) {
+    let count = crate::input_count(scenario) as u64;
+    let mut inputs = scenario.workloads.iter_mut().filter(|load| load.kind == WorkloadKind::Produce);
+    // The ids of a second input would shift.
+    let (Some(input), None) = (inputs.next(), inputs.next()) else { return };
+    let half = (count / 2).max(RECORDS_MIN);
+    if half >= count {
+        return;
+    }
+    input.records = Some(half);
+    let last = crate::input::id(half as u32);
+    for counts in scenario.service_mut().into_iter().flat_map(|service| service.expected.iter_mut().flatten()) {
+        if let (_, OutputCounts::ById(counts)) = counts {
+            counts.retain(|id, _| *id <= last);
+        }
+    }
+}
+
+/// Returns scenarios that leave less to chance: with the input in lockstep, or with a hold in place of a race.
+pub fn steadier(base: &Scenario, profile: &ServiceProfile) -> Vec<Scenario> {
+    let in_lockstep = changed(base, |one| {
+        for input in one.workloads.iter_mut().filter(|load| load.kind == WorkloadKind::Produce) {
+            (input.lockstep, input.rate_per_s) = (true, scenario::Workload::new(input.kind, "").rate_per_s);
+        }
+    });
+    let steady = in_lockstep.as_ref().unwrap_or(base);
+    let planner = Planner { base: steady, profile, aborts_input: false };
+    let holds = [1, 0].into_iter().filter_map(|round| planner.hold_until_commit(round));
+    let holds: Vec<Scenario> =
+        holds.filter_map(|(_, timeline)| changed(steady, |one| one.timeline = timeline)).collect();
+    in_lockstep.into_iter().chain(holds).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn candidates_shrink_until_one_step_one_instance_and_short_input_remain() {
+        let text = r#"
+title = "t"
+duration = "30s"
+topic = [{ name = "in" }, { name = "out" }]
+timeline = [{ at = "1s", fault = "aborted-input" }, { at = "2s", fault = "client-kill" }, { at = "3s", fault = "client-pause" }]
+[[workload]]
+kind = "produce"
+topic = "in"
+records = 60
+[[workload]]
+kind = "service"
+topic = "in"
+clients = 2
+command = ["x"]
+output = ["out"]
+expected = { out = { gr-000024 = 1, gr-000025 = 1 } }
+"#;
+        let still_fails = |one: &Scenario| one.timeline.iter().any(|step| step.fault.as_deref() == Some("client-kill"));
+        let steps =
+            std::iter::successors(Scenario::parse(text).ok(), |best| smaller(best).into_iter().find(still_fails));
+        let best = steps.last().unwrap();
+        let service = best.service().unwrap();
+        assert_eq!((best.timeline.len(), service.clients, crate::input_count(&best)), (1, 1, 24));
+        assert_eq!(service.expected.as_ref().unwrap()["out"], OutputCounts::ById([("gr-000024".into(), 1)].into()));
+    }
+}
