@@ -144,7 +144,10 @@ pub struct ServiceProfile {
     pub responses: BTreeMap<String, u64>,
     /// The number of Produce requests, of which those with `acks=0` have no response.
     pub produce_requests: u64,
-    /// The number of commits that had succeeded before the second Produce request.
+    /// The first partition of each of the first Produce requests, such as `invoices-0`. It is empty for a request that
+    /// has no output.
+    pub produced_partitions: Vec<String>,
+    /// The number of OffsetCommit responses before the second Produce request.
     pub commits_before_second_produce: u64,
     /// Whether it is a member of a consumer group.
     pub joins_group: bool,

@@ -167,14 +167,11 @@ impl Planner<'_> {
         if let Some(at) = fetch.filter(|_| round == 0 && self.tries_aborted_input()) {
             all.push(("abort an input transaction".into(), vec![at.step("aborted-input", None)]));
         }
-        let (output, at) = (self.service().output.first(), Trigger::Before("Produce", round as u64 + 1));
-        if let Some(topic) = output.filter(|_| self.base.cluster.brokers >= 3 && self.count(at) > round as u64) {
-            let leader =
-                format!("leader of {topic}-{}", round as i32 % self.base.topic(topic).map_or(1, |it| it.partitions));
-            all.push((
-                format!("isolate the {leader} {}", at.describe()),
-                vec![on(leader, at.step("isolate", Some(FAILOVER_MS)))],
-            ));
+        let written = self.profile.produced_partitions.get(round).filter(|tp| !tp.is_empty());
+        if let Some(tp) = written.filter(|_| self.base.cluster.brokers >= 3) {
+            let (leader, at) = (format!("leader of {tp}"), Trigger::Before("Produce", round as u64 + 1));
+            let name = format!("isolate the {leader} {}", at.describe());
+            all.push((name, vec![on(leader, at.step("isolate", Some(FAILOVER_MS)))]));
         }
         all
     }
@@ -184,13 +181,13 @@ impl Planner<'_> {
     pub(crate) fn hold_until_commit(&self, round: usize) -> Option<(String, Vec<TimelineStep>)> {
         let (nth, commits) = *[(2, self.profile.commits_before_second_produce), (1, 0)].get(round)?;
         let has = |api| self.count(Trigger::After(api, 1)) > 0;
-        let api = if has("EndTxn") && !has("OffsetCommit") { return None } else { "OffsetCommit" };
-        if nth > self.profile.produce_requests || !(has(api) || self.profile.joins_group) {
+        // Automatic commits may be on although a short run has seen none, even beside transactions.
+        if nth > self.profile.produce_requests || !(has("OffsetCommit") || self.profile.joins_group) {
             return None;
         }
-        // A commit just before the held request may already cover its input.
-        let commit = Trigger::After(api, commits + 1);
-        let hold = Trigger::Before("Produce", nth).hold("Produce", COMMIT_INTERVALS_MS[usize::from(!has(api))]);
+        let (commit, commits_rarely) =
+            (Trigger::After("OffsetCommit", commits + 1), !has("OffsetCommit") && !has("EndTxn"));
+        let hold = Trigger::Before("Produce", nth).hold("Produce", COMMIT_INTERVALS_MS[usize::from(commits_rarely)]);
         let steps = vec![
             TimelineStep { until: Some(commit.condition()), ..hold },
             commit.step("client-kill", Some(DOWNTIME_MS)),
@@ -306,7 +303,14 @@ mod tests {
         let responses: std::collections::BTreeMap<_, _> =
             responses.iter().map(|(api, count)| ((*api).to_owned(), *count)).collect();
         let produce_requests = responses.get("Produce").copied().unwrap_or(0);
-        ServiceProfile { responses, produce_requests, joins_group: true, ..ServiceProfile::default() }
+        let produced_partitions = vec!["out-0".into(); produce_requests as usize];
+        ServiceProfile {
+            responses,
+            produce_requests,
+            produced_partitions,
+            joins_group: true,
+            ..ServiceProfile::default()
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use super::{Evidence, listed};
 use crate::journal::{Entry, EntryKind, Exchange, ExchangeKind, Fate, Part, Process};
+use protocol::{api, error_code::ErrorCode};
 use std::collections::BTreeSet;
 
 /// How many lines are shown from the start of a long listing, and from its end.
@@ -40,7 +41,8 @@ impl Evidence<'_> {
             let is_relevant = match exchange.kind {
                 ExchangeKind::Read | ExchangeKind::Write { .. } if exchange.part_with(id).is_none() => false,
                 ExchangeKind::Read => holding.insert(entry.process) | true,
-                ExchangeKind::Write { .. } | ExchangeKind::Membership => true,
+                ExchangeKind::Write { .. } => true,
+                ExchangeKind::Membership => exchange.error != Some(ErrorCode::MemberIdRequired),
                 ExchangeKind::Offsets { .. } => passes.is_some_and(|part| match exchange.has_accepted(part) {
                     true => holding.remove(&entry.process),
                     false => holding.contains(&entry.process),
@@ -49,7 +51,7 @@ impl Evidence<'_> {
                 ExchangeKind::End { .. } => open.contains(&entry.process),
                 ExchangeKind::ResetToEnd => exchange.parts.iter().any(|part| is_own(&part)),
             };
-            if is_relevant && matches!(exchange.kind, ExchangeKind::Write { .. } | ExchangeKind::Offsets { .. }) {
+            if is_relevant && [api::PRODUCE, api::TXN_OFFSET_COMMIT].contains(&exchange.api.key) {
                 open.insert(entry.process);
             }
             is_relevant

@@ -27,6 +27,8 @@ use std::{
 const BATCH_BYTES_MAX: usize = 64 << 20;
 /// The timestamp with which ListOffsets asks for the end of a partition.
 const LATEST: i64 = -1;
+/// The number of Produce requests whose partitions the profile has.
+const PROFILED_REQUESTS: usize = 3;
 /// The APIs whose responses the profile counts.
 const PROFILED: [ApiKey; 5] = [api::FETCH, api::PRODUCE, api::OFFSET_COMMIT, api::TXN_OFFSET_COMMIT, api::END_TXN];
 
@@ -130,8 +132,13 @@ impl Traffic {
         let ids = exchange.into_iter().flat_map(|exchange| &exchange.parts).flat_map(|part| &part.ids);
         self.carried.extend(ids.map(|id| (api, id.clone())));
         if self.count(&Measure::Requests(api::PRODUCE)) < 2 {
-            let commits = [api::OFFSET_COMMIT, api::END_TXN].map(|api| self.count(&Measure::Responses(api)));
-            self.profile.commits_before_second_produce = commits[0].max(commits[1]);
+            self.profile.commits_before_second_produce = self.count(&Measure::Responses(api::OFFSET_COMMIT));
+        }
+        let partitions = &mut self.profile.produced_partitions;
+        if (direction, api) == (Direction::Request, api::PRODUCE) && partitions.len() < PROFILED_REQUESTS {
+            let mut all = exchange.into_iter().flat_map(|exchange| &exchange.parts).map(|part| &part.tp);
+            let output = all.find(|tp| self.outputs.iter().any(|output| **output == *tp.topic));
+            partitions.push(output.map(ToString::to_string).unwrap_or_default());
         }
     }
 

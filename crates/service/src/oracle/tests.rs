@@ -1,1 +1,137 @@
-//! Tests.
+//! Each promise against a hand-made output that breaks it, and one that does not.
+
+use super::*;
+use crate::{
+    input::id,
+    journal::{Part, Process, WrittenInput},
+};
+use client::{PartitionIndex, PartitionName};
+
+const FIRST: Process = Process { instance: 1, incarnation: 1 };
+
+/// A service with four inputs in one partition, with the keys a, b, a, b, all of which it has received once.
+struct Fixture {
+    scenario: Scenario,
+    journal: Journal,
+}
+
+fn tp() -> PartitionName {
+    PartitionName::new("in", PartitionIndex(0))
+}
+
+impl Fixture {
+    fn new(keys: &str) -> Self {
+        let text = format!(
+            "title = 't'\nduration = '9s'\ntopic = [{{ name = 'in' }}, {{ name = 'out' }}]\n[[workload]]\n\
+             kind = 'produce'\ntopic = 'in'\nrecords = 4\nkeys = 2\n[[workload]]\nkind = 'service'\ntopic = 'in'\n\
+             command = ['x']\noutput = ['out']\n{keys}"
+        );
+        let (scenario, mut journal) = (Scenario::parse(&text).unwrap(), Journal::default());
+        for (offset, record) in (0..).zip(input::generate(&scenario).concat()) {
+            journal.ids.insert(record.id.clone());
+            journal.write(WrittenInput { record, offset, at: Duration::ZERO });
+        }
+        journal.start(Duration::ZERO, 1);
+        journal.fetch(Duration::ZERO, FIRST, &tp(), 0);
+        Self { scenario, journal }.deliver(&[1, 2, 3, 4])
+    }
+
+    fn deliver(mut self, numbers: &[u32]) -> Self {
+        let part = Part { tp: tp(), ids: numbers.iter().copied().map(id).collect(), offset: 4, error: None };
+        self.journal.deliver(Duration::ZERO, FIRST, &[part]);
+        self
+    }
+
+    fn commit(mut self, offset: i64) -> Self {
+        self.journal.commit(Duration::ZERO, &tp(), offset);
+        self
+    }
+
+    fn judge_observation(&self, observation: &Observation) -> (Option<Breach>, Option<Duration>) {
+        let comparison = Comparison::new(&self.scenario, &self.journal, observation);
+        let quiet = comparison.quiet_needed(&self.scenario, &self.journal, observation);
+        (comparison.breach(&self.scenario, &self.journal), quiet)
+    }
+
+    fn judge(&self, numbers: &[u32]) -> (Option<Breach>, Option<Duration>) {
+        self.judge_observation(&observation(numbers))
+    }
+}
+
+fn observation(numbers: &[u32]) -> Observation {
+    let output = |number: &u32| Output { topic: "out".into(), partition: 0, ids: vec![id(*number)] };
+    Observation { outputs: numbers.iter().map(output).collect(), ..Observation::default() }
+}
+
+const ONE_EACH: &str = "expected = { out = 1 }";
+
+#[test]
+fn missing_output_is_lost_only_once_its_input_is_committed() {
+    assert_eq!(Fixture::new(ONE_EACH).commit(2).judge(&[1, 2, 4]), (None, None));
+    assert_eq!(Fixture::new(ONE_EACH).commit(3).judge(&[1, 2, 4]), (Some(Breach::Lost), Some(QUIET_WHEN_MISSING)));
+    assert_eq!(Fixture::new(ONE_EACH).commit(4).judge(&[1, 2, 3, 4]), (None, Some(QUIET_WHEN_COMPLETE)));
+    let at_most_once = Fixture::new(&format!("{ONE_EACH}\ndelivers = 'at-most-once'"));
+    assert_eq!(at_most_once.commit(4).judge(&[1, 2, 4]).0, None);
+}
+
+#[test]
+fn missing_output_is_lost_when_new_process_starts_behind_it() {
+    let mut fixture = Fixture::new(ONE_EACH);
+    fixture.journal.start(Duration::ZERO, 1);
+    fixture.journal.fetch(Duration::ZERO, Process { incarnation: 2, ..FIRST }, &tp(), 4);
+    assert_eq!(fixture.judge(&[1, 2, 3]).0, Some(Breach::Lost));
+}
+
+#[test]
+fn output_behind_open_transaction_is_not_lost() {
+    let hidden = Observation { is_partial: true, ..observation(&[1, 2]) };
+    assert_eq!(Fixture::new(ONE_EACH).commit(4).judge_observation(&hidden), (None, None));
+}
+
+#[test]
+fn duplicate_fails_by_promise_and_by_redelivery() {
+    for (keys, redelivered, expected) in [
+        ("", &[][..], None),
+        ("no_retry_duplicates = true", &[], Some(Breach::Retried)),
+        ("no_retry_duplicates = true", &[3], Some(Breach::Retried)),
+        ("no_retry_duplicates = true", &[2], None),
+        ("delivers = 'exactly-once'", &[2], Some(Breach::Duplicated)),
+        ("delivers = 'at-most-once'", &[2], Some(Breach::Duplicated)),
+    ] {
+        let fixture = Fixture::new(&format!("{ONE_EACH}\n{keys}")).deliver(redelivered).commit(4);
+        assert_eq!(fixture.judge(&[1, 2, 2, 3, 4]).0, expected, "{keys}, {redelivered:?}");
+    }
+}
+
+#[test]
+fn filter_and_fan_out_are_judged_by_their_own_counts() {
+    let keys = "delivers = 'exactly-once'\nexpected = { out = { gr-000001 = 2, gr-000003 = 1 } }";
+    let fixture = Fixture::new(keys).commit(4);
+    assert_eq!(fixture.judge(&[1, 1, 3]).0, None);
+    assert_eq!(fixture.judge(&[1, 3]).0, Some(Breach::Lost));
+    assert_eq!(fixture.judge(&[1, 1, 3, 3]).0, Some(Breach::Duplicated));
+    let counts = Comparison::new(&fixture.scenario, &fixture.journal, &observation(&[1, 1, 3])).counts;
+    assert_eq!(Some(expected_outputs(&fixture.scenario, &counts)), fixture.scenario.service().unwrap().expected);
+}
+
+#[test]
+fn order_counts_for_first_outputs_of_one_key() {
+    let fixture = Fixture::new(&format!("{ONE_EACH}\nordered = true")).commit(4);
+    assert_eq!(fixture.judge(&[2, 4, 1, 3]).0, None);
+    assert_eq!(fixture.judge(&[1, 2, 3, 1, 4]).0, None);
+    assert_eq!(fixture.judge(&[3, 2, 1, 4]).0, Some(Breach::Reordered));
+}
+
+#[test]
+fn output_of_aborted_input_fails() {
+    let mut fixture = Fixture::new(ONE_EACH).commit(4);
+    fixture.journal.aborted.insert(id(900_001));
+    assert_eq!(fixture.judge(&[1, 2, 900_001, 3, 4]).0, Some(Breach::AbortedRead));
+}
+
+#[test]
+fn run_without_faults_waits_for_commits_and_for_outputs_that_look_filtered() {
+    assert_eq!(Fixture::new("").judge(&[1, 2, 3, 4]), (None, Some(QUIET_WHEN_MEASURING)));
+    assert_eq!(Fixture::new("").judge(&[]), (None, None));
+    assert_eq!(Fixture::new("").commit(4).judge(&[1, 2, 3]), (None, Some(QUIET_WHEN_MISSING)));
+}

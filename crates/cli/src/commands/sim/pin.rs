@@ -84,7 +84,7 @@ impl PinArgs {
             (None, None) => format!("It passes. {command} fails in CI if that changes."),
         };
         print!("{}", results::wrap(&prospect, ""));
-        if !is_builtin && !scenario.stress {
+        if !is_builtin && !scenario.stress && scenario.service().is_none() {
             print!("{}", results::wrap(HAS_COPY, ""));
         }
         if is_builtin {

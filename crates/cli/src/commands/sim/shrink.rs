@@ -119,7 +119,8 @@ impl ShrinkArgs {
         let limit = Duration::from_secs(60 * u64::from(self.minutes));
         if scenario.service().is_some() {
             let known = run.recorded_failure.clone().filter(|failure| failure.kind == FailureKind::Service);
-            let (titled, known) = ((scenario, format!("{MINIMIZED} {}", run.describe())), known.map(|it| it.name));
+            let (titled, known) =
+                ((scenario, format!("{MINIMIZED}: {}", run.variant.scenario.title)), known.map(|it| it.name));
             return services::shrink::minimize(titled, known, &self.out, time::now() + limit).await;
         }
         let progress = Progress::start("shrink");

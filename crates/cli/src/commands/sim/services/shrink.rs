@@ -122,7 +122,7 @@ pub async fn minimize(
         println!("Not minimized: the failure did not repeat in {RATE_RUNS} runs. `gregor sim replay` still shows it.");
         return Ok(EXIT_NOT_REPRODUCED);
     }
-    let best = Scenario { title: format!("{title}, in which the service fails with '{}'", search.failure), ..best };
+    let best = Scenario { title: format!("{title} ({})", search.failure), ..best };
     folder::write(out, best.to_toml().as_bytes()).await?;
     let (before, after) =
         (results::counted(scenario.timeline.len(), "step"), results::counted(best.timeline.len(), "step"));

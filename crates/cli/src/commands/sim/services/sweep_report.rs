@@ -64,11 +64,12 @@ impl SearchedRun {
         took: Duration,
     ) -> Self {
         let (outcome, stage) = (&mut done.outcome, plan.map(|plan| plan.stage));
-        let omitted_min = if stage == Some(Stage::Combinations) { scenario.timeline.len() } else { 1 };
         let has_lagged = outcome.service.as_ref().is_some_and(|summary| summary.lag_seconds > LAG_SECONDS_MAX);
         let inconclusive = match &outcome.failure {
             _ if plan.is_none() => None,
-            None => (outcome.omitted_steps.len() >= omitted_min).then(|| "the fault never fired".to_owned()),
+            None => {
+                (outcome.omitted_steps.len() >= scenario.timeline.len()).then(|| "the fault never fired".to_owned())
+            }
             Some(failure) if failure.name == UNUSABLE => Some(failure.what.clone()),
             Some(failure) => (failure.name == STALLED && has_lagged).then(|| "the host is overloaded".to_owned()),
         };
