@@ -5,7 +5,7 @@ import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.kstream.Consumed;
 import org.apache.kafka.streams.kstream.Produced;
 
-/** A Kafka Streams application with default settings: `StreamsRelay at_least_once | exactly_once_v2`. */
+/** A Kafka Streams application with default settings. Its last argument is the `processing.guarantee`. */
 public final class StreamsRelay {
     private StreamsRelay() {}
 
@@ -13,8 +13,7 @@ public final class StreamsRelay {
         var config = new Properties();
         config.put("application.id", "service");
         config.put("bootstrap.servers", System.getenv("KAFKA_BOOTSTRAP_SERVERS"));
-        config.put("state.dir", System.getenv("GREGOR_RUN_DIR") + "/state-" + System.getenv("GREGOR_INSTANCE"));
-        config.put("processing.guarantee", args[0]);
+        config.put("processing.guarantee", args[args.length - 1]);
         var builder = new StreamsBuilder();
         builder.stream("in", Consumed.with(Serdes.String(), Serdes.String()))
                 .mapValues(value -> "done " + value)

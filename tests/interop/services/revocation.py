@@ -1,7 +1,7 @@
 """At least once: a worker thread writes the output. The consumer commits when the worker is idle, and on revocation.
 
 With --cancel it loses records, but only in a rebalance: on revocation it cancels the queued work, which it leaves to
-the next owner, and still commits its position.
+the next owner, and still commits its position. --kip-848 selects the consumer group protocol.
 """
 
 import os
@@ -42,7 +42,7 @@ def on_revoke(_consumer, partitions):
     commit()
 
 
-consumer = subscribe(on_revoke=on_revoke)
+consumer = subscribe({"group.protocol": "consumer" if "--kip-848" in sys.argv else "classic"}, on_revoke=on_revoke)
 while True:
     record = consumer.poll(0.05)
     if record is not None and not record.error():

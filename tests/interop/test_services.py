@@ -1,0 +1,288 @@
+"""`gregor sim sweep` finds the mistakes that are planted in services/, and does not accuse their correct twins.
+
+`-m 'services and not full_search'` leaves out the searches that take up to five minutes each.
+"""
+
+import json
+import os
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+import time
+import tomllib
+from dataclasses import dataclass
+from pathlib import Path
+from xml.etree import ElementTree
+
+import psutil
+import pytest
+
+from processes import run
+
+pytestmark = pytest.mark.services
+ROOT = Path(__file__).resolve().parents[2]
+SERVICES = ROOT / "tests/interop/services"
+EXAMPLE = ROOT / "examples/service"
+GUIDE = ROOT / "docs/finding-bugs.md"
+
+FAILED, UNUSABLE, INCONCLUSIVE = 1, 2, 7
+TOPICS = ["--input-topic", "in", "--output-topic", "out"]
+EXACTLY_ONCE = ["--delivers", "exactly-once"]
+TWO_INSTANCES = ["--instances", "2"]
+JAVA = ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
+
+
+def python(name, *arguments):
+    return [sys.executable, str(SERVICES / f"{name}.py"), *map(str, arguments)]
+
+
+PAYMENTS = shlex.join(python("payments"))
+#: Compares the number of input lines with the number of rows.
+COUNT_PAYMENTS = f'test "$(wc -l)" -eq "$({PAYMENTS} | wc -l)"'
+SAMPLES = ["--samples", SERVICES / "orders.jsonl", "--id-field", "order", "--key-field", "customer"]
+
+
+@dataclass
+class Case:
+    """A correct service, the arguments that plant a mistake in it, and what the search must say about the mistake."""
+
+    options: list
+    command: list[str]
+    mistake: str
+    failure: str
+    #: A part of the explanation.
+    cure: str
+    #: The language whose clients must be installed.
+    needs: str | None = None
+
+    def faulty_command(self):
+        return [*self.command, *self.mistake.split()]
+
+
+RELAY, NO_IDEMPOTENCE = python("relay"), "-P enable.idempotence=false"
+FLUSH_FIRST = "only after its output is acknowledged"
+CASES = {
+    "commit_first": Case(TOPICS, RELAY, "--commit-first", "lost", FLUSH_FIRST),
+    "handoff": Case(TOPICS, python("handoff"), "--auto-store", "lost", FLUSH_FIRST),
+    "retry": Case([*TOPICS, "--no-retry-duplicates"], RELAY, NO_IDEMPOTENCE, "duplicated", "enable.idempotence"),
+    "retry_order": Case([*TOPICS, "--ordered"], [*RELAY, "-P", "batch.num.messages=1"], NO_IDEMPOTENCE, "reordered", "idempotence"),
+    "txn_offsets": Case([*TOPICS, *EXACTLY_ONCE], python("txn_offsets"), "--commit-outside", "duplicated", "transaction"),
+    "database": Case(
+        ["--input-topic", "in", "--effects", PAYMENTS, *EXACTLY_ONCE], python("database"), "--no-key", "duplicated", "idempotent"
+    ),
+    "database_check": Case(["--input-topic", "in", "--check", COUNT_PAYMENTS], python("database"), "--no-key", "check", "check"),
+    "java_offset": Case(
+        [*TOPICS, *EXACTLY_ONCE], [*JAVA, "TransactionalRelay"], "--last-offset", "duplicated", "offset", needs="java"
+    ),
+    "java_isolation": Case(
+        [*TOPICS, *EXACTLY_ONCE], [*JAVA, "TransactionalRelay"], "--default-isolation", "aborted_read", "read_committed", needs="java"
+    ),
+    "java_streams": Case(
+        [*TOPICS, *EXACTLY_ONCE], [*JAVA, "StreamsRelay", "exactly_once_v2"], "at_least_once", "duplicated", "exactly_once_v2", needs="java"
+    ),
+    "go": Case(TOPICS, ["relay"], "--read-message", "lost", FLUSH_FIRST, needs="go"),
+    "node": Case(TOPICS, ["node", str(SERVICES / "relay.js")], "--no-await", "lost", FLUSH_FIRST, needs="node"),
+    "revocation": Case([*TOPICS, *TWO_INSTANCES], python("revocation"), "--cancel", "lost", "revoked"),
+    "revocation_kip_848": Case([*TOPICS, *TWO_INSTANCES], python("revocation", "--kip-848"), "--cancel", "lost", "revoked"),
+    "zombie": Case([*TOPICS, *EXACTLY_ONCE, *TWO_INSTANCES], python("zombie"), "--no-generation", "duplicated", "KIP-447"),
+    "acks_1": Case(TOPICS, RELAY, NO_IDEMPOTENCE + " -P acks=1", "lost", "acks=all"),
+    "latest": Case(TOPICS, RELAY, "-C auto.offset.reset=latest", "lost", "auto.offset.reset=earliest"),
+    "kip_848": Case(TOPICS, [*RELAY, "-C", "group.protocol=consumer"], "--commit-first", "lost", FLUSH_FIRST),
+    "fan_out": Case([*TOPICS, "--output-topic", "audit", *SAMPLES], python("router"), "--forget-audit", "lost", FLUSH_FIRST),
+    "only_produces": Case(["--output-topic", "out"], python("importer"), "--checkpoint-first", "lost", "flush"),
+}
+#: The cases whose correct service and options are those of another case.
+SHARED_TWINS = {"java_isolation", "acks_1", "latest"}
+
+
+class Simulator:
+    """Runs `gregor sim` in the directory of a test."""
+
+    def __init__(self, gregor, directory):
+        self.gregor = gregor
+        self.directory = directory
+
+    def start(self, *arguments):
+        command = [str(word) for word in (self.gregor, "sim", *arguments)]
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+        return subprocess.Popen(command, cwd=self.directory, text=True, start_new_session=True, **pipes)
+
+    def run(self, *arguments, exits=(0,)):
+        """Returns the standard output and standard error of a command that must end with one of these codes."""
+        process = self.start(*arguments)
+        stdout, stderr = process.communicate(timeout=900)
+        assert process.returncode in exits, stderr + stdout
+        return stdout, stderr
+
+    def search(self, options, command, exits=(0,)):
+        """Returns the JSON document of a search. Its rows are shown if the test fails."""
+        stdout, stderr = self.run("sweep", "--jobs", 2, "-o", "json", *options, "--", *command, exits=exits)
+        print(stderr)
+        return json.loads(stdout)
+
+    def repeat(self, file, exits):
+        """Returns how many of ten runs of a scenario fail."""
+        stdout, _ = self.run("run", file, "--repeat", 10, exits=exits)
+        return int(re.search(r"failed (\d+) of 10", stdout)[1])
+
+    def assert_replays(self, folder):
+        stdout, _ = self.run("replay", folder, exits=(0, FAILED))
+        assert stdout.rstrip().endswith("the same as the recorded run"), stdout
+
+
+@pytest.fixture
+def sim(gregor, work, downloads, monkeypatch):
+    """A `Simulator` whose services find their clients."""
+    monkeypatch.setenv("CLASSPATH", f"{downloads}/java:{downloads}/kafka/*")
+    monkeypatch.setenv("NODE_PATH", f"{downloads}/node/node_modules")
+    monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:{downloads}/go", prepend=":")
+    return Simulator(gregor, work)
+
+
+@pytest.fixture
+def case(request, require):
+    case = CASES[request.param]
+    if case.needs:
+        require(case.needs)
+    return case
+
+
+def failures_except_stalls(document):
+    """librdkafka's transactional producer can hang after a lost response, with Apache Kafka too."""
+    return [failure for failure in document["failures"] if failure["name"] != "stalled"]
+
+
+@pytest.mark.parametrize("case", CASES, indirect=True)
+def test_mistake_is_found_explained_shrunk_and_repeated(sim, case, record_property):
+    document = sim.search(case.options, case.faulty_command(), exits=(FAILED,))
+    failure = failures_except_stalls(document)[0]
+    number = int(re.match(r"run (\d+)", failure["variant"])[1])
+    record_property("found in run", number)
+    assert failure["name"] == case.failure and number <= 30
+    [result] = [result for result in document["results"] if result["variant"] == failure["variant"]]
+    assert case.cure in json.dumps(result["service"]["explanation"])
+    sim.assert_replays(failure["folder"])
+
+    sim.run("shrink", failure["folder"])
+    steps = tomllib.loads((sim.directory / "shrunk.toml").read_text())["timeline"]
+    record_property("steps", len(steps))
+    assert len(steps) <= 2
+
+    failed = sim.repeat("shrunk.toml", exits=(FAILED,))
+    record_property("failed of 10", failed)
+    assert failed >= 9
+
+
+@pytest.mark.full_search
+@pytest.mark.parametrize("case", [name for name in CASES if name not in SHARED_TWINS], indirect=True)
+def test_correct_twin_is_not_accused(sim, case, record_property):
+    may_stall = any(word.endswith(("txn_offsets.py", "zombie.py")) for word in case.command)
+    document = sim.search(case.options, case.command, exits=(0, FAILED) if may_stall else (0,))
+    record_property("covered", document["covered"])
+    assert failures_except_stalls(document) == []
+    assert sum(document["faults_injected"].values()) >= 10
+
+
+@pytest.mark.full_search
+@pytest.mark.parametrize("case", ["revocation", "zombie"], indirect=True)
+def test_rebalance_mistake_does_not_show_with_one_instance(sim, case):
+    options = case.options[: -len(TWO_INSTANCES)]
+    document = sim.search(options, case.faulty_command(), exits=(0, FAILED))
+    assert failures_except_stalls(document) == []
+    assert "--instances 2" in document["covered"]
+
+
+def test_fifty_recorded_runs_replay_without_the_service(sim):
+    copy = shutil.copytree(SERVICES, sim.directory / "services")
+    sim.search([*TOPICS, "--keep-runs", "--seeds", 20], [sys.executable, copy / "relay.py"])
+    shutil.rmtree(copy)
+    folders = list((sim.directory / "gregor-runs").iterdir())
+    assert len(folders) >= 50
+    for folder in folders:
+        sim.assert_replays(folder)
+
+
+def test_junit_file_and_report_explain_the_failure(sim):
+    document = sim.search([*TOPICS, "--junit", "junit.xml"], python("relay", "--commit-first"), exits=(FAILED,))
+    cases = ElementTree.parse(sim.directory / "junit.xml").findall(".//testcase")
+    assert len(cases) == document["runs"]
+    failures = [failure for case in cases for failure in case.findall("failure")]
+    assert len(failures) == document["failed"]
+    report = (sim.directory / document["failures"][0]["folder"] / "report.html").read_text()
+    for text in failures[0].text, report:
+        assert re.search(r"gr-\d{6}", text) and "kill service 1" in text and "Usual cure" in text
+
+
+@pytest.mark.parametrize(
+    ("options", "command", "reason", "output"),
+    [
+        pytest.param([], ["no-such-program"], "cannot run 'no-such-program'", None, id="missing"),
+        pytest.param([], ["sh", "-c", "echo bad setting >&2; exit 3"], "exited with code 3", "bad setting", id="exits"),
+        pytest.param([], ["true"], "exited with code 0", None, id="succeeds_at_once"),
+        pytest.param([], ["sh", "-c", "echo waiting >&2; sleep 600"], "did not connect", "waiting", id="never_connects"),
+        pytest.param([], python("router"), "without any fault", "JSONDecodeError", id="crashes_on_input"),
+        pytest.param(["--check", "echo wrong sum >&2; false"], RELAY, "without any fault", "wrong sum", id="check_fails"),
+        pytest.param(["--setup", "echo no database >&2; false"], RELAY, "setup", "no database", id="setup_fails"),
+    ],
+)
+def test_unusable_service_gets_one_line_and_its_output(sim, options, command, reason, output):
+    _, stderr = sim.run("sweep", *TOPICS, *options, "--", *command, exits=(UNUSABLE,))
+    [message] = re.findall(r"^gregor: .*", stderr, re.MULTILINE)
+    assert reason in message
+    details = stderr.partition(message)[2].strip()
+    assert output in details if output else details == ""
+
+
+def test_search_does_not_pass_when_no_fault_has_fired(sim):
+    stdout, _ = sim.run("sweep", *TOPICS, "--for", "100ms", "--", *RELAY, exits=(INCONCLUSIVE,))
+    assert "no fault has fired" in stdout
+
+
+def survivors(sim):
+    """Returns the running processes that have been started in the directory of the test."""
+    processes = psutil.process_iter(["cwd", "cmdline"])
+    return [process.info["cmdline"] for process in processes if process.info["cwd"] == str(sim.directory)]
+
+
+def wait_until(condition, what, seconds=60):
+    deadline = time.monotonic() + seconds
+    while not condition():
+        assert time.monotonic() < deadline, what()
+        time.sleep(0.05)
+
+
+def test_no_process_outlives_a_search(sim):
+    daemons = sim.directory / "daemons"
+    document = sim.search(TOPICS, python("daemonize", daemons, *RELAY, "--commit-first"), exits=(FAILED,))
+    assert len(daemons.read_text().split()) > document["runs"]
+    assert survivors(sim) == []
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL], ids=lambda number: number.name)
+@pytest.mark.parametrize("target", ["process", "group"])
+def test_no_process_outlives_a_signal(sim, number, target):
+    search = sim.start("sweep", *TOPICS, "--", *python("daemonize", "daemons", "sleep", "601"))
+    wait_until(lambda: ["sleep", "601"] in survivors(sim), search.poll)
+    assert ["sleep", "600"] in survivors(sim)
+    (os.killpg if target == "group" else os.kill)(search.pid, number)
+    assert search.wait(20) != 0
+    # The run would end by itself after 30 s.
+    wait_until(lambda: not survivors(sim), lambda: survivors(sim), seconds=10)
+
+
+def test_example_fails_until_its_fix_is_applied(sim):
+    shutil.copytree(EXAMPLE, sim.directory, dirs_exist_ok=True)
+    stdout, _ = sim.run("sweep", "billing.toml", exits=(FAILED,))
+    assert "billed" in stdout
+    sim.run("shrink", re.search(r"shrink: gregor sim shrink (\S+)", stdout)[1])
+    assert sim.repeat("shrunk.toml", exits=(FAILED,)) >= 9
+    sim.run("run", "billing.toml", exits=(FAILED,))
+    on_real_nodes = subprocess.run([sim.gregor, "cluster", "run", "billing.toml"], cwd=sim.directory, timeout=300)
+    assert on_real_nodes.returncode == FAILED
+
+    run("git", "apply", "fix.patch", cwd=sim.directory)
+    assert sim.repeat("shrunk.toml", exits=(0,)) == 0
+    sim.run("run", "billing.toml")
