@@ -37,6 +37,8 @@ pub trait ExternalService: Send + Sync {
     fn end_fault(&self, fault: &StartedFault);
     /// Takes the description of any fault that has started, for the explanation.
     fn note_fault(&self, description: &str);
+    /// Restarts the time in which the service must make progress, because the cluster has been impaired until now.
+    fn allow_time(&self);
     /// Signals that all faults have ended and the cluster has recovered, so that the service must finish.
     fn finish(&self);
     /// Returns the result, once the progress is [`ServiceProgress::Ended`].
@@ -113,7 +115,7 @@ pub struct ServiceSummary {
     pub warnings: Vec<String>,
     /// What the search derives its faults from.
     pub profile: ServiceProfile,
-    /// The number of outputs that carry each id, by topic.
+    /// The number of outputs that carry each id, by topic, without those that redelivery has added.
     pub counts: BTreeMap<String, BTreeMap<String, u32>>,
     /// The time that the simulation has lost against the wall clock, in seconds.
     pub lag_seconds: f64,

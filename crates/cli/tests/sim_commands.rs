@@ -147,3 +147,53 @@ fn single_run_ends_when_its_parent_closes_its_standard_input() {
     project.sim("one ci/orders.toml#1 --seed 1 --report report.json --watch-stdin", 1);
     assert!(!project.0.path().join("report.json").exists());
 }
+
+/// A service that commits what it has printed, whether or not the second process has produced that yet.
+const PIPELINE: &str = r#"
+title = "A pipeline of two processes"
+duration = "60s"
+topic = [{ name = "in" }, { name = "out" }]
+timeline = [
+  { at = "0s", fault = "hold-requests", api = "Produce", delay = "1m", until = "responses(OffsetCommit) >= 1" },
+  { when = "responses(OffsetCommit) >= 1", fault = "client-kill", duration = "10ms" },
+]
+[[workload]]
+kind = "produce"
+topic = "in"
+records = 3
+[[workload]]
+kind = "service"
+topic = "in"
+output = ["out"]
+expected = { out = 1 }
+command = ["sh", "-c", "echo $GREGOR_RUN_DIR > directory; 'GREGOR' consume in -g g --from-beginning | 'GREGOR' produce out"]
+"#;
+
+#[test]
+fn service_that_commits_first_loses_records_and_replays_without_its_processes() {
+    let project = Project::new();
+    project.write("pipeline.toml", &PIPELINE.replace("'GREGOR'", &format!("'{}'", env!("CARGO_BIN_EXE_gregor"))));
+    let (output, _) = project.sim("run pipeline.toml --junit junit.xml", 1);
+    let cause = "committed the offset of gr-000001 before its output was stored";
+    assert!(output.contains(cause) && output.contains("failed 1 of 1"), "{output}");
+    assert!(project.read("junit.xml").contains(cause));
+    assert!(!std::path::Path::new(project.read("directory").trim()).exists());
+
+    project.write("directory", "");
+    let (output, _) = project.sim("replay gregor-runs/pipeline-1", 1);
+    assert!(output.contains(cause) && output.contains("the same as the recorded run"), "{output}");
+    assert_eq!(project.read("directory"), "");
+}
+
+#[test]
+fn service_that_cannot_be_tested_is_a_usage_error_with_its_output() {
+    let project = Project::new();
+    project.write("crash.sh", "echo 'no such database' >&2; exit 3");
+    for (command, expected) in [
+        ("./missing", "cannot run './missing'"),
+        ("sh crash.sh", "exited with code 3 before it read its input\nService output\n  no such database"),
+    ] {
+        let (_, errors) = project.sim(&format!("sweep --input-topic in --output-topic out -- {command}"), 2);
+        assert!(errors.contains(expected), "{errors}");
+    }
+}

@@ -24,8 +24,6 @@ use runtime::{
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// A little more than the default of `socket.request.max.bytes`, and less than the length that a TLS handshake spells.
-const REQUEST_BYTES_MAX: usize = 256 << 20;
 /// With this many requests in flight, the proxy stops reading the connection.
 const IN_FLIGHT_MAX: usize = 1_024;
 /// The `session_epoch` of a Fetch that wants no session.
@@ -168,12 +166,8 @@ impl FrameSource for Frames {
 }
 
 impl Frames {
-    /// Reads the requests of a client. One that is too large for any broker ends the connection.
-    pub fn of_client(socket: ReadHalf) -> Self {
-        Self::new(socket, REQUEST_BYTES_MAX)
-    }
-
-    fn new(socket: ReadHalf, bytes_max: usize) -> Self {
+    /// Creates the reader. A frame above `bytes_max` ends the connection.
+    pub fn new(socket: ReadHalf, bytes_max: usize) -> Self {
         Self { socket, buffer: BytesMut::new(), reader: FrameReader::new(bytes_max) }
     }
 

@@ -155,8 +155,8 @@ pub struct Expect {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader_changes: Option<Expectation<false>>,
     /// The time within which the cluster must recover after the faults have ended. The default follows from the
-    /// cluster's timeouts. With a service, it is how long the service may make no progress, and how long a missing output
-    /// is waited for; the defaults are 35 s and 3 s.
+    /// cluster's timeouts. With a service, it is how long an output may follow the commit of its input, by default 3 s.
+    /// A service has stalled after this time without progress, or after 35 s if that is longer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settles_within: Option<TimeSpan>,
 }

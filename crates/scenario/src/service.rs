@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 pub const EFFECTS: &str = "(effects)";
 
 const INSTANCES_MAX: i32 = 8;
+const RECORDS_DEFAULT: u64 = 24;
 const RECORDS_MAX: u64 = 10_000;
 /// A record must fit into the default `max.request.size`.
 const VALUE_BYTES_MAX: usize = 1_000_000;
@@ -50,13 +51,18 @@ impl TimelineStep {
 
 impl Workload {
     /// Returns whether the keys that describe a service's input apply to this workload.
-    pub(crate) fn describes_input(&self) -> bool {
+    pub fn describes_input(&self) -> bool {
         self.kind == WorkloadKind::Produce || (self.kind == WorkloadKind::Service && self.topic.is_empty())
+    }
+
+    /// Returns the number of records in the input that this workload describes.
+    pub fn input_records(&self) -> u64 {
+        self.records.unwrap_or(if self.values.is_empty() { RECORDS_DEFAULT } else { self.values.len() as u64 })
     }
 
     fn check_input(&self) -> Result<(), InvalidValue> {
         let fail = |key, message: &str| Err(InvalidValue::at(&[key], message));
-        if self.records.unwrap_or(self.values.len().max(1) as u64).wrapping_sub(1) >= RECORDS_MAX {
+        if !(1..=RECORDS_MAX).contains(&self.input_records()) {
             return fail("records", &format!("a service's input has 1 to {RECORDS_MAX} records: write records = 24"));
         }
         if self.value.is_some() && !self.values.is_empty() {
@@ -101,6 +107,12 @@ impl Scenario {
     /// Like [`Self::service`], to change it.
     pub fn service_mut(&mut self) -> Option<&mut Workload> {
         self.workloads.iter_mut().find(|workload| workload.kind == WorkloadKind::Service)
+    }
+
+    /// Returns the number of records in all input of the service.
+    pub fn input_count(&self) -> usize {
+        let inputs = self.workloads.iter().filter(|load| load.describes_input());
+        inputs.map(|load| load.input_records() as usize).fold(0, usize::saturating_add)
     }
 
     /// Returns whether a step's fault strikes the service or its input, and not the cluster.
@@ -174,10 +186,27 @@ impl Scenario {
         if service.ordered && service.output.is_empty() && service.effects.is_empty() {
             return fail("ordered", "a check has no order: write 'output' or 'effects', or remove 'ordered'");
         }
-        let is_observed =
-            |name: &&String| service.output.contains(name) || (*name == EFFECTS && !service.effects.is_empty());
-        match service.expected.iter().flat_map(BTreeMap::keys).find(|name| !is_observed(name)) {
-            Some(name) => fail("expected", &format!("'{name}' is not among the service's outputs: remove it")),
+        self.check_expected(service).map_err(|message| InvalidValue::at(&["expected"], message))
+    }
+
+    fn check_expected(&self, service: &Workload) -> Result<(), String> {
+        let Some(expected) = &service.expected else { return Ok(()) };
+        let effects = (!service.effects.is_empty()).then_some(EFFECTS);
+        let observed: Vec<&str> = service.output.iter().map(String::as_str).chain(effects).collect();
+        if let Some(name) = expected.keys().find(|name| !observed.contains(&name.as_str())) {
+            return Err(format!("'{name}' is not among the service's outputs: remove it"));
+        }
+        if let Some(name) = observed.iter().find(|name| !expected.contains_key(**name)) {
+            return Err(format!("'expected' lacks \"{name}\": add it, or remove the key to measure all outputs"));
+        }
+        let is_known = |id: &&String| {
+            let number = id.strip_prefix("gr-").filter(|digits| digits.len() == 6).and_then(|it| it.parse().ok());
+            // A service without an input topic may make up records, which are named by their values.
+            number.is_some_and(|number| (1..=self.input_count()).contains(&number)) || service.topic.is_empty()
+        };
+        let listed = expected.values().filter_map(|it| if let OutputCounts::ById(all) = it { Some(all) } else { None });
+        match listed.flat_map(BTreeMap::keys).find(|id| !is_known(id)) {
+            Some(id) => Err(format!("no input has the id '{id}': write gr-000001 to gr-{:06}", self.input_count())),
             None => Ok(()),
         }
     }
@@ -189,6 +218,12 @@ impl Scenario {
         if step.error.is_some() && name != "reject-request" {
             return fail("error", "'error' has no effect on this step: remove it");
         }
+        if let Some(topic) = &step.topic {
+            if step.api.is_none() || !self.strikes_service(step) {
+                return fail("topic", "'topic' has no effect on this step: remove it");
+            }
+            self.check_topic_name(topic).map_err(|message| InvalidValue::at(&["topic"], message))?;
+        }
         let Some(service) = self.service() else {
             let has_record = step.measures().any(|measure| matches!(measure, Measure::Carrying { .. }));
             let needs_service = has_record || step.fault_spec().is_some_and(|spec| spec.needs_service);
@@ -199,10 +234,12 @@ impl Scenario {
             let names = ErrorCode::ALL.iter().filter(|code| code.is_retriable()).map(|code| code.name());
             return fail("error", &unknown("error", step.error.as_deref().unwrap_or_default(), names));
         }
-        if !self.strikes_service(step) {
-            return Ok(());
-        }
+        let is_of_clients = |api: &api::Api| api.is_on(api::Plane::Client) && api.key != api::FETCH;
         match name {
+            _ if !self.strikes_service(step) && step.api_key().and_then(api::find).is_some_and(is_of_clients) => {
+                fail("node", "only the service sends these requests: write node = \"service 1\", or remove it")
+            }
+            _ if !self.strikes_service(step) => Ok(()),
             _ if step.node.is_some() && !step.selects_service() => {
                 fail("node", "this fault strikes the service: write node = \"service 1\", or remove it")
             }
@@ -268,6 +305,9 @@ expected = { out = 1 }
             ("\"order.id\"", "\"id\"", "sample 1 is not JSON with the field 'id'"),
             ("{ out = 1 }", "{ other = 1 }", "not among the service's outputs"),
             ("\"lose-response\"", "\"lose-response\", node = \"service 2\"", "service 2 does not exist"),
+            ("{ out = 1 }", "{}", "lacks \"out\""),
+            ("{ out = 1 }", "{ out = { gr-000025 = 1 } }", "write gr-000001 to gr-000024"),
+            ("\"lose-response\"", "\"hold-requests\", node = 1", "only the service sends"),
             ("\"lose-response\"", "\"lose-response\", node = 1", "strikes the service"),
             ("\"lose-response\"", "\"reject-request\", error = \"NOT_LEADER\"", "unknown error"),
             ("requests(Produce) has", "requests(EndTxn) has", "carry records"),

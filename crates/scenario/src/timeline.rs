@@ -24,7 +24,8 @@ pub struct TimelineStep {
     /// The condition that triggers the step when it first holds, not before `at`: `high_watermark(orders-0) >= 400`,
     /// `isr(orders-0) <= 2`, `leader_epoch(orders-0) changes`, `transaction_records(PrepareCommit) changes`,
     /// `requests(EndTxn) >= 3`, `responses(JoinGroup) changes`. With the last two, a client fault without `node` hits
-    /// the client that sent or received the latest such message. With a service they count only its messages, and the
+    /// the client that sent or received the latest such message. With a service they count only its messages about the input,
+    /// and the
     /// step happens before the message arrives; `requests(Produce) has 7` waits for the output of the record `gr-000007`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub when: Option<String>,
@@ -61,6 +62,9 @@ pub struct TimelineStep {
     /// For the faults of messages: their API, such as `Produce`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub api: Option<String>,
+    /// For a fault of a service's messages: the topic that they must concern. The default is any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
     /// For `reject-request`: the name of the error. For Produce, the default is `NOT_ENOUGH_REPLICAS`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,

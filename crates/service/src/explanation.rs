@@ -61,7 +61,9 @@ fn prose(heading: &str, text: impl Into<String>) -> Paragraph {
 pub fn output_paragraph(heading: String, output: &str) -> Option<Paragraph> {
     let is_text = |line: &&str| !line.trim().is_empty();
     let printable = |line: &str| {
-        let symbols = line.chars().map(|symbol| if symbol.is_control() { ' ' } else { symbol });
+        let symbols = line
+            .chars()
+            .map(|symbol| if symbol.is_control() || ['\u{fffe}', '\u{ffff}'].contains(&symbol) { ' ' } else { symbol });
         symbols.take(LINE_CHARS_MAX).collect::<String>()
     };
     let mut lines: Vec<String> = output.lines().rev().filter(is_text).take(OUTPUT_LINES_MAX).map(printable).collect();
@@ -132,7 +134,10 @@ impl Evidence<'_> {
         let others = mismatches.iter().map(|mismatch| &mismatch.id).filter(|id| !alike.contains(id));
         let others = Some(listed(others)).filter(|ids| !ids.is_empty()).map(|ids| format!(" Also affected: {ids}."));
         let (ids, place, others) = (listed(alike), place(&first.topic), others.unwrap_or_default());
-        let records = format!("{ids} {verb} {outputs} in {place} instead of {}.{others}", first.expected);
+        let records = match (first.actual, first.expected) {
+            (0, _) => format!("{ids} {verb} no output in {place}.{others}"),
+            (_, expected) => format!("{ids} {verb} {outputs} in {place} instead of {expected}.{others}"),
+        };
         (counted(inputs_in(mismatches), one, many), records, Some(&first.id))
     }
 

@@ -204,11 +204,12 @@ impl ExternalService for Harness {
         });
     }
 
+    fn allow_time(&self) {
+        self.0.update(State::disturb);
+    }
+
     fn finish(&self) {
-        self.0.update(|state| {
-            state.must_finish = true;
-            state.journal.progressed_at = now();
-        });
+        self.0.update(|state| state.must_finish = true);
     }
 
     fn take_result(&self) -> Option<ServiceResult> {

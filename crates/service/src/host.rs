@@ -43,6 +43,9 @@ const RANK: u8 = 212;
 const REQUEST_BYTES_MAX: usize = 128 << 20;
 /// What a small request costs in memory, in bytes.
 const REQUEST_OVERHEAD: usize = 256;
+/// Sixteen times the default `max.request.size`.
+const FRAME_BYTES_MAX: usize = 16 << 20;
+const CONNECTIONS_MAX: usize = 256;
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(10);
 
 /// The processes and sockets of one run.
@@ -139,11 +142,16 @@ impl Sockets {
 
     async fn serve(self: Arc<Self>, stream: Stream, instance: usize, broker: i32) {
         let (connection, (queue, mut responses)) = (self.last_id.fetch_add(1, Relaxed), mpsc::unbounded_channel());
+        if self.connections.lock().len() >= CONNECTIONS_MAX {
+            return self
+                .report(HostEvent::Failed(format!("it has over {CONNECTIONS_MAX} connections: let it close some")));
+        }
+        self.request_bytes.fetch_add(REQUEST_OVERHEAD, Relaxed);
         self.connections.lock().insert(connection, queue);
         self.report(HostEvent::Opened { connection, instance, broker });
         let (read, mut write) = stream.into_split();
         let reading = async {
-            let mut requests = Frames::of_client(read);
+            let mut requests = Frames::new(read, FRAME_BYTES_MAX);
             while let Some(frame) = requests.next().await {
                 if self.request_bytes.fetch_add(frame.len() + REQUEST_OVERHEAD, Relaxed) > REQUEST_BYTES_MAX {
                     let message = format!("it has sent over {} MiB: give it less to do", REQUEST_BYTES_MAX >> 20);

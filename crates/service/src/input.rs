@@ -3,7 +3,7 @@
 //! No schema is needed: an output belongs to each input whose id occurs in its key, its value or a header.
 
 use protocol::record_batch::{RecordHeader, murmur2, partition_for_key};
-use scenario::{Scenario, Workload, WorkloadKind, json_pointer};
+use scenario::{Scenario, Workload, json_pointer};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -14,7 +14,6 @@ const PREFIX: &str = "gr-";
 const DIGITS: usize = 6;
 /// A numeric id is this followed by the digits, which fits into 32 bits and is no recent timestamp.
 const NUMERIC_PREFIX: &str = "1977";
-const RECORDS_DEFAULT: u64 = 24;
 /// The ids of aborted records follow this one.
 const ABORTED_BASE: u32 = 900_000;
 /// How much of a value names a record that has no id.
@@ -38,27 +37,17 @@ pub fn id(number: u32) -> String {
 
 /// Returns the workloads that describe input, with the number of each one's first record.
 fn sources(scenario: &Scenario) -> impl Iterator<Item = (&Workload, u32)> {
-    let is_source = |load: &&Workload| load.kind == WorkloadKind::Produce || load.topic.is_empty();
-    scenario.workloads.iter().filter(is_source).scan(1, |next, load| {
+    scenario.workloads.iter().filter(|load| load.describes_input()).scan(1, |next, load| {
         let first = *next;
-        *next += record_count(load);
+        *next += load.input_records() as u32;
         Some((load, first))
     })
-}
-
-fn record_count(load: &Workload) -> u32 {
-    load.records.unwrap_or(if load.values.is_empty() { RECORDS_DEFAULT } else { load.values.len() as u64 }) as u32
-}
-
-/// Returns the number of input records in a scenario with a service.
-pub fn input_count(scenario: &Scenario) -> usize {
-    sources(scenario).map(|(load, _)| record_count(load) as usize).sum()
 }
 
 /// Returns the records of each workload that describes input, in the order in which they are sent.
 pub fn generate(scenario: &Scenario) -> Vec<Vec<InputRecord>> {
     let of_source = |(load, first): (&Workload, u32)| {
-        let (partitions, count) = (partitions(scenario, load), record_count(load));
+        let (partitions, count) = (partitions(scenario, load), load.input_records() as u32);
         let keys = keys(load.keys.unwrap_or(0).min(count), partitions);
         (0..count).map(|index| record(load, (index, first + index), &keys, partitions)).collect()
     };
@@ -133,6 +122,11 @@ pub fn scan_record(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHe
     found
 }
 
+/// Returns whether a name is a result of [`name_of_value`], and not an id.
+pub fn is_made_up(name: &str) -> bool {
+    name.starts_with('\'')
+}
+
 /// Returns the name of a record that a service has made up by itself.
 pub fn name_of_value(value: &[u8]) -> String {
     let text = String::from_utf8_lossy(value).escape_debug().to_string();
@@ -145,7 +139,7 @@ pub fn name_of_value(value: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use scenario::TopicSpec;
+    use scenario::{TopicSpec, WorkloadKind};
 
     fn generated(load: Workload) -> Vec<InputRecord> {
         generate(&Scenario { topics: vec![TopicSpec::new("in", 3)], workloads: vec![load], ..Scenario::default() })

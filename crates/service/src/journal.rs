@@ -15,6 +15,7 @@ use protocol::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
@@ -78,6 +79,8 @@ pub enum ExchangeKind {
     },
     ResetToEnd,
     Membership,
+    /// A step that only explains a stall. It is no sign of work, because a client may repeat it for ever.
+    Incidental,
 }
 
 /// How far a request has got.
@@ -161,6 +164,11 @@ impl PartitionProgress {
         self.committed.max(self.resumed_at)
     }
 
+    /// Returns whether an offset is passed, or is the last and has been committed as itself instead of plus one.
+    pub fn has_nearly_passed(&self, offset: i64) -> bool {
+        offset < self.passed() || (offset == self.end - 1 && offset == self.committed)
+    }
+
     pub fn is_delivered(&self) -> bool {
         self.position.map_or(self.committed, |(_, offset)| offset) >= self.end
     }
@@ -177,8 +185,8 @@ pub struct Journal {
     pub instances: BTreeMap<usize, InstanceStatus>,
     /// When the service has first received each input, and how often.
     pub deliveries: BTreeMap<String, (Duration, u32)>,
-    /// The ids that have been in a Produce request.
-    produced: BTreeSet<String>,
+    /// The topics and ids that have been in a Produce request.
+    produced: BTreeSet<(Arc<str>, String)>,
     /// When the service last did anything about its input.
     pub active_at: Duration,
     /// When it last did something that it had not done before.
@@ -187,13 +195,21 @@ pub struct Journal {
 
 impl Journal {
     pub fn add(&mut self, at: Duration, process: Process, what: EntryKind) -> usize {
-        self.active_at = at;
+        if !matches!(what, EntryKind::Exchange(Exchange { kind: ExchangeKind::Incidental, .. })) {
+            self.active_at = at;
+        }
         self.entries.push(Entry { at, process, what });
         self.entries.len() - 1
     }
 
     pub fn note(&mut self, at: Duration, text: String) {
         self.add(at, Process::default(), EntryKind::Note(text));
+    }
+
+    /// Records that a request has left the proxy, which becomes the time of its entry.
+    pub fn forward(&mut self, at: Duration, entry: usize) {
+        self.entries[entry].at = at;
+        self.exchange_mut(entry).into_iter().for_each(|exchange| exchange.fate = Fate::Sent);
     }
 
     pub fn exchange_mut(&mut self, entry: usize) -> Option<&mut Exchange> {
@@ -280,12 +296,24 @@ impl Journal {
         }
     }
 
-    pub fn produce(&mut self, at: Duration, parts: &[Part]) {
+    /// Returns whether any of the records is the first with its id in its topic.
+    pub fn produce(&mut self, at: Duration, parts: &[Part]) -> bool {
         let before = self.produced.len();
-        self.produced.extend(parts.iter().flat_map(|part| &part.ids).cloned());
-        if self.produced.len() > before {
+        self.produced
+            .extend(parts.iter().flat_map(|part| part.ids.iter().map(|id| (part.tp.topic.clone(), id.clone()))));
+        let is_new = self.produced.len() > before;
+        if is_new {
             self.progress(at);
         }
+        is_new
+    }
+
+    pub fn has_committed(&self) -> bool {
+        self.partitions.values().any(|partition| partition.committed > 0)
+    }
+
+    pub fn has_had_fault(&self) -> bool {
+        self.entries.iter().any(|entry| matches!(entry.what, EntryKind::Fault(_)))
     }
 
     pub fn commit(&mut self, at: Duration, tp: &PartitionName, offset: i64) {

@@ -75,6 +75,8 @@ pub struct Comparison {
     pub lost: Vec<Mismatch>,
     /// Outputs that are missing, but whose input the service has not passed.
     pub unprocessed: Vec<Mismatch>,
+    /// Outputs that are missing, but whose input has one in a topic where none is expected, such as a dead letter.
+    pub diverted: Vec<Mismatch>,
     pub duplicated: Vec<Mismatch>,
     /// The duplicates that redelivery does not explain.
     pub retried: Vec<Mismatch>,
@@ -110,7 +112,7 @@ impl Breach {
 
 /// Returns the value of a service's `expected` that the counts of a run without faults give.
 pub fn expected_outputs(scenario: &Scenario, counts: &CountsByTopic) -> BTreeMap<String, OutputCounts> {
-    let ids: Vec<String> = (1..=input::input_count(scenario) as u32).map(input::id).collect();
+    let ids: Vec<String> = (1..=scenario.input_count() as u32).map(input::id).collect();
     let condensed = |counts: &BTreeMap<String, u32>| match counts.values().next().copied() {
         Some(first) if counts.keys().eq(&ids) && counts.values().all(|count| *count == first) => {
             OutputCounts::Each(first)
@@ -128,8 +130,8 @@ pub fn inputs_in(mismatches: &[Mismatch]) -> usize {
 /// Returns how long a service may make no progress.
 pub fn stall_timeout(scenario: &Scenario) -> Duration {
     let waits = scenario.service().is_some_and(|service| service.waits_for_timeouts);
-    let default = STALL_TIMEOUT + if waits { TIMEOUTS_OF_DEAD_PROCESS } else { Duration::ZERO };
-    scenario.expect.settles_within.map_or(default, |limit| limit.0)
+    let limit = STALL_TIMEOUT.max(scenario.expect.settles_within.unwrap_or_default().0);
+    limit + if waits { TIMEOUTS_OF_DEAD_PROCESS } else { Duration::ZERO }
 }
 
 impl Comparison {
@@ -151,6 +153,13 @@ impl Comparison {
         for (topic, expected) in service.expected.iter().flatten().filter(|(topic, _)| is_known(topic)) {
             comparison.compare_counts(journal, (topic, expected), observation.is_partial);
         }
+        if let Some(expected) = &service.expected {
+            comparison.find_diverted(expected);
+        } else {
+            comparison.find_unprocessed_tail(journal);
+        }
+        let repeated = comparison.discount_redelivery(journal);
+        comparison.duplicated.extend(repeated.into_iter().filter(|_| service.expected.is_none()));
         if service.ordered {
             comparison.reordered = inversions(journal, &observation.outputs);
         }
@@ -176,6 +185,59 @@ impl Comparison {
                 self.duplicated.push(mismatch);
             }
         }
+    }
+
+    fn find_diverted(&mut self, expected: &BTreeMap<String, OutputCounts>) {
+        let is_unexpected = |topic: &String, id: &String| match expected.get(topic) {
+            Some(OutputCounts::Each(count)) => *count == 0,
+            Some(OutputCounts::ById(counts)) => counts.get(id).is_none_or(|count| *count == 0),
+            None => false,
+        };
+        let is_diverted = |missing: &mut Mismatch| {
+            self.counts
+                .iter()
+                .any(|(topic, counts)| counts.contains_key(&missing.id) && is_unexpected(topic, &missing.id))
+        };
+        self.diverted =
+            self.lost.extract_if(.., is_diverted).chain(self.unprocessed.extract_if(.., is_diverted)).collect();
+    }
+
+    /// Returns the inputs without any output that the service has not shown to be finished with. A filter has
+    /// committed such an input, or has written the output of a later one.
+    pub fn doubtful_inputs<'a>(&self, journal: &'a Journal) -> Vec<&'a String> {
+        let (mut doubtful, mut with_output) = (Vec::new(), BTreeSet::new());
+        for (id, input) in journal.written.iter().rev().filter(|_| !self.counts.is_empty()) {
+            if self.counts.values().any(|counts| counts.contains_key(id)) {
+                with_output.insert(input.tp());
+            } else if !with_output.contains(&input.tp())
+                && !journal.partitions[&input.tp()].has_nearly_passed(input.offset)
+            {
+                doubtful.push(id);
+            }
+        }
+        doubtful
+    }
+
+    /// Keeps a service that commits, and then hangs, from passing as a filter.
+    fn find_unprocessed_tail(&mut self, journal: &Journal) {
+        let Some(topic) = self.counts.keys().next().filter(|_| journal.has_committed()) else { return };
+        let mismatch = |id: &String| Mismatch { id: id.clone(), topic: topic.clone(), expected: 1, actual: 0 };
+        self.unprocessed = self.doubtful_inputs(journal).into_iter().map(mismatch).collect();
+    }
+
+    /// Lowers the count of a redelivered input to the highest of those that were delivered once, so that a run without
+    /// faults does not make its duplicates required. Returns those duplicates.
+    fn discount_redelivery(&mut self, journal: &Journal) -> Vec<Mismatch> {
+        let mut repeated = Vec::new();
+        for (topic, counts) in &mut self.counts {
+            let once = counts.iter().filter(|(id, _)| journal.chances(id) <= 1);
+            let Some(expected) = once.map(|(_, count)| *count).max() else { continue };
+            for (id, count) in counts.iter_mut().filter(|(_, count)| **count > expected) {
+                let actual = std::mem::replace(count, expected);
+                repeated.push(Mismatch { id: id.clone(), topic: topic.clone(), expected, actual });
+            }
+        }
+        repeated
     }
 
     pub fn outcomes(&self, scenario: &Scenario, journal: &Journal) -> Outcomes {
@@ -229,10 +291,32 @@ impl Comparison {
             when_missing(QUIET_WHEN_MEASURING).filter(|_| may_be_filtered).or(Some(QUIET_WHEN_MEASURING))
         } else if is_doubtful || !self.lost.is_empty() || (may_be_filtered && !journal.partitions.is_empty()) {
             when_missing(QUIET_WHEN_MISSING)
+        } else if has_passed_all {
+            Some(QUIET_WHEN_COMPLETE)
+        } else if may_still_duplicate(scenario, journal) && self.breach(scenario, journal).is_none() {
+            let will_commit =
+                journal.has_committed() && !journal.partitions.values().all(|it| it.has_nearly_passed(it.end - 1));
+            (!will_commit).then_some(QUIET_WHEN_MEASURING)
         } else {
-            Some(if has_passed_all { QUIET_WHEN_COMPLETE } else { QUIET_WHEN_UNCOMMITTED })
+            Some(QUIET_WHEN_UNCOMMITTED)
         }
     }
+}
+
+/// Returns whether the service has input for the second time, and would break its promise by processing it again.
+fn may_still_duplicate(scenario: &Scenario, journal: &Journal) -> bool {
+    scenario.expectation(OutcomeName::Duplicated).max.is_some()
+        && journal.ids.iter().any(|id| journal.chances(id) > 1 && !journal.has_passed(id))
+}
+
+/// Returns whether the outputs of one key are in several partitions of a topic, between which Kafka keeps no order.
+pub fn spreads_keys(journal: &Journal, outputs: &[Output]) -> bool {
+    let mut partitions = BTreeMap::new();
+    outputs.iter().any(|Output { topic, partition, ids }| {
+        let mut sources =
+            ids.iter().filter_map(|id| journal.written.get(id)).map(|input| (input.tp(), &input.record.key));
+        sources.any(|source| *partitions.entry((topic, source)).or_insert(partition) != partition)
+    })
 }
 
 /// Returns the first outputs that are behind that of a later input with the same key. Kafka keeps no order between

@@ -5,7 +5,6 @@
 //! the duplicates that another fault causes. Each kind of fault is tried once before any is tried at a second request,
 //! so that a slow service gets broad coverage.
 
-use crate::input_count;
 use scenario::{Budget, DeliverySemantics, Generated, Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind};
 use sim::{external::ServiceProfile, search::swarm::KeyedRng};
 
@@ -128,7 +127,12 @@ impl Planner<'_> {
 
     fn plan(&self, stage: Stage, (name, timeline): (String, Vec<TimelineStep>)) -> Plan {
         let duration = self.base.duration.max(TimeSpan::millis(2 * COMMIT_INTERVALS_MS[1]));
-        Plan { stage, name, scenario: Scenario { timeline, duration, generated: None, ..self.base.clone() } }
+        let mut scenario = Scenario { timeline, duration, generated: None, ..self.base.clone() };
+        // With a second member, each start and each kill would wait for a heartbeat.
+        if stage == Stage::SingleFaults && self.profile.joins_group {
+            scenario.service_mut().into_iter().for_each(|service| service.clients = 1);
+        }
+        Plan { stage, name, scenario }
     }
 
     /// Returns the single faults and the rebalances, in the order in which they run.
@@ -160,7 +164,7 @@ impl Planner<'_> {
             let steps = overtaken.into_iter().chain([at.on_messages("reject-request", api)]);
             all.push((format!("reject Produce {nth}"), steps.collect()));
         }
-        all.extend(self.hold_until_commit(round));
+        all.extend(self.holds_until_commit(round));
         if let Some(at) = produce.or(fetch) {
             all.push((format!("SIGTERM {}", at.describe()), vec![at.step("client-restart", Some(DOWNTIME_MS))]));
         }
@@ -176,9 +180,21 @@ impl Planner<'_> {
         all
     }
 
+    /// Returns the holds of all output, and of each topic's: a service may wait for one write and not for another.
+    fn holds_until_commit(&self, round: usize) -> Timelines {
+        let mut all = Vec::from_iter(self.hold_until_commit(round));
+        let topics = Some(&self.service().output).filter(|topics| topics.len() > 1 && round == 0);
+        for topic in topics.into_iter().flatten() {
+            let Some((_, mut steps)) = self.hold_until_commit(1) else { break };
+            steps[0].topic = Some(topic.clone());
+            all.push((format!("hold Produce to {topic} until a commit, then kill"), steps));
+        }
+        all
+    }
+
     /// Returns the timeline that kills a service as soon as it commits while an output has not left. It needs no luck,
     /// because it waits for the commit.
-    pub(crate) fn hold_until_commit(&self, round: usize) -> Option<(String, Vec<TimelineStep>)> {
+    fn hold_until_commit(&self, round: usize) -> Option<(String, Vec<TimelineStep>)> {
         let (nth, commits) = *[(2, self.profile.commits_before_second_produce), (1, 0)].get(round)?;
         let has = |api| self.count(Trigger::After(api, 1)) > 0;
         // Automatic commits may be on although a short run has seen none, even beside transactions.
@@ -228,7 +244,7 @@ impl Planner<'_> {
         let has_kill = names.contains(&"client-kill");
         let mut plan = self.plan(Stage::Combinations, (format!("seed {seed}: {}", names.join(", ")), steps.clone()));
         (plan.scenario.seeds, plan.scenario.generated) = (vec![seed], Some(Generated { budget: Budget::Within }));
-        let rate_per_s = (input_count(self.base) as u32).div_ceil(3);
+        let rate_per_s = (self.base.input_count() as u32).div_ceil(3);
         for load in &mut plan.scenario.workloads {
             match load.kind {
                 WorkloadKind::Service => load.waits_for_timeouts |= has_kill && seed.is_multiple_of(8),

@@ -43,7 +43,7 @@ pub fn smaller(base: &Scenario) -> Vec<Scenario> {
 }
 
 fn halve_input(scenario: &mut Scenario) {
-    let count = crate::input_count(scenario) as u64;
+    let count = scenario.input_count() as u64;
     let mut inputs = scenario.workloads.iter_mut().filter(|load| load.kind == WorkloadKind::Produce);
     // The ids of a second input would shift.
     let (Some(input), None) = (inputs.next(), inputs.next()) else { return };
@@ -60,7 +60,8 @@ fn halve_input(scenario: &mut Scenario) {
     }
 }
 
-/// Returns scenarios that leave less to chance: with the input in lockstep, or with a hold in place of a race.
+/// Returns scenarios that leave less to chance: with the input in lockstep, with a hold in place of a race, or with
+/// the same kind of fault at another request.
 pub fn steadier(base: &Scenario, profile: &ServiceProfile) -> Vec<Scenario> {
     let in_lockstep = changed(base, |one| {
         for input in one.workloads.iter_mut().filter(|load| load.kind == WorkloadKind::Produce) {
@@ -69,10 +70,12 @@ pub fn steadier(base: &Scenario, profile: &ServiceProfile) -> Vec<Scenario> {
     });
     let steady = in_lockstep.as_ref().unwrap_or(base);
     let planner = Planner { base: steady, profile, aborts_input: false };
-    let holds = [1, 0].into_iter().filter_map(|round| planner.hold_until_commit(round));
-    let holds: Vec<Scenario> =
-        holds.filter_map(|(_, timeline)| changed(steady, |one| one.timeline = timeline)).collect();
-    in_lockstep.into_iter().chain(holds).collect()
+    let is_alike = |step: &TimelineStep| base.timeline.iter().any(|own| own.fault == step.fault);
+    let mut plans = planner.enumerate();
+    plans.retain(|plan| plan.scenario.timeline.iter().any(is_alike));
+    plans.sort_by_key(|plan| plan.scenario.timeline.iter().all(|step| step.until.is_none()));
+    let others = plans.into_iter().map(|plan| scripted(&plan.scenario)).filter(|other| other.timeline != base.timeline);
+    in_lockstep.clone().into_iter().chain(others).collect()
 }
 
 #[cfg(test)]
@@ -103,7 +106,7 @@ expected = { out = { gr-000024 = 1, gr-000025 = 1 } }
             std::iter::successors(Scenario::parse(text).ok(), |best| smaller(best).into_iter().find(still_fails));
         let best = steps.last().unwrap();
         let service = best.service().unwrap();
-        assert_eq!((best.timeline.len(), service.clients, crate::input_count(&best)), (1, 1, 24));
+        assert_eq!((best.timeline.len(), service.clients, best.input_count()), (1, 1, 24));
         assert_eq!(service.expected.as_ref().unwrap()["out"], OutputCounts::ById([("gr-000024".into(), 1)].into()));
     }
 }

@@ -15,7 +15,11 @@ impl Runner {
         self.run_timeline().await;
         let mut unsettled = self.heal().await.err();
         if unsettled.is_none() && !self.has_violation() && service.progress() != ServiceProgress::Ended {
+            let healed_at = now_ns();
             unsettled = self.await_recovery(0).await.err().flatten();
+            if now_ns() > healed_at {
+                service.allow_time();
+            }
         }
         if unsettled.is_none() {
             service.finish();

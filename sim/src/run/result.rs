@@ -119,7 +119,8 @@ pub struct RunFailure {
     pub kind: FailureKind,
     /// What two runs that fail in the same way have in common: the name of the violated invariant; `panic`,
     /// `deadlock`, `time-limit` or `stuck`; `setup` or `step`; the key of the first missed expectation; or `service`.
-    /// A user's service fails with `lost`, `duplicated`, `reordered`, `aborted_read`, `check` or `stalled`.
+    /// A user's service fails with `lost`, `duplicated`, `reordered`, `aborted_read`, `check`, `stalled` or
+    /// `unfinished`.
     pub name: String,
     /// A description of the failure.
     pub what: String,

@@ -266,7 +266,8 @@ impl Runner {
     ) -> Result<(), &'static str> {
         let what = fault.begin(&mut self.cluster)?;
         if let Some(service) = &self.cluster.external {
-            service.note_fault(&what);
+            let role = step.node.as_ref().filter(|node| node.contains(' ') && !what.contains(*node));
+            service.note_fault(&role.map_or(what.clone(), |role| format!("{what} ({role})")));
         }
         let (id, impairs) = (self.cluster.next_fault_id(), fault.impairs(&self.cluster));
         observe::emit(|| ClusterEvent::FaultBegan { id, kind, what, impairs });
@@ -310,6 +311,7 @@ impl Runner {
                 continue;
             }
             observe::emit(|| ClusterEvent::FaultEnded { id: active.id, kind: active.kind });
+            self.cluster.external.iter().for_each(|service| service.allow_time());
             if let EndResult::Incomplete(reason) = result {
                 self.steps.omit(active.step, reason);
             }

@@ -3,7 +3,7 @@
 use super::{Evidence, counted};
 use crate::{
     journal::{Entry, EntryKind, Exchange, ExchangeKind, Fate, Part},
-    oracle::Breach,
+    oracle::{Breach, Mismatch},
 };
 use protocol::api;
 use scenario::EFFECTS;
@@ -42,23 +42,64 @@ impl Evidence<'_> {
         self.journal.exchanges().any(|(_, exchange)| is_match(exchange))
     }
 
-    /// Returns the first commit that has passed an input.
+    /// Returns the first commit that has passed an input. One without a response may have taken effect too.
     fn commit_of(&self, id: &str) -> Option<&Entry> {
         let input = self.journal.written.get(id)?;
         let passes = |exchange: &Exchange| {
-            let passes =
-                |part: &Part| part.tp == input.tp() && part.offset > input.offset && exchange.has_accepted(part);
+            let passes = |part: &Part| {
+                part.tp == input.tp()
+                    && part.offset > input.offset
+                    && part.error.is_none()
+                    && exchange.fate != Fate::Held
+            };
             matches!(exchange.kind, ExchangeKind::Offsets { .. }) && exchange.parts.iter().any(passes)
         };
         self.journal.exchanges().find(|(_, exchange)| passes(exchange)).map(|(entry, _)| entry)
     }
 
+    /// Returns whether a process has asked for the end of an input's partition, and has started behind the input.
+    pub(super) fn was_skipped_by_reset(&self, id: &str) -> bool {
+        let Some(input) = self
+            .journal
+            .written
+            .get(id)
+            .filter(|_| self.commit_of(id).is_none_or(|it| !self.received_by(id).contains(&it.process)))
+        else {
+            return false;
+        };
+        let has_reset = |process| {
+            let mut own = self.journal.exchanges().filter(|(entry, _)| entry.process == process);
+            own.any(|(_, it)| it.kind == ExchangeKind::ResetToEnd && it.parts.iter().any(|part| part.tp == input.tp()))
+        };
+        self.journal.entries.iter().any(|entry| match &entry.what {
+            EntryKind::FetchesFrom(tp, offset) => {
+                *tp == input.tp() && *offset > input.offset && has_reset(entry.process)
+            }
+            _ => false,
+        })
+    }
+
+    /// Returns whether an entry commits the offset of an input itself, although its process has written its output.
+    pub(super) fn commits_at(&self, entry: &Entry, id: &str) -> bool {
+        let (EntryKind::Exchange(exchange), Some(input)) = (&entry.what, self.journal.written.get(id)) else {
+            return false;
+        };
+        matches!(exchange.kind, ExchangeKind::Offsets { .. })
+            && exchange.parts.iter().any(|part| part.tp == input.tp() && part.offset == input.offset)
+            && self.journal.writes_of(id).any(|(write, ..)| write.process == entry.process && write.at < entry.at)
+    }
+
     /// Explains the loss of an output that has reached a broker.
     fn why_write_was_lost(&self, id: &str) -> Option<Diagnosis> {
-        let topic = &self.comparison.lost.first()?.topic;
+        let Mismatch { topic, actual, .. } = self.comparison.lost.first()?;
         let (entry, exchange, part) = self.journal.writes_of(id).rfind(|(.., part)| *part.tp.topic == **topic)?;
         let ExchangeKind::Write { acks, is_transactional, .. } = exchange.kind else { return None };
+        let accepted =
+            self.journal.writes_of(id).filter(|(_, it, part)| *part.tp.topic == **topic && it.has_accepted(part));
+        let accepted = accepted.flat_map(|(.., part)| &part.ids).filter(|own| *own == id).count();
         Some(match part.error {
+            // The missing output is one that was never sent.
+            _ if exchange.has_accepted(part) && accepted <= *actual as usize => return None,
             Some(error) if exchange.fate == Fate::Delivered => (
                 format!("The write of {id} failed with {}, and the service went on without it.", error.name()),
                 "Let the producer retry, and check the result of every send before you commit or go on.",
@@ -92,10 +133,6 @@ impl Evidence<'_> {
                 "Wait for each acknowledgement, or flush, before you record progress or exit.",
             );
         };
-        let resets = |(entry, exchange): (&Entry, &Exchange)| {
-            let is_own = exchange.parts.iter().any(|part| part.tp == input.tp());
-            exchange.kind == ExchangeKind::ResetToEnd && is_own && entry.at > input.at
-        };
         let commit = self.commit_of(id);
         let is_rebalanced = |commit: &Entry| {
             let own =
@@ -103,7 +140,7 @@ impl Evidence<'_> {
             own.into_iter().any(|(_, exchange)| exchange.api.key == api::JOIN_GROUP)
         };
         match commit.filter(|commit| self.received_by(id).contains(&commit.process)) {
-            None if self.journal.exchanges().any(resets) => (
+            None if self.was_skipped_by_reset(id) => (
                 format!(
                     "The group had no committed offset for {}, so the service started again at its end.",
                     input.tp()
@@ -159,7 +196,13 @@ impl Evidence<'_> {
         let is_transactional = |it: &Exchange| matches!(it.kind, ExchangeKind::Write { is_transactional: true, .. });
         let is_unfenced = |it: &Exchange| it.kind == ExchangeKind::Offsets { is_fenced: false };
         let again = format!("The service processed {id} again, because its progress was not saved");
-        if self.comparison.duplicated.first().is_some_and(|first| first.topic == EFFECTS) {
+        let never_reaches_end = self.journal.partitions.values().all(|it| it.end == 0 || it.committed == it.end - 1);
+        if never_reaches_end && self.journal.entries.iter().any(|entry| self.commits_at(entry, id)) {
+            (
+                format!("The service commits the offset of its last record, so it resumed at {id} and not after it."),
+                "Commit the offset of the last processed record plus one.",
+            )
+        } else if self.comparison.duplicated.first().is_some_and(|first| first.topic == EFFECTS) {
             (
                 format!("{again} when the effect took place. Kafka cannot undo an effect outside it."),
                 "Make the write idempotent, for example with a unique key on the record's id, or store the offset in \
@@ -227,7 +270,7 @@ impl Evidence<'_> {
                 "Give each transactional call a timeout, and exit or abort when it expires.",
             ),
             _ => (
-                "The service is running, but it or its client library has not recovered from the fault.".into(),
+                "The service is running, but it or its client library has stopped working.".into(),
                 "Give each blocking call a timeout, and exit on an error that you cannot handle, so that the service \
                  is restarted. If it is only slow, raise settles_within.",
             ),

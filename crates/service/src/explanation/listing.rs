@@ -12,7 +12,10 @@ const TAIL_LINES: usize = 6;
 impl Evidence<'_> {
     /// Returns the lines about a record, or without one the last things that the service has done.
     pub(super) fn listing(&self, id: Option<&str>) -> Vec<String> {
-        let since_start = self.journal.entries.iter().filter(|entry| entry.at >= self.began_at);
+        let mut since_start: Vec<&Entry> =
+            self.journal.entries.iter().filter(|entry| entry.at >= self.began_at).collect();
+        since_start.sort_by_key(|entry| entry.at);
+        let since_start = since_start.into_iter();
         let Some(id) = id else {
             let all: Vec<String> = since_start.map(|entry| self.line(entry, None)).collect();
             return all[all.len().saturating_sub(HEAD_LINES)..].to_vec();
@@ -38,18 +41,25 @@ impl Evidence<'_> {
             let is_own = |part: &&Part| input.is_some_and(|input| input.tp() == part.tp);
             let passes =
                 exchange.parts.iter().find(is_own).filter(|part| Some(part.offset) > input.map(|it| it.offset));
+            let stops_at = self.commits_at(entry, id) && passes.is_none();
             let is_relevant = match exchange.kind {
+                ExchangeKind::Incidental => false,
+                // It is the trigger of a kill, or was held until one.
+                _ if exchange.fate == Fate::Held => true,
                 ExchangeKind::Read | ExchangeKind::Write { .. } if exchange.part_with(id).is_none() => false,
                 ExchangeKind::Read => holding.insert(entry.process) | true,
                 ExchangeKind::Write { .. } => true,
                 ExchangeKind::Membership => exchange.error != Some(ErrorCode::MemberIdRequired),
+                ExchangeKind::Offsets { .. } if stops_at => holding.contains(&entry.process),
                 ExchangeKind::Offsets { .. } => passes.is_some_and(|part| match exchange.has_accepted(part) {
                     true => holding.remove(&entry.process),
                     false => holding.contains(&entry.process),
                 }),
                 ExchangeKind::End { .. } if exchange.fate == Fate::Delivered => open.remove(&entry.process),
                 ExchangeKind::End { .. } => open.contains(&entry.process),
-                ExchangeKind::ResetToEnd => exchange.parts.iter().any(|part| is_own(&part)),
+                ExchangeKind::ResetToEnd => {
+                    exchange.parts.iter().any(|part| is_own(&part)) && self.was_skipped_by_reset(id)
+                }
             };
             if is_relevant && [api::PRODUCE, api::TXN_OFFSET_COMMIT].contains(&exchange.api.key) {
                 open.insert(entry.process);
@@ -89,10 +99,14 @@ impl Evidence<'_> {
                 let acks = if acks < 0 { String::new() } else { format!(" with acks={acks}") };
                 each(&|part| format!("{} to {}", listed(&part.ids), part.tp)) + &acks
             }
-            ExchangeKind::Offsets { .. } => each(&|part| format!("{} at {}", part.tp, part.offset)),
+            ExchangeKind::Offsets { is_fenced } => {
+                let is_remarkable = !is_fenced && exchange.api.key == api::TXN_OFFSET_COMMIT;
+                each(&|part| format!("{} at {}", part.tp, part.offset))
+                    + if is_remarkable { ", without a generation" } else { "" }
+            }
             ExchangeKind::End { commits } => if commits { "commits" } else { "aborts" }.into(),
             ExchangeKind::ResetToEnd => format!("asks for the end of {}", each(&|part| part.tp.to_string())),
-            ExchangeKind::Membership => String::new(),
+            ExchangeKind::Membership | ExchangeKind::Incidental => String::new(),
         };
         let error = own.map_or(exchange.error, |part| part.error);
         let result = match (exchange.fate, error) {

@@ -2,7 +2,9 @@
 //! before the broker sees a request, or before the service sees a response.
 
 use super::{
-    Shared, now,
+    Shared,
+    faults::MessageKey,
+    now,
     traffic::{Message, RequestNote},
 };
 use crate::{
@@ -91,23 +93,31 @@ struct ServiceConnection {
 }
 
 struct Note {
-    api: api::ApiKey,
+    key: MessageKey,
     request: RequestNote,
     /// The same once the response has been read.
     answered: OnceLock<RequestNote>,
     _in_flight: Option<Arc<()>>,
 }
 
+impl Note {
+    /// Returns the key of the request, or of its response once that has been read.
+    fn key(&self) -> MessageKey {
+        // A consumer polls all the time, so only a response with records says anything.
+        let is_empty_fetch = self.key.api == api::FETCH && self.answered.get().is_some_and(|it| it.entry.is_none());
+        MessageKey { is_unrelated: self.key.is_unrelated || is_empty_fetch, ..self.key.clone() }
+    }
+}
+
 impl ServiceConnection {
     /// Counts a message, and holds it while the timeline reacts and while a fault says so.
-    async fn pass(&self, direction: Direction, api: api::ApiKey, entry: Option<usize>) {
-        let (shared, instance) = (&self.shared, self.process.instance);
+    async fn pass(&self, direction: Direction, key: &MessageKey, entry: Option<usize>) {
+        let (shared, instance, api) = (&self.shared, key.instance, key.api);
         let (has_begun, is_awaited) = {
             let state = shared.state.lock();
             (state.began_at.is_some(), state.traffic.is_awaited(direction, api))
         };
-        // A consumer polls all the time, so only a response with records says anything.
-        if has_begun && (entry.is_some() || (direction, api) != (Direction::Response, api::FETCH)) {
+        if has_begun && !key.is_unrelated {
             let gate = if is_awaited { Some(shared.gate.lock().await) } else { None };
             shared.update(|state| {
                 let exchange = entry.and_then(|entry| state.journal.exchange_mut(entry));
@@ -118,7 +128,7 @@ impl ServiceConnection {
                 time::sleep(shared.reaction_time).await;
             }
         }
-        let hold = shared.state.lock().meet_hold(direction, api, instance);
+        let hold = shared.state.lock().meet_hold(direction, key);
         if let Some((fault, delay)) = hold {
             let ended = shared
                 .until(|state| state.holds.iter().all(|hold| hold.fault != fault || hold.has_ended).then_some(()));
@@ -152,7 +162,7 @@ impl Interceptor for ServiceConnection {
         &self.shared.topic_names
     }
 
-    async fn on_request(&self, head: &RequestHead, body: &Struct, _: Subjects) -> Self::Note {
+    async fn on_request(&self, head: &RequestHead, body: &Struct, subjects: Subjects) -> Self::Note {
         if self.process.instance == TOOLS {
             return None;
         }
@@ -161,24 +171,29 @@ impl Interceptor for ServiceConnection {
             let request = Message { at: now(), process: self.process, api: head.api, body, names };
             state.traffic.on_request(&mut state.journal, request)
         });
-        let in_flight = request.entry.map(|_| self.shared.in_flight.clone());
-        self.pass(Direction::Request, head.api_key, request.entry).await;
+        let key = MessageKey {
+            api: head.api_key,
+            instance: self.process.instance,
+            topics: subjects.topics.into_keys().collect(),
+            is_unrelated: request.is_unrelated,
+        };
+        let in_flight = request.entry.filter(|_| !request.is_incidental).map(|_| self.shared.in_flight.clone());
+        self.pass(Direction::Request, &key, request.entry).await;
         if let Some(entry) = request.entry {
-            self.shared.state.lock().journal.exchange_mut(entry).into_iter().for_each(|it| it.fate = Fate::Sent);
+            self.shared.state.lock().journal.forward(now(), entry);
         }
-        Some(Arc::new(Note { api: head.api_key, request, answered: OnceLock::new(), _in_flight: in_flight }))
+        Some(Arc::new(Note { key, request, answered: OnceLock::new(), _in_flight: in_flight }))
     }
 
     async fn on_response(&self, note: &Self::Note, head: &RequestHead, frame: &Bytes) {
         let Some(note) = note else { return };
         let entry = self.read_response(note, head, frame).entry;
-        let _in_flight = entry.map(|_| self.shared.in_flight.clone());
-        self.pass(Direction::Response, head.api_key, entry).await;
+        let _in_flight = entry.filter(|_| !note.request.is_incidental).map(|_| self.shared.in_flight.clone());
+        self.pass(Direction::Response, &note.key(), entry).await;
     }
 
     fn fire(&self, note: &Self::Note, has_effect: &dyn Fn(When, &Effect, &Selection) -> bool) -> Option<FiredFault> {
-        let api = note.as_ref()?.api;
-        let effect = self.shared.state.lock().fire(api, self.process.instance, has_effect)?;
+        let effect = self.shared.state.lock().fire(&note.as_ref()?.key(), has_effect)?;
         Some(FiredFault { effect, ended: self.severed.clone() })
     }
 
@@ -187,13 +202,17 @@ impl Interceptor for ServiceConnection {
             // A fault may have replaced the records with an error.
             let error = response_errors(head, &frame).first().copied();
             self.shared.update(|state| {
-                state.journal.active_at = now();
                 let Some(exchange) = state.journal.exchange_mut(entry) else { return };
                 (exchange.fate, exchange.error) = (Fate::Delivered, error);
-                if exchange.kind == ExchangeKind::Read {
-                    let parts = exchange.parts.clone();
-                    state.journal.deliver(now(), self.process, &parts);
+                match exchange.kind {
+                    ExchangeKind::Incidental => return,
+                    ExchangeKind::Read => {
+                        let parts = exchange.parts.clone();
+                        state.journal.deliver(now(), self.process, &parts);
+                    }
+                    _ => {}
                 }
+                state.journal.active_at = now();
             });
         }
         let ports = &self.shared.ports[self.process.instance];

@@ -12,15 +12,28 @@ use sim::external::StartedFault;
 use std::time::Duration;
 
 /// The messages of one API, of one instance or of all.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct MessageFilter {
     api: ApiKey,
     instance: Option<usize>,
+    topic: Option<String>,
+}
+
+/// A request, or its response.
+#[derive(Clone)]
+pub struct MessageKey {
+    pub api: ApiKey,
+    pub instance: usize,
+    pub topics: Vec<String>,
+    /// Whether it has nothing to do with the input. Only a fault that names its topic strikes it.
+    pub is_unrelated: bool,
 }
 
 impl MessageFilter {
-    fn matches(self, api: ApiKey, instance: usize) -> bool {
-        self.api == api && self.instance.is_none_or(|own| own == instance)
+    fn matches(&self, message: &MessageKey) -> bool {
+        self.api == message.api
+            && self.instance.is_none_or(|own| own == message.instance)
+            && self.topic.as_ref().map_or(!message.is_unrelated, |topic| message.topics.contains(topic))
     }
 }
 
@@ -45,14 +58,8 @@ pub struct ArmedFault {
 
 impl State {
     /// Returns the fault that delays a message, and the delay.
-    pub(super) fn meet_hold(
-        &mut self,
-        direction: Direction,
-        api: ApiKey,
-        instance: usize,
-    ) -> Option<(usize, Duration)> {
-        let applies =
-            |hold: &&mut Hold| !hold.has_ended && hold.direction == direction && hold.filter.matches(api, instance);
+    pub(super) fn meet_hold(&mut self, direction: Direction, message: &MessageKey) -> Option<(usize, Duration)> {
+        let applies = |hold: &&mut Hold| !hold.has_ended && hold.direction == direction && hold.filter.matches(message);
         let hold = self.holds.iter_mut().filter(applies).max_by_key(|hold| hold.delay)?;
         hold.has_fired = true;
         Some((hold.fault, hold.delay))
@@ -61,13 +68,11 @@ impl State {
     /// Removes the first armed fault that has an effect on a message, and returns that effect.
     pub(super) fn fire(
         &mut self,
-        api: ApiKey,
-        instance: usize,
+        message: &MessageKey,
         has_effect: &dyn Fn(When, &Effect, &Selection) -> bool,
     ) -> Option<Effect> {
-        let applies = |it: &ArmedFault| {
-            it.filter.matches(api, instance) && has_effect(it.when, &it.effect, &Selection::default())
-        };
+        let applies =
+            |it: &ArmedFault| it.filter.matches(message) && has_effect(it.when, &it.effect, &Selection::default());
         let index = self.armed.iter().position(applies)?;
         Some(self.armed.remove(index).effect)
     }
@@ -147,7 +152,6 @@ impl Shared {
                 state.journal.note(super::now(), format!("resumes service {instance}"));
             }
         }
-        state.disturb();
     }
 }
 
@@ -157,20 +161,27 @@ fn strike_messages(
     instance: Option<usize>,
 ) -> Result<String, &'static str> {
     let api = step.api_key().and_then(api::find).expect("the scenario was validated");
-    let filter = MessageFilter { api: api.key, instance };
+    let filter = MessageFilter { api: api.key, instance, topic: step.topic.clone() };
     let whose = instance.map_or("the service".into(), |instance| format!("service {instance}"));
-    let mut arm = |when, effect| state.armed.push(ArmedFault { step: index, filter, when, effect });
+    let whose = whose + &step.topic.as_ref().map_or(String::new(), |topic| format!(" for '{topic}'"));
+    let mut arm = |when, effect| state.armed.push(ArmedFault { step: index, filter: filter.clone(), when, effect });
     match step.fault.as_deref().unwrap_or_default() {
         "lose-response" => {
             arm(When::After, Effect::Close);
             Ok(format!("lose a response to {} of {whose}", api.name))
         }
-        "reject-request" if !rejection::only_reads(api) && !rejection::can_withhold(api, false) => {
+        "reject-request" if !rejection::only_reads(api) && !rejection::can_withhold(api, step.topic.is_some()) => {
             Err("a request of this API cannot be rejected before it takes effect")
         }
         "reject-request" => {
             let code = step.error_code().expect("the scenario was validated");
-            arm(When::Before, Effect::Error(Rejection { code, selection: Selection::default() }));
+            arm(
+                When::Before,
+                Effect::Error(Rejection {
+                    code,
+                    selection: Selection { topic: step.topic.clone(), ..Selection::default() },
+                }),
+            );
             Ok(format!("reject a {} of {whose} with {}", api.name, code.name()))
         }
         name => {

@@ -116,14 +116,13 @@ fn on_exit(shared: &Shared, state: &mut State, instance: usize, exit: Exit) -> b
     }
     state.sever(instance);
     state.instances[instance].paused_by = None;
-    let has_had_fault = state.journal.entries.iter().any(|entry| matches!(entry.what, EntryKind::Fault(_)));
     let name = if shared.service.clients > 1 { format!("instance {instance}") } else { "it".into() };
     match exit {
         _ if was_stopped => {}
         Exit::Code(0) if shared.service.topic.is_empty() => state.journal.instance(instance).is_finished = true,
         _ if state.began_at.is_none() => state.give_up(format!("{name} {exit} before it read its input")),
         Exit::Code(0) => {}
-        _ if !has_had_fault => state.give_up(format!("{name} {exit} without any fault")),
+        _ if !state.journal.has_had_fault() => state.give_up(format!("{name} {exit} without any fault")),
         _ => {}
     }
     was_stopped

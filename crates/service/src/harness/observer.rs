@@ -5,10 +5,12 @@ use super::{Shared, State, connection, feeder, now};
 use crate::{
     explanation::{Evidence, counted, output_paragraph},
     gateway::TOOLS,
+    input,
     oracle::{self, Breach, Comparison, Observation, QUIET_WHEN_COMPLETE, inputs_in},
 };
 use client::{Admin, Cluster};
 use runtime::{task, time};
+use scenario::OutputCounts;
 use sim::{
     external::{ServiceProgress, ServiceResult, ServiceSummary, UNUSABLE},
     run::{FailureKind, RecordTimes, RunFailure},
@@ -29,7 +31,10 @@ pub async fn run(shared: Arc<Shared>) {
     task::spawn("proxy", connection::serve(shared.clone(), TOOLS));
     task::spawn("aborted-input", feeder::abort_on_request(shared.clone()));
     let result = runtime::select! {
-        (why, output) = shared.until(|state| state.problem.clone()) => unusable(why, &output),
+        (why, output) = shared.until(|state| state.problem.clone()) => match shared.state.lock().journal.has_had_fault() {
+            true => failed(FailureKind::Service, "unfinished", why, &output),
+            false => unusable(why, &output),
+        },
         result = Box::pin(lead(&shared, &cluster)) => result,
     };
     shared.update(|state| state.result = Some(result));
@@ -46,8 +51,12 @@ async fn load_coordinators(cluster: &Cluster) {
 }
 
 fn unusable(why: String, output: &str) -> ServiceResult {
+    failed(FailureKind::Scenario, UNUSABLE, why, output)
+}
+
+fn failed(kind: FailureKind, name: &str, what: String, output: &str) -> ServiceResult {
     let explanation = output_paragraph("Its output".into(), output).into_iter().collect();
-    let failure = RunFailure { kind: FailureKind::Scenario, name: UNUSABLE.into(), what: why, ..RunFailure::default() };
+    let failure = RunFailure { kind, name: name.into(), what, ..RunFailure::default() };
     let summary = ServiceSummary { explanation, ..ServiceSummary::default() };
     ServiceResult { failure: Some(failure), summary, ..ServiceResult::default() }
 }
@@ -157,7 +166,12 @@ impl Shared {
     fn quiet(&self) -> Option<Duration> {
         let state = self.state.lock();
         let is_waiting = Arc::strong_count(&self.in_flight) > 1 || state.aborts_due > 0;
-        (state.journal.is_caught_up(now()) && !is_waiting).then(|| now().saturating_sub(state.journal.active_at))
+        let is_stopping =
+            state.instances.iter().zip(0..).any(|(own, instance)| {
+                own.has_been_stopped && state.journal.is_alive(state.journal.process_of(instance))
+            });
+        (state.journal.is_caught_up(now()) && !is_waiting && !is_stopping)
+            .then(|| now().saturating_sub(state.journal.active_at))
     }
 
     fn has_stalled(&self) -> bool {
@@ -172,6 +186,18 @@ impl Shared {
         is_at_rest: bool,
     ) -> ServiceResult {
         let (journal, scenario) = (&state.journal, &self.scenario);
+        let mut counts = comparison.counts.iter().flat_map(|(topic, counts)| counts.keys().map(move |id| (topic, id)));
+        let is_new =
+            |(topic, id): &(&String, &String)| match self.service.expected.as_ref().and_then(|it| it.get(*topic)) {
+                Some(OutputCounts::ById(known)) => input::is_made_up(id) && !known.contains_key(*id),
+                _ => false,
+            };
+        if let Some((_, id)) = counts.find(is_new) {
+            return unusable(
+                format!("its record {id} is not in the run without faults: let it send the lines of $GREGOR_INPUT"),
+                "",
+            );
+        }
         if journal.partitions.is_empty() && !observation.is_partial {
             // Without offsets, nothing tells a record that the service has dropped from one that it still has.
             comparison.lost.append(&mut comparison.unprocessed);
@@ -233,15 +259,30 @@ impl Shared {
         }
     }
 
-    fn warnings(&self, Evidence { comparison, journal, .. }: &Evidence<'_>) -> Vec<String> {
-        let retried = counted(inputs_in(&comparison.retried), "record was", "records were");
-        let has_own_records = comparison.counts.values().flatten().any(|(id, _)| !journal.ids.contains(id));
+    fn warnings(&self, Evidence { comparison, journal, observation, .. }: &Evidence<'_>) -> Vec<String> {
+        let records = |count| counted(count, "record was", "records were");
+        let has_own_records = comparison.counts.values().flatten().any(|(id, _)| input::is_made_up(id));
+        let doubtful = if self.service.expected.is_none() { comparison.doubtful_inputs(journal).len() } else { 0 };
+        let (retried, diverted, ordered) =
+            (inputs_in(&comparison.retried), inputs_in(&comparison.diverted), self.service.ordered);
         let all = [
             (
-                !comparison.retried.is_empty(),
-                format!("{retried} duplicated without redelivery, which idempotence would prevent"),
+                retried > 0,
+                format!("{} duplicated without redelivery, which idempotence would prevent", records(retried)),
             ),
-            (has_own_records && self.service.ordered, "the order of records without ids is not checked".into()),
+            (diverted > 0, format!("{} written to another output topic instead of the usual one", records(diverted))),
+            (
+                doubtful > 0,
+                format!(
+                    "{} not committed and had no output: that counts as filtering, but may be a hang",
+                    records(doubtful)
+                ),
+            ),
+            (ordered && has_own_records, "the order of records without ids is not checked".into()),
+            (
+                ordered && oracle::spreads_keys(journal, &observation.outputs),
+                "the outputs of one key are in several partitions, and their order is checked only within each".into(),
+            ),
         ];
         all.into_iter().filter_map(|(applies, warning)| applies.then_some(warning)).collect()
     }

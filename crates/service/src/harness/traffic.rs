@@ -2,7 +2,7 @@
 
 use crate::{
     input::{self, ID_HEADER},
-    journal::{EntryKind, Exchange, ExchangeKind, Fate, Journal, Part, Process},
+    journal::{EntryKind, Exchange, ExchangeKind, Fate, Journal, Part, PartitionProgress, Process},
 };
 use client::PartitionName;
 use protocol::{
@@ -27,6 +27,14 @@ use std::{
 const BATCH_BYTES_MAX: usize = 64 << 20;
 /// The timestamp with which ListOffsets asks for the end of a partition.
 const LATEST: i64 = -1;
+const INCIDENTAL: [ApiKey; 6] = [
+    api::FIND_COORDINATOR,
+    api::SYNC_GROUP,
+    api::OFFSET_FETCH,
+    api::INIT_PRODUCER_ID,
+    api::ADD_PARTITIONS_TO_TXN,
+    api::ADD_OFFSETS_TO_TXN,
+];
 /// The number of Produce requests whose partitions the profile has.
 const PROFILED_REQUESTS: usize = 3;
 /// The APIs whose responses the profile counts.
@@ -47,6 +55,10 @@ pub struct Message<'a> {
 pub struct RequestNote {
     /// Its index in the journal, if it concerns the input.
     pub entry: Option<usize>,
+    pub is_incidental: bool,
+    /// Whether it is a write or a commit that has nothing to do with the input, such as a metric. It must not use up a
+    /// fault.
+    pub is_unrelated: bool,
     group: Option<String>,
     transactional_id: Option<String>,
     /// Where a Fetch starts in each partition of the input.
@@ -104,6 +116,10 @@ impl Traffic {
         Self { outputs, awaited: scenario.awaited_measures().collect(), ..Self::default() }
     }
 
+    fn is_output(&self, tp: &PartitionName) -> bool {
+        self.outputs.iter().any(|output| **output == *tp.topic)
+    }
+
     fn key(measure: &Measure) -> Option<(bool, ApiKey)> {
         let is_request = matches!(measure, Measure::Requests(_) | Measure::Carrying { api: api::PRODUCE, .. });
         Some((is_request, measure.api()?))
@@ -134,11 +150,12 @@ impl Traffic {
         if self.count(&Measure::Requests(api::PRODUCE)) < 2 {
             self.profile.commits_before_second_produce = self.count(&Measure::Responses(api::OFFSET_COMMIT));
         }
-        let partitions = &mut self.profile.produced_partitions;
-        if (direction, api) == (Direction::Request, api::PRODUCE) && partitions.len() < PROFILED_REQUESTS {
+        if (direction, api) == (Direction::Request, api::PRODUCE)
+            && self.profile.produced_partitions.len() < PROFILED_REQUESTS
+        {
             let mut all = exchange.into_iter().flat_map(|exchange| &exchange.parts).map(|part| &part.tp);
-            let output = all.find(|tp| self.outputs.iter().any(|output| **output == *tp.topic));
-            partitions.push(output.map(ToString::to_string).unwrap_or_default());
+            let output = all.find(|tp| self.is_output(tp));
+            self.profile.produced_partitions.push(output.map(ToString::to_string).unwrap_or_default());
         }
     }
 
@@ -179,18 +196,27 @@ impl Traffic {
             }
             api::LIST_OFFSETS => {
                 let mut parts = request.input_parts(journal, "timestamp");
-                // A process that fetches only watches its lag.
-                parts.retain(|part| part.offset == LATEST && journal.partitions[&part.tp].position.is_none());
+                // A process that fetches, or whose group has an offset, only watches its lag.
+                let lacks_position =
+                    |partition: &PartitionProgress| partition.position.is_none() && partition.committed == 0;
+                parts.retain(|part| part.offset == LATEST && lacks_position(&journal.partitions[&part.tp]));
                 (!parts.is_empty()).then_some((ExchangeKind::ResetToEnd, parts))
             }
             api::JOIN_GROUP | api::LEAVE_GROUP => {
                 journal.release(process.instance);
                 Some((ExchangeKind::Membership, Vec::new()))
             }
-            _ => None,
+            key => INCIDENTAL.contains(&key).then_some((ExchangeKind::Incidental, Vec::new())),
         };
+        note.is_unrelated = exchange.is_none()
+            && match api.key {
+                api::PRODUCE => !self.outputs.is_empty() && !request.partitions().any(|(tp, _)| self.is_output(&tp)),
+                api::OFFSET_COMMIT | api::TXN_OFFSET_COMMIT | api::END_TXN => !journal.partitions.is_empty(),
+                _ => false,
+            };
         if let Some((kind, parts)) = exchange {
-            if let Some(id) = &note.transactional_id {
+            note.is_incidental = kind == ExchangeKind::Incidental;
+            if let Some(id) = note.transactional_id.as_ref().filter(|_| !note.is_incidental) {
                 self.open_transactions.entry(id.clone()).or_default();
             }
             let exchange = Exchange { api, parts, kind, fate: Fate::Held, error: None };
@@ -203,7 +229,7 @@ impl Traffic {
         let (mut parts, mut first) = (Vec::new(), None);
         for (tp, partition) in request.partitions() {
             // Without input, any record is named by its value, which must not include logs and metrics.
-            if journal.partitions.is_empty() && !self.outputs.iter().any(|output| **output == *tp.topic) {
+            if journal.partitions.is_empty() && !self.is_output(&tp) {
                 continue;
             }
             let mut ids = Vec::new();
@@ -214,8 +240,9 @@ impl Traffic {
             }
             parts.extend((!ids.is_empty()).then_some(Part { tp, ids, offset: 0, error: None }));
         }
-        journal.produce(request.at, &parts);
-        let (acks, header) = (number(request.body, &["acks"])?, first.filter(|_| !parts.is_empty())?);
+        // A status record may repeat an id for ever.
+        let is_work = journal.produce(request.at, &parts) || parts.iter().any(|part| self.is_output(&part.tp));
+        let (acks, header) = (number(request.body, &["acks"])?, first.filter(|_| is_work)?);
         let (is_idempotent, is_transactional) = (header.has_producer_id(), header.is_transactional());
         Some((ExchangeKind::Write { acks, is_idempotent, is_transactional }, parts))
     }

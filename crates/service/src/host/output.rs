@@ -1,28 +1,55 @@
-//! Keeps the end of what an instance prints, in bounded memory.
+//! Keeps the end of what processes print, in bounded memory.
 
 use super::RANK;
-use runtime::sync::Lock;
-use std::{collections::VecDeque, io::Read};
+use runtime::{sync::Lock, task, time};
+use std::{
+    collections::VecDeque,
+    io::{self, PipeWriter, Read},
+    sync::Arc,
+    time::Duration,
+};
 
-const BYTES_MAX: usize = 256 << 10;
+/// How long the last output is waited for. A daemon may keep the pipe open.
+const END_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// The standard output and standard error of all processes of one instance.
-pub struct OutputTail(Lock<VecDeque<u8>>);
+/// The last bytes that some processes have printed.
+pub struct OutputTail {
+    bytes: Lock<VecDeque<u8>>,
+    bytes_max: usize,
+}
 
 impl OutputTail {
-    pub fn new() -> Self {
-        Self(Lock::new(RANK, VecDeque::new()))
+    pub fn new(bytes_max: usize) -> Arc<Self> {
+        Arc::new(Self { bytes: Lock::new(RANK, VecDeque::new()), bytes_max })
     }
 
     pub fn append(&self, bytes: &[u8]) {
-        let mut tail = self.0.lock();
+        let mut tail = self.bytes.lock();
         tail.extend(bytes);
-        let excess = tail.len().saturating_sub(BYTES_MAX);
+        let excess = tail.len().saturating_sub(self.bytes_max);
         tail.drain(..excess);
     }
 
+    pub fn is_full(&self) -> bool {
+        self.bytes.lock().len() == self.bytes_max
+    }
+
+    /// Returns a pipe whose bytes are appended.
+    pub fn pipe(self: &Arc<Self>) -> io::Result<PipeWriter> {
+        let ((reader, writer), this) = (io::pipe()?, self.clone());
+        task::spawn_detached_thread("process-output", move || this.append_all(reader)).map(|()| writer)
+    }
+
+    /// Waits briefly until all pipes have ended. The thread of each holds a clone.
+    pub fn await_end(self: &Arc<Self>) {
+        let deadline = time::now() + END_TIMEOUT;
+        while Arc::strong_count(self) > 1 && time::now() < deadline {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
     /// Appends everything until all writers have closed the pipe.
-    pub fn append_all(&self, mut pipe: impl Read) {
+    fn append_all(&self, mut pipe: impl Read) {
         let mut buffer = vec![0; 16 << 10];
         while let Ok(count @ 1..) = pipe.read(&mut buffer) {
             self.append(&buffer[..count]);
@@ -31,7 +58,7 @@ impl OutputTail {
 
     /// Returns the text without what a JVM prints about the variable that the run sets.
     pub fn text(&self) -> String {
-        let text = String::from_utf8_lossy(self.0.lock().make_contiguous()).into_owned();
+        let text = String::from_utf8_lossy(self.bytes.lock().make_contiguous()).into_owned();
         text.split_inclusive('\n').filter(|line| !line.starts_with("Picked up JAVA_TOOL_OPTIONS")).collect()
     }
 }

@@ -10,25 +10,23 @@ use super::{
 use crate::gateway::{Exit, HostEvent, ProcessSignal, TOOLS, ToolResult};
 use runtime::{
     sync::{Lock, mpsc},
-    task, time,
+    task,
 };
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getpgid, kill_process, kill_process_group, waitid};
 use scenario::Workload;
 use std::{
     collections::BTreeMap,
     fs::{self, File},
-    io::{self, Read},
-    os::unix::process::{CommandExt, ExitStatusExt},
+    io,
+    os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::Arc,
-    time::Duration,
 };
 
-/// How much of a command's standard output or standard error is read.
-const TOOL_BYTES_MAX: u64 = 8 << 20;
-/// How long the end of a run waits for the last output of a process that has escaped.
-const OUTPUT_TIMEOUT: Duration = Duration::from_millis(200);
+/// How much is kept of what an instance prints, and of each stream of a command beside it.
+const INSTANCE_BYTES_MAX: usize = 256 << 10;
+const TOOL_BYTES_MAX: usize = 8 << 20;
 /// The variables with which gregor passes information to its own child processes.
 const PRIVATE_VARIABLES: [&str; 2] = ["GREGOR_CALLER_CODE_VERSION", "RUST_BACKTRACE"];
 
@@ -39,7 +37,7 @@ pub struct Processes {
     directory: PathBuf,
     /// The input of a service that reads no topic.
     input: Option<PathBuf>,
-    /// What the tools and each instance have printed. The reader of a pipe holds a clone.
+    /// What the tools and each instance have printed.
     output: Vec<Arc<OutputTail>>,
     events: mpsc::UnboundedSender<HostEvent>,
     state: Lock<ProcessTable>,
@@ -67,7 +65,7 @@ impl Processes {
             bootstrap: ports.iter().map(|ports| addresses(ports).join(",")).collect(),
             directory,
             input: input.map(|lines| fs::write(&path, lines).map(|()| path)).transpose()?,
-            output: ports.iter().map(|_| Arc::new(OutputTail::new())).collect(),
+            output: ports.iter().map(|_| OutputTail::new(INSTANCE_BYTES_MAX)).collect(),
             events,
             state: Lock::new(RANK + 1, ProcessTable { watchdog, groups: BTreeMap::new(), starts: BTreeMap::new() }),
         })
@@ -121,26 +119,24 @@ impl Processes {
     }
 
     fn try_start(self: &Arc<Self>, instance: usize) -> io::Result<()> {
-        let ((pipe, writer), tail) = (io::pipe()?, self.output[instance].clone());
+        let tail = &self.output[instance];
+        let start = *self.state.lock().starts.entry(instance).and_modify(|count| *count += 1).or_insert(1);
+        if start > 1 {
+            tail.append(format!("--- start {start} ---\n").as_bytes());
+        }
+        let writer = tail.pipe()?;
         let stdin = self.input.as_ref().map(File::open).transpose()?.map_or(Stdio::null(), Stdio::from);
         let child =
             self.command(&self.command, instance)?.stdin(stdin).stdout(writer.try_clone()?).stderr(writer).spawn()?;
         let (group, this) = (Pid::from_child(&child), self.clone());
-        let start = {
-            let mut table = self.state.lock();
-            table.watchdog.toggle(group);
-            table.groups.insert(instance, (group, false));
-            *table.starts.entry(instance).and_modify(|count| *count += 1).or_insert(1)
-        };
-        if start > 1 {
-            tail.append(format!("--- start {start} ---\n").as_bytes());
-        }
-        task::spawn_detached_thread("service-output", move || tail.append_all(pipe))?;
+        let mut table = self.state.lock();
+        table.watchdog.toggle(group);
+        table.groups.insert(instance, (group, false));
         task::spawn_detached_thread("service-exit", move || this.await_instance(instance, child))
     }
 
-    fn await_instance(&self, instance: usize, child: Child) {
-        let group = await_exit(&child);
+    fn await_instance(&self, instance: usize, mut child: Child) {
+        let (group, exit) = (Pid::from_child(&child), await_exit(&child));
         // A wrapper script ends at once on SIGTERM, while its program still shuts down.
         while self.state.lock().groups[&instance].1 && !watchdog::marked(&self.directory, Some(instance)).is_empty() {
             std::thread::sleep(2 * ROUND_INTERVAL);
@@ -148,13 +144,9 @@ impl Processes {
         kill_process_group(group, Signal::KILL).ok();
         watchdog::kill_marked(&self.directory, Some(instance));
         self.state.lock().groups.remove(&instance);
-        self.report(HostEvent::Exited { instance, exit: self.reap(child) });
-    }
-
-    fn reap(&self, mut child: Child) -> Exit {
-        self.state.lock().watchdog.toggle(Pid::from_child(&child));
-        let status = child.wait().unwrap_or_default();
-        status.signal().map_or(Exit::Code(status.code().unwrap_or_default()), Exit::Signal)
+        self.state.lock().watchdog.toggle(group);
+        child.wait().ok();
+        self.report(HostEvent::Exited { instance, exit });
     }
 
     pub fn signal(&self, instance: usize, signal: ProcessSignal) {
@@ -167,11 +159,14 @@ impl Processes {
         let mut table = self.state.lock();
         let Some((group, is_terminating)) = table.groups.get_mut(&instance) else { return };
         *is_terminating = signal == ProcessSignal::Terminate || (*is_terminating && signal != ProcessSignal::Kill);
-        // The processes may be exiting.
-        kill_process_group(*group, number).ok();
+        // Stopping the group first is quick, and keeps the parents through which their children are found.
+        kill_process_group(*group, if signal == ProcessSignal::Kill { Signal::STOP } else { number }).ok();
         let has_left_group = |pid: &Pid| getpgid(Some(*pid)).is_ok_and(|own| own != *group);
         for pid in watchdog::marked(&self.directory, Some(instance)).into_iter().filter(has_left_group) {
             kill_process(pid, number).ok();
+        }
+        if signal == ProcessSignal::Kill {
+            kill_process_group(*group, number).ok();
         }
     }
 
@@ -181,41 +176,38 @@ impl Processes {
         }
     }
 
-    /// Uses files, because a daemon that `setup` starts would keep a pipe open.
+    /// The process is never reaped and its group stays with the watchdog, because `setup` may leave a server in it.
     fn try_run(self: &Arc<Self>, words: &[String], stdin: &str) -> io::Result<()> {
-        let file = || tempfile::NamedTempFile::with_prefix_in(".", &self.directory);
-        let (input, stdout, stderr) = (file()?, file()?, file()?);
+        let input = tempfile::NamedTempFile::with_prefix_in(".", &self.directory)?;
         fs::write(input.path(), stdin)?;
-        let mut command = self.command(words, TOOLS)?;
-        let child = command.stdin(input.reopen()?).stdout(stdout.reopen()?).stderr(stderr.reopen()?).spawn()?;
+        let [stdout, stderr] = [(); 2].map(|()| OutputTail::new(TOOL_BYTES_MAX));
+        let child =
+            self.command(words, TOOLS)?.stdin(input.reopen()?).stdout(stdout.pipe()?).stderr(stderr.pipe()?).spawn()?;
         self.state.lock().watchdog.toggle(Pid::from_child(&child));
-        let this = self.clone();
+        let (this, name) = (self.clone(), words.join(" "));
         task::spawn_detached_thread("tool-exit", move || {
-            await_exit(&child);
-            let exit = this.reap(child);
-            let [stdout, stderr] = [stdout, stderr].map(|file| {
-                let mut bytes = Vec::new();
-                file.take(TOOL_BYTES_MAX).read_to_end(&mut bytes).ok();
-                String::from_utf8_lossy(&bytes).into_owned()
+            let exit = await_exit(&child);
+            [&stdout, &stderr].into_iter().for_each(OutputTail::await_end);
+            this.report(match stdout.is_full() {
+                true => {
+                    HostEvent::Failed(format!("'{name}' has printed {} MiB: let it print less", TOOL_BYTES_MAX >> 20))
+                }
+                false => HostEvent::Ran(ToolResult { exit, stdout: stdout.text(), stderr: stderr.text() }),
             });
-            this.report(HostEvent::Ran(ToolResult { exit, stdout, stderr }));
         })
     }
 
     /// Kills all processes, and returns what each instance has printed.
     pub fn close(&self) -> Vec<String> {
         self.state.lock().watchdog.finish();
-        let (instances, deadline) = (&self.output[TOOLS + 1..], time::now() + OUTPUT_TIMEOUT);
-        while instances.iter().any(|tail| Arc::strong_count(tail) > 1) && time::now() < deadline {
-            std::thread::sleep(Duration::from_millis(1));
-        }
-        instances.iter().map(|tail| tail.text()).collect()
+        self.output[TOOLS + 1..].iter().inspect(|tail| tail.await_end()).map(|tail| tail.text()).collect()
     }
 }
 
-/// Waits until a process has exited, and returns its id. It is not reaped, so the id of its group cannot be reused.
-fn await_exit(child: &Child) -> Pid {
+/// Waits until a process has exited. It is not reaped, so the id of its group cannot be reused.
+fn await_exit(child: &Child) -> Exit {
     let (pid, options) = (Pid::from_child(child), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
-    while matches!(waitid(WaitId::Pid(pid), options), Err(rustix::io::Errno::INTR)) {}
-    pid
+    let status = rustix::io::retry_on_intr(|| waitid(WaitId::Pid(pid), options)).ok().flatten();
+    let code = status.and_then(|status| status.exit_status()).unwrap_or(-1);
+    status.and_then(|status| status.terminating_signal()).map_or(Exit::Code(code), Exit::Signal)
 }

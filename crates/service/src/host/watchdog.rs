@@ -1,7 +1,8 @@
 //! Makes sure that no process outlives its run, even if gregor is killed.
 //!
 //! The processes of a run are those in its process groups, and those that have inherited its directory in their
-//! environment, which includes daemons. The watchdog learns the groups from a pipe, and kills them when the pipe closes.
+//! environment, which includes daemons, with their descendants. Only a daemon that also replaces its environment
+//! escapes. The watchdog learns the groups from a pipe, and kills them when the pipe closes.
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::{
@@ -14,7 +15,7 @@ use std::{
     process::{Child, Command, Stdio},
     time::Duration,
 };
-use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System, UpdateKind};
+use sysinfo::{Process, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
 
 pub const DIRECTORY_VARIABLE: &str = "GREGOR_RUN_DIR";
 pub const INSTANCE_VARIABLE: &str = "GREGOR_INSTANCE";
@@ -70,6 +71,8 @@ pub fn run_watchdog(directory: &Path) -> io::Result<()> {
             groups.insert(group);
         }
     }
+    // A child is found through its parent, so this comes first.
+    kill_marked(directory, None);
     for group in groups.into_iter().filter(|group| *group > 1).filter_map(Pid::from_raw) {
         kill_process_group(group, Signal::KILL).ok();
     }
@@ -99,7 +102,7 @@ pub fn kill_marked(directory: &Path, instance: Option<usize>) {
     }
 }
 
-/// Returns the live processes that have the environment of a run, or of one of its instances.
+/// Returns the live processes that have the environment of a run, or of one of its instances, and their descendants.
 pub fn marked(directory: &Path, instance: Option<usize>) -> Vec<Pid> {
     let mut of_run = OsString::from(format!("{DIRECTORY_VARIABLE}="));
     of_run.push(directory);
@@ -108,11 +111,11 @@ pub fn marked(directory: &Path, instance: Option<usize>) -> Vec<Pid> {
     let wanted = ProcessRefreshKind::nothing().without_tasks().with_environ(UpdateKind::Always);
     system.refresh_processes_specifics(ProcessesToUpdate::All, true, wanted);
     let has_marks =
-        |process: &&sysinfo::Process| of_instance.iter().chain([&of_run]).all(|mark| process.environ().contains(mark));
-    system
-        .processes()
-        .values()
-        .filter(has_marks)
-        .filter_map(|process| Pid::from_raw(process.pid().as_u32() as i32))
-        .collect()
+        |process: &Process| of_instance.iter().chain([&of_run]).all(|mark| process.environ().contains(mark));
+    let is_of_run = |process: &&Process| {
+        let lineage = std::iter::successors(Some(*process), |process| system.process(process.parent()?));
+        process.status() != ProcessStatus::Zombie && lineage.take(system.processes().len()).any(has_marks)
+    };
+    let found = system.processes().values().filter(is_of_run);
+    found.filter_map(|process| Pid::from_raw(process.pid().as_u32() as i32)).collect()
 }

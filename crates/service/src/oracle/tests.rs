@@ -135,3 +135,34 @@ fn run_without_faults_waits_for_commits_and_for_outputs_that_look_filtered() {
     assert_eq!(Fixture::new("").judge(&[]), (None, None));
     assert_eq!(Fixture::new("").commit(4).judge(&[1, 2, 3]), (None, Some(QUIET_WHEN_MISSING)));
 }
+
+#[test]
+fn run_without_faults_takes_no_hang_for_a_filter_and_no_duplicate_for_fan_out() {
+    assert_eq!(Fixture::new("").commit(2).judge(&[1, 2]), (None, None));
+    assert_eq!(Fixture::new("").commit(2).judge(&[1, 4]), (None, Some(QUIET_WHEN_MEASURING)));
+    let fixture = Fixture::new("delivers = 'exactly-once'").deliver(&[4]).commit(4);
+    let comparison = Comparison::new(&fixture.scenario, &fixture.journal, &observation(&[1, 2, 3, 4, 4]));
+    assert_eq!(expected_outputs(&fixture.scenario, &comparison.counts)["out"], OutputCounts::Each(1));
+    assert_eq!(comparison.breach(&fixture.scenario, &fixture.journal), Some(Breach::Duplicated));
+}
+
+#[test]
+fn verdict_waits_for_commit_of_redelivered_input_when_duplicates_would_fail() {
+    let quiet =
+        |keys: &str| Fixture::new(&format!("{ONE_EACH}\n{keys}")).commit(2).deliver(&[3, 4]).judge(&[1, 2, 3, 4]).1;
+    assert_eq!((quiet(""), quiet("delivers = 'exactly-once'")), (Some(QUIET_WHEN_UNCOMMITTED), None));
+}
+
+#[test]
+fn dead_letter_makes_up_for_missing_output_but_duplicate_in_other_topic_does_not() {
+    for (expected_there, breach) in [(0, None), (1, Some(Breach::Lost))] {
+        let mut fixture = Fixture::new(ONE_EACH).commit(4);
+        let service = fixture.scenario.service_mut().unwrap();
+        service.output.push("other".into());
+        let counts = OutputCounts::ById([(id(3), expected_there)].into());
+        service.expected.as_mut().unwrap().insert("other".into(), counts);
+        let mut observation = observation(&[1, 2, 4]);
+        observation.outputs.extend(vec![Output { topic: "other".into(), partition: 0, ids: vec![id(3)] }; 2]);
+        assert_eq!(fixture.judge_observation(&observation).0, breach);
+    }
+}

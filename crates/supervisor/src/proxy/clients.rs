@@ -19,6 +19,8 @@ use std::{
     time::Duration,
 };
 
+/// A little more than the default of `socket.request.max.bytes`, and less than the length that a TLS handshake spells.
+const REQUEST_BYTES_MAX: usize = 256 << 20;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct ClientConnection<'a> {
@@ -34,7 +36,7 @@ pub(super) async fn forward(route: &Route, inbound: Stream, outbound: Stream) {
     };
     let (from_client, to_client) = inbound.into_split();
     let connection = ClientConnection { route, is_exempt: AtomicBool::new(false) };
-    proxy::forward(&connection, (Frames::of_client(from_client), to_client), outbound).await;
+    proxy::forward(&connection, (Frames::new(from_client, REQUEST_BYTES_MAX), to_client), outbound).await;
 }
 
 impl Interceptor for ClientConnection<'_> {

@@ -40,12 +40,12 @@ pub struct BatchArgs {
     /// service, the second execution is a replay
     #[arg(long)]
     pub twice: bool,
-    /// Number of parallel processes (default: the number of CPU cores)
+    /// Number of parallel processes (default: the number of CPU cores). `run` starts a service once at a time
     #[arg(long)]
     pub jobs: Option<usize>,
     /// Print the trace hash of every run
     #[arg(long)]
-    hashes: bool,
+    pub hashes: bool,
     /// Directory in which a failed run gets a run directory, with its report, event log and scenario. A later run of
     /// the same scenario and seed removes it
     #[arg(long, value_name = "DIR", default_value = folder::RUNS)]
@@ -147,13 +147,12 @@ impl BatchArgs {
     }
 
     /// Runs one job at a time, because a service may have a fixed port or a database. The first run of each job that
-    /// fails gets a directory.
+    /// fails gets a directory. An earlier one is kept, because nothing may repeat its recording.
     async fn run_services(
         &self,
         jobs: Vec<SimJob>,
         on_result: &mut dyn FnMut(&JobResult),
     ) -> Result<Vec<JobResult>, CliError> {
-        folder::remove_superseded(&self.out, jobs.iter())?;
         let mut all: Vec<JobResult> = Vec::new();
         for job in jobs {
             let earlier = || all.iter().filter(|done| done.job.source == job.source);
@@ -207,11 +206,15 @@ impl BatchArgs {
                 .then(|| format!("the time limit expired after {count} of {required} runs")),
         );
         report.problems.extend(misses_coverage.then(|| "the search missed a coverage point".into()));
+        let is_inconclusive =
+            |run: &&FinishedRun<'_>| run.done.outcome.service.as_ref().is_some_and(|it| it.inconclusive.is_some());
+        let inconclusive = report.runs.iter().find(is_inconclusive).map(FinishedRun::describe);
+        report.problems.extend(inconclusive.as_ref().map(|run| format!("{run} is inconclusive: no fault has fired")));
         files.write(&report)?;
         self.print(&report, coverage.as_ref())?;
         report.problems.iter().for_each(|problem| self.print_status(problem));
         Ok(match exit_code(&report.runs) {
-            0 if count < required => EXIT_TOO_FEW_RUNS,
+            0 if count < required || inconclusive.is_some() => EXIT_TOO_FEW_RUNS,
             0 if misses_coverage => EXIT_COVERAGE_MISSED,
             0 if !spec.problems.is_empty() => 1,
             code => code,

@@ -14,7 +14,10 @@ use sim::{
         token::{ReplayToken, SWARM},
     },
 };
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
 /// The most seeds of one variant that get a row each.
 const SEED_ROWS_MAX: usize = 5;
@@ -308,8 +311,9 @@ impl<'a> BatchReport<'a> {
         text.push('\n');
         for runs in self.variants().filter(|runs| runs[0].has_service()) {
             text += &format!("{}: failed {} of {}\n", runs[0].name(), failed(runs), runs.len());
-            let warning = runs.iter().find_map(|run| run.done.outcome.service.as_ref()?.warnings.first());
-            text.extend(warning.map(|warning| wrap(&format!("Warning: {warning}."), "")));
+            let warnings = runs.iter().filter_map(|run| run.done.outcome.service.as_ref()).flat_map(|it| &it.warnings);
+            let warnings: BTreeSet<&String> = warnings.collect();
+            text.extend(warnings.into_iter().map(|warning| wrap(&format!("Warning: {warning}."), "")));
         }
         let misses_outage = |done: &JobResult| done.outcome.missed.iter().any(|missed| missed.name.is_time());
         text.extend((self.is_sweep() && self.count(misses_outage) > 0).then(|| wrap(OUTAGES_IN_SWEEP, "")));

@@ -123,7 +123,7 @@ pub fn remove_superseded<'a>(parent: &Path, jobs: impl Iterator<Item = &'a SimJo
             && entry.name.starts_with(&format!("{}-", stem(&summary.source)))
             && !summary.source.contains(ELSEWHERE)
             && !is_edited(&path, &summary)
-            && disk.list(&entry.name)?.iter().all(|file| is_own_file(&file.name));
+            && disk.list(&entry.name)?.iter().all(|file| FILES.contains(&file.name.as_str()));
         if is_untouched && runs.contains(&(summary.source.clone(), summary.seed, summary.mutant)) {
             disk.remove_directory(&entry.name)?;
         } else if summary.source != SWARM && runs.iter().any(|(source, ..)| *source == summary.source) {
@@ -145,7 +145,10 @@ fn is_own_file(name: &str) -> bool {
 pub fn file_at_risk(path: &Path) -> Option<PathBuf> {
     match read_summary(path) {
         Ok(summary) => Some(path.join(SCENARIO)).filter(|file| file.exists() && is_edited(path, &summary)),
-        Err(_) => FILES.iter().map(|name| path.join(name)).find(|file| file.exists()),
+        Err(_) => {
+            let mut names = Disk::real_unchecked(path).list("").ok()?.into_iter().map(|file| file.name);
+            names.find(|name| is_own_file(name)).map(|name| path.join(name))
+        }
     }
 }
 

@@ -1,6 +1,8 @@
 //! `gregor sim pin`: saves a run as a scenario file, which `gregor sim run` then repeats.
 
-use super::{EXIT_INTERNAL_ERROR, EXIT_NOT_REPRODUCED, folder, parallel, replay::RunLocator, results, runner};
+use super::{
+    EXIT_INTERNAL_ERROR, EXIT_NOT_REPRODUCED, folder, parallel, replay::RunLocator, results, runner, services,
+};
 use crate::output::CliError;
 use runtime::task::block_on_real;
 use sim::search::{
@@ -67,6 +69,9 @@ impl PinArgs {
         if let Some(failure) = ran.iter().find_map(|done| driver::process_failure(&done.outcome)) {
             let message = format!("not saved: the run did not finish: {}", failure.what);
             return Err(CliError { message, code: EXIT_INTERNAL_ERROR });
+        }
+        if services::is_unusable(&ran[0].outcome) {
+            return Err(CliError::usage(format!("not saved. {}", ran[0].outcome.verdict())));
         }
         if ran.get(1).is_some_and(|mutated| repin::catching_failure(&mutated.outcome).is_none()) {
             let message = "not saved: the scenario does not catch the mutant".into();

@@ -44,6 +44,8 @@ pub struct LocatedRun {
     pub recorded_failure: Option<RunFailure>,
     /// Whether the code or the scenario has changed since the run.
     has_changed: bool,
+    /// Whether the scenario has.
+    is_edited: bool,
 }
 
 impl RunLocator {
@@ -94,7 +96,15 @@ impl LocatedRun {
         job.mutant.as_deref().map(mutants::resolve).transpose().map_err(CliError::usage)?;
         let variant = driver::variant(&job).map_err(CliError::usage)?;
         let source = folder::portable_source(&job);
-        Ok(Self { source, job, variant, recorded_hash: None, recorded_failure: None, has_changed: false })
+        Ok(Self {
+            source,
+            job,
+            variant,
+            recorded_hash: None,
+            recorded_failure: None,
+            has_changed: false,
+            is_edited: false,
+        })
     }
 
     /// Names the run in words: its scenario, variant and seed.
@@ -109,8 +119,9 @@ fn from_directory(path: &Path) -> Result<(LocatedRun, String), CliError> {
     let file = path.join(folder::SCENARIO);
     let source = folder::relative(&file).to_string_lossy().into_owned();
     let mut run = LocatedRun::of(SimJob { source, seed: summary.seed, mutant: summary.mutant.clone() })?;
-    run.has_changed = folder::is_edited(path, &summary);
-    if run.has_changed {
+    run.is_edited = folder::is_edited(path, &summary);
+    run.has_changed = run.is_edited;
+    if run.is_edited {
         eprintln!("warning: {} was edited after the run: it may differ", file.display());
     }
     (run.source, run.variant.name, run.recorded_hash) = (summary.source, summary.variant, Some(summary.hash));
@@ -163,6 +174,12 @@ impl ReplayArgs {
             return Err(CliError::usage(format!("--out would overwrite {}: write another directory", file.display())));
         }
         let recording = run.variant.scenario.service().map(|_| services::read_recording(&self.run.run)).transpose()?;
+        if recording.is_some() && run.is_edited {
+            let file = folder::quoted(&format!("{}/{}", self.run.run, folder::SCENARIO));
+            return Err(CliError::usage(format!(
+                "a recording fits only its own scenario: write `gregor sim run {file}`"
+            )));
+        }
         let progress = Progress::start("replay");
         progress.set(format!("simulating {} of {}", run.variant.scenario.duration, run.source));
         let keep = self.trace.then_some(0..u64::MAX);

@@ -11,10 +11,13 @@ mod sweep_report;
 
 use super::folder;
 use crate::output::CliError;
-use runtime::{disk::Disk, task::block_on_real};
+use runtime::{
+    disk::Disk,
+    task::{self, block_on_real},
+};
 use service::Recording;
 use sim::{
-    external::UNUSABLE,
+    external::{ServiceSummary, UNUSABLE},
     run::{FailureKind, RunFailure, RunOptions, RunOutcome},
     scenario::{Scenario, Variant},
     search::{
@@ -22,7 +25,12 @@ use sim::{
         token::SimJob,
     },
 };
-use std::{cell::Cell, path::Path};
+use std::{
+    cell::Cell,
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 use tempfile::TempDir;
 
 /// Returns whether a scenario has a service and faults, but does not say which outputs to expect.
@@ -53,6 +61,13 @@ pub fn blame_baseline(outcome: &mut RunOutcome) {
     }
 }
 
+fn describe_filtering(scenario: &Scenario, summary: &ServiceSummary) -> Option<String> {
+    let with_output: BTreeSet<&String> = summary.counts.values().flat_map(|counts| counts.keys()).collect();
+    let filtered = scenario.input_count().saturating_sub(with_output.len());
+    let applies = filtered > 0 && !with_output.is_empty() && !with_output.iter().any(|id| service::is_made_up(id));
+    applies.then(|| format!("even without faults, {filtered} of the inputs have no output, and count as filtered"))
+}
+
 /// Returns whether a run has shown that its service does not start, or does not work without faults.
 pub fn is_unusable(outcome: &RunOutcome) -> bool {
     outcome.failure.as_ref().is_some_and(|failure| failure.name == UNUSABLE)
@@ -66,7 +81,7 @@ pub fn run_here(
     folder: Option<&Path>,
     records: bool,
 ) -> Result<RunOutcome, CliError> {
-    let scenario = &mut variant.scenario;
+    let (scenario, mut warnings) = (&mut variant.scenario, Vec::new());
     if needs_baseline(scenario) {
         let (mut measured, _) = block_on_real(service::run_live(&without_faults(scenario), job.seed))?;
         if measured.failure.is_some() {
@@ -74,20 +89,32 @@ pub fn run_here(
             return Ok(measured);
         }
         expect_outputs_of(scenario, &measured);
+        warnings.extend(measured.service.and_then(|summary| describe_filtering(scenario, &summary)));
     }
     let (mut outcome, recording) = block_on_real(service::run_live(scenario, job.seed))?;
+    let omitted: BTreeSet<_> = outcome.omitted_steps.iter().map(|step| step.split(" (").next()).collect();
+    let is_inconclusive = outcome.failure.is_none() && (1..=omitted.len()).contains(&scenario.timeline.len());
+    let summary = outcome.service.get_or_insert_default();
+    summary.inconclusive = is_inconclusive.then(|| "the fault never fired".into());
+    summary.warnings.append(&mut warnings);
     if is_unusable(&outcome) || !(records || (outcome.failure.is_some() && folder.is_some())) {
         return Ok(outcome);
     }
     let options = RunOptions { record: folder.is_some(), ..RunOptions::default() };
     let replayed = service::replay(scenario, job.seed, recording.clone(), options);
     outcome.recorded = replayed.recorded;
-    if let Some(path) = folder {
+    let write = |path| {
         write_recording(path, &recording)?;
-        folder::record(path, &folder::portable_source(job), (job, &variant), &outcome)?;
-    }
+        folder::record(path, &folder::portable_source(job), (job, &variant), &outcome).map(|()| path.to_owned())
+    };
+    let written = folder.map(write).transpose();
     let summary = outcome.service.get_or_insert_default();
-    (summary.replay_hash, summary.folder) = (Some(replayed.hash), folder.map(Path::to_owned));
+    summary.replay_hash = Some(replayed.hash);
+    match written {
+        Ok(folder) => summary.folder = folder,
+        // The result matters more than its directory.
+        Err(error) => summary.warnings.push(error.message),
+    }
     Ok(outcome)
 }
 
@@ -111,6 +138,15 @@ pub fn read_recording(run: &str) -> Result<Recording, CliError> {
     let missing =
         || CliError::usage(format!("{run}/{} is missing, damaged or from another version", folder::RECORDING));
     bytes.and_then(|bytes| Recording::from_bytes(&bytes)).ok_or_else(missing)
+}
+
+/// Runs the watchdog of a run. It survives `pkill gregor`, because that is when it is needed.
+pub fn watch(directory: PathBuf) -> Result<ExitCode, CliError> {
+    block_on_real(async {
+        let _ignored = task::TerminationSignals::install()?;
+        task::blocking(move || service::run_watchdog(&directory)).await??;
+        Ok(ExitCode::SUCCESS)
+    })
 }
 
 /// Runs a job with a service in a child process. Dropping the future ends the run and all its processes.

@@ -161,7 +161,7 @@ impl SimCommand {
             Self::Selftest(selftest) => selftest.run(),
             Self::Bench { output } => bench::run(output),
             Self::One(one) => one.run(),
-            Self::Watchdog { directory } => Ok(service::run_watchdog(&directory).map(|()| ExitCode::SUCCESS)?),
+            Self::Watchdog { directory } => services::watch(directory),
         }
     }
 }

@@ -107,13 +107,16 @@ impl TimelinePlayer {
         };
         let mut repetitions = Vec::new();
         while let Some(at) = due {
-            time::sleep_until(at).await;
+            if time::timeout_at(at, self.over.listener().requested()).await.is_ok() && time::now() < at {
+                break;
+            }
             self.result.lock().begun.insert(index);
             let player = self.clone();
             repetitions.push(task::spawn("timeline-action", async move {
                 if let Err(reason) = player.execute(index).await {
                     player.record_failure(index, &reason);
                 }
+                player.service.iter().for_each(|service| service.allow_time());
             }));
             due = step.every.map(|every| at + every.0).filter(|next| *next < self.ends_at());
         }
@@ -190,9 +193,9 @@ impl TimelinePlayer {
         if selector == NodeSelector::ActiveController {
             view.active_controller = self.nodes.cluster.active_controller().await;
         }
+        let group = self.service.as_ref().map_or_else(|| self.scenario.first_group(), |service| service.group());
         let observed = self.monitor.observed();
         view.partition = selector.partition().and_then(|tp| observed.partition(tp)).cloned();
-        let group = self.service.as_ref().map_or_else(|| self.scenario.first_group(), |service| service.group());
         view.group_coordinator = group.and_then(|group| observed.group_coordinator(&group));
         selector.resolve(&self.scenario.cluster, &view)
     }

@@ -44,6 +44,7 @@ pub async fn play(scenario: &Scenario, nodes: &Nodes, format: OutputFormat) -> R
     if service.progress() != ServiceProgress::Ended {
         phases::wait_until_healthy(scenario, nodes, &monitor, phases::PHASE_TIMEOUT).await.map_err(CliError::new)?;
     }
+    service.allow_time();
     service.finish();
     await_progress(&*service, |progress| progress == ServiceProgress::Ended).await;
     let (result, output) = (service.take_result().expect("the service has been judged"), host.close().await);
@@ -68,13 +69,12 @@ async fn await_progress(service: &dyn ExternalService, is_enough: impl Fn(Servic
 /// Plays the steps until none is left that could happen.
 async fn play_timeline(player: Arc<TimelinePlayer>, service: &dyn ExternalService) -> Result<TimelineResult, CliError> {
     service.begin();
-    let timed =
-        player.scenario.timeline.iter().filter_map(|step| step.first_end().filter(|_| step.at.is_some()).or(step.at));
+    let timed = player.scenario.timeline.iter().filter_map(|step| step.first_end().max(step.at).max(step.after));
     let last_timed_at = player.log.began_at + timed.max().unwrap_or_default().0;
     let steps = task::spawn("timeline", player.clone().play());
     while !steps.is_finished() {
         match service.progress() {
-            ServiceProgress::Ended => return Ok(TimelineResult::default()),
+            ServiceProgress::Ended => player.stop_waiting(),
             ServiceProgress::Idle if time::now() > last_timed_at + TICK => player.stop_waiting(),
             _ => {}
         }

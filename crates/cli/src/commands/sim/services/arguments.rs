@@ -62,7 +62,8 @@ pub struct ServiceArgs {
     /// Shell command that must exit with 0 once the service has finished; it reads the input as JSON lines
     #[arg(long, value_name = "COMMAND", requires = "command")]
     check: Option<String>,
-    /// How long the service may make no progress (default: 35s), and an output may follow its commit (default: 3s)
+    /// How long an output may follow the commit of its input (default: 3s). The service has stalled after this time
+    /// without progress, or after 35s if that is longer
     #[arg(long, value_name = "TIME", requires = "command", value_parser = TimeSpan::parse)]
     settles_within: Option<TimeSpan>,
     /// Also abort transactions on the input, which the service must not process (default: only for exactly-once)

@@ -60,23 +60,28 @@ impl Minimization {
         Ok(best)
     }
 
-    /// Returns in how many of [`RATE_RUNS`] runs a scenario fails.
-    async fn rate(&self, scenario: &Scenario) -> Result<usize, CliError> {
-        let mut failed = 0;
-        for number in 1..=RATE_RUNS {
-            self.progress.set(format!("measuring how often it fails: run {number} of {RATE_RUNS}"));
+    /// Returns how many runs of a scenario fail, and how many there were: [`RATE_RUNS`], unless the time is up.
+    async fn rate(&self, scenario: &Scenario) -> Result<(usize, usize), CliError> {
+        let (mut failed, mut runs) = (0, 0);
+        while runs == 0 || (runs < RATE_RUNS && time::now() < self.deadline) {
+            runs += 1;
+            self.progress.set(format!("measuring how often it fails: run {runs} of {RATE_RUNS}"));
             failed += usize::from(self.fails_once(scenario).await?);
         }
-        Ok(failed)
+        Ok((failed, runs))
     }
 
     /// Returns the scenario that fails most often among this one and those that leave less to chance, with its rate.
-    async fn steady(&self, scenario: Scenario, profile: &ServiceProfile) -> Result<(Scenario, usize), CliError> {
+    async fn steady(
+        &self,
+        scenario: Scenario,
+        profile: &ServiceProfile,
+    ) -> Result<(Scenario, (usize, usize)), CliError> {
         let mut best = (scenario.clone(), self.rate(&scenario).await?);
-        for candidate in shrink::steadier(&scenario, profile).iter().map(shrink::scripted) {
-            if best.1 < RATE_RUNS && self.fails(&candidate).await? {
+        for candidate in shrink::steadier(&scenario, profile) {
+            if best.1.0 < RATE_RUNS && self.fails(&candidate).await? {
                 let rate = self.rate(&candidate).await?;
-                best = if rate > best.1 { (candidate, rate) } else { best };
+                best = if rate.0 > best.1.0 { (candidate, rate) } else { best };
             }
         }
         Ok(best)
@@ -102,24 +107,24 @@ pub async fn minimize(
     }
     expect_outputs_of(&mut scenario, &measured);
     let mut failure = known;
-    for _ in 0..RATE_RUNS {
-        if failure.is_none() {
+    for attempt in 0..RATE_RUNS {
+        if failure.is_none() && (attempt == 0 || time::now() < deadline) {
             progress.set("repeating the run");
             failure =
                 run(&runner, &scenario).await?.failure.filter(|it| it.kind == FailureKind::Service).map(|it| it.name);
         }
     }
     let Some(failure) = failure else {
-        progress.suspend(|| println!("Not minimized: the service does not fail in {RATE_RUNS} runs."));
+        progress.suspend(|| println!("Not minimized: the service does not fail."));
         return Ok(EXIT_NOT_REPRODUCED);
     };
     progress.suspend(|| println!("Searching for a smaller scenario in which the service also fails with '{failure}'."));
     let search = Minimization { runner, failure, deadline, progress };
     let reduced = shrink::scripted(&search.reduce(scenario.clone()).await?);
-    let (best, rate) = search.steady(reduced, &measured.service.unwrap_or_default().profile).await?;
+    let (best, (rate, runs)) = search.steady(reduced, &measured.service.unwrap_or_default().profile).await?;
     drop(search.progress);
     if rate == 0 {
-        println!("Not minimized: the failure did not repeat in {RATE_RUNS} runs. `gregor sim replay` still shows it.");
+        println!("Not minimized: the failure did not repeat in {runs} runs. `gregor sim replay` still shows it.");
         return Ok(EXIT_NOT_REPRODUCED);
     }
     let best = Scenario { title: format!("{title} ({})", search.failure), ..best };
@@ -135,7 +140,7 @@ pub async fn minimize(
             .map_or_else(|| format!("at {}", step.at.unwrap_or_default()), |when| format!("when {when}"));
         println!("  {trigger}: {step}{}", step.api.as_ref().map_or(String::new(), |api| format!(" ({api})")));
     }
-    println!("The result failed {rate} of {RATE_RUNS} runs.");
+    println!("The result failed {rate} of {runs} runs.");
     let path = folder::quoted(&out.to_string_lossy());
     println!("wrote: {}\nrun:   gregor sim run {path} --repeat 10", out.display());
     Ok(0)

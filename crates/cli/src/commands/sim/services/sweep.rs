@@ -16,7 +16,7 @@ use runtime::{
     task::{self, block_on_real},
     time,
 };
-use service::search::{Plan, Planner, STALLED};
+use service::search::{Plan, Planner, STALLED, Stage};
 use sim::{external::ServiceProfile, run::FailureKind, scenario::Scenario, search::driver::JobResult};
 use std::{
     cell::{Cell, RefCell},
@@ -26,6 +26,9 @@ use std::{
 
 /// The time limit of a search that is given none. It leaves room for the last processes to end within five minutes.
 const TIME_LIMIT: Duration = Duration::from_secs(292);
+/// The time that it keeps free for a run that stalls, and more for one that waits for timeouts.
+const STALL_RESERVE: Duration = Duration::from_secs(45);
+const TIMEOUTS_RESERVE: Duration = Duration::from_secs(70);
 const SEEDS: u64 = 20;
 /// How often a failed run is repeated to measure its rate.
 const REPEATS: usize = 4;
@@ -36,7 +39,7 @@ pub struct SearchLimits {
     pub from: u64,
     /// The number of combinations.
     pub seeds: Option<u64>,
-    /// The real time for everything.
+    /// The real time after which no run starts.
     pub time: Option<Duration>,
 }
 
@@ -45,7 +48,8 @@ struct Search<'a> {
     batch: &'a BatchArgs,
     runner: ServiceRunner,
     progress: Progress,
-    deadline: Option<time::Instant>,
+    /// When the last run may start, if it takes as long as one without faults.
+    last_start: Option<time::Instant>,
     jobs: Cell<usize>,
     /// The number of runs that have started, except for repetitions.
     numbered: Cell<usize>,
@@ -62,15 +66,18 @@ pub fn run(
     if has_setup && batch.jobs > Some(1) {
         return Err(CliError::usage("runs with a setup command share their state: remove --jobs"));
     }
+    if batch.hashes {
+        return Err(CliError::usage("the runs of a service differ in their hashes: remove --hashes; -o json has them"));
+    }
     let (files, started_at) = (batch.open_files()?, time::now());
-    let time_limit = limits.time.or(limits.seeds.is_none().then_some(TIME_LIMIT));
+    let deadline = (limits.time.is_none() && limits.seeds.is_none()).then_some(started_at + TIME_LIMIT);
     batch.print_status(&scenario.title);
     let search = Search {
         args,
         batch,
         runner: ServiceRunner::new(name)?,
         progress: Progress::start("sweep"),
-        deadline: time_limit.map(|limit| started_at + limit),
+        last_start: limits.time.map(|limit| started_at + limit).or(deadline.map(|deadline| deadline - STALL_RESERVE)),
         jobs: Cell::new(if has_setup { 1 } else { parallel(batch.jobs) }),
         numbered: Cell::new(0),
         report: RefCell::new(ServiceSearchReport::new(name, &scenario)),
@@ -79,7 +86,7 @@ pub fn run(
         let signals = task::TerminationSignals::install()?;
         runtime::select! {
             () = signals.received() => Ok(sweep_report::Ending::Interrupted),
-            () = time::sleep_until(search.deadline.unwrap_or(started_at + Duration::MAX)) => Ok(sweep_report::Ending::TimeLimit),
+            () = time::sleep_until(deadline.unwrap_or(started_at + Duration::MAX)) => Ok(sweep_report::Ending::TimeLimit),
             ended = Box::pin(search.run(scenario, limits)) => ended,
         }
     })?;
@@ -113,8 +120,12 @@ impl Search<'_> {
         let folder: Option<PathBuf> = (plan.is_some() || self.args.keep_runs || number == 1)
             .then(|| folder::unused_path(&self.batch.out, &format!("{}-{number}", self.runner.name), |_| false));
         let title = format!("{}: {}", scenario.title, plan.map_or("no fault", |plan| &plan.name));
+        plan.iter().for_each(|plan| self.progress.set(format!("run {number}: {}", plan.name)));
         let (scenario, started_at) = (Scenario { title, ..scenario.clone() }, time::now());
+        let name = plan.map_or("no fault", |plan| &plan.name).to_owned();
+        self.report.borrow_mut().unfinished.insert(number, name);
         let done = self.runner.run(&scenario, folder.as_deref(), self.args.keep_runs || self.batch.twice).await?;
+        self.report.borrow_mut().unfinished.remove(&number);
         let folder = done.outcome.service.as_ref().and_then(|summary| summary.folder.clone());
         Ok(SearchedRun::new(number, (scenario, plan), done, folder, started_at.elapsed()))
     }
@@ -161,11 +172,13 @@ impl Search<'_> {
         loop {
             while running.len() < self.jobs.get() && ending == sweep_report::Ending::Complete {
                 let Some(plan) = plans.next() else { break };
-                if self.deadline.is_some_and(|deadline| time::now() + run_time > deadline) {
+                let waits = plan.scenario.service().is_some_and(|service| service.waits_for_timeouts);
+                let needed = run_time
+                    + if waits && plan.stage == Stage::Combinations { TIMEOUTS_RESERVE } else { Duration::ZERO };
+                if self.last_start.is_some_and(|last| time::now() + needed > last) {
                     ending = sweep_report::Ending::TimeLimit;
                     break;
                 }
-                self.progress.set(format!("run {}: {}", self.numbered.get() + running.len().min(1), plan.name));
                 running.push(Box::pin(async move { self.run_numbered(&plan.scenario, Some(&plan)).await }));
             }
             let Some(run) = running.next().await.transpose()? else { return Ok(ending) };

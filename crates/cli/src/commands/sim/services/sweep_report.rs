@@ -67,9 +67,7 @@ impl SearchedRun {
         let has_lagged = outcome.service.as_ref().is_some_and(|summary| summary.lag_seconds > LAG_SECONDS_MAX);
         let inconclusive = match &outcome.failure {
             _ if plan.is_none() => None,
-            None => {
-                (outcome.omitted_steps.len() >= scenario.timeline.len()).then(|| "the fault never fired".to_owned())
-            }
+            None => outcome.service.as_ref().and_then(|summary| summary.inconclusive.clone()),
             Some(failure) if failure.name == UNUSABLE => Some(failure.what.clone()),
             Some(failure) => (failure.name == STALLED && has_lagged).then(|| "the host is overloaded".to_owned()),
         };
@@ -138,11 +136,13 @@ fn place(topic: &str) -> String {
 
 /// Says what the run without faults has shown, which every other run is compared with.
 pub fn describe_baseline(scenario: &Scenario, summary: &ServiceSummary, took: Duration) -> String {
-    let inputs = service::input_count(scenario);
+    let inputs = scenario.input_count();
     let of_topic = |(topic, counts): (&String, &BTreeMap<String, u32>)| {
         let (outputs, place) = (counted(counts.values().sum::<u32>() as usize, "output"), place(topic));
         match inputs.checked_sub(counts.len()) {
-            _ if counts.keys().any(|id| id.starts_with('\'')) => format!("it writes {outputs} of its own to {place}"),
+            _ if counts.keys().any(|id| service::is_made_up(id)) => {
+                format!("it writes {outputs} of its own to {place}")
+            }
             Some(0) | None => format!("{inputs} inputs give {outputs} in {place}"),
             Some(none) => format!("{} inputs give {outputs} in {place}, and {none} count as filtered", counts.len()),
         }
@@ -158,7 +158,7 @@ pub fn blame_difference(outcome: &mut RunOutcome, first: &ServiceSummary) {
         let earlier = first.counts.get(topic)?;
         let id = earlier.keys().chain(counts.keys()).find(|id| earlier.get(*id) != counts.get(*id))?;
         let [earlier, now] = [earlier, counts].map(|counts| counts.get(id).copied().unwrap_or(0));
-        let advice = match id.starts_with('\'') {
+        let advice = match service::is_made_up(id) {
             true => "let it send the lines of $GREGOR_INPUT",
             false => "reset its state with --setup, or judge an aggregate with --check",
         };
@@ -183,6 +183,8 @@ pub struct ServiceSearchReport {
     name: String,
     title: String,
     pub runs: Vec<SearchedRun>,
+    /// The names of the runs that are under way, by number.
+    pub unfinished: BTreeMap<usize, String>,
     /// The number of plans of each stage, or `None` if only the time limits it.
     planned: BTreeMap<Stage, Option<usize>>,
     /// What the search does not try, and how to include it.
@@ -192,7 +194,14 @@ pub struct ServiceSearchReport {
 impl ServiceSearchReport {
     pub fn new(name: &str, scenario: &Scenario) -> Self {
         let (name, title) = (name.to_owned(), scenario.title.clone());
-        Self { name, title, runs: Vec::new(), planned: BTreeMap::new(), left_out: Vec::new() }
+        Self {
+            name,
+            title,
+            runs: Vec::new(),
+            unfinished: BTreeMap::new(),
+            planned: BTreeMap::new(),
+            left_out: Vec::new(),
+        }
     }
 
     pub fn plan(&mut self, planner: &Planner<'_>, enumerated: &[Plan], seeds: Option<u64>) {
@@ -253,10 +262,12 @@ impl ServiceSearchReport {
         let mut text: String =
             self.distinct_failures().into_iter().map(|index| self.runs[index].explanation()).collect();
         text.push('\n');
-        let warned = self.runs.iter().find_map(|run| Some((run, run.done.outcome.service.as_ref()?.warnings.first()?)));
-        text.extend(
-            warned.map(|(run, warning)| results::wrap(&format!("Warning: in run {}, {warning}.", run.number), "")),
-        );
+        let mut kinds = BTreeSet::new();
+        for run in &self.runs {
+            let warnings = run.done.outcome.service.iter().flat_map(|summary| &summary.warnings);
+            let new = warnings.filter(|warning| kinds.insert(warning.rsplit(' ').take(4).collect::<Vec<_>>()));
+            text.extend(new.map(|warning| results::wrap(&format!("Warning: in run {}, {warning}.", run.number), "")));
+        }
         if problems.is_empty() && !self.runs.iter().any(SearchedRun::is_failure) {
             text += &format!(
                 "Passed: the service kept its promise in {} with faults.\n",
@@ -289,7 +300,12 @@ impl ServiceSearchReport {
         let has_failure = self.runs.iter().any(SearchedRun::is_failure);
         report.seconds = took.as_secs_f64();
         report.problems.extend((ending == Ending::Interrupted).then(|| "the search was interrupted".into()));
-        report.problems.extend((!has_failure && self.conclusive().count() == 0).then(|| "no fault has fired".into()));
+        let cut_off = self.unfinished.iter().filter(|_| ending == Ending::TimeLimit && !has_failure);
+        report
+            .problems
+            .extend(cut_off.map(|(number, name)| format!("run {number} ({name}) had not ended at the time limit")));
+        let has_shown_nothing = !has_failure && report.problems.is_empty() && self.conclusive().count() == 0;
+        report.problems.extend(has_shown_nothing.then(|| "no fault has fired".into()));
         files.write(&report)?;
         let coverage = self.coverage(ending, took);
         let mut document = report.document(batch.twice);
